@@ -43,8 +43,9 @@ const targets = [
 ];
 /** Units and clusters in virtual time. None starts a process for each case. */
 const nearTests =
-  'after-end amnesia bounds byzantine cheap clocks core-compliance epochs evidence fast forks hand-over keys late-votes ' +
-  'ledger loop memory paxos places raft reads rules rules-cluster snapshot spans transfer verify';
+  'adversary after-end amnesia bounds byzantine cheap clocks core-compliance epochs evidence family family-adversary ' +
+  'fast forks hand-over keys late-votes ledger liveness loop memory paxos places protocols raft reads recovery ' +
+  'rival-ends rules rules-cluster scenarios slow snapshot spans transfer verify vote-guard wire';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
 const built = join(root, 'dist');
@@ -101,7 +102,7 @@ async function main(): Promise<number> {
 }
 
 /** So many are tried together: each process tries several. */
-function chunksOf(jobs: readonly Job[], size = 100): Job[][] {
+function chunksOf(jobs: readonly Job[], size = 500): Job[][] {
   return Array.from({ length: Math.ceil(jobs.length / size) }, (_, i) => jobs.slice(i * size, (i + 1) * size));
 }
 
