@@ -2,7 +2,8 @@
 // left out, then ever smaller pieces; what fails in the same way without them did not need them.
 
 import type { Failure, LifeOptions, Outcome } from './life.ts';
-import { drawPlan, live } from './life.ts';
+import { live } from './life.ts';
+import { drawPlan } from './plan.ts';
 
 export interface Shrunk {
   /** Numbers of the faults that are left; they are needed, one by one, unless the runs ran out. */

@@ -1,0 +1,176 @@
+// What a seed draws before its run begins: the cluster, the clients and the faults.
+
+import { WINDOW_MAX } from '../protocol/bounds.ts';
+import type { GenesisDocument } from '../protocol/genesis.ts';
+import type { Protocol } from '../protocol/modes.ts';
+import { bearsLies, hasLeader, quorumsAmong } from '../protocol/modes.ts';
+import { drawChanges, withChanges } from './changes.ts';
+import type { Habits } from './clients.ts';
+import type { Dawdling } from './dawdler.ts';
+import type { Fault, Swarm } from './faults.ts';
+import { drawFaults, drawForgetting, drawHandOvers, drawWrongClocks } from './faults.ts';
+import type { Faults } from './network.ts';
+import { Dice, seedOf } from './random.ts';
+
+export interface PlanOptions {
+  readonly seed: number;
+  /** Default: pbft. */
+  readonly protocol?: Protocol;
+  /** Replicas; null: drawn. */
+  readonly n: number | null;
+  /** Replicas that may be broken for ever, lie or forget at one time. Default, and at most: as many as n bears. */
+  readonly f?: number | null;
+  /** Length of the safety phase in simulated milliseconds, at least 1000. */
+  readonly ms: number;
+  /** Null: one seed in 16 has them. */
+  readonly realSignatures: boolean | null;
+  /** Whether the operators change the epoch now and then. Default: drawn, one life in three. */
+  readonly changes?: boolean | null;
+}
+
+/** What was drawn for a seed. */
+export interface Plan {
+  readonly n: number;
+  readonly f: number;
+  readonly realSignatures: boolean;
+  /** Whether the members have operators, who change the epoch; then there are spare nodes as well. */
+  readonly operators: boolean;
+  readonly parameters: NonNullable<GenesisDocument['parameters']>;
+  /** Decided blocks that each replica keeps. */
+  readonly retain: readonly number[];
+  readonly base: Faults;
+  readonly habits: Habits;
+  /** Between two reads of one reader, on average; null: nobody reads. */
+  readonly readEveryMs: number | null;
+  readonly noticeMs: number | null;
+  /** How the primary of the end holds back what it should propose; null: it does not. */
+  readonly dawdling: Dawdling | null;
+  /** Whether clients fall silent before the last quarantine has ended. */
+  readonly endsQuietly: boolean;
+  /** All of them, then changes of the epoch, then hand-overs, then wrong clocks; their places in this list are their numbers. */
+  readonly faults: readonly Fault[];
+}
+
+/**
+ * In Cheap Paxos a failed main is dropped, and what the others choose without it only they know: when all of those fail before it is taken back, nothing
+ * goes on (Lamport and Massa, section 3.2). So mains break for ever only after so long a time in which all of them were well.
+ */
+export const MAINS_WELL_MS = 12_000;
+/** Who may have forgotten something at one time, those broken for ever among them, where the epoch changes: as many as the fewest members bear. */
+export const FORGETFUL_WITH_CHANGES_MAX = 1;
+/** As long as the shortest view timeout that is drawn. */
+const LEASE_MS = 400;
+/** What clients do in a life with a wide window. A primary goes far ahead only with large blocks, and only if many bundles wait. */
+const FILLS_WINDOWS: Partial<Habits> = {
+  clients: 1,
+  everyMs: 1_500,
+  ahead: WINDOW_MAX,
+  bytesMin: 48 << 10,
+  bytesMax: 48 << 10,
+  sessionBundles: 1_000_000,
+};
+/** One seed in so many has real signatures. */
+const REAL_SIGNATURES_ONE_IN = 16;
+
+export function drawPlan({
+  seed,
+  n,
+  ms,
+  f: most = null,
+  realSignatures,
+  changes = null,
+  protocol = 'pbft',
+}: PlanOptions): Plan {
+  const dice = new Dice(seedOf(seed, 100));
+  const lies = bearsLies(protocol);
+  const drawnN = dice.pick(lies ? [4, 4, 4, 5, 6, 7] : [3, 3, 3, 4, 5, 7]);
+  const size = n ?? drawnN;
+  const f = Math.min(quorumsAmong(protocol, size).f, most ?? size);
+  const retain = dice.pick([8, 32, Number.POSITIVE_INFINITY]);
+  const changesDrawn = drawChanges(new Dice(seedOf(seed, 104)), { ms, wanted: changes });
+  const validFor = dice.pick([100, 50_000, 50_000]);
+  const swarm: Swarm = {
+    n: size,
+    f,
+    ms,
+    liars: lies,
+    ...(protocol === 'cheap-paxos' ? { foreverAt: ms + MAINS_WELL_MS } : {}),
+  };
+  const faults = drawFaults(new Dice(seedOf(seed, 101)), swarm);
+  const operators = changesDrawn.length > 0;
+  const window = drawWideWindow(new Dice(seedOf(seed, 107)));
+  const reading = new Dice(seedOf(seed, 105));
+  const readEveryMs = lies || reading.chance(0.5) ? null : reading.pick([20, 100, 500]);
+  // A lease is of Multi-Paxos alone, and an epoch of another protocol may follow where there are operators.
+  const leased = readEveryMs !== null && protocol === 'multi-paxos' && !operators && reading.chance(0.5);
+  // Where members come and go, four may be left, who bear one.
+  const forgetful = operators ? { ...swarm, f: Math.min(f, FORGETFUL_WITH_CHANGES_MAX) } : swarm;
+  // Where members are trusted, whoever loses a memory starts no more (CFT-R-1).
+  if (lies) faults.push(...drawForgetting(new Dice(seedOf(seed, 103)), forgetful, faults, { hosts: !operators }));
+  return {
+    n: size,
+    f,
+    realSignatures: realSignatures ?? seed % REAL_SIGNATURES_ONE_IN === 0,
+    parameters: {
+      checkpointInterval: dice.pick([16, 32, 64]),
+      window: dice.pick([1, 4, 8]),
+      ...(window === null ? {} : { window, blockBundlesMax: 1 }),
+      ...(leased ? { leaseMs: LEASE_MS } : {}),
+    },
+    readEveryMs,
+    retain: Array.from({ length: size }, () => (dice.chance(0.8) ? retain : Number.POSITIVE_INFINITY)),
+    base: {
+      delayMs: [1, dice.pick([2, 5, 20])],
+      loss: 0,
+      repeat: 0,
+      writeMs: [1, dice.pick([2, 4, 12])],
+      inOrder: true,
+    },
+    habits: {
+      clients: dice.between(1, 4),
+      everyMs: dice.pick([250, 600, 1_500]),
+      ahead: dice.pick([1, 2, 8]),
+      bytesMax: dice.pick([64, 1_024]),
+      validFor,
+      replay: dice.pick([0, 0.1]),
+      sessionBundles: dice.pick([5, 50, 1_000_000]),
+      ...(window === null ? {} : FILLS_WINDOWS),
+    },
+    noticeMs: dice.pick([null, 300, 2_000]),
+    // A member that is trusted does not hold back on purpose.
+    dawdling: lies ? drawTrial(new Dice(seedOf(seed, 102))) : null,
+    endsQuietly: lies && new Dice(seedOf(seed, 108)).chance(0.5),
+    operators,
+    faults: [
+      ...withChanges(
+        (leased ? withinBound(faults) : faults).sort((a, b) => a.at - b.at),
+        changesDrawn,
+        size,
+      ),
+      ...(lies || !hasLeader({ protocol }) ? [] : drawHandOvers(new Dice(seedOf(seed, 106)), ms)),
+      ...drawWrongClocks(new Dice(seedOf(seed, 107)), { n: size, ms }),
+    ],
+  };
+}
+
+/** [PBFT-B-2] Up to the widest that a genesis document permits, in one life out of eight. Null: one of the narrow windows that are drawn with the rest. */
+function drawWideWindow(dice: Dice): number | null {
+  return dice.chance(1 / 8) ? dice.pick([WINDOW_MAX / 4, WINDOW_MAX / 2, WINDOW_MAX, WINDOW_MAX]) : null;
+}
+
+/** [PXS-R-2] Two drifts of one clock at once may be more than leases bear. */
+function withinBound(faults: readonly Fault[]): Fault[] {
+  const until = new Map<number, number>();
+  return faults.filter((fault) => {
+    if (fault.kind !== 'clock-drift') return true;
+    if (fault.at < (until.get(fault.node) ?? 0)) return false;
+    until.set(fault.node, fault.at + (fault.lasts ?? Number.POSITIVE_INFINITY));
+    return true;
+  });
+}
+
+/** In every other life, where fewer than f are broken for ever. Adaptive ones are left out: what they do is as slow as is allowed. */
+function drawTrial(dice: Dice): Dawdling | null {
+  if (dice.chance(0.5)) return null;
+  return dice.chance(0.7) ? { how: 'constant', ms: dice.between(300, 480) } : { how: 'censor' };
+}
