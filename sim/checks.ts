@@ -4,10 +4,11 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { heightsMax } from '../keys/marks.ts';
-import type { Block } from '../protocol/block.ts';
+import type { Block, BlockHeader } from '../protocol/block.ts';
 import type { Certificate } from '../protocol/certificate.ts';
 import { decodeCheckpointCertificate, isRefusal } from '../protocol/codec.ts';
 import type { Decided, Explanation, Ready } from '../protocol/core.ts';
+import { controlIn, type EpochLink } from '../protocol/epoch/chain.ts';
 import type { NewView, ReplicaMessage, ReplicaPledge, Signed, ViewChange, Vote } from '../protocol/messages.ts';
 import { proofOf } from '../protocol/modes.ts';
 import { POOL_LIMITS } from '../protocol/pool.ts';
@@ -56,6 +57,10 @@ export class Checks {
   readonly chain = new Map<number, string>();
   /** By digest in hex: where a bundle stands. */
   readonly executed = new Map<string, number>();
+  /** Of that chain, from height 1 on. */
+  readonly headers: BlockHeader[] = [];
+  /** By epoch: the proof of its end, as an honest replica has decided it. */
+  readonly ends = new Map<number, EpochLink>();
   readonly #blocks = new Map<number, Bytes>();
   readonly #contextOf: (epoch: number) => VerifyContext | undefined;
   readonly #durable: (replica: ReplicaId) => Durable;
@@ -341,6 +346,8 @@ export class Checks {
       )
         fail('certificates-verify', `node-${replica} decides height ${height} by a certificate of another place`);
       this.#certificate(certificate);
+      const control = controlIn(block.bundles);
+      if (control !== null) this.ends.set(certificate.epoch, { headerBytes: block.headerBytes, certificate, control });
     }
     this.followed(replica, block);
   }
@@ -357,6 +364,7 @@ export class Checks {
       fail('in-order', `node-${replica} decides height ${height}, and nobody has decided ${height - 1}`);
     this.#blocks.set(height, block.hash);
     this.chain.set(height, toHex(block.hash));
+    this.headers.push(block.header);
     // What stands above a fork stands on one of two chains: what the shared chain must be like is no longer to be asked.
     if (this.forks.length > 0) return;
     for (const bundle of block.bundles) {

@@ -8,7 +8,6 @@ import type { Crypto } from '../crypto/provider.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
 import { InvariantViolation } from '../protocol/assert.ts';
 import type { SignedBundle } from '../protocol/bundle.ts';
-import { decidedSigningBytes } from '../protocol/certificate.ts';
 import type { Audience, Decided, Ready } from '../protocol/core.ts';
 import { describeMessage } from '../protocol/describe.ts';
 import { genesisEpoch } from '../protocol/epoch/document.ts';
@@ -80,7 +79,7 @@ export class Cluster {
   /** Of all replicas, that came to an end. */
   turns = 0;
   readonly #hasHistory: boolean;
-  readonly #epochs: KnownEpochs;
+  readonly epochs: KnownEpochs;
   readonly #seals: Seals;
   readonly #heights: number[];
   /** Heights that a replica delivered in any of its lives. */
@@ -96,6 +95,7 @@ export class Cluster {
     operators: withOperators = false,
     history = true,
     Replica = SimReplica,
+    diskOf,
   }: ClusterOptions = {}) {
     const setting = settingOf(memberCount, parameters, { realSignatures, protocol, operators: withOperators });
     const { genesis } = setting;
@@ -110,10 +110,10 @@ export class Cluster {
     this.dice = new Dice(seed);
     this.#hasHistory = history;
     const crypto: Crypto = realSignatures ? native : standInCrypto;
-    this.#epochs = new KnownEpochs(crypto, realSignatures ? new SeenSignatures(SEEN_MAX) : undefined);
-    this.#epochs.know(genesisEpoch(native.sha256, genesis));
+    this.epochs = new KnownEpochs(crypto, realSignatures ? new SeenSignatures(SEEN_MAX) : undefined);
+    this.epochs.know(genesisEpoch(native.sha256, genesis));
     this.#seals = new Seals({
-      epochs: this.#epochs,
+      epochs: this.epochs,
       chainId: genesis.chainId,
       isReal: realSignatures,
       keys,
@@ -122,7 +122,7 @@ export class Cluster {
         if (history) this.refusals.push({ at, from, code, kind });
       },
     });
-    const contextOf = (epoch: number) => this.#epochs.contextOf(epoch);
+    const contextOf = (epoch: number) => this.epochs.contextOf(epoch);
     this.checks = new Checks(contextOf, n, (id) => {
       const { guard, disk } = this.nodes[id]!;
       const { marks, lock } = guard.durable;
@@ -143,17 +143,18 @@ export class Cluster {
         frameOf: (signed) => this.frameOf(signed),
       },
     });
-    const surroundings = this.#surroundings(seedOf(seed, 2));
+    const surroundings = { ...this.#surroundings(seedOf(seed, 2)), diskOf };
     this.nodes = keys.map((_, id) => new Replica(asReplicaId(id), surroundings));
     // What it does is nobody's business but its peers'.
-    const apart = { ...surroundings, observe: () => {}, followed: () => {}, strikes: () => false };
+    const signing = this.#seals.among((id) => this.hosts.second(id)).surroundings;
+    const apart = { ...surroundings, ...signing, observe: () => {}, followed: () => {}, strikes: () => false };
     this.hosts = new Hosts(this.nodes, (id) => new Replica(id, apart));
     for (const { id } of this.nodes) this.boot(id);
   }
 
   /** A key that a replica will have. */
   bringKey(key: SimulationKey): void {
-    this.#epochs.bringKey(key);
+    this.epochs.bringKey(key);
   }
 
   /** The key of a node in its epoch. */
@@ -167,14 +168,11 @@ export class Cluster {
       timeline: this.timeline,
       genesis: this.genesis,
       writeMs: (id) => diskDice[id]!.between(...this.faults.writeMs) + this.slowMs(id),
-      sign: (id, message, payload, bytes) => this.#seals.sign(id, message, payload, bytes),
-      heard: ({ epoch }, signed) => this.#epochs.asHeardIn(epoch.epoch, signed),
-      verify: (id, signed) => this.#seals.verified(id, signed),
-      verifyBytes: (id, bytes) => this.#seals.verifiedBytes(id, bytes),
-      signDecided: (id, place) => this.#seals.keyOf(id).sign(decidedSigningBytes(this.genesis.chainId, place)),
+      ...this.#seals.surroundings,
+      heard: ({ epoch }, signed) => this.epochs.asHeardIn(epoch.epoch, signed),
       send: (from, to, signed) => this.#send(from, to, signed),
       answer: (from, to, signed) => this.#answer(from, to, signed),
-      ...servingOf({ nodes: () => this.nodes, network: this.network, epochs: this.#epochs }),
+      ...servingOf({ nodes: () => this.nodes, network: this.network, epochs: this.epochs }),
       counted: ({ id }, signed) => this.byzantine.has(id) || this.rolledBack.has(id) || this.checks.counted(id, signed),
       observe: (replica, ready) => this.#observe(replica, this.#hasHistory ? ready : deserved(this, replica, ready)),
       followed: ({ id }, block) => this.byzantine.has(id) || this.checks.followed(id, block),
@@ -252,7 +250,7 @@ export class Cluster {
 
   #starts(node: SimReplica): void {
     const { id, epoch } = node;
-    this.#epochs.know(epoch);
+    this.epochs.know(epoch);
     if (node.core === null) return; // it observes
     const { height } = node.core.explain();
     this.#heights[id] = height;

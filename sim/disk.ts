@@ -1,5 +1,5 @@
-// The disk of one replica: what a crash leaves is the records of completed writes. The rules are those of storage/ (LOG-6 to LOG-10), without
-// its bytes: the store there waits for promises, and this one answers at once, inside one moment of virtual time.
+// A model of one replica's log (LOG-6 to LOG-10) that answers at once, inside one moment of virtual time. A crash leaves the records of completed
+// writes. real-log.ts holds the model and the real log against each other.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { equalBytes } from '../crypto/bytes.ts';
@@ -13,8 +13,8 @@ import { asHash, asHeight } from '../protocol/types.ts';
 interface StoredCheckpoint {
   readonly place: Bytes;
   readonly certificate: Bytes | null;
-  /** Where the state was taken from peers; null: the block at its height is here. */
-  readonly header: Bytes | null;
+  /** Of the block at its height, which may be gone. */
+  readonly header: Bytes;
 }
 
 interface Sibling {
@@ -104,6 +104,13 @@ export class SimDisk {
     this.floor = sequence;
   }
 
+  /** Returns why a guard with this floor cannot start on this log, or null if it can. */
+  lacks({ sequence }: LogPosition): string | null {
+    if (this.writes < sequence) return `ends at write ${this.writes}, and it has signed upon ${sequence}`;
+    const isGivenUp = sequence > 0 && sequence < this.floor;
+    return isGivenUp ? `gave up what is below write ${this.floor}, and its guard looks for ${sequence}` : null;
+  }
+
   /** One synced batch. */
   write(records: readonly LogRecord[]): void {
     this.writes += 1;
@@ -147,7 +154,7 @@ export class SimDisk {
         return;
       }
       case 'checkpoint':
-        this.checkpoints.set(record.height, { ...record, header: this.checkpoints.get(record.height)?.header ?? null });
+        this.checkpoints.set(record.height, { ...record, header: this.headerAt(record.height) });
         if (record.certificate !== null) this.#becameStable(record.height);
         return;
       case 'reset-to-checkpoint':
@@ -217,7 +224,7 @@ export class SimDisk {
       const bytes = headersOnly === true ? { header: found.header, body: NO_BYTES } : found;
       size += bytes.header.length + bytes.body.length + (decided.certificate?.length ?? 0);
       if (size > bytesMax && blocks.length > 0) break;
-      blocks.push({ ...decided, height: asHeight(at), bytes });
+      blocks.push({ height: asHeight(at), hash: decided.hash, certificate: decided.certificate, bytes });
     }
     const last = blocks.findLastIndex(({ certificate }) => certificate !== null);
     return { blocks: toCertificate === true && last >= 0 ? blocks.slice(0, last + 1) : blocks };
@@ -227,7 +234,12 @@ export class SimDisk {
     const stored = this.checkpoints.get(height);
     if (stored === undefined) return undefined;
     const header = this.headerAt(height);
-    return { ...stored, height, header: header.length === 0 ? null : header };
+    return {
+      height,
+      place: stored.place,
+      certificate: stored.certificate,
+      header: header.length === 0 ? null : header,
+    };
   }
 
   readStateChunk(height: Height, chunk: number): Bytes {

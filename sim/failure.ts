@@ -25,6 +25,9 @@ export const CHECKS = [
   'heads-agree',
   'slow-primary-is-replaced',
   'silence-is-known',
+  'keeps-ordering',
+  'old-keys-prove-nothing',
+  'real-log-agrees',
 ] as const;
 export type CheckName = (typeof CHECKS)[number];
 

@@ -22,6 +22,8 @@ export type Fault = Timed &
     | { readonly kind: 'partition'; readonly side: readonly number[] }
     /** What the side says does not arrive elsewhere; what the others say does. */
     | { readonly kind: 'one-way-partition'; readonly side: readonly number[] }
+    /** On the links of these replicas, whatever is larger than a vote is lost. */
+    | { readonly kind: 'narrow-path'; readonly side: readonly number[] }
     | { readonly kind: 'isolation'; readonly node: number }
     /**
      * Down from then on; at a point of a write: at the first one from `at` on, or never. 'primary': whoever leads the latest view then,
@@ -45,6 +47,8 @@ export type Fault = Timed &
     | { readonly kind: 'slow-primary'; readonly dawdling: Dawdling }
     /** In an adversary's hand, with its key. */
     | { readonly kind: 'liar'; readonly node: number }
+    /** A liar that leads nothing, votes for nothing, and asks for later views alone. */
+    | { readonly kind: 'shirker'; readonly node: number }
     /** No fault: whoever leads is asked to give its place away, as an operator does who takes it away. */
     | { readonly kind: 'hand-over' }
     /** No fault: the operators hand in a change of the epoch (changes.ts). */
@@ -80,7 +84,15 @@ export type ForgettingFault = Timed & Forgetting;
 export type FaultKind = Fault['kind'];
 
 const FORGETTING = ['amnesia', 'lost-log', 'rollback'] as const;
-type Special = 'liar' | 'wrong-clocks' | 'slow-link' | 'twin' | 'change' | 'hand-over' | (typeof FORGETTING)[number];
+type Special =
+  | 'liar'
+  | 'shirker'
+  | 'wrong-clocks'
+  | 'slow-link'
+  | 'twin'
+  | 'change'
+  | 'hand-over'
+  | (typeof FORGETTING)[number];
 
 /** Kinds that a seed draws from, with how often they come in a minute where they are on. */
 const SWARM: Readonly<Record<Exclude<FaultKind, Special | LateKind>, readonly [number, number]>> = {
@@ -106,8 +118,9 @@ const SWARM: Readonly<Record<Exclude<FaultKind, Special | LateKind>, readonly [n
 const LATE_SWARM: Readonly<Record<LateKind, readonly [number, number]>> = {
   'disk-stall': [1, 8],
   'slow-primary': [1, 6],
+  'narrow-path': [1, 8],
 };
-type LateKind = 'disk-stall' | 'slow-primary';
+type LateKind = 'disk-stall' | 'slow-primary' | 'narrow-path';
 
 const HAND_OVERS_PER_MINUTE = [1, 30] as const;
 
@@ -121,6 +134,8 @@ const CRASH_POINTS: readonly (CrashPoint | 'now')[] = [
   'guard-written',
   'spoken',
 ];
+
+const idsOf = (n: number): number[] => Array.from({ length: n }, (_, id) => id);
 
 export interface Swarm {
   readonly n: number;
@@ -149,28 +164,20 @@ export function drawFaults(dice: Dice, { n, f, ms, foreverAt = ms, liars = true 
       faults.push(drawOne(kind, { at, lasts }, { dice, n, strength }));
     }
   }
-  const broken = dice.shuffled(Array.from({ length: n }, (_, id) => id)).slice(0, dice.between(0, f));
+  const broken = dice.shuffled(idsOf(n)).slice(0, dice.between(0, f));
   const lies = dice.chance(0.3) && liars;
   for (const node of broken) faults.push(...drawForEver(dice, { node, ms: foreverAt, lies, n }));
-  for (const kind of ['disk-stall', 'slow-primary'] as const)
+  for (const kind of ['disk-stall', 'slow-primary', 'narrow-path'] as const)
     if (dice.chance(0.3)) faults.push(...drawLate(kind, dice, { n, ms }));
   return faults.sort((a, b) => a.at - b.at);
 }
 
-/**
- * Lost memories and second hosts, for a life with these other faults; they have dice of their own.
- * @param hosts whether there may be second hosts
- */
-export function drawForgetting(
-  dice: Dice,
-  { n, f, ms }: Swarm,
-  others: readonly Fault[],
-  { hosts }: { readonly hosts: boolean } = { hosts: true },
-): Fault[] {
-  const all = Array.from({ length: n }, (_, id) => id);
+/** Lost memories and second hosts, for a life with these other faults; they have dice of their own. */
+export function drawForgetting(dice: Dice, { n, f, ms }: Swarm, others: readonly Fault[]): Fault[] {
+  const all = idsOf(n);
   const broken = brokenForEver(others, n);
   const faults: Fault[] = [];
-  if (hosts && broken.size < f && dice.chance(0.15)) {
+  if (broken.size < f && dice.chance(0.15)) {
     const node = dice.pick(all.filter((id) => !broken.has(id)));
     faults.push({ kind: 'twin', at: dice.between(100, ms - 1), lasts: null, node });
     broken.add(node);
@@ -215,7 +222,7 @@ export function drawHandOvers(dice: Dice, ms: number): Fault[] {
  */
 export function drawWrongClocks(dice: Dice, { n, ms }: Pick<Swarm, 'n' | 'ms'>): Fault[] {
   if (!dice.chance(0.25)) return [];
-  const all = Array.from({ length: n }, (_, id) => id);
+  const all = idsOf(n);
   const side = dice.shuffled(all).slice(0, dice.pick([1, dice.between(1, n), n]));
   const at = dice.between(0, ms >> 2);
   const lasts = dice.between(ms >> 2, ms >> 1);
@@ -231,6 +238,25 @@ export function drawWrongClocks(dice: Dice, { n, ms }: Pick<Swarm, 'n' | 'ms'>):
   return faults.filter(({ at }) => at + 20 <= ms);
 }
 
+/** Trouble on all links that follows the other faults, and lasts so long. If there is room for a liar, one is left when the trouble ends. */
+export function drawLongTrouble(
+  dice: Dice,
+  { n, f, ms, liars }: Swarm,
+  lasts: number,
+  others: readonly Fault[],
+): Fault[] {
+  const timed = { at: ms, lasts };
+  const trouble = dice.pick<Fault>([
+    { kind: 'narrow-path', ...timed, side: idsOf(n) },
+    { kind: 'loss', ...timed, rate: 0.5 + 0.4 * dice.next() },
+    { kind: 'delay', ...timed, meanMs: dice.between(500, 4_000) },
+  ]);
+  const broken = brokenForEver(others, n);
+  if (liars === false || broken.size >= f) return [trouble];
+  const node = dice.pick(idsOf(n).filter((id) => !broken.has(id)));
+  return [trouble, { kind: 'shirker', at: ms + lasts, lasts: null, node }];
+}
+
 function drawLate(kind: LateKind, dice: Dice, { n, ms }: { n: number; ms: number }): Fault[] {
   const [low, high] = LATE_SWARM[kind];
   const count = Math.max(1, Math.round((dice.between(low, high) * ms) / 60_000));
@@ -239,6 +265,7 @@ function drawLate(kind: LateKind, dice: Dice, { n, ms }: { n: number; ms: number
     const at = dice.between(100, ms - 1);
     const timed = { at, lasts: Math.min(1 + dice.exponential(lastsMs), ms - at) };
     if (kind === 'disk-stall') return { kind, ...timed, node: dice.between(0, n - 1) };
+    if (kind === 'narrow-path') return { kind, ...timed, side: dice.shuffled(idsOf(n)).slice(0, dice.between(1, n)) };
     return { kind, ...timed, dawdling: drawDawdling(dice) };
   });
 }
@@ -255,7 +282,7 @@ function drawOne(
   { dice, n, strength }: { dice: Dice; n: number; strength: number },
 ): Fault {
   const node = () => dice.between(0, n - 1);
-  const side = () => dice.shuffled(Array.from({ length: n }, (_, id) => id)).slice(0, dice.between(1, n - 1));
+  const side = () => dice.shuffled(idsOf(n)).slice(0, dice.between(1, n - 1));
   const interrupted = (): Interrupted => ({
     log: dice.chance(0.5) ? 'lost' : 'kept',
     guard: dice.chance(0.5) ? 'lost' : 'kept',
@@ -316,7 +343,7 @@ function drawForEver(
     case 'mute':
       return [{ kind: 'one-way-partition', ...timed, side: [node] }];
     case 'deaf': {
-      const side = Array.from({ length: n }, (_, id) => id).filter((id) => id !== node);
+      const side = idsOf(n).filter((id) => id !== node);
       return [{ kind: 'one-way-partition', ...timed, side }];
     }
     case 'slow':
@@ -365,6 +392,10 @@ function what(fault: Fault): string {
       return `partition, on one side ${names(fault.side)},`;
     case 'one-way-partition':
       return `nobody else hears ${names(fault.side)}`;
+    case 'narrow-path':
+      return `links of ${names(fault.side)} lose what is larger than a vote`;
+    case 'shirker':
+      return `node-${fault.node} only asks for later views`;
     case 'isolation':
       return `node-${fault.node} alone`;
     case 'crash': {

@@ -41,6 +41,10 @@ export class Hosts {
     return [first, second.replica].filter((_, i) => second.reaches(other, i === 0 ? 'first' : 'second'));
   }
 
+  second(id: number): SimReplica | undefined {
+    return this.#seconds.get(id)?.replica;
+  }
+
   /** A second one with an empty disk, not yet started. */
   add(id: ReplicaId, reaches: Reaches): SimReplica {
     return this.#add(id, reaches, new Set());

@@ -9,6 +9,7 @@ import type { Fault, ForgettingFault } from './faults.ts';
 import { describeFault } from './faults.ts';
 import { Memories } from './memories.ts';
 import type { Weather } from './network.ts';
+import { shirk } from './progress.ts';
 import { Dice, seedOf } from './random.ts';
 import type { CrashPoint, SimReplica } from './replica.ts';
 
@@ -90,6 +91,8 @@ export class Injector {
         if (fault.unheardMs > 0 && this.#memories.hasRoom(fault.node)) this.#silence(fault);
         else this.#forget(fault);
         break;
+      case 'shirker':
+        return shirk(cluster, fault.node);
       case 'twin':
         return this.#runTwice(fault.node);
       case 'stall': {
@@ -179,7 +182,7 @@ export class Injector {
     const step = () => {
       move(dice.pick(peers));
       this.#bootUnlessKept(id);
-      if (second.core === null) cluster.boot(id, second);
+      if (!second.isUp) cluster.boot(id, second);
       cluster.after(100 + dice.exponential(2_000), step);
     };
     cluster.after(100 + dice.exponential(2_000), step);
@@ -256,7 +259,7 @@ export class Injector {
 
   #weatherOf(from: number, to: number): Weather {
     const missing = { loss: 1, duplication: 1, corruption: 1 };
-    let [cut, clogged, reorder, delayMs] = [false, false, false, 0];
+    let [cut, clogged, reorder, narrow, delayMs] = [false, false, false, false, 0];
     for (const fault of this.#active) {
       switch (fault.kind) {
         case 'loss':
@@ -285,6 +288,9 @@ export class Injector {
         case 'one-way-partition':
           cut ||= fault.side.includes(from) && !fault.side.includes(to);
           break;
+        case 'narrow-path':
+          narrow ||= fault.side.includes(from) || fault.side.includes(to);
+          break;
         case 'isolation':
           cut ||= fault.node === from || fault.node === to;
           break;
@@ -298,6 +304,6 @@ export class Injector {
       }
     }
     const { loss, duplication, corruption } = missing;
-    return { cut, clogged, reorder, delayMs, loss: 1 - loss, repeat: 1 - duplication, corrupt: 1 - corruption };
+    return { cut, clogged, reorder, narrow, delayMs, loss: 1 - loss, repeat: 1 - duplication, corrupt: 1 - corruption };
   }
 }

@@ -17,14 +17,17 @@ import { brokenForEver } from './faults.ts';
 import { fillWhileQuiet } from './fillers.ts';
 import { Injector } from './injector.ts';
 import { nodeOf } from './membership.ts';
+import { tryOldKeys } from './old-keys.ts';
 import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type PlanOptions } from './plan.ts';
+import { holdProgress } from './progress.ts';
 import { Dice, seedOf } from './random.ts';
 import { Reader } from './readers.ts';
 import type { SimReplica } from './replica.ts';
 import { keyPair, standInKey } from './signatures.ts';
+import type { Surroundings } from './surroundings.ts';
 import { holdTurnout } from './turnout.ts';
 
-export interface LifeOptions extends PlanOptions {
+export interface LifeOptions extends PlanOptions, Pick<Surroundings, 'diskOf'> {
   /** Numbers of the faults that happen; null: all that were drawn. */
   readonly only?: readonly number[] | null;
   /** Called with each line of a readable trace. */
@@ -79,6 +82,9 @@ const HEADS_AGREE_MS_MAX = 60_000;
 const SETTLE_MS = 2_000;
 /** A slow primary leads for so many times the lateness that is held against it before it is given up (two timeouts at first), at most. */
 const PACE_PATIENCES = 2.5;
+/** Clients that always have a small bundle waiting, or soon. */
+const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 50_000 };
+
 /** The same condition, reckoned anew only where some replica has moved since: it depends on nothing else. */
 function lookedAtMoves(cluster: Cluster, condition: () => boolean): () => boolean {
   let [seen, held] = [-1, false];
@@ -115,6 +121,7 @@ class Life {
       parameters,
       realSignatures,
       history: false,
+      diskOf: options.diskOf,
       ...(Replica === undefined ? {} : { Replica }),
     });
     if (onLine !== undefined) this.#cluster.trace.sink = onLine;
@@ -181,7 +188,7 @@ class Life {
       for (const client of [...clients, ...readers]) client.stop();
     };
     fillWhileQuiet(cluster, realSignatures ? keyPair : standInKey);
-    cluster.run(ms);
+    cluster.run(ms + this.#plan.troubleMs);
     injector.heal();
     cluster.remark('the safety phase is over');
     const since = cluster.now;
@@ -211,6 +218,12 @@ class Life {
     if (!cluster.until(agree, HEADS_AGREE_MS_MAX))
       fail('heads-agree', `healed replicas stay apart for ${HEADS_AGREE_MS_MAX / 1000} s; ${this.#standing(healed())}`);
     for (const id of healed()) cluster.checks.atEnd(cluster.nodes[id]!.id, cluster.height(id));
+    tryOldKeys(cluster, new Dice(seedOf(seed, 203)));
+    if (this.#plan.watchesProgress) {
+      const steady = this.#clients('steady', { ...this.#plan.habits, ...STEADY });
+      holdProgress(cluster, healed());
+      for (const client of steady) client.stop();
+    }
     const brokenMembers = changes.members.filter((id) => broken.has(id)).length;
     const { dawdling } = this.#plan;
     const hasRoom =

@@ -35,11 +35,25 @@ export interface Weather {
   /** The mean of an exponential delay on top; 0: none. */
   readonly delayMs: number;
   readonly reorder: boolean;
+  /** A message that is much larger than a vote is lost, as on a path with a wrong MTU. */
+  readonly narrow: boolean;
 }
-export const fair: Weather = { cut: false, clogged: false, loss: 0, repeat: 0, corrupt: 0, delayMs: 0, reorder: false };
+export const fair: Weather = {
+  cut: false,
+  clogged: false,
+  loss: 0,
+  repeat: 0,
+  corrupt: 0,
+  delayMs: 0,
+  reorder: false,
+  narrow: false,
+};
 
 /** Messages on their way on one link, at most: beyond it they are lost, as from a full send queue. */
 export const LINK_MESSAGES_MAX = 4096;
+
+/** The largest payload that passes a narrow path: a vote or a status does, a header does not. */
+const NARROW_BYTES_MAX = 200;
 
 interface Link {
   readonly from: ReplicaId;
@@ -115,6 +129,7 @@ export class Network {
     const link = this.#links[from]![to]!;
     const { dice, weather } = link;
     const { loss, repeat } = this.faults;
+    if (weather.narrow && signed.payload.length > NARROW_BYTES_MAX) return;
     if ((loss > 0 && dice.chance(loss)) || (weather.loss > 0 && dice.chance(weather.loss))) return;
     this.#carry(link, signed);
     if ((repeat > 0 && dice.chance(repeat)) || (weather.repeat > 0 && dice.chance(weather.repeat)))

@@ -3,8 +3,9 @@
 import type { GenesisDocument } from '../protocol/genesis.ts';
 import type { Protocol } from '../protocol/modes.ts';
 import type { SimReplica } from './replica.ts';
+import type { Surroundings } from './surroundings.ts';
 
-export interface ClusterOptions {
+export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
   /** 4 to 128; 3 to 128 where members are trusted. Default: 4. */
   readonly n?: number;
   /** Nodes beyond the first n, which are no members and observe. Default: none. */

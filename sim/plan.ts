@@ -8,7 +8,7 @@ import { drawChanges, withChanges } from './changes.ts';
 import type { Habits } from './clients.ts';
 import type { Dawdling } from './dawdler.ts';
 import type { Fault, Swarm } from './faults.ts';
-import { drawFaults, drawForgetting, drawHandOvers, drawWrongClocks } from './faults.ts';
+import { drawFaults, drawForgetting, drawHandOvers, drawLongTrouble, drawWrongClocks } from './faults.ts';
 import type { Faults } from './network.ts';
 import { Dice, seedOf } from './random.ts';
 
@@ -47,6 +47,10 @@ export interface Plan {
   readonly dawdling: Dawdling | null;
   /** Whether clients fall silent before the last quarantine has ended. */
   readonly endsQuietly: boolean;
+  /** How long the network is bad after the other faults, in milliseconds; mostly 0. */
+  readonly troubleMs: number;
+  /** Whether the run goes on after recovery, to see that the chain does not stand still again. */
+  readonly watchesProgress: boolean;
   /** All of them, then changes of the epoch, then hand-overs, then wrong clocks; their places in this list are their numbers. */
   readonly faults: readonly Fault[];
 }
@@ -69,6 +73,8 @@ const FILLS_WINDOWS: Partial<Habits> = {
   bytesMax: 48 << 10,
   sessionBundles: 1_000_000,
 };
+/** One seed in so many has trouble that lasts minutes. */
+const LONG_TROUBLE_ONE_IN = 20;
 /** One seed in so many has real signatures. */
 const REAL_SIGNATURES_ONE_IN = 16;
 
@@ -89,16 +95,19 @@ export function drawPlan({
   const retain = dice.pick([8, 32, Number.POSITIVE_INFINITY]);
   const changesDrawn = drawChanges(new Dice(seedOf(seed, 104)), { ms, wanted: changes });
   const validFor = dice.pick([100, 50_000, 50_000]);
+  const trouble = new Dice(seedOf(seed, 110));
+  const troubleMs = trouble.chance(1 / LONG_TROUBLE_ONE_IN) ? trouble.between(60_000, 180_000) : 0;
   const swarm: Swarm = {
     n: size,
     f,
     ms,
     liars: lies,
-    ...(protocol === 'cheap-paxos' ? { foreverAt: ms + MAINS_WELL_MS } : {}),
+    ...(protocol === 'cheap-paxos' ? { foreverAt: ms + troubleMs + MAINS_WELL_MS } : {}),
   };
   const faults = drawFaults(new Dice(seedOf(seed, 101)), swarm);
+  if (troubleMs > 0) faults.push(...drawLongTrouble(trouble, swarm, troubleMs, faults));
   const operators = changesDrawn.length > 0;
-  const window = drawWideWindow(new Dice(seedOf(seed, 107)));
+  const window = drawWideWindow(new Dice(seedOf(seed, 109)));
   const reading = new Dice(seedOf(seed, 105));
   const readEveryMs = lies || reading.chance(0.5) ? null : reading.pick([20, 100, 500]);
   // A lease is of Multi-Paxos alone, and an epoch of another protocol may follow where there are operators.
@@ -106,7 +115,7 @@ export function drawPlan({
   // Where members come and go, four may be left, who bear one.
   const forgetful = operators ? { ...swarm, f: Math.min(f, FORGETFUL_WITH_CHANGES_MAX) } : swarm;
   // Where members are trusted, whoever loses a memory starts no more (CFT-R-1).
-  if (lies) faults.push(...drawForgetting(new Dice(seedOf(seed, 103)), forgetful, faults, { hosts: !operators }));
+  if (lies) faults.push(...drawForgetting(new Dice(seedOf(seed, 103)), forgetful, faults));
   return {
     n: size,
     f,
@@ -140,6 +149,8 @@ export function drawPlan({
     // A member that is trusted does not hold back on purpose.
     dawdling: lies ? drawTrial(new Dice(seedOf(seed, 102))) : null,
     endsQuietly: lies && new Dice(seedOf(seed, 108)).chance(0.5),
+    troubleMs,
+    watchesProgress: troubleMs > 0 || trouble.chance(1 / 8),
     operators,
     faults: [
       ...withChanges(

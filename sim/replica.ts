@@ -54,7 +54,7 @@ export class SimReplica {
   member: ReplicaId | null;
   /** In this epoch or an earlier one. */
   wasMember = false;
-  readonly disk = new SimDisk();
+  readonly disk: SimDisk;
   /** Of its key in this epoch, or of the last one that it had. */
   guard: SimGuard;
   readonly keyring: Keyring;
@@ -92,6 +92,7 @@ export class SimReplica {
   constructor(id: ReplicaId, world: Surroundings) {
     this.id = id;
     this.world = world;
+    this.disk = world.diskOf?.(id, world) ?? new SimDisk();
     const { genesis, timeline } = world;
     this.epoch = genesisEpoch(native.sha256, genesis);
     this.member = memberIn(this.epoch, id);
@@ -128,16 +129,8 @@ export class SimReplica {
     // [EPO-19] Its marks have seen a later epoch than the log that is left: it follows to where it was.
     if (this.member === null || this.keyring.isAhead(this.epoch.epoch)) return this.#observe();
     this.guard.open(this.epoch.epoch);
-    if (this.disk.writes < this.guard.floor.sequence)
-      fail(
-        'durable-before-spoken',
-        `the log of node-${this.id} ends at write ${this.disk.writes}, and it has signed upon ${this.guard.floor.sequence}`,
-      );
-    if (this.guard.floor.sequence > 0 && this.guard.floor.sequence < this.disk.floor)
-      fail(
-        'durable-before-spoken',
-        `the log of node-${this.id} gave up what is below write ${this.disk.floor}, and its guard looks for ${this.guard.floor.sequence}`,
-      );
+    const lack = this.disk.lacks(this.guard.floor);
+    if (lack !== null) fail('durable-before-spoken', `the log of node-${this.id} ${lack}`);
     const quarantine = this.#quarantine(log);
     const guard = this.guard.recovery;
     if (inherited === null || quarantine !== null) this.core = this.makeCore({ log, quarantine, guard });

@@ -3,6 +3,7 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
+import { decidedSigningBytes } from '../protocol/certificate.ts';
 import { decodeFrame, encodeFrame, encodePayload, isRefusal } from '../protocol/codec.ts';
 import type { ReplicaMessage, Signed, Verified } from '../protocol/messages.ts';
 import { asVerified } from '../protocol/messages.ts';
@@ -13,6 +14,7 @@ import type { KnownEpochs } from './epochs.ts';
 import type { SimReplica } from './replica.ts';
 import { sealed } from './sealed.ts';
 import { PLAIN_KINDS } from './signatures.ts';
+import type { Surroundings } from './surroundings.ts';
 
 export interface SealsOptions {
   readonly epochs: KnownEpochs;
@@ -30,6 +32,20 @@ export class Seals {
 
   constructor(options: SealsOptions) {
     this.#options = options;
+  }
+
+  /** Returns the seals of other hosts with the same names: each host signs and checks in its own epoch. */
+  among(hostOf: SealsOptions['nodeOf']): Seals {
+    return new Seals({ ...this.#options, nodeOf: (id) => hostOf(id) ?? this.#options.nodeOf(id) });
+  }
+
+  get surroundings(): Pick<Surroundings, 'sign' | 'verify' | 'verifyBytes' | 'signDecided'> {
+    return {
+      sign: (id, message, payload, bytes) => this.sign(id, message, payload, bytes),
+      verify: (id, signed) => this.verified(id, signed),
+      verifyBytes: (id, bytes) => this.verifiedBytes(id, bytes),
+      signDecided: (id, place) => this.keyOf(id).sign(decidedSigningBytes(this.#options.chainId, place)),
+    };
   }
 
   /** The key of a node in its epoch. */

@@ -2,8 +2,8 @@
 // left out, then ever smaller pieces; what fails in the same way without them did not need them.
 
 import type { Failure, LifeOptions, Outcome } from './life.ts';
-import { live } from './life.ts';
 import { drawPlan } from './plan.ts';
+import { liveWithLog } from './real-log.ts';
 
 export interface Shrunk {
   /** Numbers of the faults that are left; they are needed, one by one, unless the runs ran out. */
@@ -15,12 +15,16 @@ export interface Shrunk {
 
 export interface ShrinkOptions {
   readonly runsMax: number;
-  readonly run?: (options: LifeOptions) => Outcome;
+  readonly run?: (options: LifeOptions) => Outcome | Promise<Outcome>;
   readonly onRun?: (runs: number, faults: number) => void;
 }
 
 /** @param failure of the life with these options; another failure does not count as the same */
-export function shrink(options: LifeOptions, failure: Failure, { runsMax, run = live, onRun }: ShrinkOptions): Shrunk {
+export async function shrink(
+  options: LifeOptions,
+  failure: Failure,
+  { runsMax, run = liveWithLog, onRun }: ShrinkOptions,
+): Promise<Shrunk> {
   const of = drawPlan(options).faults.length;
   let faults: readonly number[] = options.only ?? Array.from({ length: of }, (_, number) => number);
   let last = failure;
@@ -29,7 +33,7 @@ export function shrink(options: LifeOptions, failure: Failure, { runsMax, run = 
     let hasShrunk = false;
     for (let from = 0; from < faults.length && runs < runsMax; ) {
       const fewer = [...faults.slice(0, from), ...faults.slice(from + size)];
-      const { failure: found } = run({ ...options, only: fewer });
+      const { failure: found } = await run({ ...options, only: fewer });
       runs += 1;
       onRun?.(runs, fewer.length);
       if (found === null || found.check !== failure.check) {

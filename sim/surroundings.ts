@@ -8,6 +8,7 @@ import type { CertifiedState } from '../protocol/epoch/observer.ts';
 import type { Genesis } from '../protocol/genesis.ts';
 import type { CertifiedBlock, ReplicaMessage, ReplicaPledge, Signed, Verified } from '../protocol/messages.ts';
 import type { ReplicaId } from '../protocol/types.ts';
+import type { SimDisk } from './disk.ts';
 import type { SimReplica } from './replica.ts';
 import type { Timeline } from './timeline.ts';
 
@@ -15,6 +16,8 @@ import type { Timeline } from './timeline.ts';
 export interface Surroundings {
   readonly timeline: Timeline;
   readonly genesis: Genesis;
+  /** Returns an empty disk. Default: a plain SimDisk. */
+  readonly diskOf?: ((replica: ReplicaId, world: Surroundings) => SimDisk) | undefined;
   /** In milliseconds, a new draw for each write. */
   writeMs(replica: ReplicaId): number;
   /** `payload`: of the message, if it is encoded already. `bytes`: what the guard lets the replica sign. */

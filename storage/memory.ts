@@ -73,6 +73,14 @@ export class MemoryDisk {
     this.commit(interrupted === 'kept' ? ops : ops.slice(0, ops.length >> 1), true);
   }
 
+  /** Returns a disk of its own with the same keys and values, and without faults. */
+  copy(): MemoryDisk {
+    const copy = new MemoryDisk();
+    for (const { values } of this.#columns.values())
+      for (const { key, value } of values.values()) copy.#set(key, value);
+    return copy;
+  }
+
   /** Durable batches vanish without a word, newest first: a write-ahead log cut or deleted. At most 64. */
   loseLast(batches: number): void {
     for (let i = 0; i < batches && this.#undo.length > 0; i++) this.#takeBack();

@@ -10,6 +10,7 @@ import { CheckFailure } from '../sim/checks.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { live } from '../sim/life.ts';
+import { fair } from '../sim/network.ts';
 import { SimReplica } from '../sim/replica.ts';
 import { settingOf } from '../sim/setting.ts';
 import { livesFromSeeds, plantedBugsAreCaught } from './family-lives.ts';
@@ -250,16 +251,8 @@ t.test('CHP-4: above the floor of its ballot all of a working set must accept', 
   const leader = cluster.primary;
   const [a, b] = mains.filter((id) => id !== leader);
   // Two of three mains accept: that is no majority of five, and not the whole set.
-  cluster.setWeather(b!, leader, {
-    cut: true,
-    clogged: false,
-    loss: 0,
-    repeat: 0,
-    corrupt: 0,
-    delayMs: 0,
-    reorder: false,
-  });
-  cluster.setWeather(b!, a!, { cut: true, clogged: false, loss: 0, repeat: 0, corrupt: 0, delayMs: 0, reorder: false });
+  cluster.setWeather(b!, leader, { ...fair, cut: true });
+  cluster.setWeather(b!, a!, { ...fair, cut: true });
   const bundle = client.bundle([Buffer.from('two of three')]);
   cluster.submit(leader, bundle);
   cluster.run(T / 2);

@@ -4,7 +4,7 @@ import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { inclusionProof, leafHash } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import { type SimulationKey, simulationKey } from '../keys/simulation-key.ts';
-import { type Block, logLeafData } from '../protocol/block.ts';
+import type { Block } from '../protocol/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../protocol/bundle.ts';
 import { type Certificate, voteSigningBytes } from '../protocol/certificate.ts';
 import { decodeBundle, encodeBundlePayload } from '../protocol/codec.ts';
@@ -30,6 +30,7 @@ import {
   genesisOf,
   joinSigningBytes,
 } from '../protocol/verify.ts';
+import { placeIn } from '../sim/old-keys.ts';
 
 export const { sha256 } = native;
 export const start = 1_700_000_000_000;
@@ -270,9 +271,10 @@ export class EpochWorld {
   placeAt(height: number, known: number = this.epoch.epoch): Place | null {
     const end = this.documents[this.blocks[height - 1]!.epoch.epoch + 1];
     if (end === undefined || end.epoch > known || end.start.height === height) return null;
-    const leaves = this.blocks.slice(0, end.start.height).map(({ block }) => logLeafData(block.header));
-    const hashes = leaves.map((leaf) => leafHash(sha256, leaf));
-    return { nextLeaf: leaves[height]!, path: inclusionProof(sha256, hashes, height).map(asHash) };
+    return placeIn(
+      this.blocks.slice(0, end.start.height).map(({ block }) => block.header),
+      height,
+    );
   }
 
   /** The links of every epoch that has ended, as bytes. */

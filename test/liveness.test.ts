@@ -4,6 +4,7 @@ import t from 'tap';
 import type { Cluster } from '../sim/cluster.ts';
 import type { Faults } from '../sim/network.ts';
 import { fair } from '../sim/network.ts';
+import { shirk } from '../sim/progress.ts';
 import { begin, boundsOf, everywhere, orders, others, started, text, views } from './cluster-world.ts';
 import { heard, Solo, T, viewChange, vote } from './solo.ts';
 
@@ -17,23 +18,12 @@ const areTogether = (cluster: Cluster, ids: readonly number[]) =>
   new Set(views(cluster, ids)).size === 1 && ids.every((id) => explain(cluster, id).phase === 'idle');
 
 const LARGE: readonly string[] = ['new-view', 'pre-prepare', 'forward', 'blocks', 'block-data'];
-const LED: readonly string[] = ['new-view', 'pre-prepare', 'prepare', 'commit', 'view-change'];
 
 /** For so long nothing large arrives, so that every view fails. */
 function plague(cluster: Cluster, ms: number): void {
   cluster.tamper = (_, __, message) => (LARGE.includes(message.kind) ? null : message);
   cluster.run(ms);
   cluster.tamper = null;
-}
-
-/** From now on it leads nothing, votes for nothing, and says that it waits for a view that is far away. */
-function shirks(cluster: Cluster, liar: number): void {
-  cluster.byzantine.add(liar);
-  cluster.tamper = (from, _, message) => {
-    if (from !== liar) return message;
-    if (message.kind === 'status') return { ...message, view: (message.view + 1_000_000) as never, active: false };
-    return LED.includes(message.kind) ? null : message;
-  };
 }
 
 t.test(
@@ -54,7 +44,7 @@ t.test(
       work();
       cluster.run(2 * T);
       plague(cluster, troubleMs);
-      shirks(cluster, liar);
+      shirk(cluster, liar);
       const top = () => Math.max(...ids.map((id) => cluster.height(id)));
       const healed = top();
       const longest = Math.max(...timeouts(cluster, ids));
@@ -121,7 +111,7 @@ t.test('PBFT-VC-4: if every round takes several T, the timeouts stay as long as 
 
 t.test('PBFT-VC-6: an honest lone replica is followed within 64 T, whatever a liar asks for', async (t) => {
   const { cluster } = begin({ n: 7 });
-  shirks(cluster, 6);
+  shirk(cluster, 6);
   const honest = others(cluster, 6);
   t.ok(
     cluster.until(() => views(cluster, honest).every((view) => view === 1) && areTogether(cluster, honest), 10 * T),

@@ -20,6 +20,7 @@ import { Cluster, calm } from '../sim/cluster.ts';
 import { brokenForEver } from '../sim/faults.ts';
 import type { LifeOptions } from '../sim/life.ts';
 import { live } from '../sim/life.ts';
+import { fair } from '../sim/network.ts';
 import { drawPlan } from '../sim/plan.ts';
 import { shrink } from '../sim/shrink.ts';
 import { keyPair, standInCrypto, standInKey } from '../sim/signatures.ts';
@@ -98,13 +99,13 @@ t.test('the swarm draws all kinds, and never breaks more than f replicas for eve
   }
   const kinds = new Set<string>();
   for (let seed = 1; seed <= 200; seed++) {
-    const { n, faults } = drawPlan(life(seed, { ms: 60_000 }));
+    const { n, faults, troubleMs } = drawPlan(life(seed, { ms: 60_000 }));
     const broken = brokenForEver(faults, n).size;
     if (broken > byzantineQuorums(n).f) t.fail(`seed ${seed}: ${broken} of ${n} are broken for ever`);
     for (const fault of faults) {
       kinds.add(fault.kind);
       const end = fault.lasts === null ? 0 : fault.at + fault.lasts;
-      if (end > 60_000 || fault.at > 60_000) t.fail(`seed ${seed}: a fault lasts into the liveness phase`);
+      if (Math.max(end, fault.at) > 60_000 + troubleMs) t.fail(`seed ${seed}: a fault lasts into the liveness phase`);
     }
   }
   t.same([...kinds].sort(), [
@@ -123,11 +124,13 @@ t.test('the swarm draws all kinds, and never breaks more than f replicas for eve
     'liar',
     'loss',
     'lost-log',
+    'narrow-path',
     'one-way-partition',
     'partition',
     'power-cut',
     'reordering',
     'rollback',
+    'shirker',
     'slow-disk',
     'slow-link',
     'slow-primary',
@@ -151,7 +154,6 @@ t.test('a fault less changes no draw of the others', async (t) => {
 
 t.test('links: clogged ones lose nothing, cut ones everything, and order is kept where it is asked for', async (t) => {
   const cluster = new Cluster({ seed: 4 });
-  const fair = { cut: false, clogged: false, loss: 0, repeat: 0, corrupt: 0, delayMs: 0, reorder: false };
   const heard: number[] = [];
   const { nodes } = cluster;
   const arrive = nodes[1]!.arrive.bind(nodes[1]!);
@@ -248,7 +250,7 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
       decided: asHeight(0),
     });
     nodes[0]!.guard.settle();
-    nodes[0]!.disk.checkpoints.set(64, { place: digest, certificate: null, header: null });
+    nodes[0]!.disk.checkpoints.set(64, { place: digest, certificate: null, header: new Uint8Array(0) });
     checks[first](a, cluster.sign(a, { ...vote, stateDigest: hash }));
     checks.said(a, cluster.sign(a, { ...vote, stateDigest: asHash(digest) }));
   };
@@ -303,7 +305,7 @@ t.test('a failure is made small: every fault that is left is needed', async (t) 
   const options = life(caught.seed, { ms: 20_000, realSignatures: false });
   const run = (more: LifeOptions) => liveWith(bug, more);
   const failure = caught.outcome.failure!; // it was caught
-  const shrunk = shrink(options, failure, { runsMax: 150, run });
+  const shrunk = await shrink(options, failure, { runsMax: 150, run });
   t.ok(shrunk.faults.length < shrunk.of, `${shrunk.faults.length} of ${shrunk.of} faults after ${shrunk.runs} runs`);
   t.equal(run({ ...options, only: shrunk.faults }).failure?.check, failure.check, 'they are enough');
   if (shrunk.runs < 150)

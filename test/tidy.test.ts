@@ -89,7 +89,7 @@ const arrows: Readonly<Record<string, { readonly own: readonly string[]; readonl
   keys: { own: ['protocol', 'crypto'], packages: ['zod'] },
   client: { own: ['protocol', 'crypto', 'keys'], packages: ['ws', 'zod', 'msgpackr'] },
   loop: { own: ['protocol', 'crypto', 'keys'], packages: [] },
-  sim: { own: ['loop', 'protocol', 'crypto', 'keys'], packages: [] },
+  sim: { own: ['loop', 'protocol', 'crypto', 'keys', 'storage'], packages: [] },
 };
 
 t.test('imports follow the arrows', async (t) => {

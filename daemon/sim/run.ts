@@ -6,8 +6,8 @@ import { encodeUtf8 } from '../../crypto/utf8.ts';
 import type { Fault } from '../../sim/faults.ts';
 import { describeFault } from '../../sim/faults.ts';
 import type { Failure, LifeOptions, Outcome } from '../../sim/life.ts';
-import { live } from '../../sim/life.ts';
 import { drawPlan } from '../../sim/plan.ts';
+import { liveWithLog } from '../../sim/real-log.ts';
 import type { Shrunk } from '../../sim/shrink.ts';
 import { shrink } from '../../sim/shrink.ts';
 import type { Totals } from '../../sim/tally.ts';
@@ -82,9 +82,11 @@ export async function runSim(options: SimOptions): Promise<number> {
   progress.end();
   const wallMs = performance.now() - began;
   failures.sort((a, b) => a.seed - b.seed);
-  const found = failures.map((outcome, index) =>
-    findingOf({ ...base, seed: outcome.seed }, outcome, options.shrink && index < FAILURES_SHRUNK_MAX),
-  );
+  const found: Finding[] = [];
+  for (const outcome of failures) {
+    const mayShrink = options.shrink && found.length < FAILURES_SHRUNK_MAX;
+    found.push(await findingOf({ ...base, seed: outcome.seed }, outcome, mayShrink));
+  }
   const simulatedHere = tally.totals.simulatedMs - resumed.simulatedMs;
   await report(options, { totals: tally.totals, wallMs, simulatedHere, found, digest: digestOf(digests) });
   return found.length === 0 ? EXIT.ok : EXIT.failure;
@@ -102,7 +104,7 @@ async function runOne(life: LifeOptions, options: SimOptions): Promise<number> {
   // Straight out: a trace is long, and whoever reads it wants its beginning.
   const onLine = options.trace === true ? (line: string) => void process.stdout.write(`${line}\n`) : undefined;
   const record = options.record === undefined ? null : recordTo(options.record, life);
-  const outcome = live({
+  const outcome = await liveWithLog({
     ...life,
     ...(onLine === undefined ? {} : { onLine }),
     ...(record === null ? {} : { Replica: record.Replica }),
@@ -112,7 +114,7 @@ async function runOne(life: LifeOptions, options: SimOptions): Promise<number> {
   const tally = new Tally();
   tally.add(outcome);
   const mayShrink = options.shrink && options.faults === undefined && options.trace !== true;
-  const found = outcome.failure === null ? [] : [findingOf(life, outcome, mayShrink)];
+  const found = outcome.failure === null ? [] : [await findingOf(life, outcome, mayShrink)];
   await report(options, {
     totals: tally.totals,
     wallMs,
@@ -143,12 +145,12 @@ interface Finding {
   readonly faults: readonly (Fault & { readonly number: number })[];
 }
 
-function findingOf(life: LifeOptions, outcome: Outcome, mayShrink: boolean): Finding {
+async function findingOf(life: LifeOptions, outcome: Outcome, mayShrink: boolean): Promise<Finding> {
   const failure = outcome.failure!; // asked for failures only
   let shrunk: Shrunk | null = null;
   if (mayShrink) {
     note(`seed ${life.seed} fails: looking for the faults that it takes`);
-    shrunk = shrink(life, failure, {
+    shrunk = await shrink(life, failure, {
       runsMax: SHRINK_RUNS_MAX,
       onRun: (runs, faults) => {
         if (runs % 20 === 0) note(`  ${runs} runs, tried ${faults} faults`);

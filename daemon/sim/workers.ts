@@ -2,7 +2,7 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import type { LifeOptions, Outcome } from '../../sim/life.ts';
-import { live } from '../../sim/life.ts';
+import { liveWithLog } from '../../sim/real-log.ts';
 import { Complaint } from '../cli/errors.ts';
 
 /**
@@ -18,7 +18,7 @@ export async function liveAll(
 ): Promise<void> {
   if (jobs === 1) {
     for (let next = lives.next(); next.done !== true; next = lives.next()) {
-      done(live(next.value), next.value);
+      done(await liveWithLog(next.value), next.value);
       // Signals and output in between.
       await new Promise((resolve) => setImmediate(resolve));
     }

@@ -102,7 +102,7 @@ async function main(): Promise<number> {
 }
 
 /** So many are tried together: each process tries several. */
-function chunksOf(jobs: readonly Job[], size = 500): Job[][] {
+function chunksOf(jobs: readonly Job[], size = 1000): Job[][] {
   return Array.from({ length: Math.ceil(jobs.length / size) }, (_, i) => jobs.slice(i * size, (i + 1) * size));
 }
 

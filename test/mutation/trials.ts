@@ -25,7 +25,7 @@ export interface Job {
 }
 
 /** The tests of one mistake take at most this processor time, the first one excepted. */
-const budgetMillis = 10_000;
+const budgetMillis = 3_000;
 
 /** The tests of a file, with the places that they reach. Runs them once, unless nothing has changed since the last time. */
 export async function reachOf(workshop: string, file: string): Promise<NearTest[]> {
@@ -77,8 +77,8 @@ export async function* verdictsOf(
     open = open.filter(({ files }) => files.length > 0);
     const file = mostCommon(open.map(({ files }) => files[0] ?? ''));
     if (file === null) return;
-    const here = open.filter(({ files }) => files[0] === file);
-    open = open.filter(({ files }) => files[0] !== file);
+    const here = open.filter(({ files }) => files.includes(file));
+    open = open.filter(({ files }) => !files.includes(file));
     const killers = await tryAll(
       workshop,
       file,
@@ -87,7 +87,7 @@ export async function* verdictsOf(
     );
     for (const { job, files } of here) {
       const killer = killers.get(job.place);
-      if (killer === null) open.push({ job, files: files.slice(1) });
+      if (killer === null) open.push({ job, files: files.filter((each) => each !== file) });
       else if (killer !== undefined) yield [job, killer];
     }
   }
@@ -132,7 +132,7 @@ async function work<Line>(workshop: string, file: string, given: Task | null, se
   const node = [process.execPath, '--max-old-space-size=2048', worker, path, task, answers];
   const child = spawn('sh', ['-c', script, 'sh', ...node], {
     cwd: join(workshop, '..'),
-    env: { ...process.env, TAP: '1', TAP_TIMEOUT: '3600', NO_COLOR: '1' },
+    env: { ...process.env, TAP: '1', TAP_DIAG: '0', TAP_TIMEOUT: '3600', NO_COLOR: '1' },
     stdio: 'ignore',
   });
   const end = () => child.kill('SIGKILL');

@@ -10,7 +10,7 @@ export interface Reach {
   readonly title: string;
   /** False: it fails by itself, and can tell nothing. */
   readonly isGood: boolean;
-  /** Processor time. */
+  /** Processor time, and the time that it waits for timers and other processes. */
   readonly millis: number;
   readonly places: readonly number[];
 }
@@ -40,10 +40,8 @@ type Run = (title: string, ...rest: readonly unknown[]) => Promise<{ readonly ok
 // `test` has many overloads. What a test file gives to one of them is given on as it is.
 const run = t.test.bind(t) as unknown as Run;
 const tests = new Map<string, () => Promise<boolean>>();
-/** Tests that pass again and again in this process. */
-const repeatable = new Map<string, boolean>();
 const answer = (line: Reach | Answer) => appendFileSync(answersPath, `${JSON.stringify(line)}\n`);
-const millisNow = () => Math.round(process.cpuUsage().user / 1000);
+const millisNow = () => Math.round(process.cpuUsage().user / 1000 + performance.eventLoopUtilization().idle);
 
 // The file gives its tests to `t`, which keeps them here.
 const keep: Run = async (title, ...rest) => {
@@ -58,7 +56,7 @@ await import(file);
 // The file is written by trials.ts.
 const task = JSON.parse(readFileSync(taskPath, 'utf8')) as Task | null;
 if (task === null) await look();
-for (const each of task?.tries ?? []) if (Date.now() < (task?.until ?? 0)) await attempt(each);
+else for (const each of task.tries) if (Date.now() < task.until) await attempt(each, each === task.tries[0]);
 process.exit(0);
 
 async function look(): Promise<void> {
@@ -72,10 +70,15 @@ async function look(): Promise<void> {
   }
 }
 
-async function attempt({ place, tests: chosen }: Try): Promise<void> {
+/** A failure counts if the test passes without the mistake: afterwards, or twice before if this is the first mistake of the process. */
+async function attempt({ place, tests: chosen }: Try, isFirst: boolean): Promise<void> {
   for (const { title, millis } of chosen) {
     const test = tests.get(title);
-    if (test === undefined || !(await isRepeatable(title, test))) continue;
+    if (test === undefined) continue;
+    if (isFirst && !((await test()) && (await test()))) {
+      tests.delete(title);
+      continue;
+    }
     choose(place, 10 * millis + 2_000);
     // A test that waits for what never comes takes no processor time. This is long enough for a busy machine.
     const patience = setTimeout(() => process.exit(1), 30 * millis + 60_000);
@@ -83,16 +86,11 @@ async function attempt({ place, tests: chosen }: Try): Promise<void> {
     clearTimeout(patience);
     choose(null);
     if (isGood) continue;
-    answer({ place, killer: title });
+    const isClean = await test();
+    if (isClean || isFirst) answer({ place, killer: title });
     // The mistake has left something behind: the next one begins in a new process.
-    if (!(await test())) process.exit(0);
+    if (!isClean) process.exit(0);
     return;
   }
   answer({ place, killer: null });
-}
-
-async function isRepeatable(title: string, test: () => Promise<boolean>): Promise<boolean> {
-  const known = repeatable.get(title) ?? ((await test()) && (await test()));
-  repeatable.set(title, known);
-  return known;
 }
