@@ -2,36 +2,41 @@
 
 import { Command } from 'commander';
 import { version } from '../version.ts';
-import { auditCommand } from './audit.ts';
-import { backupCommand } from './backup.ts';
-import { controlCommand } from './control.ts';
-import { demoCommand } from './demo.ts';
-import { devCommand } from './dev.ts';
 import { EXIT, explainError } from './errors.ts';
-import { evidenceCommand } from './evidence.ts';
-import { explainCommand } from './explain.ts';
-import { exportCommand } from './export.ts';
-import { followCommand } from './follow.ts';
-import { initCommand } from './init.ts';
-import { keysCommand } from './keys.ts';
-import { memberCommand, paramCommand } from './member.ts';
 import { installPipeHandling, ReaderGone } from './output.ts';
-import { recoverCommand } from './recover.ts';
-import { repairCommand } from './repair.ts';
-import { replayCommand } from './replay.ts';
-import { restoreCommand } from './restore.ts';
-import { simCommand } from './sim.ts';
-import { startCommand } from './start.ts';
-import { statusCommand } from './status.ts';
-import { submitCommand } from './submit.ts';
-import { verifyCommand } from './verify.ts';
-import { whyCommand } from './why.ts';
+
+/** In the order of the help. Loading all of them takes longer than most commands do. */
+const loaders = new Map<string, () => Promise<Command>>([
+  ['init', async () => (await import('./init.ts')).initCommand()],
+  ['keys', async () => (await import('./keys.ts')).keysCommand()],
+  ['start', async () => (await import('./start.ts')).startCommand()],
+  ['dev', async () => (await import('./dev.ts')).devCommand()],
+  ['demo', async () => (await import('./demo.ts')).demoCommand()],
+  ['status', async () => (await import('./status.ts')).statusCommand()],
+  ['why', async () => (await import('./why.ts')).whyCommand()],
+  ['explain', async () => (await import('./explain.ts')).explainCommand()],
+  ['submit', async () => (await import('./submit.ts')).submitCommand()],
+  ['follow', async () => (await import('./follow.ts')).followCommand()],
+  ['export', async () => (await import('./export.ts')).exportCommand()],
+  ['backup', async () => (await import('./backup.ts')).backupCommand()],
+  ['restore', async () => (await import('./restore.ts')).restoreCommand()],
+  ['repair', async () => (await import('./repair.ts')).repairCommand()],
+  ['recover', async () => (await import('./recover.ts')).recoverCommand()],
+  ['verify', async () => (await import('./verify.ts')).verifyCommand()],
+  ['evidence', async () => (await import('./evidence.ts')).evidenceCommand()],
+  ['audit', async () => (await import('./audit.ts')).auditCommand()],
+  ['member', async () => (await import('./member.ts')).memberCommand()],
+  ['param', async () => (await import('./member.ts')).paramCommand()],
+  ['control', async () => (await import('./control.ts')).controlCommand()],
+  ['replay', async () => (await import('./replay.ts')).replayCommand()],
+  ['sim', async () => (await import('./sim.ts')).simCommand()],
+]);
 
 /** Returns the exit code; nothing is thrown. */
 export async function run(args: readonly string[]): Promise<number> {
   installPipeHandling();
   try {
-    await program().parseAsync(args, { from: 'user' });
+    await (await program(args[0])).parseAsync(args, { from: 'user' });
     // Commands that end with a verdict of their own (verify, demo) have set it.
     return typeof process.exitCode === 'number' ? process.exitCode : EXIT.ok;
   } catch (error) {
@@ -43,7 +48,8 @@ export async function run(args: readonly string[]): Promise<number> {
   }
 }
 
-function program(): Command {
+/** If the first argument names a command, only that command is loaded. */
+async function program(first: string | undefined): Promise<Command> {
   const all = new Command('synod')
     .description(
       'A Byzantine-tolerant Paxos daemon: one order for opaque transactions, with proofs anyone can check offline.',
@@ -64,31 +70,8 @@ Examples:
 Exit codes: 0 done, 1 failed (why: not healthy), 2 wrong arguments or files, 3 not proved, 4 no replica in reach,
 5 guilty (audit), 6 a fork that is not explained (audit), 130 interrupted.`,
     );
-  const commands = [
-    initCommand(),
-    keysCommand(),
-    startCommand(),
-    devCommand(),
-    demoCommand(),
-    statusCommand(),
-    whyCommand(),
-    explainCommand(),
-    submitCommand(),
-    followCommand(),
-    exportCommand(),
-    backupCommand(),
-    restoreCommand(),
-    repairCommand(),
-    recoverCommand(),
-    verifyCommand(),
-    evidenceCommand(),
-    auditCommand(),
-    memberCommand(),
-    paramCommand(),
-    controlCommand(),
-    replayCommand(),
-    simCommand(),
-  ];
+  const named = [...loaders].filter(([name]) => name === first);
+  const commands = await Promise.all((named.length > 0 ? named : [...loaders]).map(([, load]) => load()));
   for (const command of commands) all.addCommand(command);
   for (const command of everyCommand(all)) {
     // Errors are thrown to `run`, which prints them once; commander's own printing stays silent.
