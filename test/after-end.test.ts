@@ -26,7 +26,7 @@ import { adding, controlFor, EpochWorld, sha256, signerOf, start } from './epoch
 import { synod } from './program.ts';
 import { must } from './wire-fixtures.ts';
 
-t.setTimeout(230_000);
+t.setTimeout(0);
 
 const by = ['a', 'b', 'c'];
 

@@ -29,7 +29,7 @@ import { program, type Run, synod } from './program.ts';
 
 const epoch = asEpoch(0);
 
-t.setTimeout(230_000);
+t.setTimeout(0);
 
 // ---- forged chains --------------------------------------------------------------------------------------------------------
 

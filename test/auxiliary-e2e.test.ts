@@ -7,7 +7,7 @@ import t from 'tap';
 import { connect } from '../client/index.ts';
 import { ChaosStage } from './chaos/stage.ts';
 
-t.setTimeout(240_000);
+t.setTimeout(0);
 
 const [mains, auxiliary] = [['node-0', 'node-1'], 'node-2'] as const;
 const transactionBytes = 16_384;

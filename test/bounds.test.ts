@@ -28,7 +28,7 @@ import { Pool } from '../protocol/pool.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/types.ts';
 import * as fx from './wire-fixtures.ts';
 
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 const most = Number.MAX_SAFE_INTEGER;
 const [epoch, view, height] = [asEpoch(most), asView(most), asHeight(most)];

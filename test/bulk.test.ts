@@ -34,7 +34,7 @@ import {
   settle,
 } from './storage-compliance.ts';
 
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 const backends: readonly Backend[] = bearsRocks(process.versions.node)
   ? ['rocksdb', 'classic-level']

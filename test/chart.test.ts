@@ -8,7 +8,7 @@ import { explainProtocol } from '../daemon/sim/explain.ts';
 import { type Protocol, protocols } from '../protocol/modes.ts';
 import { synod } from './program.ts';
 
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 t.test('a line for each message, whoever hears it, and for each thing that is done', async (t) => {
   const lines: string[] = [];

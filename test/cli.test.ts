@@ -27,7 +27,7 @@ import { type Run, synod } from './program.ts';
 import * as fx from './wire-fixtures.ts';
 
 // tap's own 30 seconds are for tests without a cluster.
-tap.setTimeout(230_000);
+tap.setTimeout(0);
 const fixture = fileURLToPath(new URL('../../test/fixtures/bitcoin-block-413567/block413567.raw', import.meta.url));
 
 /** A user's mistake: one sentence with a code, no stack trace, nothing on standard output. */

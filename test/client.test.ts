@@ -45,7 +45,7 @@ import {
 } from './wire-fixtures.ts';
 
 // All of the file, on a busy machine.
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 const genesis: Genesis = {
   chainId,

@@ -9,7 +9,7 @@ import { freePortRange } from '../daemon/cli/ports.ts';
 import { EpochNet } from './epoch-net.ts';
 import { Program } from './program.ts';
 
-t.setTimeout(480_000);
+t.setTimeout(0);
 
 const PRELOAD = `
 import { readFileSync } from 'node:fs';

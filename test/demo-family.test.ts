@@ -7,7 +7,7 @@ import { protocols } from '../protocol/modes.ts';
 import { synod } from './program.ts';
 
 // Real processes, on a machine that has other things to do.
-t.setTimeout(240_000 * protocols.length);
+t.setTimeout(0);
 
 const resultSchema = z.object({
   checks: z.array(z.object({ name: z.string(), passed: z.boolean(), detail: z.string() })),

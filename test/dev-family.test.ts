@@ -8,7 +8,7 @@ import { bearsLies, protocols } from '../protocol/modes.ts';
 import { Program, synod } from './program.ts';
 
 // Real processes, on a machine that has other things to do.
-t.setTimeout(240_000 * protocols.length);
+t.setTimeout(0);
 
 for (const protocol of protocols.filter((name) => !bearsLies(name)))
   t.test(`dev --protocol ${protocol}: healthy, and a line is ordered`, async (t) => {

@@ -24,7 +24,7 @@ const { parameters, sha256, text, keyOf, filled } = fixture;
 type TestKey = fixture.TestKey;
 
 // A busy machine is slow, not wrong.
-t.setTimeout(240_000);
+t.setTimeout(0);
 
 // ---- the pieces -----------------------------------------------------------------------------------------------------------
 

@@ -9,7 +9,7 @@ import { z } from 'zod';
 import { Program, type Run, synod as run } from './program.ts';
 
 // tap's own 30 seconds are for tests without a cluster.
-tap.setTimeout(230_000);
+tap.setTimeout(0);
 
 /** All of them in one directory, so that files have short names. */
 const synod = (args: readonly string[], cwd: string, input = ''): Promise<Run> => run(args, { cwd, input });

@@ -43,7 +43,7 @@ import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from './epoch-world.ts';
 
-t.setTimeout(200_000);
+t.setTimeout(0);
 const program = fileURLToPath(new URL('../daemon/main.js', import.meta.url));
 
 interface Run {

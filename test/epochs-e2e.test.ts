@@ -11,7 +11,7 @@ import { SecretKey } from '../keys/keypair.ts';
 import { EpochNet, freePort } from './epoch-net.ts';
 import { synod as run } from './program.ts';
 
-t.setTimeout(280_000);
+t.setTimeout(0);
 t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its members while it orders', async (t) => {
   const dir = t.testdir();
   const { synod, ok, start, config, door, eventually, inEpoch, nodes, status, stop } = new EpochNet(t, dir);

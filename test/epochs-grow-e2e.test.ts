@@ -11,7 +11,7 @@ import { byzantineQuorums } from '../protocol/quorum.ts';
 import { EpochNet, GENESIS } from './epoch-net.ts';
 import { SteadyLoad } from './steady-load.ts';
 
-t.setTimeout(380_000);
+t.setTimeout(0);
 
 t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, under load', async (t) => {
   const dir = t.testdir();

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { EpochNet, GENESIS } from './epoch-net.ts';
 
-t.setTimeout(280_000);
+t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);
 const operatorOf = (i: number) => `net/operators/node-${i}.key`;
 

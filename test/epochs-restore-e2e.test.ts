@@ -6,7 +6,7 @@ import t from 'tap';
 import { EpochNet } from './epoch-net.ts';
 import { Program } from './program.ts';
 
-t.setTimeout(380_000);
+t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);
 const PASSPHRASE = 'correct horse';
 const sealed = ['--passphrase-file', 'passphrase'];

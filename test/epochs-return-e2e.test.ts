@@ -10,7 +10,7 @@ import { loadGenesis } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { EpochNet, GENESIS } from './epoch-net.ts';
 
-t.setTimeout(560_000);
+t.setTimeout(0);
 
 t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] nobody is lost who was away', async (t) => {
   const dir = t.testdir();

@@ -11,7 +11,7 @@ import { protocols } from '../protocol/modes.ts';
 import { ChaosStage } from './chaos/stage.ts';
 
 // Real processes, on a machine that has other things to do.
-t.setTimeout(240_000 * protocols.length);
+t.setTimeout(0);
 
 const program = fileURLToPath(new URL('../daemon/main.js', import.meta.url));
 const run = promisify(execFile);

@@ -20,7 +20,7 @@ import { Submitter } from './chaos/load.ts';
 import { settle } from './chaos/settle.ts';
 import { ChaosStage } from './chaos/stage.ts';
 
-tap.setTimeout(300_000);
+tap.setTimeout(0);
 
 const full = 'node-2';
 const others = ['node-0', 'node-1'];

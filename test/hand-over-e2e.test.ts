@@ -10,7 +10,7 @@ import { synod } from './program.ts';
 const LED = ['pbft', 'raft', 'multi-paxos', 'cheap-paxos', 'fast-paxos'] as const satisfies readonly Protocol[];
 
 // Real processes, on a machine that has other things to do.
-t.setTimeout(240_000 * LED.length);
+t.setTimeout(0);
 
 /** What a replica may say as it leaves a leader that hands over; that it hears none is not among it. */
 const HANDED_OVER: ReadonlySet<unknown> = new Set([

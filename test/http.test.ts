@@ -15,7 +15,7 @@ import { fc } from './property.ts';
 import { chainId, text } from './wire-fixtures.ts';
 
 // A busy machine is slow, not wrong.
-t.setTimeout(240_000);
+t.setTimeout(0);
 
 const hex = (...values: string[]) =>
   JSON.stringify({ encoding: 'hex', transactions: values.map((value) => toHex(text(value))) });

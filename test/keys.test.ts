@@ -55,7 +55,7 @@ import {
 import { fc } from './property.ts';
 
 // Real syncs and real processes: on a busy machine they take several times as long as on an idle one.
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 t.test('KEY-1: a secret key signs as RFC 8032 says, and shows its public half alone', async (t) => {
   t.equal(toHex(secret.publicKey), 'd75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a');

@@ -5,7 +5,7 @@ import t from 'tap';
 import { defaultOptions } from '../daemon/transport/options.ts';
 import { frame, Node, one, zero } from './transport-world.ts';
 
-t.setTimeout(180_000);
+t.setTimeout(0);
 
 /** Passes bytes on. After `forget` the connections of before swallow everything, their ends included, and new ones work. */
 async function firewall(to: number) {

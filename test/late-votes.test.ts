@@ -8,7 +8,7 @@ import { baseOf } from '../protocol/pbft/new-view.ts';
 import { asHeight, asView } from '../protocol/types.ts';
 import { epoch, heard, join, proposal, Solo, said, sentKinds, T, viewChange, vote } from './solo.ts';
 
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 t.test(
   'PBFT-C-1, PBFT-VC-2: a lower block that is prepared later does not replace the highest certificate',

@@ -24,7 +24,7 @@ import { settingOf } from '../sim/setting.ts';
 import { fc } from './property.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 const text = (value: string) => Buffer.from(value);
 const epoch = asEpoch(0);

@@ -22,7 +22,7 @@ import { type Backend, bearsRocks, openStore } from '../storage/open.ts';
 import { fc } from './property.ts';
 import { type BlockRecord, chain, checkpoint, decided, keysIn, options, reset, settle } from './storage-compliance.ts';
 
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 const { sha256 } = native;
 

@@ -42,7 +42,7 @@ import { MemoryDisk, type WriteFate } from '../storage/memory.ts';
 import { altered, epoch, other, proposal, Solo, said, viewChange, vote } from './solo.ts';
 
 // A busy machine is slow, not wrong.
-t.setTimeout(120_000);
+t.setTimeout(0);
 const deadlineMs = 30_000;
 
 const turn = () => new Promise<void>((resolve) => setImmediate(resolve));

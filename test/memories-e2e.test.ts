@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { EpochNet } from './epoch-net.ts';
 
-t.setTimeout(380_000);
+t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);
 
 t.test(

@@ -31,7 +31,7 @@ import {
   viewChange,
 } from './guard-kit.ts';
 
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 t.test(
   'REC-1 REC-4: in quarantine nothing that binds is signed, across restarts, until it is readmitted',

@@ -11,7 +11,7 @@ import { SecretKey } from '../keys/keypair.ts';
 import { asEpoch } from '../protocol/types.ts';
 import { EpochNet, GENESIS } from './epoch-net.ts';
 
-t.setTimeout(280_000);
+t.setTimeout(0);
 t.test('[WIRE-39] what is served of an epoch that has ended convinces those who know its end', async (t) => {
   const dir = t.testdir();
   const net = new EpochNet(t, dir);

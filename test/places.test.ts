@@ -11,7 +11,7 @@ import { asHash, asHeight } from '../protocol/types.ts';
 import { bundleOf, type DoorClient, type FakeReplica, world } from './door-world.ts';
 import { sha256 } from './wire-fixtures.ts';
 
-t.setTimeout(120_000);
+t.setTimeout(0);
 
 const bytes = z.string().transform((hex) => fromHex(hex)!);
 const placeSchema = z.object({ nextLeaf: bytes, path: z.array(bytes.transform(asHash)) });

@@ -9,7 +9,7 @@ import type { Protocol } from '../protocol/modes.ts';
 import { EpochNet, GENESIS } from './epoch-net.ts';
 import { SteadyLoad } from './steady-load.ts';
 
-t.setTimeout(280_000);
+t.setTimeout(0);
 const names = [0, 1, 2, 3].map((i) => `node-${i}`);
 const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
 

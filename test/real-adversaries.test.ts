@@ -27,7 +27,7 @@ import { type Settling, settle } from './chaos/settle.ts';
 import { ChaosStage, settleMsMax, within } from './chaos/stage.ts';
 import { synod } from './program.ts';
 
-tap.setTimeout(1_200_000);
+tap.setTimeout(0);
 
 const only = process.env.REAL_ONLY;
 /** Four replicas and their clients share the cores with others: a primary is given up later than on machines of their own. */

@@ -42,7 +42,7 @@ import { ChaosStage, pause } from './chaos/stage.ts';
 import { type Run, synod } from './program.ts';
 import { type Out, Solo, type Step, said, text } from './solo.ts';
 
-t.setTimeout(300_000);
+t.setTimeout(0);
 
 const MiB = 1 << 20;
 

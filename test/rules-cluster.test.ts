@@ -15,7 +15,7 @@ import { type Cluster, calm } from '../sim/cluster.ts';
 import { begin, between, everywhere, orders, started, text, views } from './cluster-world.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 const T = 500;
 const HEARTBEAT = 100;

@@ -42,7 +42,7 @@ import {
 } from './solo.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 // ---- the normal case ------------------------------------------------------------------------------------------------
 

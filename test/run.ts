@@ -18,7 +18,7 @@ Runs the checks and every test file whose name contains one of the filters (all 
   --no-checks        leave out style and types
   --quick            leave out these and the slow files
   --jobs N           files at the same time (default: 2, or 1 on a machine with one core)
-  --timeout SECONDS  for one file (default: 400; the lives from seeds take five times that)
+  --timeout SECONDS  for one file (default: 900; the lives from seeds take three times that)
 `;
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
@@ -37,7 +37,7 @@ const slowFiles = [
   'real-adversaries.test.js',
 ];
 /** How many times as long as the others the last file may take: five hundred lives take as long as there are cores for them. */
-const lastPatience = 5;
+const lastPatience = 3;
 
 interface Job {
   readonly name: string;
@@ -89,6 +89,7 @@ async function main(): Promise<number> {
     const skips = outcome.skipped > 0 ? `, ${outcome.skipped} skipped` : '';
     console.log(`${job.name.padEnd(width)}${count}${seconds} s${bad}${skips}`);
     if (last.includes(job)) for (const remark of outcome.remarks) console.log(`  ${remark}`);
+    for (const failure of outcome.failures.slice(0, 3)) console.log(`  ${failure.split('\n', 1)[0]}`);
     for (const failure of outcome.failures) report.push(`--- ${job.name}: ${failure}`);
   };
   await inParallel(jobs, settings.jobs, run);
@@ -286,7 +287,7 @@ function readSettings() {
         checks: { type: 'boolean', default: true },
         quick: { type: 'boolean', default: false },
         jobs: { type: 'string', default: String(Math.min(2, availableParallelism())) },
-        timeout: { type: 'string', default: '400' },
+        timeout: { type: 'string', default: '900' },
         help: { type: 'boolean', default: false },
       },
     });

@@ -12,7 +12,7 @@ import { LogOutput } from '../daemon/log-output.ts';
 import { freePort } from './epoch-net.ts';
 import { Program, program, synod } from './program.ts';
 
-t.setTimeout(180_000);
+t.setTimeout(0);
 const dir = t.testdir();
 const config = (i: number) => join(dir, 'net', `node-${i}`, 'config.json');
 

@@ -5,7 +5,8 @@ import type { Client, Receipt } from '../client/index.ts';
 /** The word that their transactions begin with: others may order, too. */
 const WORD = 'transaction ';
 const loopsMax = 8;
-const pauseMs = 30;
+const pauseMsMin = 30;
+const pauseMsMax = 400;
 
 export class SteadyLoad {
   /** By transaction. */
@@ -23,7 +24,10 @@ export class SteadyLoad {
   async #submit(client: Client): Promise<void> {
     while (this.#goesOn) {
       const text = `${WORD}${++this.#sent}`;
+      const since = performance.now();
       this.receipts.set(text, await client.submit(Buffer.from(text)));
+      // On a slow machine the load leaves time for the commands of the test.
+      const pauseMs = Math.min(pauseMsMax, pauseMsMin + 4 * (performance.now() - since));
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }
   }

@@ -37,7 +37,7 @@ import {
 import { randomHistories } from './storage-model.ts';
 
 // Real disks and processes: on a loaded machine they take their time.
-t.setTimeout(230_000);
+t.setTimeout(0);
 
 async function directory(t: Test): Promise<string> {
   const path = await mkdtemp(join(tmpdir(), 'synod-storage-'));

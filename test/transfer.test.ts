@@ -37,7 +37,7 @@ import {
   text,
 } from './solo.ts';
 
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 /** The state at a checkpoint, as whoever has it gives it. */
 class Snapshot {

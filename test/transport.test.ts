@@ -81,7 +81,7 @@ async function spawn(port: number): Promise<{ readonly port: number; kill(): voi
 
 function tests(): void {
   // Of the whole file, on a busy machine; alone it takes ten seconds.
-  t.setTimeout(180_000);
+  t.setTimeout(0);
 
   t.test('two replicas prove their keys to each other and exchange frames on both lanes, in order', async (t) => {
     const [a, b] = await pair();

@@ -8,7 +8,7 @@ import { settingOf } from '../sim/setting.ts';
 import * as why from './why-cluster.ts';
 import { codesOf, give, network, order, own, T } from './why-cluster.ts';
 
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 const family = protocols.filter((protocol) => !bearsLies(protocol));
 

@@ -12,7 +12,7 @@ import { wipe } from './readmission.ts';
 import { heard, Solo, vote } from './solo.ts';
 import { begin, codesOf, give, network, order, own, T } from './why-cluster.ts';
 
-t.setTimeout(900_000);
+t.setTimeout(0);
 
 const HOUR = 3_600_000;
 

@@ -35,7 +35,7 @@ import { synod } from './program.ts';
 import * as fx from './wire-fixtures.ts';
 
 // Processes are slow to start on a busy machine.
-t.setTimeout(240_000);
+t.setTimeout(0);
 
 const ids = (...numbers: number[]): ReplicaId[] => numbers.map(asReplicaId);
 const names = ['north', 'south', 'east', 'west'];

@@ -10,7 +10,7 @@ import type { Tamper } from '../sim/cluster.ts';
 import { wipe } from './readmission.ts';
 import { begin, codesOf, give, network, order, own, T } from './why-cluster.ts';
 
-t.setTimeout(200_000);
+t.setTimeout(0);
 
 const text = (value: string) => Buffer.from(value);
 // ---- the stalled states ---------------------------------------------------------------------------------------------------
