@@ -187,7 +187,8 @@ export class VoteGuard {
     // Here the batch is accepted. Marks that are held already need no write; the floor alone needs one now and then, since it
     // stands for what earlier pledges rest upon.
     const isLockNew = lock !== null && (this.#state.lock === null || !equalBytes(lock, this.#state.lock));
-    const isFloorFar = floor.sequence - this.#floor.sequence >= floorLagMax;
+    // [GRD-19] With a floor of 0, a log that is lost would pass for one that was never written.
+    const isFloorFar = floor.sequence - this.#floor.sequence >= (this.#floor.sequence === 0 ? 1 : floorLagMax);
     if (draft.marks !== this.#state.marks || isLockNew || isFloorFar) this.#changes += 1;
     this.#state = {
       ...this.#state,

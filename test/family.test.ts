@@ -23,7 +23,7 @@ interface Ran {
 }
 
 const synod = (...args: readonly string[]): Promise<Ran> =>
-  run(process.execPath, [program, ...args], { maxBuffer: 64 << 20 }).then(
+  run(process.execPath, [program, ...args], { maxBuffer: 64 << 20, timeout: 120_000 }).then(
     ({ stdout, stderr }) => ({ code: 0, stdout, stderr }),
     (error) => ({ code: Number(error.code), stdout: String(error.stdout), stderr: String(error.stderr) }),
   );

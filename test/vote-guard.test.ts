@@ -141,3 +141,14 @@ for (const [name, plant] of Object.entries(planted)) {
     t.not(wrongIn(200), null);
   });
 }
+
+t.test('GRD-19: the first floor above 0 is written at once, so that the loss of a young log is noticed', async (t) => {
+  const guard = new VoteGuard(layouts, firstState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false));
+  const floorAfter = (sequence: number) => {
+    guard.promise({ pledges: [vote('prepare', 0, 1, A)], lock: null, log: { ...start, sequence } });
+    if (guard.isWriteDue) guard.beginWrite();
+    guard.written();
+    return guard.floor.sequence;
+  };
+  t.same([0, 1, 2, 64, 65].map(floorAfter), [0, 1, 1, 1, 65]);
+});
