@@ -5,7 +5,7 @@ import { fillerAt, QuietChain } from '../protocol/filler.ts';
 import { SimClient } from './clients.ts';
 import type { Cluster } from './cluster.ts';
 
-/** [REC-13] In each replica from now on, in every run of its process. */
+/** [REC-13] In each replica from now on, also after a restart. */
 export function fillWhileQuiet(cluster: Cluster, keyOf: (name: string) => SimulationKey): void {
   const { heartbeatMs } = cluster.genesis.parameters;
   for (const node of cluster.nodes) {

@@ -113,7 +113,7 @@ function* changesOfList(list: readonly WireValue[], field: string): Generator<Ch
   // A certificate, or the tail of a run of blocks: nothing instead.
   if (field !== '' && list.length > 1) yield { field, what: 'nothing', value: () => null };
   for (const [index, entry] of list.entries()) {
-    if (index >= ENTRIES_MAX && !(list.length <= 8)) break;
+    if (index >= ENTRIES_MAX && field !== '' && list.length > 8) break;
     const at = field === '' ? `${index}` : `${field}.${index}`;
     for (const change of changesOf(entry, at))
       yield { ...change, value: () => list.map((each, i) => (i === index ? change.value() : each)) };

@@ -331,7 +331,12 @@ t.test('[REC-21] whenever a network stops, two of four memories hold every decid
           const holder = [a, b].find(({ hashAt }) => base !== null && hashAt(height) === toHex(base.certificate.hash));
           looks += 1;
           if (height > decided) prepared += 1;
-          if (lost.length === 0 && height >= decided && holder?.hashAt(decided) === cluster.chain.get(decided))
+          // The guard's file may be one write ahead of the log: its lock then names a block that nobody has decided.
+          if (
+            lost.every((each) => each.height > decided) &&
+            height >= decided &&
+            holder?.hashAt(decided) === cluster.chain.get(decided)
+          )
             continue;
           return t.fail(
             `seed ${seed}, ${cluster.now - cluster.start} ms: block ${decided} is decided, ${a.file} and ${b.file} lead to ${height}`,

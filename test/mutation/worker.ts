@@ -33,7 +33,7 @@ export interface Answer {
 }
 
 /** Runs from many seeds, and processes that are killed or emptied, take too long for each mistake. */
-const isLong = (title: string) => /seeds|random|heap|kill/.test(title);
+const isLong = (title: string) => /seeds|random|heap|kill|planted/.test(title);
 
 const [file = '', taskPath = '', answersPath = ''] = process.argv.slice(2);
 type Run = (title: string, ...rest: readonly unknown[]) => Promise<{ readonly ok: boolean } | null>;
