@@ -33,7 +33,7 @@ const recorderSizes = `0, or ${RECORDER_MIB_MIN} to ${RECORDER_MIB_MAX}`;
 const limitsSchema = z.strictObject({
   /** Clients connected at the same time. */
   clientsMax: count(1, 100_000).default(1024),
-  /** Connections from one address, whatever they are. */
+  /** Clients from one address. */
   connectionsPerAddressMax: count(1, 100_000).default(512),
   /** Bytes that wait for one client whose reader has stalled, before its connection is ended. */
   clientBufferedBytesMax: count(2 << 20, 1 << 30).default(16 << 20),
@@ -46,7 +46,10 @@ const configSchema = z.strictObject({
   nextKey: path.optional(),
   passphraseFile: path.optional(),
   dataDir: path,
-  listen: z.strictObject({ host, port }),
+  listen: z.strictObject({ host, port, behindProxy: z.boolean().optional() }),
+  clients: z
+    .record(memberName, z.string().regex(/^[0-9a-f]{64}$/, 'a public key: 64 lower-case hex digits'))
+    .default({}),
   peers: z.record(memberName, peerUrl),
   sources: z.record(memberName, peerUrl).default({}),
   http: z
@@ -103,7 +106,9 @@ export interface NodeConfig {
   /** The flight recorder's segments (recorder/), in `dataDir`. */
   readonly recorderDir: string;
   /** Peers and clients connect here. */
-  readonly listen: Address;
+  readonly listen: Address & { readonly behindProxy?: boolean | undefined };
+  /** Public keys in hex, by name: these clients always find a place, and each has a budget of its own. */
+  readonly clients: Readonly<Record<string, string>>;
   /** Where the other members listen. */
   readonly peers: ReadonlyMap<string, string>;
   /** Where nodes that are no members serve what they follow: for one that observes, beside the members and where it reaches none. */
@@ -179,16 +184,6 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
     sources: new Map(Object.entries(sources)),
   };
 }
-
-/** In the words of the parts that keep them (transport/options.ts, gateway/limits.ts). */
-export const transportLimits = ({ limits: { clientsMax, connectionsPerAddressMax } }: NodeConfig) => ({
-  clientsMax,
-  connectionsPerAddressMax,
-});
-export const gatewayLimits = ({ limits: { clientsMax, clientBufferedBytesMax } }: NodeConfig) => ({
-  connectionsMax: clientsMax,
-  bufferedBytesMax: clientBufferedBytesMax,
-});
 
 /** In the data directory. */
 export const RECORDER_FOLDER = 'recorder';

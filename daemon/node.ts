@@ -25,9 +25,10 @@ import type { Epoch, Hash, ReplicaId } from '../protocol/types.ts';
 import type { EpochChain } from '../protocol/verify.ts';
 import { checkpointSigningBytes } from '../protocol/verify.ts';
 import { openStore } from '../storage/open.ts';
+import { socketLimits } from './budget/sockets.ts';
 import { Clock } from './clock.ts';
 import type { NodeConfig } from './config.ts';
-import { gatewayLimits, loadGenesis, passphraseSource, transportLimits } from './config.ts';
+import { loadGenesis, passphraseSource } from './config.ts';
 import { EpochScout, knownAddresses } from './epoch-scout.ts';
 import { addEpoch, EpochOver, keepEpochs, writeEpochs } from './epochs.ts';
 import { EvidenceBook } from './evidence.ts';
@@ -127,13 +128,15 @@ export async function startNode(
     const replica = new Succession(term.replica, evidence);
     metrics.watch(replica);
     const signStatement = (kind: string, payload: Uint8Array) => guard.signStatement(kind, payload);
+    const limits = socketLimits(config, own.members.length, logger);
     const gateway = new Gateway({
       replica,
       meter: metrics,
       publicKey: () => guard.publicKey,
       signStatement,
       epochs,
-      limits: gatewayLimits(config),
+      named: new Set(Object.values(config.clients)),
+      limits: limits.gateway,
     });
     const transportEpoch = ({ epoch, members }: EpochDocument, self: ReplicaId): TransportEpoch => {
       const former = keysBefore(epochs, epoch);
@@ -156,7 +159,8 @@ export async function startNode(
       listen: config.listen,
       events: replica,
       onClient: (socket) => gateway.accept(socket),
-      options: transportLimits(config),
+      budget: gateway.budget,
+      options: limits.transport,
       overloaded: () => replica.overloaded(),
       meter: metrics,
       log: logger,
@@ -168,6 +172,7 @@ export async function startNode(
         ? null
         : await HttpDoor.listen({
             listen: config.http,
+            limits: limits.http,
             replica,
             gateway,
             meter: metrics,

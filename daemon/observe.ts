@@ -20,7 +20,8 @@ import type { Epoch } from '../protocol/types.ts';
 import type { EpochChain } from '../protocol/verify.ts';
 import { bulkBytesMin } from '../storage/bulk.ts';
 import { openStore } from '../storage/open.ts';
-import { gatewayLimits, loadGenesis, type NodeConfig, transportLimits } from './config.ts';
+import { socketLimits } from './budget/sockets.ts';
+import { loadGenesis, type NodeConfig } from './config.ts';
 import { keepEpochs, writeEpochs } from './epochs.ts';
 import { Gateway } from './gateway/gateway.ts';
 import { forkedHistory, unknownHistory } from './history-error.ts';
@@ -141,13 +142,15 @@ async function openDoors(doors: Doors): Promise<() => Promise<void>> {
   metrics.watch(port);
   // It signs no vote, so nothing guards this key here (GRD-11 holds all the same).
   const { signStatement } = clientSigner(secret, chainId);
+  const limits = socketLimits(config, port.genesis.members.length, logger);
   const gateway = new Gateway({
     replica: port,
     meter: metrics,
     publicKey: () => secret.publicKey,
     signStatement,
     epochs,
-    limits: gatewayLimits(config),
+    named: new Set(Object.values(config.clients)),
+    limits: limits.gateway,
   });
   const transport = await Transport.open({
     self: null,
@@ -163,7 +166,8 @@ async function openDoors(doors: Doors): Promise<() => Promise<void>> {
     peers: new Map(),
     events: { frame: () => {}, connected: () => {}, disconnected: () => {} },
     onClient: (socket) => gateway.accept(socket),
-    options: transportLimits(config),
+    budget: gateway.budget,
+    options: limits.transport,
     overloaded: () => false,
     meter: metrics,
     log: logger,
@@ -181,6 +185,7 @@ async function openDoors(doors: Doors): Promise<() => Promise<void>> {
     if (config.http !== null)
       http = await HttpDoor.listen({
         listen: config.http,
+        limits: limits.http,
         replica: port,
         gateway,
         meter: metrics,

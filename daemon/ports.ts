@@ -28,8 +28,8 @@ export interface PeerTransport {
   /** Drops the frame, and counts it, where the peer is away or its queue is full: the core says again what matters. */
   send(to: ReplicaId, frame: Bytes, lane: Lane): void;
   broadcast(frame: Bytes, lane: Lane): void;
-  /** The peer broke a rule that an honest one never breaks: end the connection, for a while. */
-  punish(peer: ReplicaId, code: string): void;
+  /** The peer broke a rule that an honest one never breaks: end the connection, for a while. `isSigned`: false if only the connection says who it was. */
+  punish(peer: ReplicaId, code: string, isSigned?: boolean): void;
   connectedPeers(): readonly ReplicaId[];
   close(): Promise<void>;
 }

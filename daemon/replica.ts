@@ -238,7 +238,7 @@ export class Replica implements ReplicaPort, PeerEvents {
   #refused(from: ReplicaId, code: string, kind: string, what: 'frame' | 'message'): void {
     this.#parts.meter.count('synod_refusals_total', { code, kind });
     this.#parts.logger.warn({ peer: this.#nameOf(from), code, kind }, `refused a ${what}`);
-    this.#transport?.punish(from, code);
+    this.#transport?.punish(from, code, what === 'message');
   }
 
   /** To all who want to know. */

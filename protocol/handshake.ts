@@ -11,7 +11,7 @@
 // other (no relay), and the direction keeps it from being sent back to its maker (no reflection).
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { equalBytes } from '../crypto/bytes.ts';
+import { concat, equalBytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { domainTag, LayoutWriter } from './layout.ts';
 import { decodeMsgpack, encodeMsgpack } from './msgpack.ts';
@@ -156,6 +156,8 @@ export interface HandshakeOptions {
   readonly key: Bytes;
   /** 32 bytes fresh from the system's random source. */
   readonly nonce: Bytes;
+  /** [NET-1] The TLS exporter of the connection, 32 bytes. Absent or null: the handshake is not bound to one. */
+  readonly binding?: Bytes | null;
   /** The key that must answer, for whoever calls one replica in particular; null: any that the rules allow. */
   readonly expected: Bytes | null;
 }
@@ -257,18 +259,19 @@ export class Handshake {
   }
 
   #transcript(direction: Direction): Hash {
-    const { crypto, chainId, key, side } = this.#options;
+    const { crypto, chainId, key, side, binding = null } = this.#options;
     // Both are known wherever this is called: after their hello.
     const theirKey = this.#theirs!.peer.key;
     const theirHello = this.#theirs!.payload;
     const ourHello = encodeHandshakePayload(this.#hello);
-    return transcript(
+    const unbound = transcript(
       crypto.sha256,
       direction,
       side === 'initiator'
         ? { chainId, initiatorKey: key, responderKey: theirKey, initiatorHello: ourHello, responderHello: theirHello }
         : { chainId, initiatorKey: theirKey, responderKey: key, initiatorHello: theirHello, responderHello: ourHello },
     );
+    return binding === null ? unbound : asHash(crypto.sha256(concat(unbound, binding)));
   }
 }
 

@@ -3,7 +3,7 @@
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from './block.ts';
 import type { SignedBundle } from './bundle.ts';
-import { costOf } from './pool.ts';
+import { costOf } from './pool-limits.ts';
 import type { Hash } from './types.ts';
 
 /** Of the bundles that are hashed, by `costOf`: 2,700 hashes of small transactions, which take a few milliseconds. */

@@ -11,7 +11,7 @@ import type { Decided, Explanation, Ready } from '../protocol/core.ts';
 import { controlIn, type EpochLink } from '../protocol/epoch/chain.ts';
 import type { NewView, ReplicaMessage, ReplicaPledge, Signed, ViewChange, Vote } from '../protocol/messages.ts';
 import { proofOf } from '../protocol/modes.ts';
-import { POOL_LIMITS } from '../protocol/pool.ts';
+import { POOL_LIMITS } from '../protocol/pool-limits.ts';
 import { sessionKey } from '../protocol/sessions.ts';
 import type { ReplicaId } from '../protocol/types.ts';
 import type { VerifyContext } from '../protocol/verify.ts';

@@ -6,6 +6,7 @@ import type { Bytes } from '../crypto/bytes.ts';
 import { assert } from '../protocol/assert.ts';
 import { directoryBytes, makeDirectory, openError, readError, UnderWay, writeError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
+import { engineFilesMax } from './open-files.ts';
 
 type Level = ClassicLevel<Bytes, Bytes>;
 
@@ -20,7 +21,6 @@ const openOptions = {
   cacheSize: 64 << 20,
   blockSize: 4096,
   blockRestartInterval: 16,
-  maxOpenFiles: 1000,
   maxFileSize: 16 << 20,
   // True would let two stores of one process share the directory.
   multithreading: false,
@@ -33,7 +33,7 @@ const openOptions = {
 export async function openClassic(directory: string): Promise<KeyValueStore> {
   await makeDirectory(directory);
   const { ClassicLevel } = await import('classic-level');
-  const db: Level = new ClassicLevel(directory, openOptions);
+  const db: Level = new ClassicLevel(directory, { ...openOptions, maxOpenFiles: engineFilesMax() });
   try {
     await db.open();
   } catch (error) {

@@ -7,6 +7,7 @@ import { assert } from '../protocol/assert.ts';
 import { reasonOf } from './errors.ts';
 import { directoryBytes, makeDirectory, openError, readError, UnderWay, writeError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
+import { engineFilesMax } from './open-files.ts';
 
 const openOptions = {
   createIfMissing: true,
@@ -16,7 +17,6 @@ const openOptions = {
   writeBufferSize: 16 << 20,
   cacheSize: 16 << 20,
   blockSize: 4096,
-  maxOpenFiles: 1000,
 };
 
 /**
@@ -29,7 +29,7 @@ export async function openRocks(directory: string): Promise<KeyValueStore> {
   const { default: rocksdb } = await import('rocksdb');
   const db = rocksdb(directory);
   try {
-    await called((done) => db.open(openOptions, done));
+    await called((done) => db.open({ ...openOptions, maxOpenFiles: engineFilesMax() }, done));
   } catch (error) {
     throw openError(directory, error, /lock (file|hold)/i.test(reasonOf(error)));
   }

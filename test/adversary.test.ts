@@ -5,7 +5,7 @@
 import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import type { SignedBundle } from '../protocol/bundle.ts';
-import { POOL_LIMITS } from '../protocol/pool.ts';
+import { POOL_LIMITS } from '../protocol/pool-limits.ts';
 import { asMillis } from '../protocol/types.ts';
 import { SimClient } from '../sim/clients.ts';
 import type { Cluster } from '../sim/cluster.ts';

@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { WebSocket } from 'ws';
 import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
+import type { Budget } from '../daemon/budget/budget.ts';
 import type { ClientEvents, ClientSocket } from '../daemon/transport/client.ts';
 import type { TransportOptions } from '../daemon/transport/options.ts';
 import { Transport, type TransportEpoch } from '../daemon/transport/peers.ts';
@@ -71,6 +72,9 @@ export class Node {
     more: {
       readonly options?: Partial<TransportOptions>;
       readonly port?: number;
+      readonly budget?: Budget;
+      /** Default: true, so that a Stranger can play a member in plain text. */
+      readonly behindProxy?: boolean;
       readonly epoch?: number;
       readonly chain?: Hash;
       readonly key?: Key;
@@ -95,7 +99,8 @@ export class Node {
         key: key.publicKey,
         signStatement: signer(key, chain),
       },
-      listen: { host: '127.0.0.1', port, ...(tls === undefined ? {} : { tls }) },
+      ...(more.budget && { budget: more.budget }),
+      listen: { host: '127.0.0.1', port, behindProxy: more.behindProxy ?? true, ...(tls === undefined ? {} : { tls }) },
       peers: new Map(peers.map(([id, at]) => [id, `${ca === undefined ? 'ws' : 'wss'}://127.0.0.1:${at}`])),
       ...(ca === undefined || ca === '' ? {} : { tls: { ca } }),
       events: {

@@ -21,8 +21,10 @@ import type {
   QueryCheckpoint,
   QueryState,
 } from '../../protocol/door.ts';
+import { costOf, POOL_LIMITS } from '../../protocol/pool-limits.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/types.ts';
 import { controlVerdict } from '../../protocol/verify.ts';
+import { type Account, type Budget, ownTurn } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
 import type { Delivered } from './block-source.ts';
@@ -31,6 +33,7 @@ import type { FollowSource } from './follow-source.ts';
 import { FollowStream } from './follow-stream.ts';
 import type { GatewayLimits } from './limits.ts';
 import { Outbox } from './outbox.ts';
+import type { PoolShares } from './pool-shares.ts';
 import type { DeskCode, ReceiptDesk, Waiting } from './receipt-desk.ts';
 import type { FrameSealer } from './seal-frames.ts';
 import type { TokenBuckets } from './token-bucket.ts';
@@ -44,6 +47,8 @@ export interface DoorParts {
   readonly desk: ReceiptDesk;
   readonly sealer: FrameSealer;
   readonly source: FollowSource;
+  readonly budget: Budget;
+  readonly shares: PoolShares;
   readonly turns: FairTurns;
   readonly buckets: TokenBuckets;
   readonly now: () => number;
@@ -61,7 +66,19 @@ export interface DoorParts {
   streams(change: 1 | -1): void;
 }
 
+/** The bundles of a connection that has ended are still in the pool. They count against its address for so long. */
+const LEFT_BEHIND_MS = 5_000;
+/** The pool is bounded in bundles too, so a small one counts as so many bytes. */
+const BUNDLE_COST_MIN = POOL_LIMITS.poolCostMax / POOL_LIMITS.poolBundlesMax;
+const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costOf(bundle));
+
 export class ClientConnection implements ClientEvents, Worker, Waiting {
+  readonly account: Account;
+  merit = 0;
+  /** Whose share of the pool its bundles take: its address, or its key if the operator has named it. */
+  readonly #holder: string;
+  /** The bundles of `#waiting`, by signature. */
+  readonly #checked = new Map<string, SignedBundle>();
   readonly #socket: ClientSocket;
   readonly #door: DoorParts;
   readonly #outbox: Outbox;
@@ -70,7 +87,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   #paused = false;
   #open = true;
   /** By digest in hex: the bundles whose receipt is outstanding, and since when. */
-  readonly #waiting = new Map<string, { readonly digest: Hash; readonly since: number }>();
+  readonly #waiting = new Map<string, { readonly bundle: SignedBundle; readonly since: number }>();
   #stream: FollowStream | null = null;
   /** Questions about stored bundles are answered in the order in which they were asked. */
   #queries: Promise<void> = Promise.resolve();
@@ -79,6 +96,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   constructor(socket: ClientSocket, door: DoorParts) {
     this.#socket = socket;
     this.#door = door;
+    this.account = door.budget.ofClient(socket.host, socket.clientKey);
+    this.#holder = door.budget.isNamed(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
     this.#outbox = new Outbox({ sealer: door.sealer, send: (frame) => this.send(frame) });
   }
 
@@ -105,7 +124,13 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.#framesBytes = 0;
     this.#stopStream();
     this.#outbox.clear();
-    for (const { digest } of this.#waiting.values()) this.#door.desk.forget(digest, this);
+    let held = 0;
+    for (const { bundle } of this.#waiting.values()) {
+      this.#door.desk.forget(bundle.digest, this);
+      held += roomOf(bundle);
+    }
+    if (held > 0) setTimeout(() => this.#door.shares.hold(this.#holder, -held), LEFT_BEHIND_MS).unref();
+    this.#checked.clear();
     this.#waiting.clear();
     this.#door.turns.remove(this);
     this.#door.gone(this);
@@ -120,16 +145,25 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       if (this.#open) this.#pause();
       return false;
     }
+    if (this.account.defers(this.#goOn)) {
+      // Further frames wait in the sender's memory.
+      this.#pause();
+      return false;
+    }
     const bytes = this.#frames.shift();
     if (bytes === undefined) return false;
     this.#framesBytes -= bytes.length;
     this.#take(bytes);
     if (!this.#open) return false;
-    if (this.#paused && !this.#isFull()) this.#resume();
+    if (this.#frames.length === 0) this.#resume();
     return this.#frames.length > 0;
   }
 
+  readonly #goOn = (): void => this.drained();
+
   #take(bytes: Bytes): void {
+    const { prices } = this.account;
+    this.account.charge(prices.frame + bytes.length * prices.byte);
     const frame = decodeFrame(bytes);
     if (isRefusal(frame)) return this.#end(frame.refused);
     if (!isClientKind(frame.kind)) return this.#end('kind-not-for-replicas');
@@ -142,6 +176,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     const { crypto, genesis } = this.#door.replica;
     if (!crypto.verify(frame.sender, frameSigningBytes(genesis.chainId, frame.kind, frame.payload), frame.signature))
       return this.#end('frame-signature');
+    this.account.surcharge(prices.frame);
     switch (message.kind) {
       case 'follow':
         return this.#follow(message);
@@ -158,7 +193,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
         return this.#queryState(message);
       case 'query-epochs':
         if (!this.#door.buckets.take(this.#socket.clientKey, this.#door.limits.queryTokens)) return this.#end('rate');
-        return this.send(this.#door.epochsFrame(message.from));
+        return this.#sendAsked(this.#door.epochsFrame(message.from));
       default:
         // isClientKind leaves only the seven above; the types of the wire cannot say it.
         return this.#end('kind-not-for-replicas');
@@ -170,7 +205,23 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     const digestOf = () => asHash(replica.crypto.sha256(frame.payload));
     // Before any work is spent on it: a client that floods is told to wait, whatever it sends.
     if (!buckets.take(this.#socket.clientKey)) return this.#answer(digestOf(), 'busy');
+    const again = this.#checked.get(keyOf(frame.signature));
+    // A retransmission is compared with the first copy, and neither hashed nor verified again.
+    if (
+      again !== undefined &&
+      equalBytes(again.client, frame.sender) &&
+      Buffer.compare(again.payload, frame.payload) === 0
+    )
+      return this.#hand(again, keyOf(again.digest));
+    if (!this.#door.shares.hasRoom(this.#holder)) return this.#answer(digestOf(), 'busy');
+    const { prices } = this.account;
+    if (!equalBytes(frame.sender, this.#socket.clientKey)) this.account.surcharge(prices.key);
     const bundle = decodeBundle(frame, wire);
+    // The fault may have shown only after the last transaction, and each takes three bytes at least.
+    const transactions = isRefusal(bundle)
+      ? Math.min(frame.payload.length / 3, wire.parameters.bundleTransactionsMax)
+      : bundle.transactions.length;
+    this.account.charge(transactions * prices.transaction);
     if (isRefusal(bundle)) {
       this.#refused(bundle.refused);
       // True of these bytes, whoever brings them.
@@ -186,6 +237,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     const signed = bundleSigningBytes(replica.genesis.chainId, bundle.digest);
     // Checking it cost us as much as making it would have cost them; an honest client or relay never sends one.
     if (!replica.crypto.verify(bundle.client, signed, bundle.signature)) return this.#end('bundle-signature');
+    // A new session takes a place in the table of every replica.
+    if (bundle.sequence === 1) this.account.surcharge(prices.frame);
     const control = controlVerdict(bundle, replica.crypto, replica.document);
     if (control !== 'sound')
       return this.#answer(bundle.digest, control === 'invalid' ? 'bundle-invalid' : 'control-refused');
@@ -197,14 +250,26 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     // First the place at the desk: the verdict may come before submit returns.
     if (!desk.wait(bundle.digest, this)) return this.#answer(bundle.digest, 'busy');
     const before = this.#waiting.get(key);
-    if (before === undefined) this.#waiting.set(key, { digest: bundle.digest, since: now() });
+    if (before === undefined) {
+      this.#waiting.set(key, { bundle, since: now() });
+      this.#checked.set(keyOf(bundle.signature), bundle);
+      this.#door.shares.hold(this.#holder, roomOf(bundle));
+    }
     if (replica.submit(bundle)) return;
     // The replica takes nothing now. What this connection waited for before, it still waits for.
     if (before === undefined) {
-      this.#waiting.delete(key);
+      this.#release(key);
       desk.forget(bundle.digest, this);
     }
     this.#answer(bundle.digest, 'busy');
+  }
+
+  #release(key: string): void {
+    const bundle = this.#waiting.get(key)?.bundle;
+    if (bundle === undefined) return;
+    this.#waiting.delete(key);
+    this.#checked.delete(keyOf(bundle.signature));
+    this.#door.shares.hold(this.#holder, -roomOf(bundle));
   }
 
   #query({ question, digest }: QueryBundle): void {
@@ -214,7 +279,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (!buckets.take(this.#socket.clientKey, limits.queryTokens)) return this.#end('rate');
     this.#queriesOpen += 1;
     this.#queries = this.#queries.then(async () => {
-      const looked = this.#open ? await desk.look(digest).catch(() => null) : null;
+      const looked = this.#open ? await desk.look(digest, this.account).catch(() => null) : null;
       this.#queriesOpen -= 1;
       if (!this.#open) return;
       // Nobody has looked, and an empty answer would say that somebody has.
@@ -231,13 +296,21 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     if (!buckets.take(this.#socket.clientKey, limits.stateTokens)) return this.#end('rate');
     this.#queriesOpen += 1;
-    this.#queries = this.#queries.then(async () => {
+    const job = async () => {
+      await ownTurn();
       const answer = this.#open ? await state(question).catch(() => null) : null;
       this.#queriesOpen -= 1;
       if (!this.#open) return;
       if (answer === null) return this.#end('log-read-failed');
-      this.send(answer);
-    });
+      this.#sendAsked(answer);
+    };
+    this.#queries = this.#queries.then(() => this.account.run(job));
+  }
+
+  /** Sends an answer that was read and signed for this client alone. Signing hashes it twice. */
+  #sendAsked(frame: Bytes): void {
+    this.account.surcharge(4 * frame.length * this.account.prices.byte);
+    this.send(frame);
   }
 
   // ---- the stream ----
@@ -249,9 +322,11 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.#stream = new FollowStream({
       request,
       source: this.#door.source,
+      account: this.account,
       writable: () => this.#writable(),
       send: (frame, blocks) => {
         this.send(frame);
+        this.merit += 1;
         this.#door.meter.count('synod_followed_blocks_total', {}, blocks);
       },
       ended: (code, lowest) => {
@@ -287,7 +362,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       const key = keyOf(bundle.digest);
       const entry = this.#waiting.get(key);
       if (entry === undefined) continue;
-      this.#waiting.delete(key);
+      this.#release(key);
+      this.merit += 1;
       this.#door.meter.observe('synod_submit_ms', now - entry.since);
     }
     this.#door.meter.count('synod_receipts_sent_total', { source }, bundles.length);
@@ -295,7 +371,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   }
 
   admission(digest: Hash, code: DeskCode, final: boolean): void {
-    if (final) this.#waiting.delete(keyOf(digest));
+    if (final) this.#release(keyOf(digest));
     this.#answer(digest, code);
   }
 
@@ -323,6 +399,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
 
   #answer(digest: Hash, code: BundleAdmission['code']): void {
     const { replica } = this.#door;
+    if (code !== 'pooled') this.account.surcharge(this.account.prices.frame);
     // Not the head that was delivered: a state taken from peers is above it, and may be what passed the bundle.
     const { height } = code === 'expired' || code === 'sequence-passed' ? replica.explain() : replica.head();
     this.#outbox.admission({ digest, code, height });

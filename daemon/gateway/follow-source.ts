@@ -3,6 +3,7 @@
 import type { Decided } from '../../protocol/core.ts';
 import type { FollowedBlock } from '../../protocol/door.ts';
 import { asHeight, type Height } from '../../protocol/types.ts';
+import { type Account, ownTurn } from '../budget/budget.ts';
 import { SpentBytes } from '../young.ts';
 import type { LogReader } from './log-reader.ts';
 import { RecentBlocks } from './recent-blocks.ts';
@@ -64,7 +65,7 @@ export class FollowSource {
    * The first of the wanted blocks; undefined: not here, or not provable yet. A frame ends at a certified block where it can. Where the
    * last block of the stream is not certified itself, the headers above it follow, up to one that is: proof, and no part of the stream.
    */
-  async frame(wanted: FrameWanted): Promise<FollowFrame | undefined> {
+  async frame(wanted: FrameWanted, account: Account): Promise<FollowFrame | undefined> {
     const { from, to, headersOnly, endsAtTo } = wanted;
     const { followBytesMax: bytesMax, followBlocksMax: blocksMax, reader, sealer } = this.#options;
     const range = { from, to, bytesMax, blocksMax };
@@ -79,6 +80,7 @@ export class FollowSource {
     if (mustProve && links.length === 0) return undefined;
     const placing = reader.places.put([...blocks, ...links]);
     const placed = placing instanceof Promise ? await placing : placing;
+    if (recent === undefined) await ownTurn();
     const seal = () => sealer.seal({ kind: 'follow-blocks', blocks: placed });
     // A frame that was made before its epoch ended has no places.
     const places = placed.filter(({ place }) => place).length;
@@ -86,6 +88,10 @@ export class FollowSource {
     const frame = recent === undefined ? seal() : this.#recent.frame(key, seal);
     // What came from the log for it, and the frame itself, are garbage as soon as it is sent.
     if (recent === undefined) this.#spent.add(frame.length);
+    const { prices } = account;
+    const copying = frame.length * prices.byte;
+    if (recent === undefined) account.surcharge(prices.lookup + 2 * copying + (blocks.length * prices.frame) / 4);
+    else account.charge(prices.frame / 4 + copying);
     return { frame, blocks: blocks.length };
   }
 

@@ -4,6 +4,7 @@
 
 import type { Follow, FollowEnd } from '../../protocol/door.ts';
 import { asHeight, type Height } from '../../protocol/types.ts';
+import type { Account } from '../budget/budget.ts';
 import type { FollowSource } from './follow-source.ts';
 
 /** Credit that a stream may hold: grants beyond it are forgotten. */
@@ -15,6 +16,7 @@ const retryMs = 20;
 export interface FollowStreamParts {
   readonly request: Follow;
   readonly source: FollowSource;
+  readonly account: Account;
   /** Has the connection room for one more frame? */
   writable(): boolean;
   send(frame: Uint8Array, blocks: number): void;
@@ -84,7 +86,7 @@ export class FollowStream {
 
   /** Sends one frame; false: nothing to send before the next wake. */
   async #sendSome(): Promise<boolean> {
-    const { source, request } = this.#parts;
+    const { source, request, account } = this.#parts;
     const lowest = source.lowest();
     if (this.#next === 0) this.#next = Math.max(1, lowest);
     if (this.#next > this.#to) {
@@ -99,7 +101,8 @@ export class FollowStream {
     if (this.#next > head || this.#credit === 0) return false;
     const from = asHeight(this.#next);
     const to = asHeight(Math.min(head, this.#to, this.#next + this.#credit - 1));
-    const batch = await source.frame({ from, to, headersOnly: request.headersOnly, endsAtTo: to === this.#to });
+    const wanted = { from, to, headersOnly: request.headersOnly, endsAtTo: to === this.#to };
+    const batch = await account.run(async () => (this.#stopped ? undefined : await source.frame(wanted, account)));
     if (this.#stopped) return false;
     if (batch === undefined) {
       // Pruned while it was read: the next round says so.

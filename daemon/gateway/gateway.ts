@@ -1,12 +1,13 @@
 // The client door: takes the authenticated connections that the transport hands over and serves them from the replica and its log.
 
-import type { Bytes } from '../../crypto/bytes.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { Server } from '../../loop/server.ts';
 import { EPOCH_LINKS_BYTES_MAX, EPOCH_LINKS_MAX, type WireContext } from '../../protocol/codec.ts';
 import type { CheckpointHere, Epochs, QueryCheckpoint, QueryState, StateHere } from '../../protocol/door.ts';
 import { storedParameters } from '../../protocol/genesis.ts';
 import { asHeight, type Epoch } from '../../protocol/types.ts';
 import type { EpochChain } from '../../protocol/verify.ts';
+import { Budget } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
 import { ClientConnection, type DoorParts } from './client-connection.ts';
@@ -14,6 +15,7 @@ import { FairTurns } from './fair-turns.ts';
 import { FollowSource } from './follow-source.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
 import { LogReader } from './log-reader.ts';
+import { PoolShares } from './pool-shares.ts';
 import { ReceiptDesk } from './receipt-desk.ts';
 import { type FrameSealer, frameSealer, type SignStatement } from './seal-frames.ts';
 import { TokenBuckets } from './token-bucket.ts';
@@ -26,12 +28,19 @@ export interface GatewayOptions {
   readonly signStatement: SignStatement;
   /** All epochs that are known. Absent: the first one alone. */
   readonly epochs?: Pick<EpochChain, 'links' | 'endOf'>;
+  /** Keys of the clients that the operator has named, in hex. */
+  readonly named?: ReadonlySet<string>;
   readonly limits?: Partial<GatewayLimits>;
   /** Milliseconds of a clock that never runs back; default performance.now. */
   readonly now?: () => number;
 }
 
+/** A replica counts as busy for so long after a decision, or after the start of a view change. */
+const BUSY_MS = 2_000;
+
 export class Gateway {
+  /** Shared with the transport and the HTTP API. */
+  readonly budget: Budget;
   /** Shared with the HTTP door. */
   readonly desk: ReceiptDesk;
   readonly reader: LogReader;
@@ -45,6 +54,10 @@ export class Gateway {
   #streams = 0;
   #draining = false;
   #headDue = false;
+  #busyUntil = 0;
+  /** The last head that was signed, and all that it depends on. */
+  #signedHead: { readonly facts: string; readonly frame: Bytes } | null = null;
+  readonly #publicKey: () => Bytes;
 
   constructor(options: GatewayOptions) {
     const { replica, meter, publicKey, signStatement, now = () => performance.now() } = options;
@@ -53,6 +66,8 @@ export class Gateway {
     const stored: WireContext = { sha256, parameters: storedParameters(replica.genesis.parameters) };
     this.#replica = replica;
     this.#meter = meter;
+    this.#publicKey = publicKey;
+    this.budget = new Budget({ isBusy: () => now() < this.#busyUntil, named: options.named, now });
     this.#sealer = frameSealer({ publicKey, signStatement });
     this.#server = new Server({
       log: replica.log,
@@ -79,6 +94,8 @@ export class Gateway {
       desk: this.desk,
       sealer: this.#sealer,
       source,
+      budget: this.budget,
+      shares: new PoolShares(limits.poolRoom),
       turns: new FairTurns({ turnMsMax: limits.turnMsMax, now }),
       buckets: new TokenBuckets({ rate: limits.rate, bucketsMax: limits.bucketsMax, now }),
       now,
@@ -101,10 +118,12 @@ export class Gateway {
     };
     this.#unsubscribe = replica.subscribe({
       decided: (blocks) => {
+        this.#busyUntil = now() + BUSY_MS;
         source.push(blocks);
         for (const connection of this.#connections) connection.wake();
       },
       event: (event) => {
+        if (event.type === 'view-change-started') this.#busyUntil = now() + BUSY_MS;
         if (event.type === 'view-entered') this.#announceHead();
       },
     });
@@ -172,6 +191,7 @@ export class Gateway {
     return { kind: 'state-here', height, chunk, found: found?.kind === 'state-chunk' ? found : null };
   }
 
+  /** One signature serves all clients until the head moves. */
   #headFrame(): Bytes {
     const { epoch, view, primary, phase } = this.#replica.explain();
     const { height, certificate: known } = this.#replica.head();
@@ -179,7 +199,11 @@ export class Gateway {
     const certificate = known?.height === height ? known : null;
     const lowest = asHeight(Math.min(this.reader.lowest(), height + 1));
     const quarantined = phase === 'quarantine';
-    return this.#sealer.seal({ kind: 'head', epoch, view, primary, height, lowest, quarantined, certificate });
+    const head = { kind: 'head', epoch, view, primary, height, lowest, quarantined } as const;
+    const facts = [...Object.values(head), certificate === null, toHex(this.#publicKey())].join();
+    if (this.#signedHead?.facts !== facts)
+      this.#signedHead = { facts, frame: this.#sealer.seal({ ...head, certificate }) };
+    return this.#signedHead.frame;
   }
 }
 

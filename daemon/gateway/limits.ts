@@ -1,5 +1,6 @@
 // Every bound of the client door in one place. Genesis holds what all replicas must agree on; these are this replica's own business.
 
+import { POOL_LIMITS } from '../../protocol/pool-limits.ts';
 import type { BucketRate } from './token-bucket.ts';
 
 export interface GatewayLimits {
@@ -13,6 +14,8 @@ export interface GatewayLimits {
   readonly connectionBundlesMax: number;
   /** Bundles of all connections whose receipt is outstanding; above half of it a connection gets no more than its even share. */
   readonly waitingBundlesMax: number;
+  /** Of the pool, in its bytes of memory, for the clients of this replica together. Other replicas forward their clients' bundles too. */
+  readonly poolRoom: number;
   /** Time that client frames may take in one turn of the event loop, before peers get their turn again. */
   readonly turnMsMax: number;
   /** Bytes unsent on a connection above which nothing is read for it: no history, no further frames. */
@@ -42,6 +45,7 @@ export const defaultGatewayLimits: GatewayLimits = {
   queuedBytesMax: 2 << 20,
   connectionBundlesMax: 8192,
   waitingBundlesMax: 65_536,
+  poolRoom: POOL_LIMITS.poolCostMax / 4,
   turnMsMax: 4,
   bufferedBytesHigh: 1 << 20,
   bufferedBytesMax: 6 << 20,

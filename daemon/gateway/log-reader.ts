@@ -19,6 +19,7 @@ import { asHeight, type Hash, type Height } from '../../protocol/types.ts';
 import type { EpochChain } from '../../protocol/verify.ts';
 import { Cursor } from '../../protocol/wire/cursor.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { ownTurn } from '../budget/budget.ts';
 import type { CertifiedChain } from './block-source.ts';
 import { Places } from './places.ts';
 import type { RangeWanted } from './recent-blocks.ts';
@@ -69,6 +70,7 @@ export class LogReader {
     const stored = blocks[0];
     const certificate = certificateOf((proof.at(-1) ?? stored)?.certificate ?? null);
     if (stored === undefined || certificate === null) return undefined;
+    await ownTurn();
     return { block: this.#block(stored), links: proof.map(({ header }) => header), certificate };
   }
 

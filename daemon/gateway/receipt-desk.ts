@@ -4,12 +4,15 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AdmissionCode, Decided } from '../../protocol/core.ts';
 import { asHeight, type Hash, type Height } from '../../protocol/types.ts';
+import type { Account } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { type CertifiedChain, type Delivered, ReceiptMaker } from './block-source.ts';
 import type { LogReader } from './log-reader.ts';
 
 /** Whoever waits for bundles: a connection, or the HTTP door. Called from the desk, never re-entrantly from `wait`. */
 export interface Waiting {
+  /** Pays if a receipt must be made from the log. */
+  readonly account?: Account;
   /** Decided; nothing more follows for these digests. */
   delivered(bundles: readonly Delivered[], source: 'live' | 'stored'): void;
   /** `final`: nothing more follows for this digest. */
@@ -103,18 +106,28 @@ export class ReceiptDesk {
   }
 
   /** A decided block with what proves it; undefined where it is not here. */
-  async chain(height: Height): Promise<CertifiedChain | undefined> {
+  async chain(height: Height, account?: Account): Promise<CertifiedChain | undefined> {
     const fresh = this.#fresh.find((maker) => maker.chain.block.header.height === height);
-    return fresh?.chain ?? (await this.#reader.certifiedChain(height));
+    return fresh?.chain ?? (await runFor(account, () => this.#read(height, account)));
+  }
+
+  /** Reads a block from the log, which hashes all its transactions again. */
+  async #read(height: Height, account: Account | undefined): Promise<CertifiedChain | undefined> {
+    const chain = await this.#reader.certifiedChain(height);
+    if (chain === undefined || account === undefined) return chain;
+    const { transactionCount, payloadBytes } = chain.block.header;
+    const { lookup, transaction, byte } = account.prices;
+    account.surcharge(lookup + transactionCount * transaction + 3 * payloadBytes * byte);
+    return chain;
   }
 
   /** The receipt of a decided bundle; null where the log does not hold it, or nothing certifies it yet. */
-  async find(digest: Hash): Promise<Delivered | null> {
-    return (await this.look(digest)).found;
+  async find(digest: Hash, account?: Account): Promise<Delivered | null> {
+    return (await this.look(digest, account)).found;
   }
 
   /** As find, and which blocks were looked into. Rejects where the log cannot be read. */
-  async look(digest: Hash): Promise<Looked> {
+  async look(digest: Hash, account?: Account): Promise<Looked> {
     let height = this.#reader.head();
     for (const maker of this.#fresh) {
       const { header } = maker.chain.block;
@@ -124,16 +137,22 @@ export class ReceiptDesk {
       // Decided, and looked into, though not durable yet.
       if (header.height === height + 1) height = header.height;
     }
+    account?.surcharge(account.prices.lookup);
+    const at = await this.#heightOf(digest);
+    const maker = at === undefined ? undefined : await runFor(account, () => this.#makerAt(at, account));
+    const found = maker?.find(digest) ?? null;
+    // `lowest` as it is afterwards: what was forgotten meanwhile was not looked into. A block that cannot be shown yet was not, either.
+    const top = at === undefined || found !== null ? height : asHeight(Math.min(height, at - 1));
+    return { found, lowest: this.#reader.lowest(), height: top };
+  }
+
+  async #heightOf(digest: Hash): Promise<Height | undefined> {
     if (this.#lookups >= lookupsMax) {
       // The place of the one that ends is handed over, so the count stays.
       await new Promise<void>((resolve) => this.#lookupQueue.push(resolve));
     } else this.#lookups += 1;
     try {
-      const at = await this.#reader.heightOf(digest);
-      const found = at === undefined ? null : ((await this.#makerAt(at))?.find(digest) ?? null);
-      // `lowest` as it is afterwards: what was forgotten meanwhile was not looked into. A block that cannot be shown yet was not, either.
-      const top = at === undefined || found !== null ? height : asHeight(Math.min(height, at - 1));
-      return { found, lowest: this.#reader.lowest(), height: top };
+      return await this.#reader.heightOf(digest);
     } finally {
       const next = this.#lookupQueue.shift();
       if (next === undefined) this.#lookups -= 1;
@@ -142,12 +161,12 @@ export class ReceiptDesk {
   }
 
   /** Of a block in the log; undefined where it is there no more, or nothing certifies it yet. */
-  async #makerAt(height: Height): Promise<ReceiptMaker | undefined> {
+  async #makerAt(height: Height, account: Account | undefined): Promise<ReceiptMaker | undefined> {
     const { places } = this.#reader;
     const kept = this.#stored.get(height);
     // Not one that was made before its epoch ended.
     if (kept !== undefined && (kept.chain.place || !places.isNeeded(kept.chain.block.header))) return kept;
-    const chain = await this.#reader.certifiedChain(height);
+    const chain = await this.#read(height, account);
     if (chain === undefined) return undefined;
     const place = await places.of(chain.block.header);
     const maker = new ReceiptMaker(this.#replica.crypto.sha256, { ...chain, place });
@@ -211,11 +230,11 @@ export class ReceiptDesk {
   async #settle(entry: Entry, code: AdmissionCode): Promise<void> {
     const key = keyOf(entry.digest);
     if (code === 'known') tell(entry, code, false);
-    let stored = await this.#findQuietly(entry.digest);
+    let stored = await this.#findQuietly(entry);
     if (stored === null && code !== 'known' && this.#entries.get(key) === entry) {
       // The verdict may come a moment before the delivery of the block that is its reason.
       await new Promise<void>((resolve) => setImmediate(resolve));
-      stored = await this.#findQuietly(entry.digest);
+      stored = await this.#findQuietly(entry);
     }
     // Decided while the log was read, or nobody waits any more.
     if (this.#entries.get(key) !== entry) return;
@@ -229,9 +248,9 @@ export class ReceiptDesk {
   }
 
   /** Undefined: not looked up. A log that cannot be read is the store's to report and the replica's to end for. */
-  async #findQuietly(digest: Hash): Promise<Delivered | null | undefined> {
+  async #findQuietly({ digest, waiting: [first] }: Entry): Promise<Delivered | null | undefined> {
     if (this.#lookupQueue.length >= lookupsWaitingMax) return undefined;
-    return await this.find(digest).catch(() => undefined);
+    return await this.find(digest, first?.account).catch(() => undefined);
   }
 
   #refuse(entry: Entry, code: DeskCode): void {
@@ -239,6 +258,9 @@ export class ReceiptDesk {
     tell(entry, code, true);
   }
 }
+
+const runFor = <Result>(account: Account | undefined, job: () => Promise<Result>): Promise<Result> =>
+  account === undefined ? job() : account.run(job);
 
 function tell(entry: Entry, code: DeskCode, final: boolean): void {
   for (const waiting of entry.waiting) waiting.admission(entry.digest, code, final);

@@ -2,6 +2,7 @@
 
 import type { IncomingMessage } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Account } from '../budget/budget.ts';
 import { type Problem, problem } from './problem.ts';
 
 export interface Reply {
@@ -18,6 +19,8 @@ export interface Exchange {
   /** Segments of the path where the route has a name in braces; not checked. */
   readonly path: ReadonlyMap<string, string>;
   readonly query: Query;
+  /** Of the client's address. */
+  readonly account: Account;
   /** Resolves when the client has gone away. */
   readonly gone: Promise<void>;
 }

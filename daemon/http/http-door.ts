@@ -10,6 +10,7 @@ import type { EpochChain } from '../../protocol/verify.ts';
 import type { EvidenceSource } from '../evidence.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
+import { addressGroup } from '../transport/admission.ts';
 import { RecentRefusals } from '../why/refused.ts';
 import { BodyBudget } from './body.ts';
 import { noEvidence } from './evidence.ts';
@@ -230,14 +231,34 @@ export class HttpDoor {
 
   async #ask(
     route: Route,
-    { search, ...rest }: Omit<Exchange, 'query'> & { readonly search: string },
+    { search, ...rest }: Omit<Exchange, 'query' | 'account'> & { readonly search: string },
   ): Promise<Reply | Problem> {
     // [DOOR-3] Probes are answered whatever else is going on.
     const isProbe = !route.path.startsWith('/v1/');
     if ((this.#isFull || this.#requests > this.#limits.requestsMax) && !isProbe)
       return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
     const query = parseQuery(search, route.query);
-    return isFault(query) ? query : await route.answer({ ...rest, query });
+    if (isFault(query)) return query;
+    const account = this.#options.gateway.budget.ofAddress(
+      addressGroup(rest.request.socket.remoteAddress) ?? '',
+      'http',
+    );
+    const exchange = { ...rest, query, account };
+    return await (isProbe || route.method === 'POST' ? route.answer(exchange) : this.#read(route, exchange));
+  }
+
+  /** [BUD-2] Answers a question when its address can pay for it. */
+  async #read(route: Route, exchange: Exchange): Promise<Reply | Problem> {
+    const { account } = exchange;
+    if (account.waiting >= this.#limits.waitingPerAddressMax)
+      return problem('busy', 'too many requests from this address', { retryAfterSeconds: 1 });
+    await new Promise<void>((resolve) => {
+      const pay = () => resolve(account.surcharge(account.prices.lookup));
+      if (!account.defers(pay)) pay();
+    });
+    const answer = await route.answer(exchange);
+    if (!isFault(answer)) account.surcharge(4 * answer.body.length * account.prices.byte);
+    return answer;
   }
 
   #send(request: IncomingMessage, response: ServerResponse, full: Reply): void {

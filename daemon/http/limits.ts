@@ -6,6 +6,8 @@ export interface HttpLimits {
   readonly probeConnectionsMax: number;
   /** Requests being answered. */
   readonly requestsMax: number;
+  /** Questions of one address that wait for its budget of time. */
+  readonly waitingPerAddressMax: number;
   readonly headerBytesMax: number;
   /** From a connection's first byte to the end of its headers. */
   readonly headersMsMax: number;
@@ -29,6 +31,7 @@ export const defaultHttpLimits: HttpLimits = {
   connectionsMax: 512,
   probeConnectionsMax: 64,
   requestsMax: 512,
+  waitingPerAddressMax: 128,
   headerBytesMax: 8192,
   headersMsMax: 5_000,
   requestMsMax: 15_000,

@@ -44,7 +44,7 @@ export class Reads {
     this.#epochs = options.epochs;
   }
 
-  block({ path, query }: Exchange): Promise<Reply | Problem> {
+  block({ path, query, account }: Exchange): Promise<Reply | Problem> {
     return this.#inBulk(async () => {
       const height = integer(path.get('height'), { name: 'height', min: 1, max: Number.MAX_SAFE_INTEGER, fallback: 0 });
       const encoding = word(query.get('encoding'), { name: 'encoding', words: ['hex', 'base64'] });
@@ -54,7 +54,7 @@ export class Reads {
         return problem('block-pruned', `the lowest block that is kept is ${this.#reader.lowest()}`, {
           field: 'height',
         });
-      const chain = await this.#desk.chain(asHeight(height));
+      const chain = await this.#desk.chain(asHeight(height), account);
       if (chain !== undefined) {
         const place = await this.#reader.places.of(chain.block.header);
         return json(200, { ...blockForm(chain, encoding), ...placeField(place) });
@@ -99,14 +99,14 @@ export class Reads {
     return problem(refused, pointProblems[refused], refused === 'reads-unsupported' ? {} : { retryAfterSeconds: 1 });
   }
 
-  bundle({ path, query }: Exchange): Promise<Reply | Problem> {
+  bundle({ path, query, account }: Exchange): Promise<Reply | Problem> {
     return this.#inBulk(async () => {
       const digest = fromHex(path.get('digest') ?? '');
       if (digest?.length !== 32)
         return problem('path-invalid', 'a digest is 64 characters of hex', { field: 'digest' });
       const receipts = word(query.get('receipts'), { name: 'receipts', words: ['each', 'none'] });
       if (isFault(receipts)) return receipts;
-      const delivered = await this.#desk.find(asHash(digest));
+      const delivered = await this.#desk.find(asHash(digest), account);
       if (delivered === null) return problem('bundle-not-found', 'not decided, or no longer kept', { field: 'digest' });
       const all = delivered.receipt.transactionCount;
       const first = integer(query.get('first'), { name: 'first', min: 0, max: all - 1, fallback: 0 });

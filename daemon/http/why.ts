@@ -4,10 +4,11 @@
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import type { Candidate } from '../../protocol/core.ts';
 import { bearsLies, quorumsOf } from '../../protocol/modes.ts';
-import { costOf } from '../../protocol/pool.ts';
+import { costOf } from '../../protocol/pool-limits.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/search.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/types.ts';
 import { asHash, asHeight, asMillis } from '../../protocol/types.ts';
+import type { Account } from '../budget/budget.ts';
 import type { ReceiptDesk } from '../gateway/receipt-desk.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { Diagnosis, Report } from '../why/diagnosis.ts';
@@ -72,7 +73,7 @@ export class Why {
     };
   }
 
-  async explain({ path }: Exchange): Promise<Reply | Problem> {
+  async explain({ path, account }: Exchange): Promise<Reply | Problem> {
     const place = path.get('place') ?? '';
     const digest = place.length === 64 ? fromHex(place) : undefined;
     const height = /^\d{1,16}$/.test(place) ? Number(place) : 0;
@@ -86,7 +87,9 @@ export class Why {
     try {
       return json(
         200,
-        digest === undefined ? await this.#height(asHeight(height)) : await this.#bundle(asHash(digest)),
+        digest === undefined
+          ? await this.#height(asHeight(height), account)
+          : await this.#bundle(asHash(digest), account),
       );
     } finally {
       this.#reads -= 1;
@@ -95,16 +98,16 @@ export class Why {
 
   // ---- a height ---------------------------------------------------------------------------------------------------
 
-  async #height(height: Height) {
-    const facts = await this.#heightFacts(height);
+  async #height(height: Height, account: Account) {
+    const facts = await this.#heightFacts(height, account);
     return { replica: this.#named(this.#parts.replica.self), ...this.#heightForm(facts) };
   }
 
-  async #heightFacts(height: Height): Promise<HeightFacts> {
+  async #heightFacts(height: Height, account: Account): Promise<HeightFacts> {
     const { replica, desk } = this.#parts;
     const { log, genesis } = replica;
     // The log first: what is decided meanwhile is then decided for the core as well.
-    const chain = await desk.chain(height);
+    const chain = await desk.chain(height, account);
     const explanation = replica.explainHeight(height);
     const isPruned = height < log.lowest && explanation.stage === 'decided';
     return {
@@ -158,8 +161,8 @@ export class Why {
 
   // ---- a bundle, or a transaction -----------------------------------------------------------------------------------
 
-  async #bundle(asked: Hash) {
-    const facts = await this.#bundleFacts(asked);
+  async #bundle(asked: Hash, account: Account) {
+    const facts = await this.#bundleFacts(asked, account);
     const { stage, transaction, height, index, pool, refused, block, digest } = facts;
     return {
       replica: this.#named(this.#parts.replica.self),
@@ -177,7 +180,7 @@ export class Why {
     };
   }
 
-  async #bundleFacts(asked: Hash): Promise<BundleFacts & { readonly digest: Hash | null }> {
+  async #bundleFacts(asked: Hash, account: Account): Promise<BundleFacts & { readonly digest: Hash | null }> {
     const { replica, desk, refusals } = this.#parts;
     const explanation = replica.explain();
     const none = {
@@ -192,33 +195,33 @@ export class Why {
       primary: isBetweenViews(explanation) ? null : explanation.primary,
       self: replica.self,
     } as const;
-    const delivered = await desk.find(asked);
+    const delivered = await desk.find(asked, account);
     if (delivered !== null) {
       const { header } = delivered.maker.chain.block;
       return { ...none, stage: 'decided', height: header.height, index: delivered.receipt.firstTransaction };
     }
     const { digest, transaction, height, pool } = replica.explainBundle(asked);
     if (digest !== null && height !== null) {
-      const block = await this.#heightFacts(height);
+      const block = await this.#heightFacts(height, account);
       const stage = stageIn(block);
       return { ...none, digest, transaction, stage, height, pool, block, diagnosis: block.diagnosis };
     }
     if (digest !== null && pool !== null) return { ...none, digest, transaction, stage: 'pooled', pool };
     const refused = refusals.of(asked);
     if (refused !== null) return { ...none, stage: refused.code === 'expired' ? 'expired' : 'refused', refused };
-    const decided = await this.#decidedTransaction(asked);
+    const decided = await this.#decidedTransaction(asked, account);
     return decided === null ? { ...none, digest: null, stage: 'unknown' } : { ...none, ...decided };
   }
 
   /** In the newest blocks, as far as it costs a few milliseconds. */
-  async #decidedTransaction(asked: Hash) {
+  async #decidedTransaction(asked: Hash, account: Account) {
     const { replica, desk } = this.#parts;
     const { sha256 } = replica.crypto;
     const head = replica.head().height;
     const lowest = Math.max(1, replica.log.lowest, head - blocksSearchedMax + 1);
     let cost = 0;
     for (let height: number = head; height >= lowest; height--) {
-      const chain = await desk.chain(asHeight(height));
+      const chain = await desk.chain(asHeight(height), account);
       if (chain === undefined) continue;
       let index = 0;
       for (const bundle of chain.block.bundles) {

@@ -1,32 +1,32 @@
-// How many sockets may be open: in all, of one address, and before their handshake. A flood of strangers displaces strangers, the
-// oldest first: an honest handshake takes milliseconds and wins that race, whoever holds sockets open for seconds does not.
+// Places for sockets that have not finished their handshake. Strangers displace only strangers; each member that has knocked has places of its own.
 
 import type { Socket } from 'node:net';
+import { Crowd } from './crowd.ts';
 import type { TransportOptions } from './options.ts';
 
 type AdmissionLimits = Pick<
   TransportOptions,
-  | 'connectionsMax'
-  | 'connectionsPerAddressMax'
-  | 'unauthenticatedMax'
-  | 'unauthenticatedPerAddressMax'
-  | 'handshakeMsMax'
-  | 'sweepMs'
+  'unauthenticatedMax' | 'unauthenticatedPerAddressMax' | 'handshakeMsMax' | 'sweepMs'
 >;
 
+/** Two lanes, and a second try of each. */
+export const HANDSHAKES_PER_MEMBER_MAX = 4;
+
 interface Entry {
+  readonly key: string;
   readonly socket: Socket;
-  readonly address: string;
+  /** Its address; after a knock, the member's name. */
+  host: string;
   readonly deadline: number;
 }
 
 export class Admission {
   readonly #limits: AdmissionLimits;
-  /** By `address:port` of the other end, which is the same on a TLS socket and on the TCP socket under it. */
-  readonly #sockets = new Map<string, Entry>();
-  /** Those of #sockets that have not proved who they are, oldest first (a Map keeps the order of insertion). */
-  readonly #strangers = new Map<string, Entry>();
-  readonly #perAddress = new Map<string, { open: number; strangers: number }>();
+  readonly #sockets = new Set<Socket>();
+  /** Oldest first, by `address:port` of the other end. That is the same on a TLS socket and on the TCP socket under it. */
+  readonly #waiting = new Map<string, Entry>();
+  readonly #strangers = new Crowd<Entry>();
+  readonly #members = new Crowd<Entry>();
   #sweptAt = 0;
   readonly #refused: (code: string) => void;
 
@@ -40,97 +40,85 @@ export class Admission {
   }
 
   get unauthenticated(): number {
-    return this.#strangers.size;
+    return this.#waiting.size;
   }
 
-  /** A TCP connection has come. It is destroyed at once, or counted until it closes. */
+  /** [NET-4] A TCP connection has come. It always gets a place, if need be that of another stranger. */
   add(socket: Socket, now: number): void {
-    const address = addressGroup(socket.remoteAddress);
+    const host = addressGroup(socket.remoteAddress);
     const key = keyOf(socket);
-    // Gone before it was looked at; or, on a dual-stack listener, impossible.
-    if (address === undefined || this.#sockets.has(key)) {
-      socket.destroy();
-      return;
-    }
-    const { connectionsMax, connectionsPerAddressMax, unauthenticatedMax, unauthenticatedPerAddressMax } = this.#limits;
-    const counts = this.#perAddress.get(address) ?? { open: 0, strangers: 0 };
-    if (counts.strangers >= unauthenticatedPerAddressMax) this.#displace('address-unauthenticated-max', address);
-    if (counts.open >= connectionsPerAddressMax) {
-      this.#turnAway(socket, 'address-connections-max');
-      return;
-    }
-    if (this.#strangers.size >= unauthenticatedMax || this.#sockets.size >= connectionsMax)
-      this.#displace('unauthenticated-max');
-    if (this.#sockets.size >= connectionsMax) {
-      this.#turnAway(socket, 'connections-max');
-      return;
-    }
-    const entry: Entry = { socket, address, deadline: now + this.#limits.handshakeMsMax };
-    this.#sockets.set(key, entry);
-    this.#strangers.set(key, entry);
-    const current = this.#perAddress.get(address) ?? counts;
-    current.open += 1;
-    current.strangers += 1;
-    this.#perAddress.set(address, current);
-    socket.once('close', () => this.#remove(key, entry));
+    // Gone before it was looked at.
+    if (host === undefined || this.#waiting.has(key)) return void socket.destroy();
+    const { unauthenticatedMax, unauthenticatedPerAddressMax, handshakeMsMax } = this.#limits;
+    const neighbours = this.#strangers.at(host);
+    if (neighbours.size >= unauthenticatedPerAddressMax) this.#displace(neighbours, 'address-unauthenticated-max');
+    if (this.#strangers.size >= unauthenticatedMax) this.#displace(this.#strangers.largest(), 'unauthenticated-max');
+    const entry: Entry = { key, socket, host, deadline: now + handshakeMsMax };
+    this.#sockets.add(socket);
+    this.#waiting.set(key, entry);
+    this.#strangers.add(entry);
+    socket.once('close', () => {
+      this.#sockets.delete(socket);
+      this.#remove(entry);
+    });
   }
 
-  /** It proved who it is. */
-  authenticated(socket: Socket): void {
-    const key = keyOf(socket);
-    const entry = this.#strangers.get(key);
+  /** [NET-3] From now on only this member's own connections can displace the socket. */
+  knocked(socket: Socket, member: string): void {
+    const entry = this.#waiting.get(keyOf(socket));
     if (entry === undefined) return;
-    this.#strangers.delete(key);
-    const counts = this.#perAddress.get(entry.address);
-    if (counts !== undefined) counts.strangers -= 1;
+    const own = this.#members.at(member);
+    if (own.size >= HANDSHAKES_PER_MEMBER_MAX) this.#displace(own, 'member-unauthenticated-max');
+    this.#strangers.delete(entry);
+    entry.host = member;
+    this.#members.add(entry);
   }
 
-  /** Ends those whose handshake has taken too long: the oldest stand first. */
+  hasKnocked(socket: Socket): boolean {
+    const entry = this.#waiting.get(keyOf(socket));
+    return entry !== undefined && this.#members.at(entry.host).has(entry);
+  }
+
+  /** It has proved who it is, and has a place as a member or as a client. */
+  authenticated(socket: Socket): void {
+    const entry = this.#waiting.get(keyOf(socket));
+    if (entry !== undefined) this.#remove(entry);
+  }
+
+  /** Ends those whose handshake has taken too long. */
   sweep(now: number): void {
-    const { sweepMs } = this.#limits;
-    const stalled = now - this.#sweptAt > 2 * sweepMs;
+    const stalled = now - this.#sweptAt > 2 * this.#limits.sweepMs;
     this.#sweptAt = now;
     // This process stood still: what they sent meanwhile is read first.
     if (stalled) return;
-    for (const [key, entry] of this.#strangers) {
+    for (const entry of this.#waiting.values()) {
       if (entry.deadline > now) return;
-      this.#drop(key, entry, 'handshake-timeout');
+      this.#drop(entry, 'handshake-timeout');
     }
   }
 
   destroyAll(): void {
-    for (const { socket } of this.#sockets.values()) socket.destroy();
+    for (const socket of this.#sockets) socket.destroy();
   }
 
-  #displace(code: string, address?: string): void {
-    for (const [key, entry] of this.#strangers) {
-      if (address === undefined || entry.address === address) {
-        this.#drop(key, entry, code);
-        return;
-      }
-    }
+  /** Ends the oldest socket that is silent, or else the oldest. The younger half has had no time to speak. */
+  #displace(among: ReadonlySet<Entry>, code: string): void {
+    const older = [...among].slice(0, Math.ceil(among.size / 2));
+    const entry = older.find(({ socket }) => socket.bytesRead === 0) ?? older[0];
+    if (entry !== undefined) this.#drop(entry, code);
   }
 
-  #drop(key: string, entry: Entry, code: string): void {
+  #drop(entry: Entry, code: string): void {
     this.#refused(code);
-    this.#remove(key, entry);
+    this.#remove(entry);
     entry.socket.destroy();
   }
 
-  #turnAway(socket: Socket, code: string): void {
-    this.#refused(code);
-    socket.destroy();
-  }
-
-  #remove(key: string, entry: Entry): void {
+  #remove(entry: Entry): void {
     // The number of a port may be in use again before its last owner's close is heard of.
-    if (this.#sockets.get(key) !== entry) return;
-    this.#sockets.delete(key);
-    const counts = this.#perAddress.get(entry.address);
-    if (counts === undefined) return;
-    if (this.#strangers.delete(key)) counts.strangers -= 1;
-    counts.open -= 1;
-    if (counts.open === 0) this.#perAddress.delete(entry.address);
+    if (this.#waiting.get(entry.key) === entry) this.#waiting.delete(entry.key);
+    this.#strangers.delete(entry);
+    this.#members.delete(entry);
   }
 }
 

@@ -34,16 +34,28 @@ export interface AuthenticateOptions {
   readonly side: 'initiator' | 'responder';
   /** The key that must answer; null: any that the rules allow. */
   readonly expected: Bytes | null;
+  /** [NET-1] True if the handshake must sign the TLS connection under it. */
+  readonly isBound: boolean;
   /** Called once, unless `refused` is. The connection's handlers are the receiver's from now on. */
   readonly done: (peer: Peer, session: Session) => void;
   /** Called once, unless `done` is; the connection has been closed. */
   readonly refused: (code: string) => void;
 }
 
-export function authenticate({ connection, credentials, side, expected, done, refused }: AuthenticateOptions): void {
+export function authenticate({
+  connection,
+  credentials,
+  side,
+  expected,
+  isBound,
+  done,
+  refused,
+}: AuthenticateOptions): void {
   const { crypto, chainId, epoch, members, isRetired, key, nonce } = credentials;
   const own = { crypto, chainId, epoch: epoch(), side, key };
+  const binding = isBound ? connection.binding() : null;
   const handshake = new Handshake({
+    binding,
     ...own,
     members: members(),
     ...(isRetired === undefined ? {} : { isRetired }),
@@ -58,6 +70,7 @@ export function authenticate({ connection, credentials, side, expected, done, re
     refused(code);
   };
 
+  if (isBound && binding === null) return refuse('tls-required');
   connection.onClose = refused;
   connection.onFrame = (bytes) => {
     const frame = decodeFrame(bytes);

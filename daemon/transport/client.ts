@@ -8,6 +8,8 @@ export interface ClientSocket {
   readonly clientKey: Bytes;
   /** For people. */
   readonly address: string;
+  /** The IPv4 address or IPv6 network that it comes from. */
+  readonly host: string;
   /** Bytes given to `send` that the system has not taken yet. */
   readonly bufferedBytes: number;
   /** Never throws; after the end it does nothing. The client hears of another key of this replica before anything under it. Beyond client.socketBytesMax the connection ends with `reader-stalled`. */
@@ -21,6 +23,8 @@ export interface ClientSocket {
 
 /** What the transport calls for one client. Never throws, never blocks. */
 export interface ClientEvents {
+  /** Receipts and blocks that the client has been given. If places are short, the client with the fewest leaves. */
+  readonly merit?: number;
   /** A whole frame, not yet decoded. The memory belongs to the receiver. */
   frame(bytes: Bytes): void;
   /** `bufferedBytes` has fallen to nothing after it had been more than a little. */
@@ -39,10 +43,18 @@ export interface ClientParts {
   readonly closed: () => void;
 }
 
-export function clientSocket({ connection, clientKey, bufferedBytesMax, due, onClient, closed }: ClientParts): void {
+export function clientSocket({
+  connection,
+  clientKey,
+  bufferedBytesMax,
+  due,
+  onClient,
+  closed,
+}: ClientParts): ClientEvents {
   const socket: ClientSocket = {
     clientKey,
     address: connection.address,
+    host: connection.host,
     get bufferedBytes() {
       return connection.bufferedBytes;
     },
@@ -63,4 +75,5 @@ export function clientSocket({ connection, clientKey, bufferedBytesMax, due, onC
   };
   connection.onFrame = (frame) => events.frame(frame);
   connection.onDrain = () => events.drained();
+  return events;
 }

@@ -2,8 +2,10 @@
 // it, a message that never gets finished ends it, and its reading can be stopped for more than one reason at a time.
 
 import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
 import type { WebSocket } from 'ws';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { addressGroup } from './admission.ts';
 import type { Flusher } from './flusher.ts';
 import { FrameMeter } from './frame-meter.ts';
 import { printable } from './log.ts';
@@ -40,6 +42,8 @@ export type PauseReason = 'budget' | 'owner';
 export class Connection {
   /** Of the other end, for people. */
   readonly address: string;
+  /** The IPv4 address or IPv6 network of the other end. */
+  readonly host: string;
   onFrame: (bytes: Bytes) => void = () => {};
   /** Exactly once, with a stable code: ours where this side ended it, `closed`, or `peer: ` and its words where the other did. */
   onClose: (code: string) => void = () => {};
@@ -90,6 +94,7 @@ export class Connection {
     this.#random = random;
     this.#pingedAt = this.#aliveAt = this.#sweptAt = now();
     this.address = `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
+    this.host = addressGroup(socket.remoteAddress) ?? '';
     ws.on('message', (data, isBinary) => this.#message(data, isBinary));
     ws.on('pong', (data) => this.#pong(data));
     ws.on('error', (error) => this.#failed(error));
@@ -115,6 +120,13 @@ export class Connection {
   /** What is held of a message that has not ended. */
   get unfinishedBytes(): number {
     return this.#meter.messageBytes;
+  }
+
+  /** [NET-1] Returns the channel binding of RFC 9266: both ends of one TLS connection get the same, and nobody else. Null: plain text, or closed. */
+  binding(): Bytes | null {
+    const socket = this.#socket;
+    if (!(socket instanceof TLSSocket) || socket.destroyed) return null;
+    return socket.exportKeyingMaterial(32, 'EXPORTER-Channel-Binding', Buffer.alloc(0));
   }
 
   /** It proved who it is: its messages may be large now. */

@@ -24,8 +24,9 @@ export interface Dialling {
 }
 
 export interface DialOptions {
-  /** ws:// or wss://, with the lane's path. */
+  /** ws:// or wss://, with the lane's path. Both are dialled with TLS. */
   readonly url: string;
+  readonly knock: string;
   readonly tls: DialTls;
   readonly options: TransportOptions;
   readonly opened: (dialled: Dialled) => void;
@@ -33,7 +34,13 @@ export interface DialOptions {
   readonly failed: (why: string) => void;
 }
 
-export function dial({ url, tls, options, opened, failed }: DialOptions): Dialling {
+/** A member that dials through a proxy says so in this header, which holds its knock. */
+export const PROXY_HEADER = 'synod-proxied';
+
+/** [NET-1] True if the address is that of a TLS proxy, whose certificate is checked. Otherwise the member itself ends the TLS connection. */
+export const isProxied = (url: string): boolean => new URL(url).protocol === 'wss:';
+
+export function dial({ url, knock, tls, options, opened, failed }: DialOptions): Dialling {
   let settled = false;
   const limits = {
     perMessageDeflate: false,
@@ -48,7 +55,14 @@ export function dial({ url, tls, options, opened, failed }: DialOptions): Dialli
     // is as good, and a frame sent to all needs no copy of its own for each of them.
     generateMask: (mask: Buffer) => mask.fill(0),
   };
-  const ws = new WebSocket(url, { ...limits, ...tls });
+  // The certificate of a member says nothing. With one small key share, the knock fits into the first packet.
+  const direct = { rejectUnauthorized: false, minVersion: 'TLSv1.3', ecdhCurve: 'X25519' } as const;
+  const way = isProxied(url)
+    ? { ...tls, headers: { [PROXY_HEADER]: knock } }
+    : { ...direct, ALPNProtocols: ['http/1.1', knock] };
+  const { protocol, hostname, port, pathname, search } = new URL(url);
+  const target = protocol === 'wss:' ? url : `wss://${hostname}:${port || 80}${pathname}${search}`;
+  const ws = new WebSocket(target, { ...limits, ...way });
   const fail = (why: string): void => {
     if (settled) return;
     settled = true;

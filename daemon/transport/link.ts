@@ -17,7 +17,8 @@ import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
 import { Backoff } from './backoff.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { Context } from './context.ts';
-import { type Dialled, type DialTls, dial } from './dial.ts';
+import { type Dialled, type DialTls, dial, isProxied } from './dial.ts';
+import { knockFor } from './knock.ts';
 import { FrameQueue } from './queue.ts';
 
 /** The first frame from the side that was dialled: the link stands, from its side too. MessagePack's nil, which no frame is. */
@@ -302,9 +303,24 @@ export class Link {
           this.#welcomed(connection, session);
         };
       };
-      authenticate({ connection, credentials, side: 'initiator', expected: this.#key, done, refused });
+      authenticate({
+        connection,
+        credentials,
+        side: 'initiator',
+        expected: this.#key,
+        isBound: !isProxied(url),
+        done,
+        refused,
+      });
     };
-    const dialling = dial({ url, tls, options: context.options, opened, failed });
+    const dialling = dial({
+      url,
+      knock: knockFor(this.#key, credentials),
+      tls,
+      options: context.options,
+      opened,
+      failed,
+    });
   }
 
   #welcomed(connection: Connection, session: Session): void {

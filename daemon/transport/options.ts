@@ -34,24 +34,21 @@ export interface TransportOptions {
   readonly handshakeMsMax: number;
   /** A message of someone who has not proved who he is. */
   readonly handshakeMessageBytesMax: number;
-  /** Handshakes that strangers may begin, by what they claim to be: each costs two checks and two signatures, about 0.4 ms. */
-  readonly peerHandshakesPerSecondMax: number;
-  readonly clientHandshakesPerSecondMax: number;
   /** From the switch of an epoch until the other end of a connection has proved the key that it has now. */
   readonly rekeyMsMax: number;
   /** How long a closing connection may take to say goodbye. */
   readonly closeMsMax: number;
 
-  /** Sockets in all, whatever they are. Must leave room for the peers beside clientsMax and unauthenticatedMax. */
-  readonly connectionsMax: number;
-  /** Sockets of one address, whatever they are. */
+  /** Clients of one address, but for those that the operator has named. */
   readonly connectionsPerAddressMax: number;
-  /** Sockets that have not finished the handshake; a newcomer beyond it displaces the oldest of them. */
+  /** Sockets that have not finished the handshake; a newcomer beyond it displaces one of them. */
   readonly unauthenticatedMax: number;
   /** The same for one address. */
   readonly unauthenticatedPerAddressMax: number;
   /** Clients after their handshake. */
   readonly clientsMax: number;
+  /** A client that has been served, and is connected for so long, is not displaced by strangers. */
+  readonly regularAfterMs: number;
 
   /** Unfinished messages of all clients together; beyond it the largest of them end. */
   readonly clientUnfinishedBytesMax: number;
@@ -99,16 +96,14 @@ export const defaultOptions: TransportOptions = {
   headerBytesMax: 8192,
   handshakeMsMax: 5000,
   handshakeMessageBytesMax: 8192,
-  peerHandshakesPerSecondMax: 512,
-  clientHandshakesPerSecondMax: 1024,
   rekeyMsMax: 2000,
   closeMsMax: 1000,
 
-  connectionsMax: 2048,
   connectionsPerAddressMax: 512,
   unauthenticatedMax: 256,
-  unauthenticatedPerAddressMax: 64,
+  unauthenticatedPerAddressMax: 192,
   clientsMax: 1024,
+  regularAfterMs: 60_000,
   clientUnfinishedBytesMax: 64 << 20,
 
   sweepMs: 250,

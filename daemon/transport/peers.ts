@@ -4,12 +4,13 @@
 import { randomBytes } from 'node:crypto';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Member, ReplicaId } from '../../protocol/types.ts';
+import { Budget } from '../budget/budget.ts';
 import type { Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
 import type { ClientEvents, ClientSocket } from './client.ts';
 import { closeCode } from './connection.ts';
 import { Context } from './context.ts';
-import type { DialTls } from './dial.ts';
+import { type DialTls, isProxied } from './dial.ts';
 import { Link, type LinkEnds } from './link.ts';
 import { type Log, printable } from './log.ts';
 import { defaultOptions, lanes, type TransportOptions } from './options.ts';
@@ -28,6 +29,8 @@ export interface TransportEpoch {
 export interface TransportConfig extends TransportEpoch {
   readonly listen: Listen;
   readonly tls?: DialTls;
+  /** Pays for the handshakes of strangers. Default: a budget of the transport's own. */
+  readonly budget?: Budget;
   readonly events: PeerEvents;
   /** A client has proved its key. Absent: clients are refused. */
   readonly onClient?: (socket: ClientSocket) => ClientEvents;
@@ -97,9 +100,14 @@ export class Transport implements PeerTransport {
     for (const peer of this.#peers.values()) peer.links[lane].send(frame);
   }
 
-  punish(id: ReplicaId, code: string): void {
+  punish(id: ReplicaId, code: string, isSigned = true): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
+    // [NET-2] Behind a proxy, somebody else may have put the bytes into the connection.
+    if (!isSigned && (this.#config.listen.behindProxy === true || (peer.url !== undefined && isProxied(peer.url)))) {
+      for (const lane of lanes) peer.links[lane].cut(closeCode.protocol, code);
+      return;
+    }
     const forMs = peer.penalty.strike(this.#context.now());
     this.#context.tally.count('synod_transport_punished_total', { peer: String(id) });
     this.#context.log.warn({ peer: id, code: printable(code), forMs }, 'peer punished');
@@ -165,10 +173,11 @@ export class Transport implements PeerTransport {
   }
 
   async #open(): Promise<void> {
-    const { listen, onClient } = this.#config;
+    const { listen, onClient, budget = new Budget({ isBusy: () => false }) } = this.#config;
     this.#server = await Server.listen({
       context: this.#context,
       listen,
+      budget,
       credentials: () => this.#credentials,
       onPeer: (arrival) => this.#arrived(arrival),
       ...(onClient === undefined ? {} : { onClient }),

@@ -2,26 +2,33 @@
 // to the peer manager, clients to the gateway.
 
 import { createServer, type Server as HttpServer, type IncomingMessage, type ServerResponse } from 'node:http';
-import { createServer as createTlsServer } from 'node:https';
-import type { Socket } from 'node:net';
+import { createServer as createTcpServer, type Socket, type Server as TcpServer } from 'node:net';
 import type { Duplex } from 'node:stream';
+import { createServer as createTlsServer, type Server as TlsServer } from 'node:tls';
 import { type WebSocket, WebSocketServer } from 'ws';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { makeTlsIdentity } from '../../keys/tls-identity.ts';
 import type { Peer } from '../../protocol/handshake.ts';
 import type { Session } from '../../protocol/session.ts';
+import type { Budget } from '../budget/budget.ts';
 import type { Lane } from '../ports.ts';
-import { Admission } from './admission.ts';
+import { Admission, addressGroup } from './admission.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
 import { type ClientEvents, type ClientSocket, clientSocket } from './client.ts';
+import { ClientPlaces, type PlacedClient } from './client-places.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { Context } from './context.ts';
+import { PROXY_HEADER } from './dial.ts';
+import { Knocks } from './knock.ts';
 
 /** Where the listener listens. */
 export interface Listen {
   readonly host: string;
   /** 0: any free one, see Server.port. */
   readonly port: number;
-  /** PEM. Optional and additional: authentication never rests on it. */
+  /** [NET-1] True if members come through a TLS proxy, so that their handshakes cannot be bound. Default: false. */
+  readonly behindProxy?: boolean | undefined;
+  /** PEM. Default: a key and a certificate that are made now. Authentication never rests on them. */
   readonly tls?: { readonly key: string; readonly cert: string };
 }
 
@@ -36,6 +43,7 @@ export interface Arrival {
 export interface ServerParts {
   readonly context: Context;
   readonly listen: Listen;
+  readonly budget: Budget;
   readonly credentials: () => Credentials;
   readonly onPeer: (arrival: Arrival) => void;
   /** Absent: clients are refused. */
@@ -50,29 +58,39 @@ const paths: ReadonlyMap<string, Lane | 'client'> = new Map([
   ['/', 'client'],
 ]);
 
+/** The first byte of a TLS connection (RFC 8446, section 5.1). */
+const TLS_HANDSHAKE = 0x16;
+
+interface Call {
+  readonly socket: Socket;
+  readonly path: Lane | 'client';
+  readonly isBound: boolean;
+}
+
 export class Server {
   readonly #parts: ServerParts;
   readonly #context: Context;
+  /** Only this one listens. It hands each socket to one of the next two, by its first byte. */
+  readonly #tcp: TcpServer;
+  readonly #tls: TlsServer;
   readonly #http: HttpServer;
+  readonly #knocks = new Knocks();
   readonly #ws: WebSocketServer;
   readonly #admission: Admission;
   readonly #connections = new Set<Connection>();
-  readonly #clientConnections = new Set<Connection>();
+  readonly #places: ClientPlaces<PlacedClient & { readonly connection: Connection }>;
   #closing = false;
   /** Callers whose handshake has not begun; null: nobody waits. */
   #held: (() => void)[] | null = null;
-  /** Handshakes begun in #second. */
-  #handshakes = { peer: 0, client: 0 };
-  #second = 0;
 
   /** Resolves when it listens; rejects where the address cannot be had. */
   static async listen(parts: ServerParts): Promise<Server> {
     const server = new Server(parts);
     await new Promise<void>((resolve, reject) => {
-      server.#http.once('error', reject);
-      server.#http.listen(parts.listen.port, parts.listen.host, () => {
-        server.#http.off('error', reject);
-        server.#http.on('error', (error) => parts.context.log.error({ problem: error.message }, 'listener'));
+      server.#tcp.once('error', reject);
+      server.#tcp.listen(parts.listen.port, parts.listen.host, () => {
+        server.#tcp.off('error', reject);
+        server.#tcp.on('error', (error) => parts.context.log.error({ problem: error.message }, 'listener'));
         resolve();
       });
     });
@@ -86,19 +104,12 @@ export class Server {
     this.#admission = new Admission(options, (code) =>
       tally.count('synod_transport_connections_refused_total', { code }),
     );
-    const http = {
-      maxHeaderSize: options.headerBytesMax,
-      headersTimeout: options.handshakeMsMax,
-      requestTimeout: options.handshakeMsMax,
-      connectionsCheckingInterval: 1000,
-      keepAlive: false,
-    };
-    const tls = parts.listen.tls;
-    this.#http =
-      tls === undefined
-        ? createServer(http, upgradeRequired)
-        : createTlsServer({ ...http, ...tls, handshakeTimeout: options.handshakeMsMax }, upgradeRequired);
-    this.#http.on('connection', (socket: Socket) => this.#admission.add(socket, this.#context.now()));
+    this.#places = new ClientPlaces(options);
+    this.#http = createServer({ maxHeaderSize: options.headerBytesMax }, upgradeRequired);
+    this.#tls = createTlsServer({ ...(parts.listen.tls ?? makeTlsIdentity()), minVersion: 'TLSv1.3' }, (socket) =>
+      this.#http.emit('connection', socket),
+    );
+    this.#tcp = createTcpServer({ noDelay: true }, (socket) => this.#accept(socket));
     this.#http.on('clientError', (_error, socket) => socket.destroy());
     this.#http.on('upgrade', (request, socket, head) => this.#upgrade(request, socket, head));
     const limits = {
@@ -111,18 +122,19 @@ export class Server {
   }
 
   get port(): number {
-    const address = this.#http.address();
+    const address = this.#tcp.address();
     return typeof address === 'object' && address !== null ? address.port : 0;
   }
 
   get clients(): number {
-    return this.#clientConnections.size;
+    return this.#places.all.size;
   }
 
   /** Called every sweepMs. */
   sweep(now: number): void {
     this.#admission.sweep(now);
     for (const connection of this.#connections) connection.sweep(now);
+    this.#places.promote(now);
     this.#boundUnfinished();
     const { tally } = this.#context;
     tally.gauge('synod_transport_connections', this.#admission.open);
@@ -145,10 +157,9 @@ export class Server {
   async close(): Promise<void> {
     if (this.#closing) return;
     this.#closing = true;
-    const closed = new Promise<void>((resolve) => this.#http.close(() => resolve()));
+    const closed = new Promise<void>((resolve) => this.#tcp.close(() => resolve()));
     for (const connection of this.#connections) connection.close(closeCode.goingAway, 'going-away');
     const timer = setTimeout(() => this.#admission.destroyAll(), this.#context.options.closeMsMax);
-    this.#http.closeIdleConnections();
     await closed;
     clearTimeout(timer);
   }
@@ -156,10 +167,11 @@ export class Server {
   /** Many clients that each hold back the end of a large message must not fill the memory together. */
   #boundUnfinished(): void {
     let bytes = 0;
-    for (const connection of this.#clientConnections) bytes += connection.unfinishedBytes;
+    const connections = [...this.#places.all].map(({ connection }) => connection);
+    for (const connection of connections) bytes += connection.unfinishedBytes;
     const { clientUnfinishedBytesMax } = this.#context.options;
     if (bytes <= clientUnfinishedBytesMax) return;
-    const largestFirst = [...this.#clientConnections].sort((a, b) => b.unfinishedBytes - a.unfinishedBytes);
+    const largestFirst = connections.sort((a, b) => b.unfinishedBytes - a.unfinishedBytes);
     for (const connection of largestFirst) {
       if (bytes <= clientUnfinishedBytesMax) return;
       bytes -= connection.unfinishedBytes;
@@ -167,7 +179,35 @@ export class Server {
     }
   }
 
+  #accept(socket: Socket): void {
+    const { context, credentials, budget } = this.#parts;
+    socket.on('error', () => socket.destroy());
+    this.#admission.add(socket, context.now());
+    socket.once('data', (first: Buffer) => {
+      socket.pause().unshift(first);
+      const member = this.#knocks.memberIn(first, credentials(), context.now());
+      if (member !== null) this.#admission.knocked(socket, member);
+      if (first[0] === TLS_HANDSHAKE)
+        return this.#paid(socket, budget.prices.tls, () => this.#tls.emit('connection', socket));
+      this.#http.emit('connection', socket);
+      socket.resume();
+    });
+  }
+
+  /** [BUD-2] Takes a step of a handshake when the caller's address can pay for it. A member pays nothing. */
+  #paid(socket: Socket, micros: number, step: () => void): void {
+    if (this.#admission.hasKnocked(socket)) return step();
+    const account = this.#parts.budget.ofAddress(addressGroup(socket.remoteAddress) ?? '', 'handshakes');
+    const pay = () => {
+      if (socket.destroyed) return;
+      account.surcharge(micros);
+      step();
+    };
+    if (!account.defers(pay)) pay();
+  }
+
   #upgrade(request: IncomingMessage, stream: Duplex, head: Buffer): void {
+    stream.on('error', () => stream.destroy());
     // The HTTP server hands out what it accepted: a net.Socket or the TLSSocket over it.
     const socket = request.socket;
     const path = paths.get((request.url ?? '').split('?', 1)[0] ?? '');
@@ -178,30 +218,31 @@ export class Server {
       stream.once('finish', () => stream.destroy());
       return;
     }
-    this.#ws.handleUpgrade(request, stream, head, (ws) => this.#opened(ws, socket, path));
+    const { listen, budget } = this.#parts;
+    const isProxied = listen.behindProxy === true && (PROXY_HEADER in request.headers || !('encrypted' in socket));
+    const call = { socket, path, isBound: path !== 'client' && !isProxied };
+    this.#paid(socket, budget.prices.handshake, () =>
+      this.#ws.handleUpgrade(request, stream, head, (ws) => this.#opened(ws, call)),
+    );
   }
 
-  #opened(ws: WebSocket, socket: Socket, path: Lane | 'client'): void {
+  #opened(ws: WebSocket, call: Call): void {
+    const { socket, path } = call;
     const { context } = this.#parts;
     const connection = context.connection({ ws, socket, channel: path });
     this.#connections.add(connection);
     ws.once('close', () => this.#connections.delete(connection));
-    if (!this.#mayShakeHands(path)) {
-      context.tally.count('synod_transport_connections_refused_total', { code: 'handshakes-max' });
-      connection.close(closeCode.overloaded, 'handshakes-max');
-      return;
-    }
     const { unauthenticatedMax } = context.options;
     if (this.#held === null || this.#held.length >= unauthenticatedMax || path === 'client')
-      return this.#greet(connection, socket, path);
+      return this.#greet(connection, call);
     connection.pause('owner');
     this.#held.push(() => {
-      this.#greet(connection, socket, path);
+      this.#greet(connection, call);
       connection.resume('owner');
     });
   }
 
-  #greet(connection: Connection, socket: Socket, path: Lane | 'client'): void {
+  #greet(connection: Connection, { socket, path, isBound }: Call): void {
     const { context, credentials } = this.#parts;
     if (!connection.open) return;
     authenticate({
@@ -209,23 +250,13 @@ export class Server {
       credentials: credentials(),
       side: 'responder',
       expected: null,
+      isBound,
       done: (peer, session) => {
-        this.#admission.authenticated(socket);
         this.#authenticated(connection, peer, session, path);
+        if (connection.open) this.#admission.authenticated(socket);
       },
       refused: (code) => context.handshakeRefused(code, connection.address, 'in'),
     });
-  }
-
-  #mayShakeHands(path: Lane | 'client'): boolean {
-    const { options, now } = this.#context;
-    const second = Math.floor(now() / 1000);
-    if (second !== this.#second) {
-      this.#second = second;
-      this.#handshakes = { peer: 0, client: 0 };
-    }
-    if (path === 'client') return ++this.#handshakes.client <= options.clientHandshakesPerSecondMax;
-    return ++this.#handshakes.peer <= options.peerHandshakesPerSecondMax;
   }
 
   #authenticated(connection: Connection, { role, key }: Peer, session: Session, path: Lane | 'client'): void {
@@ -242,20 +273,27 @@ export class Server {
   }
 
   #client(connection: Connection, clientKey: Bytes, session: Session): void {
-    const { onClient, context, credentials } = this.#parts;
-    if (onClient === undefined || this.clients >= context.options.clientsMax) {
-      context.tally.count('synod_transport_connections_refused_total', { code: 'clients-max' });
-      connection.close(closeCode.overloaded, 'clients-max');
-      return;
-    }
-    this.#clientConnections.add(connection);
-    clientSocket({
+    const { onClient, context, credentials, budget } = this.#parts;
+    let events: ClientEvents | undefined;
+    const isNamed = budget.isNamed(clientKey);
+    const client = {
+      connection,
+      host: connection.host,
+      isNamed,
+      since: context.now(),
+      merit: () => events?.merit ?? 0,
+    };
+    const leaves = onClient === undefined ? client : this.#places.add(client);
+    if (leaves !== null) context.tally.count('synod_transport_connections_refused_total', { code: 'clients-max' });
+    if (onClient === undefined || leaves === client) return connection.close(closeCode.overloaded, 'clients-max');
+    leaves?.connection.terminate('clients-max');
+    events = clientSocket({
       connection,
       clientKey,
       bufferedBytesMax: context.options.client.socketBytesMax,
       due: () => rekeyFrame(session, credentials()),
       onClient,
-      closed: () => this.#clientConnections.delete(connection),
+      closed: () => this.#places.delete(client),
     });
   }
 }

@@ -1,0 +1,202 @@
+// The share of the event loop that clients and strangers get. Each step is charged to an account, and an account that owes too much waits.
+// Time pays the debts: evenly among the addresses that owe something, and evenly among the accounts of one address (max-min fairness).
+// Charges only delay work. They never decide whether a bundle or a block is valid.
+
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { calibrate, type Prices } from './prices.ts';
+
+export const BUDGET_LIMITS = {
+  /** Of the event loop, for all accounts together, while blocks are being decided. */
+  share: 0.6,
+  /** Work that orders nothing is charged so many times its price. It gets a tenth of a busy event loop at most. */
+  surcharge: 6,
+  /** An account that owes more waits. */
+  creditMicros: 50_000,
+  /** A key has an account of its own when its connection is so old. Until then all keys of an address share one. */
+  keyAgeMs: 10_000,
+  /** Beyond these, debtors share one account. */
+  addressesMax: 256,
+  keysPerAddressMax: 16,
+  payEveryMs: 5,
+} as const;
+
+interface Debt {
+  micros: number;
+  /** Called in this order when the account may go on. */
+  readonly waiting: Set<() => void>;
+  /** Jobs that have not ended, and the end of the last one. */
+  jobs: number;
+  lastJob: Promise<unknown>;
+}
+
+export interface BudgetOptions {
+  /** True while votes wait, or have just now. Otherwise clients may have all of the event loop. */
+  readonly isBusy: () => boolean;
+  /** Keys in hex. Each counts as an address of its own. */
+  readonly named?: ReadonlySet<string> | undefined;
+  /** Default: measured now. */
+  readonly prices?: Prices;
+  /** Milliseconds of a clock that never runs back. */
+  readonly now?: () => number;
+}
+
+export class Budget {
+  readonly prices: Prices;
+  readonly #options: BudgetOptions;
+  readonly #now: () => number;
+  /** By address, then by key or purpose. A debt outlives its connection, so that connecting again buys nothing. */
+  readonly #debts = new Map<string, Map<string, Debt>>();
+  #paidAt: number;
+  #timer: NodeJS.Timeout | null = null;
+
+  constructor(options: BudgetOptions) {
+    this.#options = options;
+    this.prices = options.prices ?? calibrate();
+    this.#now = options.now ?? (() => performance.now());
+    this.#paidAt = this.#now();
+  }
+
+  isNamed(key: Bytes): boolean {
+    return this.#options.named?.has(toHex(key)) === true;
+  }
+
+  /** Returns the account for what an address does without a key. */
+  ofAddress(address: string, purpose: 'handshakes' | 'http'): Account {
+    return this.#account(() => this.#debt(address, purpose));
+  }
+
+  /** [BUD-3] Returns the account of a connection that has just proved this key. */
+  ofClient(address: string, key: Bytes): Account {
+    const name = toHex(key);
+    if (this.isNamed(key)) return this.#account(() => this.#debt(name, name));
+    const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
+    return this.#account(() => this.#debt(address, this.#now() < ownFrom ? '' : name));
+  }
+
+  #account(debt: () => Debt): Account {
+    return new Account(this.prices, debt, () => this.#wakeSoon());
+  }
+
+  #debt(address: string, name: string): Debt {
+    this.#pay();
+    const { addressesMax, keysPerAddressMax } = BUDGET_LIMITS;
+    const room = this.#options.named?.has(address) === true ? Number.POSITIVE_INFINITY : addressesMax;
+    const debts = entryOf(this.#debts, address, room, () => new Map<string, Debt>());
+    return entryOf(debts, name, keysPerAddressMax, noDebt);
+  }
+
+  /** [BUD-2] Pays with the time that has passed, and forgets accounts that owe nothing. */
+  #pay(): void {
+    const { payEveryMs, share, surcharge } = BUDGET_LIMITS;
+    const ms = this.#now() - this.#paidAt;
+    if (ms < payEveryMs) return;
+    this.#paidAt += ms;
+    const addresses = [...this.#debts.values()].map((accounts) => {
+      const debts = [...accounts.values()];
+      return { debts, micros: debts.reduce((sum, { micros }) => sum + micros, 0) };
+    });
+    for (const [{ debts }, part] of evenly(1_000 * ms * (this.#options.isBusy() ? share : surcharge), addresses))
+      for (const [debt, micros] of evenly(part, debts)) debt.micros -= micros;
+    for (const [address, debts] of this.#debts) {
+      for (const [name, { micros, waiting, jobs }] of debts)
+        if (micros < 1 && waiting.size === 0 && jobs === 0) debts.delete(name);
+      if (debts.size === 0) this.#debts.delete(address);
+    }
+  }
+
+  #wakeSoon(): void {
+    this.#timer ??= setTimeout(() => this.#wake(), BUDGET_LIMITS.payEveryMs).unref();
+  }
+
+  #wake(): void {
+    this.#timer = null;
+    this.#pay();
+    for (const debt of [...this.#debts.values()].flatMap((debts) => [...debts.values()])) {
+      for (const goOn of debt.waiting) {
+        if (!isSolvent(debt)) break;
+        debt.waiting.delete(goOn);
+        goOn();
+      }
+      if (debt.waiting.size > 0) this.#wakeSoon();
+    }
+  }
+}
+
+export class Account {
+  readonly prices: Prices;
+  readonly #debt: () => Debt;
+  readonly #wakeSoon: () => void;
+
+  constructor(prices: Prices, debt: () => Debt, wakeSoon: () => void) {
+    this.prices = prices;
+    this.#debt = debt;
+    this.#wakeSoon = wakeSoon;
+  }
+
+  /** Steps that wait until this account may go on. */
+  get waiting(): number {
+    return this.#debt().waiting.size;
+  }
+
+  /** For work that orders a bundle, or hands out a new block. */
+  charge(micros: number): void {
+    this.#debt().micros += micros;
+  }
+
+  /** For all other work: handshakes, questions, history, and bundles that are refused. */
+  surcharge(micros: number): void {
+    this.charge(BUDGET_LIMITS.surcharge * micros);
+  }
+
+  /** Returns true if the account owes too much. Then `goOn` is called once, when enough is paid. */
+  defers(goOn: () => void): boolean {
+    const debt = this.#debt();
+    if (isSolvent(debt)) return false;
+    debt.waiting.add(goOn);
+    this.#wakeSoon();
+    return true;
+  }
+
+  /** Runs a job whose price shows only while it runs. An account has one such job at a time, so it overdraws by one job at most. */
+  async run<Result>(job: () => Promise<Result>): Promise<Result> {
+    const debt = this.#debt();
+    debt.jobs += 1;
+    const result = debt.lastJob.then(() => new Promise<void>((goOn) => this.defers(goOn) || goOn())).then(job);
+    const ended = () => {
+      debt.jobs -= 1;
+    };
+    debt.lastJob = result.then(ended, ended);
+    return await result;
+  }
+}
+
+const noDebt = (): Debt => ({ micros: 0, waiting: new Set(), jobs: 0, lastJob: Promise.resolve() });
+const isSolvent = ({ micros }: Debt): boolean => micros <= BUDGET_LIMITS.creditMicros;
+
+/** Returns the entry of this name, or makes it. If the map is full, returns the entry that all others share. */
+function entryOf<Entry>(map: Map<string, Entry>, name: string, entriesMax: number, make: () => Entry): Entry {
+  const key = map.has(name) || map.size < entriesMax ? name : '';
+  const entry = map.get(key) ?? make();
+  map.set(key, entry);
+  return entry;
+}
+
+/** Divides an amount evenly. A debtor gets no more than it owes, and the others share the rest. */
+function evenly<Debtor extends { readonly micros: number }>(amount: number, debtors: Debtor[]): [Debtor, number][] {
+  let left = amount;
+  return debtors
+    .sort((a, b) => a.micros - b.micros)
+    .map((debtor, index) => {
+      const part = Math.min(debtor.micros, left / (debtors.length - index));
+      left -= part;
+      return [debtor, part];
+    });
+}
+
+let lastTurn = Promise.resolve();
+
+/** [BUD-4] Resolves in a turn of the event loop that no other caller gets. Votes are read between two long steps. */
+export function ownTurn(): Promise<void> {
+  lastTurn = lastTurn.then(() => new Promise((resolve) => setImmediate(resolve)));
+  return lastTurn;
+}

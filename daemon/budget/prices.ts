@@ -1,0 +1,59 @@
+// What work for a client or a stranger costs, in microseconds. Three operations are timed when the process starts, and every price is made of them.
+// A stopwatch around each step would bill clients for the load of the host.
+
+import { native } from '../../crypto/native.ts';
+import { clientSigner } from '../../keys/client-key.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { bundleSigningBytes } from '../../protocol/bundle.ts';
+import { asHash } from '../../protocol/types.ts';
+
+export interface Prices {
+  /** To read a small frame, check its signature and answer it. */
+  readonly frame: number;
+  /** To admit a key that was never seen. */
+  readonly key: number;
+  /** To look something up in the log. */
+  readonly lookup: number;
+  /** The WebSocket upgrade, two checks and two signatures. */
+  readonly handshake: number;
+  readonly tls: number;
+  /** To decode one transaction and hash it into a tree. */
+  readonly transaction: number;
+  /** To hash or copy one byte. */
+  readonly byte: number;
+}
+
+/** The fastest of so many tries counts: the load of the host only ever adds time. */
+const TRIES = 24;
+const HASHES = 32;
+
+/** [BUD-1] Takes about ten milliseconds. */
+export function calibrate(): Prices {
+  const digest = asHash(new Uint8Array(32));
+  const signer = clientSigner(SecretKey.generate(), digest);
+  const [signed, signature] = [bundleSigningBytes(digest, digest), signer.signBundle(digest)];
+  const bytes = new Uint8Array(32 << 10);
+  const check = microsOf(() => native.verify(signer.publicKey, signed, signature));
+  const hashes = microsOf(() => {
+    for (let i = 0; i < HASHES; i++) native.sha256(digest);
+  });
+  return {
+    frame: 1.5 * check,
+    key: 2 * check,
+    lookup: 2 * check,
+    handshake: 12 * check,
+    tls: 20 * check,
+    transaction: (2 * hashes) / HASHES,
+    byte: microsOf(() => native.sha256(bytes)) / bytes.length,
+  };
+}
+
+function microsOf(work: () => unknown): number {
+  let least = Number.POSITIVE_INFINITY;
+  for (let i = 0; i < TRIES; i++) {
+    const began = performance.now();
+    work();
+    least = Math.min(least, performance.now() - began);
+  }
+  return 1_000 * least;
+}

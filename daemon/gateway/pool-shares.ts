@@ -1,0 +1,24 @@
+// How much of the pool the clients of one address may fill through this replica. The pool's own quota is for each key, and keys cost nothing.
+
+/** [BUD-5] An address may hold as much as is still free. So one address gets half of the room, three get a quarter each, and a newcomer finds some. */
+export class PoolShares {
+  /** By address, in the pool's bytes of memory. */
+  readonly #held = new Map<string, number>();
+  #free: number;
+
+  constructor(room: number) {
+    this.#free = room;
+  }
+
+  hasRoom(address: string): boolean {
+    return (this.#held.get(address) ?? 0) < this.#free;
+  }
+
+  /** A negative cost gives room back. */
+  hold(address: string, cost: number): void {
+    const held = (this.#held.get(address) ?? 0) + cost;
+    this.#free -= cost;
+    if (held > 0) this.#held.set(address, held);
+    else this.#held.delete(address);
+  }
+}

@@ -1,0 +1,70 @@
+// Places for clients that have proved a key. Named clients come first, then regular ones, then strangers. Members need none of these places.
+
+import { Crowd } from './crowd.ts';
+import type { TransportOptions } from './options.ts';
+
+export interface PlacedClient {
+  readonly host: string;
+  readonly isNamed: boolean;
+  readonly since: number;
+  /** Receipts and blocks that it has been given. */
+  merit(): number;
+}
+
+type Limits = Pick<TransportOptions, 'clientsMax' | 'connectionsPerAddressMax' | 'regularAfterMs'>;
+
+export class ClientPlaces<Client extends PlacedClient> {
+  readonly all = new Set<Client>();
+  readonly #limits: Limits;
+  readonly #regulars = new Crowd<Client>();
+  readonly #strangers = new Crowd<Client>();
+
+  constructor(limits: Limits) {
+    this.#limits = limits;
+  }
+
+  /** [NET-4] Returns the client that must leave for this one; null if there is room. Returns the newcomer itself if all others come first. */
+  add(client: Client): Client | null {
+    const leaves = this.#displacedBy(client);
+    if (leaves === client) return client;
+    if (leaves !== null) this.delete(leaves);
+    this.all.add(client);
+    if (!client.isNamed) this.#strangers.add(client);
+    return leaves;
+  }
+
+  #displacedBy(client: Client): Client | null {
+    const { clientsMax, connectionsPerAddressMax } = this.#limits;
+    const neighbours = this.#strangers.at(client.host);
+    if (!client.isNamed && neighbours.size + this.#regulars.at(client.host).size >= connectionsPerAddressMax)
+      return idlestOf(neighbours) ?? client;
+    if (this.all.size < clientsMax) return null;
+    const crowd = this.#strangers.size === 0 && client.isNamed ? this.#regulars : this.#strangers;
+    return idlestOf(crowd.largest()) ?? client;
+  }
+
+  delete(client: Client): void {
+    this.all.delete(client);
+    this.#regulars.delete(client);
+    this.#strangers.delete(client);
+  }
+
+  /** Makes regulars of strangers that have been served for a while. An attacker can wait too, so regulars get only half of the places. */
+  promote(now: number): void {
+    const { clientsMax, connectionsPerAddressMax, regularAfterMs } = this.#limits;
+    for (const client of this.all) {
+      if (now - client.since < regularAfterMs || this.#regulars.size + 1 > clientsMax / 2) return;
+      if (client.merit() === 0 || !this.#strangers.at(client.host).has(client)) continue;
+      if (this.#regulars.at(client.host).size + 1 > connectionsPerAddressMax / 2) continue;
+      this.#strangers.delete(client);
+      this.#regulars.add(client);
+    }
+  }
+}
+
+/** Returns the client that has done least; of equals the oldest. */
+function idlestOf<Client extends PlacedClient>(clients: Iterable<Client>): Client | undefined {
+  let idlest: Client | undefined;
+  for (const client of clients) if (idlest === undefined || client.merit() < idlest.merit()) idlest = client;
+  return idlest;
+}

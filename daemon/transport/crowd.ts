@@ -1,0 +1,34 @@
+// Connections by the address that they come from. If a place is needed, the address that holds most gives one up.
+
+export class Crowd<Entry extends { readonly host: string }> {
+  /** Each set has its oldest entry first. */
+  readonly #byHost = new Map<string, Set<Entry>>();
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  add(entry: Entry): void {
+    this.#byHost.set(entry.host, (this.#byHost.get(entry.host) ?? new Set<Entry>()).add(entry));
+    this.#size += 1;
+  }
+
+  delete(entry: Entry): void {
+    const entries = this.#byHost.get(entry.host);
+    if (entries?.delete(entry) !== true) return;
+    this.#size -= 1;
+    if (entries.size === 0) this.#byHost.delete(entry.host);
+  }
+
+  at(host: string): ReadonlySet<Entry> {
+    return this.#byHost.get(host) ?? new Set();
+  }
+
+  /** Returns the entries of the address that holds most. */
+  largest(): ReadonlySet<Entry> {
+    let largest = new Set<Entry>();
+    for (const entries of this.#byHost.values()) if (entries.size > largest.size) largest = entries;
+    return largest;
+  }
+}

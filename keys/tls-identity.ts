@@ -1,0 +1,28 @@
+// The key and the certificate of this process for TLS. Both are made at the start and never stored.
+// The certificate only carries the key: the handshake proves who is there, by signing the TLS exporter (NET-1).
+
+import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
+
+const [INTEGER, BITS, OID, TEXT, TIME, SEQUENCE, SET] = [0x02, 0x03, 0x06, 0x0c, 0x17, 0x30, 0x31];
+
+/** One value in DER (X.690), of less than 256 bytes. */
+function der(tag: number, ...parts: readonly Uint8Array[]): Buffer {
+  const body = Buffer.concat(parts);
+  return Buffer.concat([Uint8Array.of(tag, ...(body.length < 128 ? [] : [0x81]), body.length), body]);
+}
+
+/** Returns a new Ed25519 key and a self-signed certificate of version 1 (RFC 5280, section 4.1; RFC 8410), both as PEM. */
+export function makeTlsIdentity(): { readonly key: string; readonly cert: string } {
+  const { publicKey, privateKey } = generateKeyPairSync('ed25519');
+  const ed25519 = der(SEQUENCE, der(OID, Uint8Array.of(43, 101, 112)));
+  const commonName = der(SEQUENCE, der(OID, Uint8Array.of(85, 4, 3)), der(TEXT, Buffer.from('synod')));
+  const name = der(SEQUENCE, der(SET, commonName));
+  const validity = der(SEQUENCE, der(TIME, Buffer.from('700101000000Z')), der(TIME, Buffer.from('491231235959Z')));
+  const key = publicKey.export({ type: 'spki', format: 'der' });
+  const body = der(SEQUENCE, der(INTEGER, Uint8Array.of(1)), ed25519, name, validity, name, key);
+  const certificate = der(SEQUENCE, body, ed25519, der(BITS, Uint8Array.of(0), sign(null, body, privateKey)));
+  return {
+    key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
+    cert: new X509Certificate(certificate).toString(),
+  };
+}
