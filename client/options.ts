@@ -37,7 +37,7 @@ export interface ClientOptions {
   readonly queueTransactionsMax?: number;
   /** Their bytes. Default 33,554,432. */
   readonly queueBytesMax?: number;
-  /** For how many blocks above the known head a bundle is valid. Default: 10,000, at most half of validUntilHorizon. */
+  /** For how many blocks above the known head a bundle is valid. Default: 10,000, at most half of validUntilHorizon. A young session gets less (SES-2). */
   readonly validBlocks?: number;
   /** Session id and the sequence of its first bundle. Default: a random session, from 1. */
   readonly session?: { readonly id: number; readonly firstSequence: number };

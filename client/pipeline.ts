@@ -9,6 +9,7 @@ import type { ClientSigner } from '../keys/client-key.ts';
 import type { WireContext } from '../protocol/codec.ts';
 import type { BundleAdmission, Receipts } from '../protocol/door.ts';
 import { storedParameters } from '../protocol/genesis.ts';
+import { validBlocksMax } from '../protocol/sessions.ts';
 import { asHeight, type Height, plus } from '../protocol/types.ts';
 import { controlVerdict, decodeControl, isControl } from '../protocol/verify.ts';
 import type { ChainView } from './chain-view.ts';
@@ -130,9 +131,8 @@ export class Pipeline {
         continue;
       }
       const { id, next } = this.#sessionFor();
-      const { chain, settings, signer, crypto } = this.#world;
-      const validBlocks = Math.min(settings.validBlocks, chain.parameters.validUntilHorizon);
-      const validUntil = plus.height(chain.height, validBlocks);
+      const { chain, signer, crypto } = this.#world;
+      const validUntil = plus.height(chain.height, this.#validBlocks(next));
       const bundle = signBundle(
         { batch, session: id, sequence: next, validUntil, signedAt: chain.height, sentAt: now },
         signer,
@@ -166,10 +166,16 @@ export class Pipeline {
    * session may begin. So an idle one is given up well before that.
    */
   #sessionFor(): { readonly id: number; readonly next: number } {
-    const { chain, settings } = this.#world;
-    const soonForgotten = this.#session.validUntil < plus.height(chain.height, Math.floor(settings.validBlocks / 2));
+    const { validUntil, next } = this.#session;
+    const soonForgotten = validUntil < plus.height(this.#world.chain.height, this.#validBlocks(next - 1) >> 1);
     if (this.#session.used && this.#flight.size === 0 && soonForgotten) this.#begin();
     return this.#session;
+  }
+
+  /** [SES-2] As set, but less than the session has earned: a replica that is a little behind must take the bundle too. */
+  #validBlocks(sequence: number): number {
+    const { chain, settings } = this.#world;
+    return Math.min(settings.validBlocks, Math.floor(0.875 * validBlocksMax(sequence, chain.parameters)));
   }
 
   #begin(): void {

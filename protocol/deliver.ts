@@ -17,6 +17,7 @@ import type { Extension, Ledger } from './ledger.ts';
 import type { LogRecord } from './log.ts';
 import type { CheckpointCertificate } from './messages.ts';
 import type { Pool } from './pool.ts';
+import { opensMost } from './sessions.ts';
 import type { Millis } from './types.ts';
 
 export interface DeliveryHost {
@@ -60,9 +61,10 @@ export function endEpoch(s: EndingHost, { headerBytes }: Block, certificate: Cer
 }
 
 /** Whether any bundle that the chain allows would have fitted in as well. */
-export function hadRoom(parameters: Parameters, { header }: Block): boolean {
+export function hadRoom(parameters: Parameters, { header, bundles }: Block): boolean {
   const { blockBundlesMax, blockBytesMax, bundleBytesMax, bundleTransactionsMax } = parameters;
   return (
+    !opensMost(bundles) &&
     header.bundleCount < blockBundlesMax &&
     header.payloadBytes + bundleBytesMax <= blockBytesMax &&
     header.transactionCount + bundleTransactionsMax <= blockTransactionsMax(parameters)

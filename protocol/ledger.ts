@@ -17,7 +17,15 @@ import { genesisBlock } from './genesis-block.ts';
 import { LayoutReader, LayoutWriter } from './layout.ts';
 import { bearsLies } from './modes.ts';
 import type { Placed, Session, SessionKey } from './sessions.ts';
-import { BUCKET_SESSIONS_MAX, bucketOf, SESSION_BUCKETS, SessionTable, sessionKey } from './sessions.ts';
+import {
+  BLOCK_OPENINGS_MAX,
+  BUCKET_SESSIONS_MAX,
+  bucketOf,
+  SESSION_BUCKETS,
+  SessionTable,
+  sessionKey,
+  validBlocksMax,
+} from './sessions.ts';
 import { bodyMarks } from './transaction-tree.ts';
 import type { Epoch, Hash, Height, ReplicaId, WallTime } from './types.ts';
 import { asHash, asHeight } from './types.ts';
@@ -63,6 +71,7 @@ export const STATE_CHUNKS = 1 + SESSION_BUCKETS;
 class Execution {
   readonly sessions = new Map<SessionKey, Placed>();
   readonly opened = new Map<number, number>();
+  openings = 0;
   transactions = 0;
 }
 
@@ -70,6 +79,8 @@ export class Ledger {
   readonly #sha256: Sha256;
   readonly #genesis: Genesis;
   #sessions = new SessionTable();
+  /** The height of the last checkpoint that this object has taken. It spares work, and changes no verdict. */
+  #forgottenAt = 0;
   #chunkLeaves: Bytes[];
   /** [BLK-6] [CFT-V-3] Where a slot is decided before anyone knows what is left of its value. */
   readonly #mayBeEmpty: boolean;
@@ -140,7 +151,7 @@ export class Ledger {
 
   /** [SES-5] As isFull, for a bundle that would open a session in a block directly above the head. */
   isSessionTableFull(bundle: SignedBundle, height: Height): boolean {
-    return this.#isFull([], bucketOf(this.#sha256, bundle), height, new Execution());
+    return controlIn([bundle]) === null && this.#isFull([], bucketOf(this.#sha256, bundle), height, new Execution());
   }
 
   /** [SES-5] Whether a new session finds its bucket full. Counts what the last checkpoint below `height` has left, on every replica alike. */
@@ -153,6 +164,8 @@ export class Ledger {
     // The epoch began with the state of a checkpoint, wherever the interval would have put one (EPO-10).
     const regular = Math.floor((height - 1) / interval) * interval;
     const checkpoint = asHeight(Math.max(this.document.start.height, regular));
+    // That checkpoint has been taken here, so the table holds no session that it would forget.
+    if (checkpoint <= this.#forgottenAt && this.#sessions.sizeOf(bucket) >= BUCKET_SESSIONS_MAX) return true;
     const live = new Set<SessionKey>(this.#sessions.liveIn(bucket, checkpoint));
     for (const { sessions } of [...chain, running])
       for (const [key, change] of sessions)
@@ -232,14 +245,18 @@ export class Ledger {
 
   /** [SES-1] [SES-2] [SES-5] Adds one bundle to a block in the making, or says which rule it would break. */
   #execute(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): BlockProblem | null {
-    const horizon = this.#genesis.parameters.validUntilHorizon;
+    const horizon = validBlocksMax(bundle.sequence, this.#genesis.parameters);
     if (bundle.validUntil < height || bundle.validUntil > height + horizon) return 'block-bundle-out-of-date';
     const key = sessionKey(bundle);
     const before = running.sessions.get(key)?.session ?? this.session(chain, bundle, height);
     if (bundle.sequence !== (before?.lastSequence ?? 0) + 1) return 'block-bundle-out-of-sequence';
     const bucket = this.#sessions.get(key)?.bucket ?? bucketOf(this.#sha256, bundle);
     if (before === undefined) {
-      if (this.#isFull(chain, bucket, height, running)) return 'block-sessions-full';
+      if (running.openings >= BLOCK_OPENINGS_MAX) return 'block-sessions-full'; // SES-7
+      // [SES-8] A control transaction can end only one epoch, so it runs once without a session too.
+      if (this.#isFull(chain, bucket, height, running))
+        return controlIn([bundle]) === null ? 'block-sessions-full' : null;
+      running.openings += 1;
       running.opened.set(bucket, (running.opened.get(bucket) ?? 0) + 1);
     }
     running.sessions.set(key, {
@@ -362,6 +379,7 @@ export class Ledger {
   /** [SES-4] At a checkpoint height: forgets expired sessions, and digests the state. `changed` are the chunks since the last call. */
   checkpoint(): { stateDigest: Hash; logRoot: Hash; changed: readonly { chunk: number; bytes: Bytes }[] } {
     this.#sessions.forget(this.height);
+    this.#forgottenAt = this.height;
     const changed = [
       { chunk: 0, bytes: this.#encodeLog() },
       ...this.#sessions.takeChanged().map(({ bucket, bytes }) => ({ chunk: 1 + bucket, bytes })),
@@ -404,7 +422,6 @@ export class Ledger {
       if (chunk > 0) this.#sessions.restore(chunk - 1, bytes);
       this.#chunkLeaves[chunk] = bytes.length === 0 ? emptyLeaf : leafHash(this.#sha256, bytes);
     }
-    this.#sessions.takeChanged();
     this.#stateDigest = null;
   }
 
@@ -436,6 +453,7 @@ export class Ledger {
 
   load({ sessions, chunkLeaves, frontier, head, ended }: ReturnType<Ledger['dump']>): void {
     this.#ended = ended;
+    this.#forgottenAt = 0;
     this.#stateDigest = null;
     this.#sessions.load(sessions);
     this.#chunkLeaves = chunkLeaves;

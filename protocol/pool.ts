@@ -6,59 +6,12 @@ import type { SignedBundle } from './bundle.ts';
 import type { AdmissionCode } from './core.ts';
 import { blockTransactionsMax, type Parameters } from './genesis.ts';
 import type { Extension, Ledger } from './ledger.ts';
+import type { Blocks, Client, Entry, Queue, Waiting } from './pool-entry.ts';
 import { costOf, POOL_LIMITS } from './pool-limits.ts';
 import type { SessionKey } from './sessions.ts';
-import { sessionKey } from './sessions.ts';
-import type { Hash, Height, Hex, Millis } from './types.ts';
+import { BLOCK_OPENINGS_MAX, sessionKey, validBlocksMax } from './sessions.ts';
+import type { Hash, Hex, Millis } from './types.ts';
 import { plus } from './types.ts';
-
-interface Entry {
-  readonly bundle: SignedBundle;
-  readonly client: Client;
-  readonly session: Queue;
-  readonly arrivedAt: Millis;
-  /** Blocks decided here, and bundles waiting here, when it came: what a fair primary may put before it. */
-  readonly blocksBefore: Blocks;
-  readonly waitingBefore: number;
-  /** When it was last handed on to the primary, and to everyone. */
-  forwardedAt: Millis | null;
-  spreadAt: Millis | null;
-  /** When it was first handed on to the primary of this view; null: not yet. */
-  handedAt: Millis | null;
-  /** It stands in a block that was accepted in this view. */
-  proposed: boolean;
-}
-
-interface Queue {
-  readonly key: SessionKey;
-  readonly bySequence: Map<number, Entry>;
-  /** When the session last moved, and the blocks until then: only from then on could its next bundle be ordered. */
-  advanced: { readonly at: Millis; readonly blocks: Blocks } | null;
-}
-
-interface Client {
-  readonly name: Hex;
-  readonly sessions: Map<SessionKey, Queue>;
-  bundles: number;
-  cost: number;
-}
-
-/** Counters of decided blocks. */
-interface Blocks {
-  readonly all: number;
-  /** Those that had room for one more bundle. */
-  readonly roomy: number;
-}
-
-/** A bundle that has waited, with what says whether the primary is to blame. */
-export interface Waiting {
-  readonly bundle: SignedBundle;
-  readonly since: Millis;
-  /** Blocks that were decided without it, while it could have stood in them and this view's primary proposed. */
-  readonly passedOver: Blocks;
-  /** Bundles that may rightly stand before it. */
-  readonly waitingBefore: number;
-}
 
 const hex = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is what Hex means
 
@@ -140,7 +93,7 @@ export class Pool {
     if (this.#entries.has(digest)) return 'known';
     const nextHeight = plus.height(ledger.height, 1);
     if (bundle.validUntil < nextHeight) return 'expired';
-    if (bundle.validUntil > nextHeight + parameters.validUntilHorizon - 1) return 'valid-until-too-far';
+    if (bundle.validUntil > ledger.height + validBlocksMax(bundle.sequence, parameters)) return 'valid-until-too-far';
     const nextSequence = ledger.nextSequence([], bundle, nextHeight);
     if (bundle.sequence < nextSequence) return 'sequence-passed';
     if (bundle.sequence >= nextSequence + this.#limits.sessionWindowMax) return 'sequence-gap';
@@ -190,11 +143,21 @@ export class Pool {
     let bytes = 0;
     let transactions = 0;
     const nextOf = new Map<SessionKey, number>();
+    let openings = 0;
+    /** The first client whose new session found no room. */
+    let postponed: Client | undefined;
+    const mayStand = ({ bundle, client }: Entry): boolean => {
+      if (bundle.validUntil < height) return false;
+      if (bundle.sequence > 1) return true;
+      if (openings < BLOCK_OPENINGS_MAX) return !ledger.isSessionTableFull(bundle, height); // SES-7
+      postponed ??= client;
+      return false;
+    };
     let turn = [...this.#clients.values()];
     while (turn.length > 0) {
       const again: Client[] = [];
       for (const client of turn) {
-        const entry = this.#nextOf(client, nextOf, (bundle) => ledger.nextSequence(chain, bundle, height), height);
+        const entry = this.#nextOf(client, nextOf, (bundle) => ledger.nextSequence(chain, bundle, height), mayStand);
         if (entry === undefined) continue;
         if (
           picked.length >= parameters.blockBundlesMax ||
@@ -206,6 +169,7 @@ export class Pool {
           return picked;
         }
         picked.push(entry.bundle);
+        if (entry.bundle.sequence === 1) openings += 1;
         // In turn here too: one session of a client never starves another.
         client.sessions.delete(entry.session.key);
         client.sessions.set(entry.session.key, entry.session);
@@ -216,6 +180,7 @@ export class Pool {
       }
       turn = again;
     }
+    if (postponed !== undefined) this.#rotateTo(postponed);
     return picked;
   }
 
@@ -223,7 +188,7 @@ export class Pool {
     client: Client,
     nextOf: Map<SessionKey, number>,
     fromLedger: (bundle: SignedBundle) => number,
-    height: Height,
+    mayStand: (entry: Entry) => boolean,
   ): Entry | undefined {
     for (const session of client.sessions.values()) {
       let sequence = nextOf.get(session.key);
@@ -234,7 +199,7 @@ export class Pool {
         nextOf.set(session.key, sequence);
       }
       const entry = session.bySequence.get(sequence);
-      if (entry !== undefined && entry.bundle.validUntil >= height) return entry;
+      if (entry !== undefined && mayStand(entry)) return entry;
     }
     return undefined;
   }

@@ -83,7 +83,7 @@ const SETTLE_MS = 2_000;
 /** A slow primary leads for so many times the lateness that is held against it before it is given up (two timeouts at first), at most. */
 const PACE_PATIENCES = 2.5;
 /** Clients that always have a small bundle waiting, or soon. */
-const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 50_000 };
+const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
 
 /** The same condition, reckoned anew only where some replica has moved since: it depends on nothing else. */
 function lookedAtMoves(cluster: Cluster, condition: () => boolean): () => boolean {
@@ -236,7 +236,7 @@ class Life {
   }
 
   #busyClients(): PatientClient[] {
-    return this.#clients('busy', { ...this.#plan.habits, clients: 4, everyMs: 20, ahead: 2, validFor: 50_000 });
+    return this.#clients('busy', { ...this.#plan.habits, clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 });
   }
 
   /** One more replica breaks, for ever: whoever leads now works just under every timeout, while clients are busy at all replicas. */

@@ -74,7 +74,7 @@ export class Operators {
     this.#made += 1;
     const key = this.#keyOf('changer');
     return new SimClient(this.#cluster.genesis, 'changer', this.#made, key).bundle([control], {
-      validUntil: this.#cluster.chain.size + 50_000,
+      validUntil: this.#cluster.chain.size + 3_000,
     });
   }
 

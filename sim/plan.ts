@@ -94,7 +94,7 @@ export function drawPlan({
   const f = Math.min(quorumsAmong(protocol, size).f, most ?? size);
   const retain = dice.pick([8, 32, Number.POSITIVE_INFINITY]);
   const changesDrawn = drawChanges(new Dice(seedOf(seed, 104)), { ms, wanted: changes });
-  const validFor = dice.pick([100, 50_000, 50_000]);
+  const validFor = dice.pick([100, 3_000, 3_000]);
   const trouble = new Dice(seedOf(seed, 110));
   const troubleMs = trouble.chance(1 / LONG_TROUBLE_ONE_IN) ? trouble.between(60_000, 180_000) : 0;
   const swarm: Swarm = {

@@ -542,7 +542,7 @@ t.test('A14 a client that floods leaves the others at least half of what they ha
       const mallory = clientOf(cluster, 'mallory');
       const flood = () => {
         for (let i = 0; i < 15; i++) {
-          const bundle = mallory.bundle([text('f'.repeat(64))], { validUntil: 90_000 });
+          const bundle = mallory.bundle([text('f'.repeat(64))], { validUntil: 4_000 });
           for (const id of cluster.live()) cluster.submit(id, bundle);
         }
         cluster.after(10, flood);

@@ -252,7 +252,7 @@ t.test('REQ-5, SES-5: no client breaks a primary by filling a part of the sessio
   for (let session = 1; sessions.length < BUCKET_SESSIONS_MAX + 2; session++)
     if (bucketOf(native.sha256, { client, session }) === 0) sessions.push(session);
   const bundles = sessions.map((session) =>
-    new SimClient(cluster.genesis, 'mallory', session).bundle([text('x')], { validUntil: 90_000 }),
+    new SimClient(cluster.genesis, 'mallory', session).bundle([text('x')], { validUntil: 4_000 }),
   );
   // All but one place taken, and three bundles at once that each want it.
   const room = bundles.slice(0, BUCKET_SESSIONS_MAX - 1);
@@ -275,7 +275,7 @@ t.test('REQ-5, SES-5: no client breaks a primary by filling a part of the sessio
 
 t.test('REQ-4: bundles behind a gap do not fill the pool', async (t) => {
   const cluster = begin();
-  const sample = new SimClient(cluster.genesis, 'sample').bundle([text('x')], { validUntil: 90_000 });
+  const sample = new SimClient(cluster.genesis, 'sample').bundle([text('x')], { validUntil: 4_000 });
   let count = 0;
   for (const name of ['m1', 'm2', 'm3']) {
     const client = keyPair(name).publicKey;
@@ -309,12 +309,12 @@ t.test(
     const flooding = new SimClient(cluster.genesis, 'mallory', 1);
     const flood = () => {
       for (let waiting = explain(cluster, 0).pool.bundles; waiting < 200; waiting++)
-        submitTo(cluster, [0, 1, 2, 3], flooding.bundle([text('f')], { validUntil: 90_000 }));
+        submitTo(cluster, [0, 1, 2, 3], flooding.bundle([text('f')], { validUntil: 4_000 }));
       cluster.after(10, flood);
     };
     flood();
     cluster.run(1);
-    const lone = new SimClient(cluster.genesis, 'mallory', 2).bundle([text('lone')], { validUntil: 90_000 });
+    const lone = new SimClient(cluster.genesis, 'mallory', 2).bundle([text('lone')], { validUntil: 4_000 });
     submitTo(cluster, [0, 1, 2, 3], lone);
     t.ok(
       cluster.until(() => has(cluster, lone), T),
@@ -328,7 +328,7 @@ t.test(
 
 t.test('REQ-5, A5: a primary that leaves out one client is replaced at a low rate too', async (t) => {
   const cluster = begin();
-  const victim = new SimClient(cluster.genesis, 'victim').bundle([text('v')], { validUntil: 90_000 });
+  const victim = new SimClient(cluster.genesis, 'victim').bundle([text('v')], { validUntil: 4_000 });
   // As if the primary dropped it: it never hears of it.
   cluster.tamper = (_from, to, message) =>
     to === 0 && message.kind === 'forward'
@@ -337,7 +337,7 @@ t.test('REQ-5, A5: a primary that leaves out one client is replaced at a low rat
   submitTo(cluster, [1, 2, 3], victim);
   const other = new SimClient(cluster.genesis, 'other');
   const five = () => {
-    cluster.submit(0, other.bundle([text('o')], { validUntil: 90_000 }));
+    cluster.submit(0, other.bundle([text('o')], { validUntil: 4_000 }));
     cluster.after(200, five);
   };
   five();

@@ -25,7 +25,7 @@ for (const protocol of protocols) {
     /** Those that keep the log. */
     const mains = mainsOf(cluster.genesis).map(Number);
     const client = new SimClient(cluster.genesis, 'alice');
-    const bundle = (what: string) => client.bundle([text(what)], { validUntil: 50_000 });
+    const bundle = (what: string) => client.bundle([text(what)], { validUntil: 4_000 });
     /** At every replica again and again, as a client does; whether all that are up have it in time. */
     const orders = (each: SignedBundle): boolean => {
       const everywhere = () => mains.every((id) => cluster.nodes[id]!.core === null || cluster.has(id, each));

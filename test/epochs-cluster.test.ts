@@ -43,7 +43,7 @@ function begin(options: ClusterOptions = {}) {
   const operators = new Operators(cluster, options.realSignatures);
   const client = new SimClient(cluster.genesis, 'alice');
   const order = (name: string, to = 0) => {
-    const bundle = client.bundle([text(name)], { validUntil: 50_000 });
+    const bundle = client.bundle([text(name)], { validUntil: 4_000 });
     cluster.submit(to, bundle);
     return bundle;
   };
@@ -89,7 +89,7 @@ t.test('[EPO-9] blocks in flight are decided with the change or after it, none i
   const { cluster, operators, client, inEpoch } = begin({ parameters: { window: 8, blockBundlesMax: 2 } });
   cluster.faults = { ...calm, delayMs: [5, 60], writeMs: [1, 20] };
   cluster.run(20);
-  const bundles = Array.from({ length: 60 }, (_, i) => client.bundle([text(`${i}`)], { validUntil: 50_000 }));
+  const bundles = Array.from({ length: 60 }, (_, i) => client.bundle([text(`${i}`)], { validUntil: 4_000 }));
   const change = operators.bundle([set('window', 4)]);
   for (const [i, bundle] of bundles.entries()) {
     cluster.submit(0, bundle);
@@ -186,9 +186,9 @@ t.test('[EPO-15] what waits in the pool goes on under the new limits, or its cli
   const { cluster, operators, client, inEpoch } = begin();
   cluster.faults = { ...calm, writeMs: [30, 60] };
   cluster.run(20);
-  const large = client.bundle([Buffer.alloc(3_000, 1)], { validUntil: 50_000 });
+  const large = client.bundle([Buffer.alloc(3_000, 1)], { validUntil: 4_000 });
   const other = new SimClient(cluster.genesis, 'bob');
-  const small = other.bundle([text('small')], { validUntil: 50_000 });
+  const small = other.bundle([text('small')], { validUntil: 4_000 });
   cluster.submit(0, operators.bundle([set('bundleBytesMax', 2_600), set('transactionBytesMax', 2_000)]));
   // They come when the change is proposed already.
   cluster.run(3);

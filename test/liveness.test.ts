@@ -37,7 +37,7 @@ t.test(
       const ids = others(cluster, liar);
       const { VC } = boundsOf(cluster);
       const work = () => {
-        const bundle = client.bundle([text('x')], { validUntil: 90_000 });
+        const bundle = client.bundle([text('x')], { validUntil: 4_000 });
         for (const id of ids) cluster.submit(id, bundle);
         cluster.after(T / 2, work);
       };
@@ -95,7 +95,7 @@ t.test('PBFT-VC-4: if every round takes several T, the timeouts stay as long as 
   const slow: Faults = { ...cluster.faults, delayMs: [T, 1.2 * T] };
   cluster.faults = slow;
   const order = () => {
-    const bundle = client.bundle([text('x')], { validUntil: 90_000 });
+    const bundle = client.bundle([text('x')], { validUntil: 4_000 });
     const primary = Math.max(...views(cluster)) % 4;
     cluster.submit(primary, bundle);
     const done = cluster.until(() => everywhere(cluster, bundle), 100 * T);

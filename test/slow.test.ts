@@ -48,7 +48,7 @@ function busy(cluster: Cluster, { clients, ahead, bytes = 32 }: Load, seed = 1) 
         tally.of.set(name, (tally.of.get(name) ?? 0) + 1);
       }
       while (open.length < ahead) {
-        const bundle = client.bundle([Buffer.alloc(bytes, i)], { validUntil: 90_000 });
+        const bundle = client.bundle([Buffer.alloc(bytes, i)], { validUntil: 4_000 });
         open.push(toHex(bundle.digest));
         cluster.submit(1 + (i % (n - 1)), bundle);
       }
@@ -202,7 +202,7 @@ t.test('A5, PACE-1: only one session of a client, and always late: no better', a
     for (const [i, client] of slow.entries()) {
       const waiting = open[i] ?? null;
       if (waiting !== null && cluster.placeOf(waiting) === undefined) continue;
-      const bundle = client.bundle([Buffer.from('v')], { validUntil: 90_000 });
+      const bundle = client.bundle([Buffer.from('v')], { validUntil: 4_000 });
       open[i] = toHex(bundle.digest);
       for (const at of [1, 2, 3]) cluster.submit(at, bundle);
     }
@@ -359,7 +359,7 @@ function honestLife(seed: number, n: number): { readonly cluster: Cluster; reado
       for (const digest of [...open]) if (cluster.placeOf(digest) !== undefined) open.splice(open.indexOf(digest), 1);
       const count = bursts ? (open.length === 0 && dice.chance(0.05) ? 4 * load.ahead : 0) : load.ahead - open.length;
       for (let k = 0; k < count; k++) {
-        const bundle = client.bundle([Buffer.alloc(load.bytes, i)], { validUntil: 90_000 });
+        const bundle = client.bundle([Buffer.alloc(load.bytes, i)], { validUntil: 4_000 });
         open.push(toHex(bundle.digest));
         cluster.submit(i % reachable, bundle);
       }

@@ -22,7 +22,7 @@ export function load(cluster: Cluster, drive: Load): SignedBundle[] {
     const client = new SimClient(cluster.genesis, `client-${i}`);
     const next = (n: number) => {
       if (cluster.now - cluster.start > drive.untilMs) return;
-      const bundle = client.bundle([text(`c${i}-n${n}`)], { validUntil: 50_000 });
+      const bundle = client.bundle([text(`c${i}-n${n}`)], { validUntil: 4_000 });
       sent.push(bundle);
       const tryAgain = () => {
         const live = cluster.live();

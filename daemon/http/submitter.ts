@@ -22,7 +22,7 @@ const sessionsMax = 8;
 const queuedJobsMax = 4096;
 const queuedBytesMax = 16 << 20;
 /** How long a bundle may be ordered, in blocks. After it, it is refused for ever, and its transactions may be sent again. */
-const validBlocks = 4096;
+const validBlocks = 3584;
 /** New sessions tried for one request before it is given up. */
 const attemptsMax = 3;
 
