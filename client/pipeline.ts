@@ -294,6 +294,7 @@ export class Pipeline {
         this.#pause(link, bundle, false);
         return;
       case 'pool-full':
+      case 'disk-low':
       case 'client-quota':
       case 'busy':
       case 'sessions-full':

@@ -70,6 +70,8 @@ const configSchema = z.strictObject({
   retainBlocks: z
     .union([count(1_024, Number.MAX_SAFE_INTEGER), z.literal('all')], 'a number of blocks from 1024, or "all"')
     .default(1_000_000),
+  retainMiB: count(64, 2 ** 32).optional(),
+  diskReserveMiB: count(0, 2 ** 32).optional(),
   /** What of the core's inputs is kept on disk for `synod replay`; 0: nothing. */
   recorderMiB: z
     .int({ error: recorderSizes })
@@ -118,6 +120,10 @@ export interface NodeConfig {
   readonly log: { readonly level: LogLevel; readonly format: LogFormat };
   /** Decided blocks that are kept at least; what is older may be dropped at a checkpoint. */
   readonly retainBlocks: number | 'all';
+  /** Old blocks are dropped if the kept ones take more. Absent: no such limit. */
+  readonly retainMiB?: number | undefined;
+  /** With less free space the disk is low. Absent: 128 MiB, or a tenth of a smaller volume. */
+  readonly diskReserveMiB?: number | undefined;
   /** Of the flight recorder's files, in MiB; 0: nothing is recorded. */
   readonly recorderMiB: number;
   readonly limits: Readonly<NodeLimits>;

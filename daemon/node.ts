@@ -1,17 +1,11 @@
 // One replica as a process: opens what it owns, plugs the parts together, and closes them in the other order. The picture of the
 // parts is in docs/architecture.md; each line here is one arrow of it.
 
-import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { clientSigner } from '../keys/client-key.ts';
-import { KeyError } from '../keys/errors.ts';
-import { type Guard, openGuard } from '../keys/guard.ts';
-import { assertAtHome } from '../keys/home.ts';
 import { SecretKey } from '../keys/keypair.ts';
-import { loadKey } from '../keys/keystore.ts';
-import { readOnce } from '../keys/passphrase.ts';
 import { assert } from '../protocol/assert.ts';
 import type { EpochEnd } from '../protocol/core.ts';
 import { addressOf, givenByConfig } from '../protocol/epoch/address.ts';
@@ -21,14 +15,14 @@ import type { Genesis } from '../protocol/genesis.ts';
 import type { RecoveredLog } from '../protocol/log.ts';
 import { quorumsOf } from '../protocol/modes.ts';
 import { tracesIn } from '../protocol/pbft/quarantine.ts';
-import type { Epoch, Hash, ReplicaId } from '../protocol/types.ts';
+import type { Epoch, ReplicaId } from '../protocol/types.ts';
 import type { EpochChain } from '../protocol/verify.ts';
-import { checkpointSigningBytes } from '../protocol/verify.ts';
 import { openStore } from '../storage/open.ts';
+import { DiskWatch, dropRecordings } from './budget/disk.ts';
 import { socketLimits } from './budget/sockets.ts';
 import { Clock } from './clock.ts';
 import type { NodeConfig } from './config.ts';
-import { loadGenesis, passphraseSource } from './config.ts';
+import { loadGenesis } from './config.ts';
 import { EpochScout, knownAddresses } from './epoch-scout.ts';
 import { addEpoch, EpochOver, keepEpochs, writeEpochs } from './epochs.ts';
 import { EvidenceBook } from './evidence.ts';
@@ -37,11 +31,12 @@ import { Gateway } from './gateway/gateway.ts';
 import { forkedHistory } from './history-error.ts';
 import { HttpDoor } from './http/http-door.ts';
 import { Metrics } from './metrics.ts';
+import { guardOf, type OwnKey, openLatestGuard, openSpare, placeIn } from './node-keys.ts';
 import { openOwnLog } from './own-log.ts';
 import type { ReplicaPort } from './ports.ts';
 import type { Logger, Replica } from './replica.ts';
 import { Succession } from './succession.ts';
-import { type Between, beginTerm, recorderOf, type Surroundings, type Term } from './term.ts';
+import { type Between, beginTerm, recorderOf, type Term } from './term.ts';
 import { Transport, type TransportEpoch } from './transport/peers.ts';
 import { version } from './version.ts';
 
@@ -81,6 +76,7 @@ export async function startNode(
     for (const close of opened.reverse()) await close();
   };
   try {
+    await dropRecordings(config, logger);
     const kv = await openStore(config.logDir);
     opened.push(() => kv.close());
     const { sha256 } = native;
@@ -114,7 +110,9 @@ export async function startNode(
     opened.push(() => evidence.settle());
     const recorder = recorderOf(config, { first, document, own, self: place.self, metrics, logger });
     const clock = new Clock();
-    const surroundings: Surroundings = { config, first, log, clock, metrics, evidence, recorder, logger, between };
+    const disk = await DiskWatch.open({ config, log, recorder, meter: metrics, logger });
+    opened.push(() => disk.close());
+    const surroundings = { config, first, log, clock, disk, metrics, evidence, recorder, logger, between };
     let term = beginTerm(surroundings, {
       own,
       from: { log: recovered },
@@ -127,6 +125,7 @@ export async function startNode(
     opened.push(async () => recorder?.close(newest.core));
     const replica = new Succession(term.replica, evidence);
     metrics.watch(replica);
+    replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
     const signStatement = (kind: string, payload: Uint8Array) => guard.signStatement(kind, payload);
     const limits = socketLimits(config, own.members.length, logger);
     const gateway = new Gateway({
@@ -333,56 +332,10 @@ export async function startNode(
   }
 }
 
-interface Place {
-  readonly self: ReplicaId;
-  readonly key: OwnKey;
-}
-
-/** This replica's number and key in an epoch, or why it has none. */
-export function placeIn(
-  { epoch, members }: EpochDocument,
-  config: NodeConfig,
-  keys: readonly OwnKey[],
-): Place | { readonly refused: KeyError } {
-  const { member: name, key: path } = config;
-  const member = members.find((each) => each.name === name);
-  if (member === undefined) return { refused: new KeyError('not-a-member', { member: name, epoch }) };
-  const key = keys.find(({ secret }) => equalBytes(secret.publicKey, member.publicKey));
-  if (key === undefined) return { refused: new KeyError('key-not-member', { path, member: name, epoch }) };
-  return { self: member.id, key };
-}
-
-/** Of this key: one of the guards that are open, or another one. Those are left as they are. */
-async function guardOf(
-  open: readonly (Guard | null)[],
-  key: OwnKey,
-  config: NodeConfig,
-  { chainId }: EpochDocument,
-): Promise<Guard> {
-  const found = open.find((guard) => guard !== null && equalBytes(guard.publicKey, key.secret.publicKey));
-  return found ?? openGuardOf(config, key, chainId);
-}
-
 /** The numbers in an epoch of those whose keys are members' in it as in the term before. */
 function numbersIn({ members }: EpochDocument, { genesis }: Term, peers: readonly ReplicaId[]): ReplicaId[] {
   const keys = new Set(peers.map((peer) => toHex(genesis.members[peer]!.publicKey)));
   return members.filter(({ publicKey }) => keys.has(toHex(publicKey))).map(({ id }) => id);
-}
-
-/**
- * [EPO-23] The guard of the key that is to follow this one; null: there is none. At the switch everybody would wait for its disk, and
- * [KEY-8] one that cannot be opened would end this replica there.
- */
-async function openSpare(
-  guard: Guard,
-  config: NodeConfig,
-  [key, next]: readonly OwnKey[],
-  chainId: Hash,
-): Promise<Guard | null> {
-  if (next === undefined || key === undefined || !equalBytes(guard.publicKey, key.secret.publicKey)) return null;
-  if (signStateOf(config, key.path) === signStateOf(config, next.path))
-    throw new KeyError('key-without-sign-state', { path: next.path });
-  return openGuardOf(config, next, chainId);
 }
 
 /** [EPO-16] Who comes under one of these was a member, and is told so. */
@@ -407,74 +360,6 @@ function firstBlock(replica: Replica, ended: AbortSignal): Promise<void> {
 }
 
 const later = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms).unref());
-
-export interface OwnKey {
-  readonly path: string;
-  readonly secret: SecretKey;
-}
-
-/** [KEY-8] The key, and the one that is to follow it. Once in a process: later, the passphrase may not be there any more. */
-export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, logger: Logger): Promise<OwnKey[]> {
-  const keys: OwnKey[] = [];
-  const passphrase = readOnce(passphraseSource(passphraseFile));
-  for (const path of [key, nextKey]) {
-    if (path === null) continue;
-    const { secret, sealed } = await loadKey({ path, passphrase });
-    if (!sealed) logger.warn({ key: path }, 'the key is not sealed: whoever reads the file can vote in its name');
-    keys.push({ path, secret });
-  }
-  return keys;
-}
-
-/** A key that came after the network was made has its sign-state file beside it (`synod keys generate --sign-state`). */
-function signStateOf({ signState }: NodeConfig, keyPath: string): string {
-  const beside = `${keyPath}.sign-state`;
-  return existsSync(beside) ? beside : signState;
-}
-
-async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey, chainId: Hash): Promise<Guard> {
-  const path = signStateOf(config, keyPath);
-  const guard = await openGuard({
-    path,
-    secret,
-    chainId,
-    epoch: null,
-    create: false,
-    checkpointSigningBytes: (place) => checkpointSigningBytes(chainId, place),
-  });
-  try {
-    await assertAtHome(path);
-  } catch (error) {
-    await guard.close();
-    throw error;
-  }
-  return guard;
-}
-
-/** [KEY-8] False if this key has no sign-state. Throws now what would otherwise be thrown at the block that makes it a member's key. */
-export async function hasGuard(config: NodeConfig, key: OwnKey, chainId: Hash): Promise<boolean> {
-  if (!existsSync(signStateOf(config, key.path))) return false;
-  await (await openGuardOf(config, key, chainId)).close();
-  return true;
-}
-
-/**
- * Of the key that has signed last: it is the one that has seen the most of the log. That of a key which was replaced says what the log held
- * then, and the log has forgotten so long ago.
- */
-async function openLatestGuard(config: NodeConfig, keys: readonly OwnKey[], chainId: Hash): Promise<Guard> {
-  const paths = keys.map(({ path }) => signStateOf(config, path));
-  const used = keys.filter((_, index) => existsSync(paths[index]!) && paths.indexOf(paths[index]!) === index);
-  const [first = keys[0]!, ...others] = used;
-  let latest = await openGuardOf(config, first, chainId);
-  for (const key of others) {
-    const guard = await openGuardOf(config, key, chainId);
-    const isLater = guard.state.floor.sequence > latest.state.floor.sequence;
-    await (isLater ? latest : guard).close();
-    if (isLater) latest = guard;
-  }
-  return latest;
-}
 
 /** [EPO-25] */
 function addressesOf(

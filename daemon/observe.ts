@@ -20,6 +20,7 @@ import type { Epoch } from '../protocol/types.ts';
 import type { EpochChain } from '../protocol/verify.ts';
 import { bulkBytesMin } from '../storage/bulk.ts';
 import { openStore } from '../storage/open.ts';
+import { DiskWatch } from './budget/disk.ts';
 import { socketLimits } from './budget/sockets.ts';
 import { loadGenesis, type NodeConfig } from './config.ts';
 import { keepEpochs, writeEpochs } from './epochs.ts';
@@ -27,7 +28,7 @@ import { Gateway } from './gateway/gateway.ts';
 import { forkedHistory, unknownHistory } from './history-error.ts';
 import { HttpDoor } from './http/http-door.ts';
 import { Metrics } from './metrics.ts';
-import { hasGuard, type OwnKey } from './node.ts';
+import { hasGuard, type OwnKey } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { openOwnLog } from './own-log.ts';
 import type { Logger } from './replica.ts';
@@ -140,6 +141,8 @@ async function openDoors(doors: Doors): Promise<() => Promise<void>> {
   const { chainId } = genesis;
   const metrics = new Metrics();
   metrics.watch(port);
+  const disk = await DiskWatch.open({ config, log: port.log, recorder: null, meter: metrics, logger });
+  port.subscribe({ decided: (blocks) => disk.decided(blocks) });
   // It signs no vote, so nothing guards this key here (GRD-11 holds all the same).
   const { signStatement } = clientSigner(secret, chainId);
   const limits = socketLimits(config, port.genesis.members.length, logger);
@@ -179,6 +182,7 @@ async function openDoors(doors: Doors): Promise<() => Promise<void>> {
     gateway.close();
     await http?.close();
     await transport.close();
+    await disk.close();
     metrics.close();
   };
   try {

@@ -56,6 +56,7 @@ export interface ReplicaParts {
   readonly log: LogStore;
   readonly guard: Guard;
   readonly clock: Clock;
+  readonly isDiskLow?: () => boolean;
   readonly meter: Meter;
   readonly logger: Logger;
   readonly evidence: Pick<EvidenceBook, 'found' | 'entered'>;
@@ -111,6 +112,7 @@ export class Replica implements ReplicaPort, PeerEvents {
       inbox: this.#inbox,
       log,
       witness,
+      isDiskLow: parts.isDiskLow,
       wallAheadMs: () => clock.wallAheadMs(),
       stalls: (lateMs) => this.#stalls(lateMs),
       step: (inputs, now) => this.#step(inputs, now),

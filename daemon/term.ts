@@ -52,6 +52,7 @@ export interface Surroundings {
   readonly first: Genesis;
   readonly log: LogStore;
   readonly clock: Clock;
+  readonly disk: { readonly isLow: boolean };
   readonly metrics: Metrics;
   readonly evidence: EvidenceBook;
   /** Null: the operator wants none. */
@@ -84,7 +85,7 @@ export interface Term {
  * @throws GuardError guard-memory-lost
  */
 export function beginTerm(surroundings: Surroundings, { own, from, guard, marks: state, self }: Beginning): Term {
-  const { config, first, log, clock, metrics, evidence, recorder, logger, between } = surroundings;
+  const { config, first, log, clock, disk, metrics, evidence, recorder, logger, between } = surroundings;
   const { sha256 } = native;
   const { epoch } = own;
   const genesis = genesisOf(first, own);
@@ -133,6 +134,7 @@ export function beginTerm(surroundings: Surroundings, { own, from, guard, marks:
     log,
     guard,
     clock,
+    isDiskLow: () => disk.isLow,
     meter: metrics,
     logger,
     evidence,

@@ -25,6 +25,8 @@ export interface LoopParts<Frame> {
   readonly witness?: Witness | undefined;
   /** [STALL-5] How far the wall clock is ahead of the clock of the turns, in milliseconds. */
   readonly wallAheadMs: () => number;
+  /** [DISK-2] Default: never. */
+  readonly isDiskLow?: (() => boolean) | undefined;
   /** [STALL-1] What has held this replica up since the last call. `lateMs`: how late this step is. */
   readonly stalls: (lateMs: number) => readonly Stall[];
   /** Of the core. */
@@ -52,6 +54,7 @@ export class Loop<Frame> {
   #hasEnded = false;
   #lowest: Height = asHeight(0);
   #wallAheadMs = 0;
+  #isDiskLow = false;
 
   constructor(parts: LoopParts<Frame>) {
     this.#parts = parts;
@@ -118,6 +121,10 @@ export class Loop<Frame> {
     if (log.lowest !== this.#lowest) {
       this.#lowest = log.lowest;
       inputs.push({ type: 'retained', lowest: this.#lowest });
+    }
+    if ((this.#parts.isDiskLow?.() ?? false) !== this.#isDiskLow) {
+      this.#isDiskLow = !this.#isDiskLow;
+      inputs.push({ type: 'disk', isLow: this.#isDiskLow });
     }
     // Frames that nobody wanted, and no time has come: nothing for the core.
     if (inputs.length === 0 && now < this.#wakeAt) return null;

@@ -83,6 +83,8 @@ export type Input<Message, Pledge> =
   | { readonly type: 'disconnected'; readonly peer: ReplicaId }
   /** The lowest decided height that the log still serves; said in this replica's status. */
   | { readonly type: 'retained'; readonly lowest: Height }
+  /** Whether this replica's disk is nearly full; said in its status. */
+  | { readonly type: 'disk'; readonly isLow: boolean }
   /** The guard has made it durable that this replica leads `view`: from now on it may propose there, until it restarts. */
   | { readonly type: 'leading'; readonly view: View }
   /** The operator takes this replica away soon: if it leads, another one is to lead (CFT-H-1, STALL-6). */
@@ -180,6 +182,7 @@ export type AdmissionCode =
   | 'pooled'
   | 'known'
   | 'pool-full'
+  | 'disk-low'
   | 'client-quota'
   | 'sequence-passed'
   | 'sequence-gap'

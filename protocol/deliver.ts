@@ -45,6 +45,13 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
   s.out.admissions.push(...s.pool.settle(block.bundles, { now: s.now, hadRoom: hadRoom(s.parameters, block) }));
 }
 
+/** [REQ-3] Once in a while: what can never be ordered any more is reported. */
+export function sweep(s: DeliveryHost & { sweptAt: Millis }): void {
+  if (s.now - s.sweptAt < s.parameters.viewTimeoutMs) return;
+  s.sweptAt = s.now;
+  s.out.admissions.push(...s.pool.sweep(s.ledger));
+}
+
 interface EndingHost {
   readonly genesis: Genesis;
   readonly ledger: Ledger;

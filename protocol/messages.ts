@@ -27,6 +27,8 @@ export interface Status {
   readonly time: WallTime;
   /** [WHY-8] False while the sender signs no votes: in quarantine (REC-1). */
   readonly voting: boolean;
+  /** [DISK-2] True if the sender's disk is nearly full. */
+  readonly diskLow: boolean;
 }
 
 /** Bundles handed on to whoever may propose them. Each carries its client's signature, so the carrier is not trusted. */

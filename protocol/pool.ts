@@ -4,6 +4,7 @@ import { toHex } from '../crypto/bytes.ts';
 import { assert } from './assert.ts';
 import type { SignedBundle } from './bundle.ts';
 import type { AdmissionCode } from './core.ts';
+import { controlIn } from './epoch/chain.ts';
 import { blockTransactionsMax, type Parameters } from './genesis.ts';
 import type { Extension, Ledger } from './ledger.ts';
 import type { Blocks, Client, Entry, Queue, Waiting } from './pool-entry.ts';
@@ -19,6 +20,8 @@ const hex = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is
 const OWED_LOOKED_AT_MAX = 16;
 
 export class Pool {
+  /** [DISK-2] While true, other bundles are refused. Those that wait are held back, and no primary is blamed for them. */
+  controlOnly = false;
   readonly #entries = new Map<Hex, Entry>();
   /** In turn: whoever was served goes to the end. */
   readonly #clients = new Map<Hex, Client>();
@@ -107,6 +110,7 @@ export class Pool {
     if (!isNext && !session.bySequence.has(bundle.sequence - 1)) return 'sequence-gap';
     if (nextSequence === 1 && ledger.isSessionTableFull(bundle, nextHeight)) return 'sessions-full';
     if (ledger.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
+    if (this.#holdsBack(bundle)) return 'disk-low';
     const cost = costOf(bundle);
     const { poolBundlesMax, poolCostMax } = this.#limits;
     if (this.#entries.size >= poolBundlesMax || this.#cost + cost > poolCostMax) return 'pool-full';
@@ -147,7 +151,7 @@ export class Pool {
     /** The first client whose new session found no room. */
     let postponed: Client | undefined;
     const mayStand = ({ bundle, client }: Entry): boolean => {
-      if (bundle.validUntil < height) return false;
+      if (bundle.validUntil < height || this.#holdsBack(bundle)) return false;
       if (bundle.sequence > 1) return true;
       if (openings < BLOCK_OPENINGS_MAX) return !ledger.isSessionTableFull(bundle, height); // SES-7
       postponed ??= client;
@@ -202,6 +206,10 @@ export class Pool {
       if (entry !== undefined && mayStand(entry)) return entry;
     }
     return undefined;
+  }
+
+  #holdsBack(bundle: SignedBundle): boolean {
+    return this.controlOnly && controlIn([bundle]) === null;
   }
 
   #rotateTo(first: Client): void {
@@ -301,7 +309,7 @@ export class Pool {
     let looked = 0;
     for (const { bundle, handedAt } of this.#owed.values()) {
       if (++looked > OWED_LOOKED_AT_MAX) break;
-      if (bundle.validUntil < height) continue;
+      if (bundle.validUntil < height || this.#holdsBack(bundle)) continue;
       const next = ledger.nextSequence(chain, bundle, height);
       if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle, height))) continue;
       return Math.max(handedAt ?? 0, this.#fullAt ?? 0) as Millis; // the later of branded numbers; what is owed was handed on
@@ -352,7 +360,7 @@ export class Pool {
     for (const { arrivedAt, bundle, session, blocksBefore, waitingBefore } of this.#entries.values()) {
       if (arrivedAt > before || found.length >= most) break; // in order of arrival
       const since = session.advanced !== null && session.advanced.at > arrivedAt ? session.advanced.at : arrivedAt;
-      if (since > before || bundle.validUntil < nextHeight) continue;
+      if (since > before || bundle.validUntil < nextHeight || this.#holdsBack(bundle)) continue;
       const next = ledger.nextSequence([], bundle, nextHeight);
       if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle, nextHeight))) continue;
       if (ledger.controlProblem(bundle, nextHeight) !== null) continue;
@@ -387,10 +395,11 @@ export class Pool {
       fullAt: this.#fullAt,
       blocks: this.#blocks,
       view: this.#view,
+      controlOnly: this.controlOnly,
     };
   }
 
-  load({ entries, clients, fresh, owed, fullAt, blocks, view }: ReturnType<Pool['dump']>): void {
+  load({ entries, clients, fresh, owed, fullAt, blocks, view, controlOnly }: ReturnType<Pool['dump']>): void {
     this.#entries.clear();
     this.#clients.clear();
     this.#owed.clear();
@@ -422,6 +431,7 @@ export class Pool {
     this.#fullAt = fullAt;
     this.#blocks = blocks;
     this.#view = view;
+    this.controlOnly = controlOnly;
   }
 
   #put(entry: Entry): void {

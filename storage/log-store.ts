@@ -26,7 +26,6 @@ import {
   lowestWanted,
   type Purge,
   planPurge,
-  type RetainBlocks,
   reclaimBytes,
 } from './retention.ts';
 import type { LogState } from './state.ts';
@@ -63,7 +62,8 @@ class Log implements LogStore {
   #roots: Roots = new BoundedCache(rootsMax);
   #position: LogPosition;
   #floor: number;
-  #retain: RetainBlocks;
+  #retainMin = 0;
+  #retainMax = Number.POSITIVE_INFINITY;
   #writing: Promise<unknown> | undefined;
   #failure: unknown;
   #failed = false;
@@ -79,7 +79,6 @@ class Log implements LogStore {
     this.#recent = recent;
     this.#position = state.position;
     // Sequence 0: nothing was ever signed on this log, so nothing holds its journal yet.
-    this.#retain = options.retainBlocks;
     this.#floor = options.floor?.sequence || Number.POSITIVE_INFINITY;
     const { head, stable, previousStable, bounds } = state;
     this.#view = { lowest: bounds.lowest, head, stable, previousStable, chunkFloor: bounds.chunkFloor };
@@ -123,8 +122,19 @@ class Log implements LogStore {
   }
 
   retainAtLeast(blocks: number): void {
+    this.#retainMin = blocks;
+  }
+
+  retainAtMost(blocks: number): void {
+    this.#retainMax = blocks;
+  }
+
+  get #retain(): number {
     const { retainBlocks } = this.#options;
-    this.#retain = retainBlocks === 'all' ? retainBlocks : Math.max(retainBlocks, blocks);
+    return Math.max(
+      this.#retainMin,
+      retainBlocks === 'all' ? this.#retainMax : Math.min(retainBlocks, this.#retainMax),
+    );
   }
 
   async recover(): Promise<RecoveredLog> {

@@ -48,6 +48,8 @@ export interface LogStore {
   moveFloor(floor: LogPosition): void;
   /** So many decided blocks stay whatever `retainBlocks` says: the chain's own word, of the epoch at hand. */
   retainAtLeast(blocks: number): void;
+  /** Keeps no more decided blocks than these, unless `retainAtLeast` wants more. */
+  retainAtMost(blocks: number): void;
   /** What a start would find now, where a replica in quarantine begins the next epoch (EPO-12). Not while a write is under way. */
   recover(): Promise<RecoveredLog>;
   readDecided(height: Height): Promise<StoredBlock | undefined>;

@@ -25,8 +25,7 @@ export const reclaimBytes = 64 << 20;
 export type RetainBlocks = number | 'all';
 
 /** [LOG-8] Everything below this height may go: never the newest stable checkpoint's block nor anything above it. */
-export function lowestWanted(state: LogState, retainBlocks: RetainBlocks): number {
-  if (retainBlocks === 'all') return state.bounds.lowest;
+export function lowestWanted(state: LogState, retainBlocks: number): number {
   return Math.max(state.bounds.lowest, Math.min(state.head - retainBlocks, state.stable));
 }
 

@@ -386,13 +386,17 @@ t.test('SES-5: a full bucket takes no new session, on every replica alike', asyn
   };
   while (height < 111) ledger.apply(build(ledger, [], [stranger(++height)]));
   const restored = newLedger(crowded);
-  t.equal(next([], { ...two!, validUntil: asHeight(60) }), 'block-sessions-full', 'expired at 40, last checkpoint 32');
-  ledger.apply(build(ledger, [], [stranger(48)]));
-  t.equal(next([], { ...two!, validUntil: asHeight(60) }), 'accepted', 'forgotten at 48');
+  t.equal(
+    next([], { ...two!, validUntil: asHeight(124) }),
+    'block-sessions-full',
+    'expired at 104, last checkpoint 96',
+  );
+  ledger.apply(build(ledger, [], [stranger(112)]));
+  t.equal(next([], { ...two!, validUntil: asHeight(124) }), 'accepted', 'forgotten at 112');
   const { changed } = ledger.checkpoint();
   const chunks = new Map(changed.map(({ chunk, bytes }) => [chunk, bytes]));
   restored.restore(ledger.head.header, ledger.head.hash, chunks);
-  t.equal(restored.isSessionTableFull(two!, asHeight(49)), false);
+  t.equal(restored.isSessionTableFull(two!, asHeight(113)), false);
   t.ok(restored.sessionCount < 10, 'the table is as small again');
 });
 

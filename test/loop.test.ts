@@ -400,6 +400,7 @@ const status = (view = 0): Status => ({
   lowest: asHeight(1),
   time: asWallTime(0),
   voting: true,
+  diskLow: false,
 });
 
 const stored = ({ header, headerBytes, hash, bundles }: Block): LogRecord => ({

@@ -6,7 +6,8 @@
 import { native } from '../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis, passphraseSource } from '../daemon/config.ts';
 import { createLogs } from '../daemon/logging.ts';
-import { loadKeys, startNode } from '../daemon/node.ts';
+import { startNode } from '../daemon/node.ts';
+import { loadKeys } from '../daemon/node-keys.ts';
 import type { Lane, PeerTransport } from '../daemon/ports.ts';
 import { signBytes } from '../keys/keypair.ts';
 import { loadKey } from '../keys/keystore.ts';

@@ -565,6 +565,7 @@ t.test(
         lowest: asHeight(1),
         time: asWallTime(solo.now),
         voting: true,
+        diskLow: false,
       });
     waits(2, true);
     solo.wait(9 * T, { alive: [0, 1] });

@@ -268,6 +268,7 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
       lowest: asHeight(1),
       time: asWallTime(cluster.now),
       voting: true,
+      diskLow: false,
     } as const;
     cluster.checks.said(a, cluster.sign(a, { ...status, view: asView(3) }));
     cluster.checks.said(a, cluster.sign(a, { ...status, view: asView(2) }));

@@ -152,6 +152,7 @@ export class Solo {
       lowest: asHeight(1),
       time: asWallTime(this.now),
       voting: true,
+      diskLow: false,
       ...more,
     };
   }

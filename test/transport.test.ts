@@ -4,6 +4,7 @@
 import { fork, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { request } from 'node:http';
+import { createServer as createHttpsServer } from 'node:https';
 import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -18,6 +19,7 @@ import { printable } from '../daemon/transport/log.ts';
 import { defaultOptions, type TransportOptions } from '../daemon/transport/options.ts';
 import { Penalty } from '../daemon/transport/penalties.ts';
 import { FrameQueue } from '../daemon/transport/queue.ts';
+import { makeTlsIdentity } from '../keys/tls-identity.ts';
 import { asEpoch, asHash, asReplicaId, type ReplicaId } from '../protocol/types.ts';
 import { decodeFrame } from '../protocol/wire/frame.ts';
 import { fc } from './property.ts';
@@ -198,7 +200,9 @@ function tests(): void {
   t.test('a member in the middle cannot pass one replica off as itself, nor itself as another', async (t) => {
     // 0 calls 2, whose address belongs to the man in the middle: he is member 1, and calls 3 with what he hears.
     const victim = await Node.open(three);
-    const middle = new WebSocketServer({ port: 0, host: '127.0.0.1', perMessageDeflate: false });
+    const server = createHttpsServer(makeTlsIdentity()).listen(0, '127.0.0.1');
+    t.teardown(() => void server.close());
+    const middle = new WebSocketServer({ server, perMessageDeflate: false });
     await new Promise((resolve) => middle.once('listening', resolve));
     const address = middle.address();
     const port = typeof address === 'object' && address !== null ? address.port : 0;

@@ -206,6 +206,7 @@ const messages: readonly ReplicaMessage[] = [
     lowest: asHeight(1),
     time: asWallTime(5),
     voting: true,
+    diskLow: false,
   },
   { kind: 'forward', bundles: b1.bundles },
   { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(9) },

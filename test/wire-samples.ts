@@ -26,6 +26,7 @@ export const samples: readonly Message[] = [
     lowest: asHeight(1),
     time: asWallTime(1_700_000_000_000),
     voting: true,
+    diskLow: false,
   },
   { kind: 'forward', bundles: [...first.bundles, ...second.bundles] },
   { kind: 'forward', bundles: [] },

@@ -941,7 +941,7 @@ t.test('WIRE-2: what is written by hand is what the encoder writes, at every bor
   for (const a of [0, 0x7f, 0x80, 0xff, 0x100, 0xffff, 0x10000, 0xffffffff, 0x100000000, 2 ** 53 - 1])
     for (const count of [0, 1, 15, 16, 31, 32, 255, 256, 65_535, 65_536]) {
       const place = { epoch: asEpoch(a), view: asView(count), height: asHeight(a), hash };
-      const rest = { stable: asHeight(count), lowest: asHeight(a), time: asWallTime(a), voting: a > 1 };
+      const rest = { stable: asHeight(count), lowest: asHeight(a), time: asWallTime(a), voting: a > 1, diskLow: a > 2 };
       const status = { kind: 'status' as const, ...place, active: a > 0, ...rest };
       const values = [a, count, a > 0, a, hash, count, a, a, a > 1];
       t.strictSame(encodePayload(status), encodeMsgpack(values), `status ${a} ${count}`);

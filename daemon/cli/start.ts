@@ -83,7 +83,8 @@ async function start(configFile: string, { observe: asObserver, withParent }: Op
 
   try {
     // Loaded only here: the other commands need neither the database nor the sockets.
-    const { loadKeys, placeIn, startNode } = await import('../node.ts');
+    const { startNode } = await import('../node.ts');
+    const { loadKeys, placeIn } = await import('../node-keys.ts');
     const { EpochOver } = await import('../epochs.ts');
     const { askBeforeStart } = await import('../epoch-scout.ts');
     const keys = await loadKeys(config, logger);

@@ -31,6 +31,7 @@ const statuses = {
   busy: 503,
   'client-quota': 429,
   'pool-full': 503,
+  'disk-low': 503,
   'sessions-full': 503,
   'control-refused': 422,
   'not-ordered': 503,

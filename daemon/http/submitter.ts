@@ -31,6 +31,7 @@ export type SubmitRefusal =
   | 'busy'
   | 'draining'
   | 'pool-full'
+  | 'disk-low'
   | 'client-quota'
   | 'sessions-full'
   | 'control-refused'
@@ -192,6 +193,7 @@ export class Submitter implements Waiting {
         renew(landed.session);
         return this.#refuseAll(landed.jobs, 'sessions-full');
       case 'pool-full':
+      case 'disk-low':
       case 'client-quota':
       case 'control-refused':
         return this.#refuseAll(landed.jobs, code);

@@ -21,6 +21,7 @@ const bodyOverheadBytes = 16 << 10;
 const sentences: Record<SubmitRefusal, string> = {
   busy: 'this replica takes no more at the moment',
   draining: 'this replica is shutting down',
+  'disk-low': 'the disks of too many members are nearly full',
   'pool-full': 'too many bundles wait to be ordered',
   'client-quota': 'too many transactions of this door wait to be ordered',
   'sessions-full': 'the chain has no room for another session',

@@ -197,6 +197,15 @@ export class Recorder implements StepRecorder {
     await this.#closeFile();
   }
 
+  /** [DISK-3] Records nothing for so long, and closes its file, so that deleting the file frees its space. */
+  async rest(ms: number): Promise<void> {
+    if (this.#segment !== null) this.#end('disk-slow', null);
+    this.#pause('disk-slow', ms);
+    this.#flush();
+    await this.#writing;
+    if (this.#segment === null) await this.#closeFile();
+  }
+
   /** Bytes that the disk has not taken yet. */
   get waitingBytes(): number {
     return this.#waiting;

@@ -43,6 +43,8 @@ export function inputTold(input: Input<ReplicaMessage, ReplicaPledge>, nameOf: N
       return { what, peer: nameOf(input.peer), words: `${nameOf(input.peer)} ${what}` };
     case 'retained':
       return { what, lowest: input.lowest, words: `the log begins at height ${input.lowest}` };
+    case 'disk':
+      return { what, words: input.isLow ? 'its disk is nearly full' : 'its disk has room again' };
     case 'leading':
       return { what, view: input.view, words: `durable: it leads view ${input.view}` };
     case 'hand-over':

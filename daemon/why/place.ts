@@ -162,6 +162,7 @@ function because({ diagnosis }: { readonly diagnosis: Diagnosis }, speech: Speec
 export const refusals: Record<AdmissionCode | 'bundle-invalid', string> = {
   pooled: 'it was taken',
   known: 'it waits already',
+  'disk-low': 'the disks of too many members were nearly full; it may be sent again',
   'pool-full': 'too many bundles waited; it may be sent again',
   'client-quota': 'too many bundles of this client waited; it may be sent again',
   'sequence-passed': 'its session has passed this number: another bundle has its place',

@@ -19,7 +19,8 @@ import type {
 } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
 import type { CertifiedState } from '../deliver.ts';
-import { adoptState, deliver, endEpoch } from '../deliver.ts';
+import { adoptState, deliver, endEpoch, sweep } from '../deliver.ts';
+import { heedDisks } from '../disk-low.ts';
 import { handOn } from '../forward.ts';
 import type { Extension, Ledger } from '../ledger.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../messages.ts';
@@ -138,6 +139,7 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
     this.#blameSelf('loop', late > s.parameters.heartbeatMs ? Math.max(late, loopMs) : loopMs);
     this.#blameSelf('disk', stalledMs(inputs, 'disk'));
     for (const input of inputs) if (!this.isOver) this.#take(input);
+    heedDisks(s);
     for (const go of this.#course) if (!this.isOver) go();
     const { out } = s;
     s.out = new Outbox();
@@ -154,7 +156,7 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
     () => this.s.handOver !== null && handOver(this.s, this.lead),
     () => this.#repeat(),
     () => handOn(this.s, this.forwardTo, this.s.parameters.viewTimeoutMs),
-    () => this.#sweep(),
+    () => sweep(this.s),
     () => this.propose(),
     () => this.flush(),
     () => this.s.reads.isIdle(this.s.parameters) || this.s.reads.tick(this.s, this.reading),
@@ -218,6 +220,9 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
       }
       case 'disconnected':
         this.peer(input.peer).connected = false;
+        return;
+      case 'disk':
+        s.diskLow = input.isLow;
         return;
       case 'retained':
         s.lowest = input.lowest;
@@ -426,14 +431,6 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
     s.resentAt = s.now;
     for (const signed of votes) s.out.resend.push({ to: 'all', signed });
     this.sayAgain('all');
-  }
-
-  /** [REQ-3] */
-  #sweep(): void {
-    const { s } = this;
-    if (s.now - s.sweptAt < s.parameters.viewTimeoutMs) return;
-    s.sweptAt = s.now;
-    s.out.admissions.push(...s.pool.sweep(s.ledger));
   }
 
   // ---- who is there -------------------------------------------------------------------------------------------------

@@ -56,6 +56,8 @@ export interface CrashState {
   readonly headCertificate: null;
   /** The lowest height that the log still serves. */
   lowest: Height;
+  /** True if this replica's disk is nearly full. */
+  diskLow: boolean;
 
   // ---- undecided
   /** Values and blocks above the decided head, by hash: proposed, accepted, fetched or recovered. */
@@ -114,6 +116,7 @@ export function newState(
     catchUp: new CatchUp(actions),
     headCertificate: null,
     lowest: asHeight(1),
+    diskLow: false,
     known: new Map(),
     chain: [],
     chainOf: [],
@@ -161,11 +164,11 @@ export function heardWithin({ peers, now }: CrashState, ms: number): number {
 
 /** What a heartbeat says. */
 export function statusOf(s: CrashState, { view, active }: Pick<Status, 'view' | 'active'>): Status {
-  const { epoch, ledger, checkpoints, lowest } = s;
+  const { epoch, ledger, checkpoints, lowest, diskLow } = s;
   const { height, head } = ledger;
   const stable = checkpoints.stableHeight;
   const time = ownWall(s);
-  return { kind: 'status', epoch, view, active, height, hash: head.hash, stable, lowest, time, voting: true };
+  return { kind: 'status', epoch, view, active, height, hash: head.hash, stable, lowest, time, voting: true, diskLow };
 }
 
 /** Slots above this are not looked at. */

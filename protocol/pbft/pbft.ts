@@ -7,6 +7,7 @@ import { ACCEPTED_MAX } from '../bounds.ts';
 import type { SignedBundle } from '../bundle.ts';
 import { Checkpoints } from '../checkpoints.ts';
 import type { BundleExplanation, Core, Evidence, Explanation, HeightExplanation, Input, Ready } from '../core.ts';
+import { heedDisks } from '../disk-low.ts';
 import { Ledger } from '../ledger.ts';
 import type { PbftMessage, PbftPledge, Verified } from '../messages.ts';
 import { asVerified } from '../messages.ts';
@@ -82,6 +83,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
     blameSelf(s, 'disk', stalledMs(inputs, 'disk'));
     for (const input of inputs) if (s.ledger.ended === null) this.#take(input);
     for (const go of [
+      heedDisks,
       leaveGuiltyPrimary,
       tick,
       leaveContradicted,
@@ -132,6 +134,9 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
         return;
       case 'hand-over':
         return onHandOver(s);
+      case 'disk':
+        s.diskLow = input.isLow;
+        return;
       case 'retained':
         s.lowest = input.lowest;
         return;
@@ -404,6 +409,7 @@ function newState(
       install: (state) => installState(s, state),
     }),
     lowest: asHeight(1),
+    diskLow: false,
     view: asView(0),
     mode: 'active',
     leading: false,

@@ -72,6 +72,8 @@ export interface State {
   readonly checkpoints: Checkpoints;
   /** The lowest height that the log still serves. */
   lowest: Height;
+  /** True if this replica's disk is nearly full. */
+  diskLow: boolean;
   readonly catchUp: CatchUp;
 
   // ---- the view

@@ -3,6 +3,7 @@
 import type { Block } from '../block.ts';
 import { PROPOSED_INTERVALS } from '../bounds.ts';
 import type { Stall } from '../core.ts';
+import { sweep } from '../deliver.ts';
 import { handOn } from '../forward.ts';
 import type { Millis, ReplicaId } from '../types.ts';
 import { asView, next, plus } from '../types.ts';
@@ -67,6 +68,7 @@ export function statusOf(s: State) {
     lowest: s.lowest,
     time: ownWall(s),
     voting: s.quarantine === null,
+    diskLow: s.diskLow,
   } as const;
 }
 
@@ -209,13 +211,6 @@ export function sayAgainTo(s: State, to: ReplicaId | 'all'): void {
     for (const votes of s.pledged.values()) for (const signed of votes) s.out.resend.push({ to, signed });
   }
   for (const signed of s.checkpoints.ownVotes(s.self)) s.out.resend.push({ to, signed });
-}
-
-/** [REQ-3] Once in a while: what can never be ordered any more is reported. */
-function sweep(s: State): void {
-  if (s.now - s.sweptAt < s.parameters.viewTimeoutMs) return;
-  s.sweptAt = s.now;
-  s.out.admissions.push(...s.pool.sweep(s.ledger));
 }
 
 /** The next moment at which `onTime` may have something to do. */

@@ -68,6 +68,7 @@ export const admissionCodes = [
   'control-refused',
   'busy',
   'bundle-invalid',
+  'disk-low',
 ] as const satisfies readonly BundleAdmission['code'][];
 const endCodes = ['reached', 'pruned', 'draining'] as const;
 

@@ -56,10 +56,10 @@ const VIEW_CHANGE_BYTES_MAX = 65_536;
 export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
   switch (message.kind) {
     case 'status': {
-      const { epoch, view, active, height, hash, stable, lowest, time, voting } = message;
+      const { epoch, view, active, height, hash, stable, lowest, time, voting, diskLow } = message;
       const counts = [epoch, view, height, stable, lowest, time].reduce((sum, count) => sum + uintBytes(count), 0);
-      const scribe = new Scribe(3 + counts + binBytes(32)).array(9).uint(epoch).uint(view).bool(active);
-      return scribe.uint(height).bin(hash).uint(stable).uint(lowest).uint(time).bool(voting).done();
+      const scribe = new Scribe(4 + counts + binBytes(32)).array(10).uint(epoch).uint(view).bool(active);
+      return scribe.uint(height).bin(hash).uint(stable).uint(lowest).uint(time).bool(voting).bool(diskLow).done();
     }
     case 'forward':
       return writeBody(new Scribe(1 + bodyBytes(message.bundles)).array(1), message.bundles).done();
@@ -164,7 +164,7 @@ function limitsOf(kind: ReplicaKind, { blockBundlesMax, blockBytesMax }: Paramet
     case 'fetch-standing':
     case 'read-query':
     case 'read-reply':
-      return { bytesMax: 256, depthMax: 1, valuesMax: 10 };
+      return { bytesMax: 256, depthMax: 1, valuesMax: 11 };
     case 'forward':
       return { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 2 + 3 * FORWARD_BUNDLES_MAX };
     case 'block-data':
@@ -234,7 +234,7 @@ function read(
   const fields = (count: number) => Fields.of(value, count, '', problem);
   switch (kind) {
     case 'status':
-      return readStatus(fields(9));
+      return readStatus(fields(10));
     case 'forward':
       return readForward(fields(1), context);
     case 'fetch-blocks':
@@ -338,6 +338,7 @@ function readStatus(f: Fields): ReplicaMessage {
     lowest: f.height('lowest'),
     time: asWallTime(f.uint('time')),
     voting: f.flag('voting'),
+    diskLow: f.flag('diskLow'),
   };
 }
 

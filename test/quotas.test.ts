@@ -1,0 +1,169 @@
+// What no client may use up: the table of sessions, and the disks.
+
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { compareBytes } from '../crypto/bytes.ts';
+import { native } from '../crypto/native.ts';
+import { BlockBudget, DiskWatch } from '../daemon/budget/disk.ts';
+import type { SignedBundle } from '../protocol/bundle.ts';
+import { Ledger } from '../protocol/ledger.ts';
+import { protocols } from '../protocol/modes.ts';
+import {
+  BUCKET_SESSIONS_MAX,
+  bucketOf,
+  type Session,
+  SessionTable,
+  sessionKey,
+  validBlocksMax,
+} from '../protocol/sessions.ts';
+import { asEpoch, asHeight, asReplicaId, asWallTime } from '../protocol/types.ts';
+import { SimClient } from '../sim/clients.ts';
+import type { Cluster } from '../sim/cluster.ts';
+import { Operators } from '../sim/operators.ts';
+import { Dice } from '../sim/random.ts';
+import { standInKey } from '../sim/signatures.ts';
+import { begin, boundsOf, clientOf, everywhere, started, text } from './cluster-world.ts';
+
+t.setTimeout(0);
+
+const { sha256 } = native;
+const changeOf = (cluster: Cluster) =>
+  new Operators(cluster, false).bundle([{ change: 'set-parameter', parameter: 'window', value: 5 }], [], [0, 1, 2, 3]);
+
+function ledgerOf({ genesis }: Cluster) {
+  const ledger = new Ledger({ sha256, genesis, epoch: asEpoch(0) });
+  const build = (...bundles: SignedBundle[]) =>
+    ledger.build([], { bundles, time: asWallTime(0), proposer: asReplicaId(0) });
+  return { ledger, build };
+}
+
+t.test('SES-2: long validity is earned by use', async (t) => {
+  const { cluster, client } = begin();
+  t.same(
+    [1, 64, 65, 1e9].map((sequence) => validBlocksMax(sequence, cluster.genesis.parameters)),
+    [4_096, 4_096, 8_192, 100_000],
+  );
+  const { build } = ledgerOf(cluster);
+  t.ok(build(client.bundle([text('x')], { sequence: 1, validUntil: 4_097 })));
+  t.equal(build(client.bundle([text('x')], { sequence: 1, validUntil: 4_098 })), null);
+});
+
+t.test('SES-7: a flood of new sessions holds no newcomer up, and no primary is blamed', async (t) => {
+  const { cluster, client } = begin();
+  const flood = Array.from({ length: 1_500 }, (_, i) =>
+    new SimClient(cluster.genesis, 'mallory', i + 1, standInKey(`mallory ${i % 100}`)).bundle([text('x')]),
+  );
+  const honest = client.bundle([text('hello')]);
+  for (const bundle of [...flood, honest]) for (const id of cluster.live()) cluster.submit(id, bundle);
+  t.ok(cluster.until(() => cluster.checks.executed.size > flood.length && everywhere(cluster, honest), 10_000));
+  t.equal(Math.max(...cluster.checks.headers.map(({ bundleCount }) => bundleCount)), 64);
+  t.equal(cluster.executedAt(0, honest), 2);
+  t.same(started(cluster), []);
+  t.equal(ledgerOf(cluster).build(...flood.slice(0, 65))?.block.bundles.length, 64, 'the ledger keeps the rule too');
+});
+
+t.test('SES-8: operators need no place in the table', async (t) => {
+  const { cluster, client } = begin({ operators: true });
+  const { ledger, build } = ledgerOf(cluster);
+  const [change, template] = [changeOf(cluster), client.bundle([text('x')])];
+  const [bucket, crowd] = [bucketOf(sha256, change), [] as SignedBundle[]];
+  for (let session = 1; crowd.length <= BUCKET_SESSIONS_MAX; session++)
+    if (bucketOf(sha256, { client: template.client, session }) === bucket) crowd.push({ ...template, session });
+  while (crowd.length > 1) ledger.apply(build(...crowd.splice(0, 64))!);
+  t.equal(build(...crowd), null);
+  t.notOk(ledger.isSessionTableFull(change, asHeight(65)));
+  t.match(ledger.extend([], build(change)!.block), { next: { epoch: 1 } });
+});
+
+t.test('SES-3, SES-4: a chunk that was changed many times holds the live sessions, in order', async (t) => {
+  const dice = new Dice(1);
+  const live = new Map<string, Session>();
+  let table = new SessionTable();
+  for (let height = 16; height < 1_000; height += 16) {
+    for (let i = 0; i < 12; i++) {
+      const name = { client: new Uint8Array(32).fill(dice.between(0, 5)), session: dice.between(240, 270) };
+      const expires = asHeight(Math.max(live.get(sessionKey(name))?.expires ?? 0, height + dice.between(-3, 150)));
+      const session = {
+        ...name,
+        expires,
+        lastSequence: i,
+        height: asHeight(height),
+        firstTransaction: 0,
+        transactionCount: 1,
+      };
+      live.set(sessionKey(name), session);
+      table.set(sessionKey(name), { bucket: 0, session });
+    }
+    table.forget(asHeight(height));
+    for (const [key, { expires }] of live) if (expires < height) live.delete(key);
+    const restored = new SessionTable();
+    restored.restore(0, table.takeChanged()[0]!.bytes);
+    const wanted = [...live.values()].sort((a, b) => compareBytes(a.client, b.client) || a.session - b.session);
+    const found = restored.liveIn(0, asHeight(0)).map((key) => restored.get(key)!.session);
+    const plain = (all: Session[]) =>
+      all.map((each) => `${sessionKey(each)} ${each.expires} ${each.lastSequence}`).join();
+    t.equal(plain(found), plain(wanted));
+    if (dice.chance(0.1)) table = restored;
+  }
+});
+
+t.test('DISK-2: while f+1 disks are low, only operators are served', async (t) => {
+  for (const protocol of protocols) {
+    const { cluster } = begin({ protocol, operators: true });
+    const { T } = boundsOf(cluster);
+    const disk = (id: number, isLow: boolean) => {
+      cluster.nodes[id]!.input({ type: 'disk', isLow });
+      cluster.run(2 * T);
+    };
+    const isOrdered = (bundle: SignedBundle) => {
+      for (const id of cluster.live()) cluster.submit(id, bundle);
+      return cluster.until(() => cluster.has(0, bundle), 6 * T);
+    };
+    const from = (name: string) => clientOf(cluster, name).bundle([text(name)]);
+    disk(1, true);
+    t.ok(isOrdered(from('a')), `${protocol}: one member may lie`);
+    const views = started(cluster).length;
+    disk(2, true);
+    t.notOk(isOrdered(from('b')));
+    disk(1, false);
+    t.ok(isOrdered(from('b')));
+    disk(0, true);
+    t.equal(started(cluster).length, views);
+    t.ok(isOrdered(changeOf(cluster)), `${protocol}: a change of the epoch`);
+  }
+});
+
+t.test('DISK-1: the budget in bytes follows the sizes of blocks', async (t) => {
+  t.equal(new BlockBudget(1e6, { lowest: 101, head: 500, bytes: 4e6 }).blocksMax, 100);
+  const budget = new BlockBudget(1e6, { lowest: 1, head: 0, bytes: 0 });
+  let height = 0;
+  const after = (count: number, bytes: number) => {
+    for (let i = 0; i < count; i++)
+      budget.add({ height: asHeight(++height), payloadBytes: bytes - 1_024, bundleCount: 0 });
+    return budget.blocksMax;
+  };
+  t.same(
+    [after(10, 2_000), after(1_000, 2_000), after(5, 100_000), after(20, 100_000)],
+    [Number.POSITIVE_INFINITY, 500, 255, 10],
+  );
+});
+
+t.test('DISK-3: recordings go when space is short, and nothing else does', async (t) => {
+  const dataDir = t.testdir({ recorder: { '0000000001.flight': 'a', '0000000002.flight': 'b', notes: 'c' } });
+  const recorderDir = join(dataDir, 'recorder');
+  const lookWith = async (diskReserveMiB: number) => {
+    let rests = 0;
+    const watch = await DiskWatch.open({
+      config: { dataDir, recorderDir, diskReserveMiB },
+      log: { lowest: asHeight(1), head: asHeight(0), sizeBytes: async () => 0, retainAtMost: () => {} },
+      recorder: { rest: async () => void rests++ },
+      meter: { gauge: () => {} },
+      logger: { warn: () => {}, info: () => {} },
+    });
+    await watch.close();
+    return [watch.isLow, rests, readdirSync(recorderDir).length];
+  };
+  t.same(await lookWith(0), [false, 0, 3]);
+  t.same(await lookWith(2 ** 32), [true, 1, 1]);
+});
