@@ -15,6 +15,7 @@ import { measureFloors } from './floors.ts';
 import { hotSpots } from './hot-spots.ts';
 import { asJson, asTables, describeMachine, loadNow, type RunResult } from './report.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
+import { measureSiege } from './siege.ts';
 import { targetsOf } from './targets.ts';
 
 const parts = [
@@ -27,8 +28,9 @@ const parts = [
   'floors',
   'family',
   'delays',
+  'siege',
 ] as const;
-const skippedInHaste: readonly string[] = ['soak', 'family', 'delays'];
+const skippedInHaste: readonly string[] = ['soak', 'family', 'delays', 'siege'];
 type Part = (typeof parts)[number];
 
 interface Options {
@@ -127,6 +129,7 @@ async function bench(options: Options): Promise<void> {
     say(`message delays of ${protocol}`);
     delays.push(await measureDelays({ protocol, requests: 20, recorderMiB }));
   }
+  const siege = wants('siege') ? `\n${await measureSiege(seconds, say)}\n` : '';
   const result: RunResult = {
     startedAt,
     machine: describeMachine(loadBefore),
@@ -138,7 +141,7 @@ async function bench(options: Options): Promise<void> {
     delays,
   };
   const targets = targetsOf(result);
-  process.stdout.write(asTables(result, targets));
+  process.stdout.write(asTables(result, targets) + siege);
   if (profileDirectory !== null) process.stdout.write(`\n${hotSpots(profileDirectory)}`);
   if (options.json !== undefined) {
     mkdirSync(dirname(resolve(options.json)), { recursive: true });

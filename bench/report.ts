@@ -242,7 +242,7 @@ function failuresOf({ failures, unsettled, viewChanges }: PhaseReport): string {
 }
 
 /** The first row is the head; the first column is on the left, numbers are on the right. */
-function table(title: string, rows: readonly (readonly string[])[]): string {
+export function table(title: string, rows: readonly (readonly string[])[]): string {
   const widths = rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];
   const line = (row: readonly string[]) =>
     row

@@ -2,10 +2,11 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import type { AttackTask } from './attacks.ts';
 import type { FloorTask } from './floor-tasks.ts';
 import type { LoadTask } from './load.ts';
 
-export type Task = LoadTask | FloorTask;
+export type Task = LoadTask | FloorTask | AttackTask;
 
 export type Report =
   | { readonly type: 'mark'; readonly name: string; readonly value?: number }

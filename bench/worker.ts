@@ -37,6 +37,11 @@ async function run(kind: string, task: Task): Promise<unknown> {
     const { runLoad } = await import('./load.ts');
     return runLoad(task, tell, stopped);
   }
+  if (task.kind === 'attack') {
+    (await import('./attacks.ts')).attack(task);
+    tell({ type: 'mark', name: 'begun' });
+    return stopped;
+  }
   const { measure } = await import('./floor-tasks.ts');
   if (task.kind === kind) return measure(task, tell);
   throw new Error(`no such task: ${kind}`);
