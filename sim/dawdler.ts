@@ -29,8 +29,8 @@ export class Dawdler {
   readonly #cluster: Cluster;
   readonly #id: number;
   readonly #dawdling: Dawdling;
-  readonly #released = new WeakSet<Step>();
-  #held: { readonly bundle: SignedBundle; readonly input: Step }[] = [];
+  readonly #released = new WeakSet<SignedBundle>();
+  #held: SignedBundle[] = [];
   #censored: string | null = null;
   #waitMs: number;
   #givenAt: number;
@@ -71,8 +71,7 @@ export class Dawdler {
   #hold(inputs: readonly Step[]): readonly Step[] {
     if (!this.#leads) return inputs;
     return inputs.flatMap((input): Step[] => {
-      if (this.#released.has(input)) return [input];
-      if (input.type === 'bundle') return this.#keep([input.bundle]) ? [input] : [];
+      if (input.type === 'bundle') return this.#released.has(input.bundle) || this.#keep([input.bundle]) ? [input] : [];
       if (input.type !== 'message' || input.signed.message.kind !== 'forward') return [input];
       const { message } = input.signed;
       const bundles = message.bundles.filter((bundle) => this.#keep([bundle]));
@@ -89,7 +88,7 @@ export class Dawdler {
         this.#censored ??= toHex(bundle.client);
         return toHex(bundle.client) !== this.#censored;
       }
-      this.#held.push({ bundle, input: { type: 'bundle', bundle } });
+      this.#held.push(bundle);
     }
     return false;
   }
@@ -118,9 +117,9 @@ export class Dawdler {
   }
 
   #give(count: number): void {
-    for (const { input } of this.#held.splice(0, count)) {
-      this.#released.add(input);
-      this.#cluster.nodes[this.#id]!.input(input);
+    for (const bundle of this.#held.splice(0, count)) {
+      this.#released.add(bundle);
+      this.#cluster.submit(this.#id, bundle);
     }
   }
 }

@@ -97,7 +97,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
       },
     }),
     seedsMax: 60,
-    by: ['one-block-per-height', 'one-certificate-per-place', 'no-invariant-breaks'],
+    by: ['one-block-per-height', 'one-certificate-per-place', 'no-invariant-breaks', 'reads-linearizable'],
   },
   {
     name: 'a promise is not kept',

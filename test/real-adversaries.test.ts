@@ -144,7 +144,21 @@ async function checkEvidence({ t, stage }: Play, { of, words }: NonNullable<Atta
 attack('equivocates', 'A1 a primary tells two halves two chains', {
   lies: { 'node-0': 'equivocates' },
   evidence: { of: 'node-0', words: /signed two/ },
-  act: ({ logged }) => logged('evidence', ({ msg }) => /signed two/.test(String(msg))),
+  async act({ stage, more }) {
+    const isProven = () =>
+      stage.honest.some((each) => stage.said(each).some(({ msg }) => /signed two/.test(String(msg))));
+    // The liar may have lost its view before it was found out. Then the others are restarted until it leads again.
+    for (let round = 0; round < 12 && !isProven(); round++) {
+      const primary = (await stage.primary()) ?? 'node-0';
+      if (primary !== 'node-0') {
+        await stage.kill(primary);
+        await stage.until('another primary', async () => ![primary, undefined].includes(await stage.primary()));
+        stage.start(primary);
+        await stage.until('everybody again', async () => !(await stage.statuses()).includes(null));
+      }
+      await more('under the next primary');
+    }
+  },
 });
 
 attack('silent', 'A2 a silent primary', { lies: { 'node-0': 'silent' } });

@@ -117,6 +117,12 @@ t.test('FLR-1: also over the end of an epoch, which a core has seen before its d
   }
 });
 
+t.test('FLR-1: also while disks are low', async (t) => {
+  const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
+  for (const node of cluster.nodes) node.input({ type: 'disk', isLow: true });
+  t.doesNotThrow(() => cluster.run(400));
+});
+
 t.test('FLR-2: also if a primary hears only a part of a message', async (t) => {
   const Replica = twinned(newTally(), { seed: 3, every: 5 });
   const cluster = new Cluster({ seed: 9, Replica });
@@ -192,9 +198,9 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   VoteBox: ['epoch', 'quorums'],
   Checkpoints: ['quorums', 'interval', 'start'],
   CatchUp: ['actions'],
-  Ledger: ['sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor'],
+  Ledger: ['sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
   Pool: ['bytes', 'cost', 'limits'],
-  SessionTable: ['all'], // what its buckets hold
+  SessionTable: ['all', 'chunks', 'expiring'], // what its buckets hold
 };
 /** Classes that are no part of what a core knows from one step to the next. `Pbft` itself is: its two fields are what a snapshot is made of. */
 const NO_STATE = [
@@ -212,8 +218,8 @@ const NO_STATE = [
   ],
   // What a follower and a verifier keep beside every core.
   ...['EpochChain', 'Observer'],
-  // A write's lag is its caller's: told to the core, never known by it.
-  ...['SeenSignatures', 'SnapshotReader', 'SnapshotWriter', 'WriteLag'],
+  // Fillers are submitted from outside of the core.
+  ...['SeenSignatures', 'SnapshotReader', 'SnapshotWriter', 'QuietChain'],
 ];
 
 interface Class {

@@ -76,6 +76,8 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
         if (digestOf(ready) !== digestOf(again)) differs(`after ${inputs.map(({ type }) => type)}`);
         if (dice.chance(1 / every) && !equalBytes(twin.snapshot(), core.snapshot()))
           differs('the two know different things');
+        // No step follows the end of an epoch, but the recorder still takes a snapshot.
+        if (ready.ended !== null) restored();
         return ready;
       };
       return core;

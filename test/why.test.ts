@@ -195,6 +195,8 @@ t.test('a replica alone behind: catching up while it gains, behind when nothing 
     'there',
   );
 
+  // Until its last decision is on disk: it would come back with an undecided block, and ask for another view.
+  cluster.run(T);
   cluster.crash(3);
   for (let i = 0; i < 60; i++) t.ok(order(cluster, client, [0, 1, 2]));
   // Statuses come, and nothing that would help.
