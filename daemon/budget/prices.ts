@@ -12,6 +12,8 @@ export interface Prices {
   readonly frame: number;
   /** To admit a key that was never seen. */
   readonly key: number;
+  /** For one replica: to check, pool and order a bundle, and to keep the session that it opens. */
+  readonly session: number;
   /** To look something up in the log. */
   readonly lookup: number;
   /** The WebSocket upgrade, two checks and two signatures. */
@@ -40,6 +42,7 @@ export function calibrate(): Prices {
   return {
     frame: 1.5 * check,
     key: 2 * check,
+    session: 8 * check,
     lookup: 2 * check,
     handshake: 12 * check,
     tls: 20 * check,

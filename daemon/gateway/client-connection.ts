@@ -70,6 +70,10 @@ export interface DoorParts {
 const LEFT_BEHIND_MS = 5_000;
 /** The pool is bounded in bundles too, so a small one counts as so many bytes. */
 const BUNDLE_COST_MIN = POOL_LIMITS.poolCostMax / POOL_LIMITS.poolBundlesMax;
+/** The handshake has paid for so many sessions. */
+const SESSIONS_FREE = 1;
+/** A transaction costs two hashes however small it is. Below this size its bytes do not pay for them. */
+const TRANSACTION_BYTES_USUAL = 8;
 const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costOf(bundle));
 
 export class ClientConnection implements ClientEvents, Worker, Waiting {
@@ -92,6 +96,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   /** Questions about stored bundles are answered in the order in which they were asked. */
   #queries: Promise<void> = Promise.resolve();
   #queriesOpen = 0;
+  #sessions = 0;
 
   constructor(socket: ClientSocket, door: DoorParts) {
     this.#socket = socket;
@@ -237,12 +242,20 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     const signed = bundleSigningBytes(replica.genesis.chainId, bundle.digest);
     // Checking it cost us as much as making it would have cost them; an honest client or relay never sends one.
     if (!replica.crypto.verify(bundle.client, signed, bundle.signature)) return this.#end('bundle-signature');
-    // A new session takes a place in the table of every replica.
-    if (bundle.sequence === 1) this.account.surcharge(prices.frame);
+    this.#chargeForOthers(bundle);
     const control = controlVerdict(bundle, replica.crypto, replica.document);
     if (control !== 'sound')
       return this.#answer(bundle.digest, control === 'invalid' ? 'bundle-invalid' : 'control-refused');
     this.#hand(bundle, key);
+  }
+
+  /** Some bundles cost their sender little and every replica much. The sender pays here for the work of all replicas. */
+  #chargeForOthers({ sequence, payload, transactions }: SignedBundle): void {
+    const { prices } = this.account;
+    if (sequence === 1) this.#sessions += 1;
+    const opening = sequence === 1 && this.#sessions > SESSIONS_FREE ? prices.session : 0;
+    const tiny = Math.max(0, transactions.length - payload.length / TRANSACTION_BYTES_USUAL);
+    this.account.surcharge(this.#door.replica.genesis.members.length * (opening + 2 * tiny * prices.transaction));
   }
 
   #hand(bundle: SignedBundle, key: string): void {
