@@ -258,9 +258,9 @@ t.test('REQ-5, SES-5: no client breaks a primary by filling a part of the sessio
   const room = bundles.slice(0, BUCKET_SESSIONS_MAX - 1);
   for (let from = 0; from < room.length; from += 1_024) {
     submitTo(cluster, [0], ...room.slice(from, from + 1_024));
-    cluster.until(() => has(cluster, room[Math.min(from + 1_023, room.length - 1)]!), 3_000);
+    cluster.until(() => cluster.checks.executed.size === Math.min(from + 1_024, room.length), 3_000);
   }
-  t.ok(has(cluster, room.at(-1)!), 'one place is left');
+  t.equal(cluster.checks.executed.size, room.length, 'one place is left');
   for (let round = 0; round < 3; round++) {
     submitTo(cluster, cluster.live(), ...bundles.slice(-3));
     cluster.run(4 * T);

@@ -350,7 +350,6 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one word for a height', asy
   t.throws(() => guard.signDecided({ ...place, epoch: asEpoch(1) }), { code: 'guard-wrong-epoch' });
   // What a ballot has been written for needs no write again, however far the log gets; but the floor follows it.
   await promise(accepted(7));
-  const written = readFileSync(path);
   const accept = (slot: number) =>
     guard.promise({
       pledges: made([accepted(7, slot)]),
@@ -358,12 +357,14 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one word for a height', asy
       log: { sequence: slot, hash: hash(slot) },
       decided: asHeight(slot - 1),
     });
-  for (let slot = 2; slot < floorLagMax; slot++) await accept(slot);
+  await accept(2);
+  const written = readFileSync(path);
+  for (let slot = 3; slot < 2 + floorLagMax; slot++) await accept(slot);
   t.same(readFileSync(path), written);
-  t.equal(guard.floor.sequence, 0, 'the log trims nothing by a floor that is not on disk');
-  await accept(floorLagMax);
+  t.equal(guard.floor.sequence, 2, 'the log trims nothing by a floor that is not on disk');
+  await accept(2 + floorLagMax);
   t.notSame(readFileSync(path), written);
-  t.same(guard.floor, { sequence: floorLagMax, hash: hash(floorLagMax) });
+  t.same(guard.floor, { sequence: 2 + floorLagMax, hash: hash(2 + floorLagMax) });
   await guard.close();
   guard = await open(false);
   t.same(guard.floor, { sequence: floorLagMax, hash: hash(floorLagMax) });

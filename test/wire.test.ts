@@ -943,7 +943,7 @@ t.test('WIRE-2: what is written by hand is what the encoder writes, at every bor
       const place = { epoch: asEpoch(a), view: asView(count), height: asHeight(a), hash };
       const rest = { stable: asHeight(count), lowest: asHeight(a), time: asWallTime(a), voting: a > 1, diskLow: a > 2 };
       const status = { kind: 'status' as const, ...place, active: a > 0, ...rest };
-      const values = [a, count, a > 0, a, hash, count, a, a, a > 1];
+      const values = [a, count, a > 0, a, hash, count, a, a, a > 1, a > 2];
       t.strictSame(encodePayload(status), encodeMsgpack(values), `status ${a} ${count}`);
       const one = { replica: asReplicaId(a % 7), signature: new Uint8Array(64) };
       const signatures = Array.from({ length: a === 0 ? count : count % 300 }, () => one);
