@@ -1,3 +1,11 @@
-// Planted mistakes that no test can notice, or need notice, each with its reason. `npm run test:mutants` prints the names.
+// Planted mistakes that no test can notice, or need notice. `npm run test:mutants` prints the names.
 
-export const harmless: Readonly<Record<string, string>> = {};
+import { guard } from './harmless/guard.ts';
+import { paxos } from './harmless/paxos.ts';
+import { pbft } from './harmless/pbft.ts';
+import { proofs } from './harmless/proofs.ts';
+import { raft } from './harmless/raft.ts';
+
+export const harmless: ReadonlySet<string> = new Set(
+  [guard, proofs, pbft, paxos, raft].flatMap((reasons) => Object.values(reasons).flat()),
+);

@@ -24,7 +24,7 @@ import { type Job, jobOf, type NearTest, reachOf, verdictsOf } from './trials.ts
 const usage = `Usage: npm run test:mutants -- [options] [part of a name ...]
 
 Tries the mistakes whose names contain one of the parts; all without a part. A name begins with its file: "protocol/raft".
-Goes on where the last run stopped. Exit code 1: a mistake survived that test/mutation/harmless.ts does not explain.
+Goes on where the last run stopped. Exit code 1: a mistake survived that test/mutation/harmless/ does not explain.
 
   --minutes N   begin nothing new after this time (default: 60)
   --seed N      the order of the mistakes (default: drawn, and printed)
@@ -44,7 +44,7 @@ const targets = [
 /** Units and clusters in virtual time. None starts a process for each case. */
 const nearTests =
   'adversary after-end amnesia bounds byzantine cheap clocks core-compliance epochs evidence family family-adversary ' +
-  'fast forks hand-over keys late-votes ledger liveness loop memory paxos places protocols raft reads recovery ' +
+  'fast forks hand-over keys late-votes ledger liveness loop memory paxos places protocols quotas raft reads recovery ' +
   'rival-ends rules rules-cluster scenarios slow snapshot spans transfer verify vote-guard wire';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
@@ -52,6 +52,10 @@ const built = join(root, 'dist');
 /** A copy of dist/ with all mistakes in it, each behind its switch; and what is known of them. */
 const workshop = join(root, 'dist-mutants');
 const verdictsPath = join(workshop, 'verdicts.jsonl');
+
+/** The files `edges-*.test.ts` hold the tests that were written for survivors. */
+const edgeTests = (): string[] =>
+  readdirSync(join(built, 'test')).flatMap((name) => /^(edges-.*)\.test\.js$/.exec(name)?.[1] ?? []);
 
 interface Verdict {
   readonly name: string;
@@ -107,10 +111,10 @@ function chunksOf(jobs: readonly Job[], size = 1000): Job[][] {
 }
 
 function report(mutants: readonly Mutant[], survivors: readonly string[], counts: { tried: number; meant: number }) {
-  const unexplained = survivors.filter((name) => harmless[name] === undefined);
+  const unexplained = survivors.filter((name) => !harmless.has(name));
   const names = new Set(mutants.map(({ name }) => name));
-  for (const name of Object.keys(harmless))
-    if (!names.has(name)) console.log(`test/mutation/harmless.ts explains a mistake that no longer exists: ${name}`);
+  for (const name of harmless)
+    if (!names.has(name)) console.log(`test/mutation/harmless/ explains a mistake that no longer exists: ${name}`);
   if (unexplained.length > 0) console.log('\nSurvivors that nothing explains:');
   for (const name of unexplained.sort()) console.log(`  ${name}`);
   const explained = survivors.length - unexplained.length;
@@ -177,7 +181,7 @@ function readSettings() {
       minutes: { type: 'string', default: '60' },
       seed: { type: 'string', default: String(Math.floor(Math.random() * 1_000_000)) },
       jobs: { type: 'string', default: String(Math.min(2, availableParallelism())) },
-      tests: { type: 'string', default: nearTests.replaceAll(' ', ',') },
+      tests: { type: 'string', default: [...nearTests.split(' '), ...edgeTests()].join() },
       again: { type: 'boolean', default: false },
       list: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },

@@ -36,7 +36,8 @@ export async function reachOf(workshop: string, file: string): Promise<NearTest[
   const { lines, isWhole } = await work<Reach>(workshop, file, null, 900);
   const bad = lines.filter(({ isGood }) => !isGood);
   if (isWhole && bad.length === 0) writeFileSync(path, JSON.stringify(lines));
-  if (!isWhole) console.log(`left out: ${file}, from the test after "${lines.at(-1)?.title}" on  [its process ended]`);
+  if (!isWhole && bad.length === 0)
+    console.log(`left out: ${file}, from the test after "${lines.at(-1)?.title}" on  [its process ended]`);
   for (const { title } of bad) console.log(`left out: ${file}: ${title}  [fails without any mistake]`);
   return nearTests(lines, file, print);
 }
