@@ -86,7 +86,10 @@ export class BallotChecks {
       case 'promise':
         must(promisedOn(disk, message.epoch) >= message.ballot, 'its promise');
         for (const { slot: height, ballot: view, hash } of message.accepted)
-          must(holdsAccepted(disk, { height, view, hash }), 'what it tells of');
+          must(
+            height <= forsakenOn(disk, message.epoch) || holdsAccepted(disk, { height, view, hash }),
+            'what it tells of',
+          ); // CHP-6
         return;
       case 'configured':
         return must(workingOn(disk, message.epoch) >= message.ballot, 'its working set');

@@ -367,7 +367,7 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one word for a height', asy
   t.same(guard.floor, { sequence: 2 + floorLagMax, hash: hash(2 + floorLagMax) });
   await guard.close();
   guard = await open(false);
-  t.same(guard.floor, { sequence: floorLagMax, hash: hash(floorLagMax) });
+  t.same(guard.floor, { sequence: 2 + floorLagMax, hash: hash(2 + floorLagMax) });
   await guard.close();
 });
 

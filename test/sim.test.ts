@@ -13,6 +13,7 @@ import type { Decided } from '../protocol/core.ts';
 import { protocols } from '../protocol/modes.ts';
 import { byzantineQuorums } from '../protocol/quorum.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
+import { EpochChain, firstSpan } from '../protocol/verify.ts';
 import type { CheckName } from '../sim/checks.ts';
 import { CHECKS, CheckFailure } from '../sim/checks.ts';
 import { SimClient } from '../sim/clients.ts';
@@ -21,10 +22,15 @@ import { brokenForEver } from '../sim/faults.ts';
 import type { LifeOptions } from '../sim/life.ts';
 import { live } from '../sim/life.ts';
 import { fair } from '../sim/network.ts';
+import { tryOldKeys } from '../sim/old-keys.ts';
+import { Operators } from '../sim/operators.ts';
 import { drawPlan } from '../sim/plan.ts';
+import { holdProgress } from '../sim/progress.ts';
+import { liveWithLog } from '../sim/real-log.ts';
 import { shrink } from '../sim/shrink.ts';
 import { keyPair, standInCrypto, standInKey } from '../sim/signatures.ts';
-import { caughtAt, liveWith, PLANTED } from './planted.ts';
+import { openLogStore } from '../storage/log-store.ts';
+import { caughtAt, liveWith, PLANTED, patched } from './planted.ts';
 import { program, type Run, synod } from './program.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
@@ -296,6 +302,50 @@ t.test('every check is documented', async (t) => {
   const text = readFileSync(fileURLToPath(new URL('../../docs/simulator.md', import.meta.url)), 'utf8');
   for (const check of CHECKS) t.ok(text.includes(`\`${check}\``), check);
   for (const { name } of PLANTED) t.ok(text.includes(name), name);
+});
+
+t.test('LOG-6: bugs that are planted in the real log are caught', async (t) => {
+  const options = life(10, { n: 4, realSignatures: false });
+  t.equal((await liveWithLog(options)).failure, null);
+  for (const forgotten of ['accepted', 'hard-state', 'decided']) {
+    const open: typeof openLogStore = async (kv, settings) => {
+      const opened = await openLogStore(kv, settings);
+      const write = opened.log.write.bind(opened.log);
+      const nothing = { type: 'forget-accepted', height: asHeight(0) } as const;
+      opened.log.write = (records) => write(records.map((record) => (record.type === forgotten ? nothing : record)));
+      return opened;
+    };
+    let check: string | undefined;
+    for (let seed = 10; seed <= 100 && check === undefined; seed += 10)
+      check = (await liveWithLog({ ...options, seed }, open)).failure?.check;
+    t.equal(check, 'real-log-agrees', `it drops records of the type ${forgotten}`);
+  }
+});
+
+t.test('EPO-29: a verifier that forgets the end of an epoch is caught', async (t) => {
+  const cluster = new Cluster({ operators: true });
+  cluster.run(20);
+  cluster.submit(0, new Operators(cluster).bundle([{ change: 'set-parameter', parameter: 'window', value: 3 }]));
+  cluster.run(500);
+  tryOldKeys(cluster, cluster.dice);
+  const { signersOf } = EpochChain.prototype;
+  const plant = patched(EpochChain, {
+    signersOf(epoch) {
+      return { ...signersOf.call(this, epoch)!, span: firstSpan };
+    },
+  });
+  t.teardown(plant());
+  t.throws(() => tryOldKeys(cluster, cluster.dice), /a verifier believes a forged block/);
+});
+
+t.test('a chain that stands still after it has recovered is caught', async (t) => {
+  const cluster = new Cluster();
+  const client = new SimClient(cluster.genesis, 'alice');
+  for (let i = 1; i < 100; i++) cluster.after(100 * i, () => cluster.submit(0, client.bundle([Buffer.from('x')])));
+  cluster.after(2_000, () => {
+    for (const node of cluster.nodes) node.stalledUntil = cluster.now + 5_000;
+  });
+  t.throws(() => holdProgress(cluster, cluster.live()), /after it had recovered/);
 });
 
 // ---- shrinking ------------------------------------------------------------------------------------------------------------
