@@ -21,7 +21,7 @@ import { type Frame, frameSigningBytes } from './wire/frame.ts';
 import type { HandshakeKind } from './wire/kinds.ts';
 import { isRefusal, refuse, type WireRefusal } from './wire/refusal.ts';
 
-export const PROTOCOL_VERSION = 1;
+export const PROTOCOL_VERSION = 2;
 
 export type PeerRole = 'replica' | 'client';
 

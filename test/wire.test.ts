@@ -1380,7 +1380,7 @@ t.test('WIRE-13 WIRE-14: nothing said in one handshake serves in another', async
   newer.machine.start();
   const hello = {
     kind: 'hello',
-    protocol: 2,
+    protocol: 1,
     chainId: fx.chainId,
     epoch: fx.epoch,
     role: 'replica',
