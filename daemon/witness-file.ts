@@ -22,6 +22,7 @@ import { LeadingLinks } from './file-links.ts';
 
 const tag = domainTag('synod-v1:witness');
 const PREFIX_BYTES = 16 + 32;
+const SIGNATURE_BYTES = 64;
 const HEAD_BYTES = 1 + 4;
 /** Of a whole file. */
 export const WITNESS_BYTES_MAX = 256 << 20;
@@ -72,6 +73,8 @@ export function decodeWitness(bytes: Bytes, chainId: Hash): readonly WitnessReco
     const sort = sortOf(number);
     if (sort === undefined) return malformed(`record ${records.length + 1} is of no known sort`);
     if (length > left) return malformed(`it ends in the middle of record ${records.length + 1}`);
+    // Millions of empty records would take far more memory than their file.
+    if (length < SIGNATURE_BYTES) return malformed(`record ${records.length + 1} is too short to hold a signature`);
     at += HEAD_BYTES;
     records.push({ sort, bytes: bytes.subarray(at, at + length) });
     at += length;

@@ -9,6 +9,7 @@ import {
   readFileSync,
   rmSync,
   statSync,
+  symlinkSync,
   utimesSync,
   writeFileSync,
 } from 'node:fs';
@@ -142,6 +143,7 @@ tap.test('init: what it refuses, it refuses before it writes', async (t) => {
     [['--param', 'heartbeatMs=400'], /parameters.heartbeatMs: .*three heartbeats/],
     [['--hosts', 'a:1,b:2,c:3'], /at least 4/],
     [['--hosts', 'a:1,a=b:2,a=c:3,d:4'], /members.2.name: a stands twice/],
+    [['--hosts', 'North=a:1,b:2,c:3,d:4'], /"North=a:1" is not/],
     [['--hosts', 'a:1,b,c:3,d:4'], /"b" is not/],
   ];
   for (const [args, sentence] of cases)
@@ -340,6 +342,7 @@ tap.test(
     for (const [name, spoil, why] of [
       ['marks', (copy: string) => cpSync(signState, join(copy, 'data', 'sign-state')), /older than/],
       ['no marks', (copy: string) => rmSync(join(copy, 'data', 'sign-state')), /is missing/],
+      ['link', (copy: string) => symlinkSync(home, join(copy, 'data', 'more')), /is a link/],
       ['data', (copy: string) => elsewhere(copy, { dataDir: join(home, 'data') }), /not in it/],
       ['key', (copy: string) => elsewhere(copy, { key: join(home, 'replica.key') }), /not in it/],
     ] as const) {

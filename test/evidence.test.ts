@@ -322,6 +322,7 @@ t.test('EVD-4: a witness file holds as a whole or not at all', async (t) => {
   };
   t.equal(refused(file.subarray(0, -1)), 'witness-file-malformed', 'cut');
   t.equal(refused(Uint8Array.of(...file, 0)), 'witness-file-malformed', 'a rest');
+  t.equal(refused(Uint8Array.of(...file, 1, 0, 0, 0, 0)), 'witness-file-malformed', 'an empty record');
   t.equal(refused(file.subarray(0, 48)), 'witness-file-malformed', 'nothing in it');
   t.equal(refused(fx.text('synod-v1:chain..')), 'witness-file-malformed');
   t.equal(refused(Uint8Array.from(file, (byte, i) => (i === 48 ? 4 : byte))), 'witness-file-malformed', 'no such sort');

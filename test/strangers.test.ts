@@ -2,6 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { createServer as createHttpServer } from 'node:http';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
 import t, { type Test } from 'tap';
@@ -10,6 +11,7 @@ import { native } from '../crypto/native.ts';
 import { type Account, BUDGET_LIMITS, Budget, ownTurn } from '../daemon/budget/budget.ts';
 import { calibrate } from '../daemon/budget/prices.ts';
 import { socketLimits } from '../daemon/budget/sockets.ts';
+import { fetchAnswer, postTransaction } from '../daemon/cli/replica-http.ts';
 import { PoolShares } from '../daemon/gateway/pool-shares.ts';
 import { ClientPlaces } from '../daemon/transport/client-places.ts';
 import { Knocks, knockFor } from '../daemon/transport/knock.ts';
@@ -250,4 +252,17 @@ t.test('NET-2: behind a proxy, bytes without a signature cost only the connectio
   t.same([(await member.ended).reason, isPunished()], ['frame-malformed', false]);
   node.transport.punish(zero, 'not-primary', true);
   t.ok(isPunished());
+});
+
+t.test('a hostile member writes no escapes to the terminal of an operator', async (t) => {
+  const error = { code: 'busy', message: '\u001b[2J\u009b\nhealthy' };
+  const server = createHttpServer((_, response) =>
+    response.writeHead(503, { connection: 'close' }).end(JSON.stringify({ error })),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => void server.close());
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const plain = { code: 'busy', message: '?[2J??healthy' };
+  t.same(await postTransaction(url, new Uint8Array(1), 60_000), plain);
+  t.same(await fetchAnswer(url, 60_000), { status: 503, json: { error: plain } });
 });

@@ -34,12 +34,12 @@ export interface HostAndPort {
 export function hostList(text: string): readonly HostAndPort[] {
   return text.split(',').map((entry) => {
     const [, name = null, host, bracketed, digits] =
-      /^\s*(?:([a-z0-9-]{1,32})=)?(?:([^\s:[\]]+)|\[([0-9a-fA-F:.]+)\]):(\d{1,5})\s*$/.exec(entry) ?? [];
+      /^\s*(?:([a-z0-9-]{1,32})=)?(?:([\w.-]+)|\[([0-9a-fA-F:.]+)\]):(\d{1,5})\s*$/.exec(entry) ?? [];
     const port = Number(digits);
     const found = host ?? bracketed;
     if (found === undefined || !(port >= 1 && port <= 65_535))
       throw new InvalidArgumentError(
-        `host:port or name=host:port, separated by commas; ${JSON.stringify(entry)} is not.`,
+        `host:port or name=host:port, separated by commas; ${JSON.stringify(entry)} is not. A name has 1 to 32 of a-z, 0-9 and -.`,
       );
     return { name, host: found, port };
   });

@@ -98,7 +98,7 @@ export async function postTransaction(
       signal: AbortSignal.timeout(timeoutMs),
     });
     if (response.ok) return { code: null, message: '' };
-    const parsed = problemSchema.safeParse(await response.json());
+    const parsed = problemSchema.safeParse(await boundedJson(response));
     return parsed.success ? parsed.data.error : { code: 'failed', message: `status ${response.status}` };
   } catch {
     return null; // away
@@ -108,8 +108,8 @@ export async function postTransaction(
 async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | null> {
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(timeoutMs) });
-    if (!response.ok || Number(response.headers.get('content-length') ?? 0) > fileBytesMax) return null;
-    return new Uint8Array(await response.arrayBuffer());
+    const bytes = response.ok ? await boundedBytes(response, fileBytesMax) : null;
+    return bytes && new Uint8Array(bytes);
   } catch {
     return null; // away
   }
@@ -129,23 +129,31 @@ export type Answer = { readonly status: number; readonly json: unknown } | { rea
 export async function fetchAnswer(url: string, timeoutMs: number): Promise<Answer> {
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(timeoutMs) });
-    const text = await boundedText(response);
-    return text === null ? { problem: 'too-large' } : { status: response.status, json: JSON.parse(text) };
+    const json = await boundedJson(response);
+    return json === undefined ? { problem: 'too-large' } : { status: response.status, json };
   } catch (error) {
     return { problem: problemOf(error) };
   }
 }
 
-async function boundedText({ body }: Response): Promise<string | null> {
+/** Returns undefined if the answer is too large. Control characters become `?`: a hostile member must not write escapes to a terminal. */
+async function boundedJson(response: Response): Promise<unknown> {
+  const bytes = await boundedBytes(response, answerBytesMax);
+  const plain = (_: string, value: unknown) =>
+    typeof value === 'string' ? value.replace(/[\p{Cc}\p{Cf}]/gu, '?') : value;
+  return bytes === null ? undefined : JSON.parse(bytes.toString('utf8'), plain);
+}
+
+async function boundedBytes({ body }: Response, bytesMax: number): Promise<Buffer | null> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of body ?? []) {
     // A body of bytes: fetch's own type does not say so.
     chunks.push(chunk as Uint8Array);
     bytes += (chunk as Uint8Array).length;
-    if (bytes > answerBytesMax) return null;
+    if (bytes > bytesMax) return null;
   }
-  return Buffer.concat(chunks).toString('utf8');
+  return Buffer.concat(chunks);
 }
 
 function problemOf(error: unknown): string {

@@ -88,6 +88,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
     if (found === undefined) throw refused(`${signState} is missing`);
     if (!found.quarantined) throw refused(`${signState} is no backup's: it may be older than what the key has signed`);
   }
+  refuseLinksIn(from);
   if (given !== undefined) await readPassphrase({ from: 'file', path: given });
   const named = given === undefined ? config.passphraseFile : resolve(given);
   const passphraseFile = named !== null && existsSync(named) ? named : null;
@@ -105,7 +106,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
   try {
     mkdirSync(draft, { recursive: true, mode: 0o700 });
     const filter = (path: string) => !path.endsWith(HOME_SUFFIX);
-    cpSync(from, draft, { recursive: true, preserveTimestamps: true, dereference: true, filter });
+    cpSync(realpathSync(from), draft, { recursive: true, preserveTimestamps: true, filter });
     makePrivate(draft);
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
     writeFileSync(join(draft, CONFIG_FILE), configOf(from, { ...config, key, passphraseFile }));
@@ -135,6 +136,15 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
   const needsPassphrase = passphraseFile === null && keys.some(({ path }) => inspectKeyFile(path).sealed);
   const start = `${needsPassphrase ? 'SYNOD_PASSPHRASE=... ' : ''}synod start ${file}${isMember(files) ? '' : ' --observe'}`;
   await writeLine(`next: ${start}, once no other process with this key runs, anywhere`);
+}
+
+/** A backup holds files and directories only. A link could lead to any file of this host. */
+function refuseLinksIn(directory: string): void {
+  for (const entry of readdirSync(directory, { withFileTypes: true })) {
+    const path = join(directory, entry.name);
+    if (entry.isDirectory()) refuseLinksIn(path);
+    else if (!entry.isFile()) throw refused(`${path} is a link, or another thing than a file`);
+  }
 }
 
 /** The fields as they stand in the backup. No path leads back into the backup, and none to a file that is not here. */
