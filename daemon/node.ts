@@ -76,7 +76,8 @@ export async function startNode(
     for (const close of opened.reverse()) await close();
   };
   try {
-    await dropRecordings(config, logger);
+    // Not every file system tells its free space.
+    await dropRecordings(config, logger).catch(() => undefined);
     const kv = await openStore(config.logDir);
     opened.push(() => kv.close());
     const { sha256 } = native;
