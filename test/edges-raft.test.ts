@@ -5,6 +5,8 @@ import type { Block } from '../protocol/block.ts';
 import { makeCore, restoreCore } from '../protocol/cores.ts';
 import { Ledger } from '../protocol/ledger.ts';
 import { decodeHardState } from '../protocol/raft/hard-state.ts';
+import { EntryLog } from '../protocol/raft/log.ts';
+import { Progress } from '../protocol/raft/progress.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
 import { genesisOf } from '../protocol/verify.ts';
 import { SimClient } from '../sim/clients.ts';
@@ -159,6 +161,11 @@ t.test('RAFT-E-2, GEN-3: only votes for this candidate in this term count, and t
 
 t.test('RAFT-E-3: a candidate that lacks an entry of the voter gets no vote', async (t) => {
   t.same(follower(1).take(requestVote(0, 2)), []);
+  const withOneEntry = heard(0, candidate(1).sent('request-vote')[0]!);
+  t.same(follower(1).take(withOneEntry), ['0: vote in term 2']);
+  const decided = follower(2);
+  decided.take(commit(2));
+  t.same(decided.take(withOneEntry), [], 'also if the voter has forgotten the term of that entry');
 });
 
 t.test('RAFT-E-4: while a leader is heard, no other candidate gets an answer', async (t) => {
@@ -238,9 +245,9 @@ t.test('RAFT-E-5: a leader that has resigned commits and retransmits nothing', a
 t.test(
   'CFT-H-1, CFT-H-2, RAFT-E-6: a leader proposes nothing until its successor holds all, then resigns',
   async (t) => {
-    const solo = leader(1);
-    solo.take(connected(0), status(0), holds(0, 2, 1));
-    t.same(solo.take({ type: 'hand-over' }, submit(solo)), []);
+    const solo = leader();
+    solo.take(connected(0), status(0), holds(0, 2, 1), submit(solo));
+    t.same(solo.take({ type: 'hand-over' }, submit(solo, 2)), []);
     t.same(solo.take(holds(0, 2, 2)), ['0: timeout-now']);
     t.notOk(solo.isActive);
     const follows = follower();
@@ -285,6 +292,10 @@ t.test('RAFT-L-1: a follower says where its log ends, or where the contradicting
     [2, 1],
   ] as const)
     t.same(solo.take(append(0, 3, null, { prev })), [`0: back to ${last} in term 3`], `after entry ${prev}`);
+});
+
+t.test('RAFT-L-1: an unknown term does not match a missing entry', async (t) => {
+  t.notOk(new EntryLog().matches(asHeight(1), asView(0)));
 });
 
 t.test('RAFT-L-2: a follower confirms every entry, and only the first append without one', async (t) => {
@@ -376,8 +387,18 @@ t.test('RAFT-L-1: a leader retransmits no entry that is confirmed or decided', a
   const solo = leader(2);
   t.same(solo.take(holds(1, 2, 2), holds(1, 2, 1), reject(1, 2, 0)), ['1: entry 3']);
   solo.take(holds(0, 2, 3), submit(solo));
+  solo.wait(HEARTBEAT);
   t.same(solo.take(reject(1, 2, 2)), [], 'this follower needs blocks');
   t.same(solo.take(connected(1)), ['1: entry 4', '1: decided 3']);
+});
+
+t.test('RAFT-L-1: the next entry for a follower lies above what it has confirmed', async (t) => {
+  const progress = new Progress();
+  const peer = asReplicaId(0);
+  progress.start([peer], asHeight(3));
+  t.ok(progress.matched(peer, asHeight(3)));
+  t.equal(progress.nextOf(peer), 4);
+  t.notOk(progress.matched(peer, asHeight(3)), 'the same confirmation is no news');
 });
 
 t.test('PBFT-HB-2: if nothing is decided for half of T, each role retransmits, and then pauses again', async (t) => {
