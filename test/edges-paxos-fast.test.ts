@@ -243,3 +243,15 @@ t.test('FST-Q-1: in an open ballot a replica says that it waits for a fast quoru
   r.hear(1, 'fast-accepted 5 b4');
   t.equal(r.waits, 'commit 1: 0/4 without 0,1,2,3,4; commit 4: 1/4 without 0,2,3');
 });
+
+t.test(
+  'FST-C-2: after closing a ballot, a leader proposes its bundle again at once if another value binds the slot',
+  async (t) => {
+    const r = leader();
+    r.submit('a');
+    r.hear(1, 'fast-accept 5 b1');
+    r.disconnect(3);
+    r.disconnect(4);
+    t.equal(r.hear([1, 2], 'promise 10 b1@10'), 'accept 10 b1; accept 10 a2; accepted 10 b1 a2');
+  },
+);

@@ -273,3 +273,9 @@ for (const protocol of ['basic-paxos', 'multi-paxos'] as const) {
     t.equal(candidate().hear(1, 'promise 3 decided=1'), '');
   });
 }
+
+t.test('GEN-1: an acceptor stops if its caller gives it two values of one classic proposal', async (t) => {
+  const { acceptor, host, value } = acceptorOf();
+  acceptor.accept(host, four, value(1));
+  t.throws(() => acceptor.accept(host, four, altered(value(1), { proposer: asReplicaId(2) })));
+});
