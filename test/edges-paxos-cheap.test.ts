@@ -244,3 +244,7 @@ t.test('PBFT-HB-2: a main that was idle retransmits only after it has waited', a
   second.hear(0, 'accept 5 a1');
   for (const r of [first, second]) t.equal(r.until(/again/), RETRANSMIT);
 });
+
+t.test('CHP-2: a leader fetches a value that only an auxiliary holds', async (t) => {
+  t.equal(candidate().hear([3, 4], 'promise 5 a1@1'), 'fetch a1 to 3');
+});

@@ -25,6 +25,8 @@ const FOR_ALL: ReadonlySet<string> = new Set([
   'configure',
   'configured',
   'reject',
+  // [CHP-2] An auxiliary may be the only one that holds a value which a new leader must propose.
+  'fetch-block',
 ]);
 /** A main that was dropped is trusted again after T, twice as late each time, at most so many times. */
 const DOUBLINGS_MAX = 4;
