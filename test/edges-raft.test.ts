@@ -522,6 +522,8 @@ t.test('RAFT-L-5: with entries that may not follow an installed state, a replica
     t.equal(durable(solo)?.last, 5, 'the entry above is kept');
     t.same(solo.take(timeoutNow(0, 1)), [], differs);
     t.equal(solo.electionAt(), null);
+    solo.restart(1);
+    t.equal(solo.electionAt(), null, 'nor after a restart');
     solo.take(append(0, 2, solo.value(5)));
     t.not(solo.electionAt(), null, 'a leader has replaced the entry');
   }

@@ -14,20 +14,23 @@ export interface HardState {
   readonly votedFor: ReplicaId | null;
   /** The last entry of the log, decided or not. */
   readonly last: Height;
+  /** [RAFT-L-5] Entries up to here may not follow the state below them; 0: none. */
+  readonly unsure: Height;
 }
 
 /** Different from that of every other protocol, so that no protocol reads another one's. */
-const VERSION = 0x31;
+const VERSION = 0x32;
 const NOBODY = 0xffff_ffff;
-const HARD_STATE_BYTES = 1 + 8 + 8 + 4 + 8;
+const HARD_STATE_BYTES = 1 + 8 + 8 + 4 + 8 + 8;
 
-export function encodeHardState({ epoch, term, votedFor, last }: HardState): Bytes {
+export function encodeHardState({ epoch, term, votedFor, last, unsure }: HardState): Bytes {
   return new LayoutWriter(HARD_STATE_BYTES)
     .u8(VERSION)
     .u64(epoch)
     .u64(term)
     .u32(votedFor ?? NOBODY)
     .u64(last)
+    .u64(unsure)
     .done();
 }
 
@@ -39,5 +42,6 @@ export function decodeHardState(bytes: Bytes): HardState | undefined {
   const epoch = asEpoch(reader.u64());
   const term = asView(reader.u64());
   const votedFor = reader.u32();
-  return { epoch, term, votedFor: votedFor === NOBODY ? null : asReplicaId(votedFor), last: asHeight(reader.u64()) };
+  const [last, unsure] = [asHeight(reader.u64()), asHeight(reader.u64())];
+  return { epoch, term, votedFor: votedFor === NOBODY ? null : asReplicaId(votedFor), last, unsure };
 }

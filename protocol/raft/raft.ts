@@ -373,6 +373,7 @@ export class Raft extends CrashCore {
     if (this.#log.last <= header.height) return;
     const isSame = entry !== undefined && equalBytes(entry.value.header.bodyHash, header.bodyHash);
     if (!isSame || entry.value.header.proposer !== header.proposer) this.#r.unsure = this.#log.last;
+    this.#r.dirty = true;
     this.#follow();
   }
 
@@ -409,7 +410,13 @@ export class Raft extends CrashCore {
   #persist(): void {
     this.#r.dirty = false;
     const { number: term, votedFor } = this.#term;
-    const bytes = encodeHardState({ epoch: this.s.epoch, term, votedFor, last: this.#log.last });
+    const bytes = encodeHardState({
+      epoch: this.s.epoch,
+      term,
+      votedFor,
+      last: this.#log.last,
+      unsure: this.#r.unsure,
+    });
     this.s.out.records.push({ type: 'hard-state', bytes });
   }
 

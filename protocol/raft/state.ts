@@ -57,6 +57,6 @@ export const newState = (decided: Height, hard: HardState | null): RaftState => 
   term: newTerm(hard?.term ?? asView(0), hard?.votedFor),
   dirty: false,
   committed: decided,
-  unsure: asHeight(0),
+  unsure: hard?.unsure ?? asHeight(0),
   deciding: false,
 });
