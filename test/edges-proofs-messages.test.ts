@@ -50,6 +50,15 @@ t.test('[WIRE-17] [EPO-29] a certificate has sound numbers, and lies in the span
   t.equal(codeOf(verifyVotes(certificate, within(0, endAt(first)))), 'certificate-span');
 });
 
+t.test('[WIRE-11] [WIRE-17] a certificate has exactly a quorum of different members, rising', async (t) => {
+  const by = (signers: number[], known = context) =>
+    codeOf(verifyVotes(fx.certificate(first, 'commit', 0, signers), known));
+  t.equal(by([0, 1, 1]), 'certificate-order');
+  t.equal(by([0, 1, 0]), 'certificate-order');
+  t.equal(by([0, 1, 2, 3]), 'certificate-above-quorum');
+  t.equal(by([0, 1, 3], { ...context, members: fx.members.slice(0, 3) }), 'certificate-signer-unknown');
+});
+
 t.test("[CFT-PR-1] one member's statement of a decision has view 0", async (t) => {
   const inView = (view: number) => {
     const place = { phase: 'decided', epoch, view: asView(view), height: asHeight(1), hash: first.hash } as const;

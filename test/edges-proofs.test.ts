@@ -282,6 +282,11 @@ t.test('[EPO-5] the next epoch has at most 128 members, enough operators, and ro
   t.strictSame([1408, 1407].map(room), ['ok', 'control-parameter'], '1,024 bytes, and 128 for each signature');
 });
 
+t.test('[EPO-5] every change must apply, and together they must change something', async (t) => {
+  t.equal(codeOf(judge({ changes: [moving('b'), moving('x')] })), 'control-name-unknown');
+  t.equal(codeOf(judge({ changes: [moving('b'), moving('b', epoch0.members[1]!.address)] })), 'control-nothing');
+});
+
 t.test('[EPO-4] each new replica key signs for itself', async (t) => {
   const changes = [adding('e'), adding('f')];
   t.equal(codeOf(judge({ changes, joins: { e: 0, f: 0 } })), 'ok');
