@@ -410,13 +410,8 @@ export class Raft extends CrashCore {
   #persist(): void {
     this.#r.dirty = false;
     const { number: term, votedFor } = this.#term;
-    const bytes = encodeHardState({
-      epoch: this.s.epoch,
-      term,
-      votedFor,
-      last: this.#log.last,
-      unsure: this.#r.unsure,
-    });
+    const { unsure } = this.#r;
+    const bytes = encodeHardState({ epoch: this.s.epoch, term, votedFor, last: this.#log.last, unsure });
     this.s.out.records.push({ type: 'hard-state', bytes });
   }
 

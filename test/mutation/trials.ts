@@ -49,13 +49,16 @@ function nearTests(tests: readonly Reach[], file: string, print: string): NearTe
 
 export function jobOf(workshop: string, near: readonly NearTest[], mutant: Mutant, place: number): Job {
   const isNamed = ({ title }: NearTest) => mutant.rules.some((rule) => title.includes(rule));
-  const cost = (test: NearTest) => test.millis + (isNamed(test) ? 0 : budgetMillis);
+  // These take milliseconds, and are the only tests for some mistakes: the budget never leaves one out.
+  const isEdge = ({ file }: NearTest) => file.startsWith('edges-');
+  const cost = (test: NearTest) => test.millis + (isEdge(test) || isNamed(test) ? 0 : budgetMillis);
   let spent = 0;
   const tests = near
     .filter(({ places }) => places.has(place))
     .sort((a, b) => cost(a) - cost(b))
-    .filter(({ millis }, index) => {
-      spent += millis;
+    .filter((test, index) => {
+      if (isEdge(test)) return true;
+      spent += test.millis;
       return index === 0 || spent <= budgetMillis;
     });
   const prints = new Set(tests.map((test) => test.print));
