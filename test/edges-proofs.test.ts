@@ -684,6 +684,11 @@ t.test(
     const first = voteFor({ ...block(1), hash: hashOf(1) });
     const second = voteFor({ ...block(1), hash: hashOf(2) });
     t.equal(accuse({ first, second }), 'ok');
+    t.equal(
+      accuse({ first, second, links: [new Uint8Array(256)] }),
+      'evidence-no-conflict',
+      'a link that is no header',
+    );
     t.equal(accuse({ first, second: first }), 'evidence-order');
     t.equal(accuse({ first, second, chainId: other }), 'chain-mismatch');
     t.equal(accuse({ first, second, epoch: epoch1.epoch }), 'evidence-epoch');
@@ -701,6 +706,7 @@ t.test(
 t.test('[EVD-6] one vote convicts only with the headers from an end of its own epoch', async (t) => {
   const piece = { first: voteFor(pastEnd), second: ending, links: [block(4).headerBytes, pastEnd.headerBytes] };
   t.equal(accuse(piece), 'ok');
+  t.equal(accuse({ ...piece, links: [...piece.links, new Uint8Array(256)] }), 'evidence-no-conflict');
   t.equal(accuse({ ...piece, links: [] }), 'evidence-no-conflict');
   t.equal(accuse({ ...piece, first: voteFor(block(4)) }), 'evidence-no-conflict');
   t.equal(accuse({ ...piece, first: voteFor(block(5)) }), 'evidence-epoch');

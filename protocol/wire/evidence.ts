@@ -233,10 +233,9 @@ function verifyPair(
   const second = openStatement(other, 'second', accused);
   if (isRefusal(second)) return second;
   // Links show one thing only; a pair that needs none has none, so that it has one encoding.
-  const conflict =
-    (piece.links.length === 0 ? conflictOf(first, second) : null) ??
-    splitOf(first, second, linksOf(accused.crypto.sha256, piece.links));
-  if (conflict === null) return refuseVerify('evidence-no-conflict', 'evidence');
+  const links = linksOf(accused.crypto.sha256, piece.links);
+  const conflict = (piece.links.length === 0 ? conflictOf(first, second) : null) ?? splitOf(first, second, links);
+  if (conflict === null || links.length < piece.links.length) return refuseVerify('evidence-no-conflict', 'evidence');
   const forged = signatureProblem(first, 'first', accused) ?? signatureProblem(second, 'second', accused);
   return forged ?? { culprit: accused.culprit, conflict, first, second };
 }
@@ -252,7 +251,8 @@ function verifyAfterEnd(
   const links = linksOf(crypto.sha256, piece.links);
   const conflict = afterEndOf(vote, links);
   const header = piece.links[0] === undefined ? undefined : decodeHeader(piece.links[0]);
-  if (conflict === null || header === undefined) return refuseVerify('evidence-no-conflict', 'evidence');
+  if (conflict === null || header === undefined || links.length < piece.links.length)
+    return refuseVerify('evidence-no-conflict', 'evidence');
   const { chainId, epoch, hash: memberSetHash } = document;
   const foreign = verifyMarks(header, { chainId, epoch, memberSetHash }, 'evidence', 'links');
   if (foreign !== null) return foreign;
