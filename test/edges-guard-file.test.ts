@@ -1,7 +1,7 @@
-// The bytes of the sign-state file at their edges: every layout, the longest content, and torn or damaged slots.
+// The sign-state file at its edges: every layout, the longest content, torn or damaged slots, and writes that wait or fail.
 
 import { crc32 } from 'node:zlib';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import { checkpointsMax, type HeightMarks, type Marks } from '../keys/marks.ts';
 import {
@@ -13,12 +13,13 @@ import {
   type SignState,
   withoutLog,
 } from '../keys/sign-state.ts';
+import { SlotFile } from '../keys/slot-file.ts';
 import { decodeFile, encodeSlot, FILE_BYTES, offsetOf } from '../keys/slots.ts';
 import { asHeight, asView } from '../protocol/types.ts';
-import { A, B, chainId, epoch } from './guard-kit.ts';
+import { A, B, chainId, epoch, freshGuard, prepare, promise, secret, sign } from './guard-kit.ts';
 
 function stateWith(marks: Partial<Marks>, more: Partial<SignState> = {}): SignState {
-  const first = firstState({ publicKey: B, chainId }, epoch, false);
+  const first = firstState({ publicKey: Uint8Array.from(secret.publicKey), chainId }, epoch, false);
   return { ...first, marks: { ...first.marks, ...marks }, ...more };
 }
 
@@ -149,4 +150,32 @@ t.test('GRD-15: a sector that no write makes is damage, whatever its checksum sa
 t.test('GRD-15: damage counts only in the sectors that a content fills', async (t) => {
   const damagedAt = (index: number) => newest(fileOf(1, 2).fill(0xff, index * SECTOR + 100, index * SECTOR + 101));
   t.same([0, 2, 3].map(damagedAt), ['damaged', 'damaged', 2]);
+});
+
+/** Opens a guard, with `create`, over a file in memory that exists already. */
+async function guardInMemory(t: Test) {
+  const file = { write: async () => {}, close: async () => {} };
+  const opens = t.capture(SlotFile, 'open', async () => ({ file, content: encodeSignState(stateWith({})) }));
+  return { file, opens, guard: await freshGuard() };
+}
+
+t.test('GRD-16: an existing file is opened once, because its own lock would refuse a second attempt', async (t) => {
+  const { opens } = await guardInMemory(t);
+  t.equal(opens().length, 1);
+});
+
+t.test('GRD-1: the promises that come during a write share the next one', async (t) => {
+  const { file, guard } = await guardInMemory(t);
+  const writes = t.capture(file, 'write', async () => {});
+  const pledges = [1, 2, 3].map((height) => prepare(0, height, A));
+  await Promise.all(pledges.map((pledge) => promise(guard, pledge).then(() => sign(guard, pledge))));
+  t.equal(writes().length, 2);
+});
+
+t.test('GRD-14: after a failed write every call names the failure', async (t) => {
+  const { file, guard } = await guardInMemory(t);
+  const cause = new Error('the disk is gone');
+  file.write = () => Promise.reject(cause);
+  for (const height of [1, 2])
+    await t.rejects(promise(guard, prepare(0, height, A)), { code: 'guard-poisoned', cause });
 });

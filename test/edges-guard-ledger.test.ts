@@ -183,6 +183,15 @@ t.test('EPO-7, EPO-8: a control transaction that may not stand is left out, or m
     t.same(world.ledger.extend([], { ...block, bundles: [bundle] }), { refused: 'block-control' });
 });
 
+t.test('EPO-9, ACC-4: no block extends the end of its epoch, decided or not', async (t) => {
+  const world = new World();
+  const end = world.build([world.bundle(world.control())])!;
+  const { block } = world.build([world.bundle('x')], [{ ...end, next: null }])!;
+  t.has(world.ledger.extend([end], block), { refused: 'block-after-epoch-end' });
+  world.ledger.apply(end);
+  t.has(world.ledger.extend([], block), { refused: 'block-after-epoch-end' });
+});
+
 t.test('EPO-9, EPO-10: the state goes on in the next epoch, whenever its last checkpoint was', async (t) => {
   const [early, late] = [true, false].map((hasCheckpoint) => {
     const world = new World().idle(4);
@@ -217,4 +226,15 @@ t.test('SES-4: a restored chunk replaces the sessions of its bucket, and later c
   table.forget(asHeight(8));
   for (const each of [source, table]) for (const number of [7, 4, 3]) each.set(...entry(0, number, 60));
   t.same(table.takeChanged(), source.takeChanged());
+});
+
+t.test('SES-3, SES-5: the table keeps no trace of a forgotten session', async (t) => {
+  const table = new SessionTable();
+  table.set(...entry(0, 1, 5));
+  table.forget(asHeight(8));
+  const [key, placed] = entry(0, 1, 500);
+  table.set(key, placed);
+  const looks = t.intercept(placed.session, 'expires', { value: 500 });
+  table.forget(asHeight(12));
+  t.equal(looks().length, 0, 'a new session of that name is not looked at before its own time');
 });

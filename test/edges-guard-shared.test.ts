@@ -4,10 +4,15 @@ import t from 'tap';
 import { leafHash, merkleRoot } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import { attested } from '../protocol/attest.ts';
-import { LOG_LEAF_BYTES } from '../protocol/block.ts';
+import { encodeHeader, LOG_LEAF_BYTES } from '../protocol/block.ts';
 import type { Certificate } from '../protocol/certificate.ts';
 import { Checkpoints, placeOf } from '../protocol/checkpoints.ts';
-import { encodeCertificate } from '../protocol/codec.ts';
+import {
+  encodeCertificate,
+  encodeCheckpointCertificate,
+  encodeCheckpointPlace,
+  encodeStoredBlock,
+} from '../protocol/codec.ts';
 import { afterEndOf, conflictOf, denies, splitOf, votesOfOneView } from '../protocol/conflict.ts';
 import { LayoutWriter } from '../protocol/layout.ts';
 import { Ledger } from '../protocol/ledger.ts';
@@ -15,11 +20,12 @@ import type { CheckpointPlace, CheckpointVote, PbftPledge, Vote } from '../proto
 import { Outbox } from '../protocol/outbox.ts';
 import { isPlaced } from '../protocol/place.ts';
 import { byzantineQuorums } from '../protocol/quorum.ts';
-import { hardStateIn, inherit } from '../protocol/restart.ts';
+import { hardStateIn, inherit, recoverLedger } from '../protocol/restart.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
 import { VoteBox } from '../protocol/votes.ts';
 import { blockClock, type Clocks, clockOffset, explainClock, timeProblem } from '../protocol/wall-clock.ts';
 import { SimClient } from '../sim/clients.ts';
+import { SimDisk } from '../sim/disk.ts';
 import { settingOf } from '../sim/setting.ts';
 import { epoch, other, said, signatureOf, small, text, viewChange } from './solo.ts';
 
@@ -105,7 +111,8 @@ t.test('PBFT-CP-2: early votes count as soon as the checkpoint is taken', async 
 t.test('PBFT-CP-3: the stable checkpoint only rises, and needs no more votes', async (t) => {
   const host = new Host();
   const stable = certified(checkpointAt(8));
-  for (const each of [stable, { ...stable }, certified(checkpointAt(4))]) host.checkpoints.adopt(each);
+  for (const each of [certified(checkpointAt(4)), stable, { ...stable }, certified(checkpointAt(4))])
+    host.checkpoints.adopt(each);
   t.equal(host.checkpoints.stable, stable);
   for (let i = 0; i < 3; i++) host.take();
   t.same(host.pledged, [12]);
@@ -154,6 +161,33 @@ t.test('EPO-12: the next core knows the lowest block, and votes once for the inh
   t.same([host.lowest, host.pledged], [2, [3]]);
 });
 
+t.test('PBFT-CP-1: after a restart the vote for a checkpoint is cast again, unless it is stable', async (t) => {
+  const before = new Host();
+  const place = before.take();
+  const chunks = new Map(
+    before.out.records.flatMap((each) => (each.type === 'state-chunk' ? [[each.chunk, each.bytes] as const] : [])),
+  );
+  const header = encodeHeader(before.ledger.head.header);
+  const pledged = [null, encodeCheckpointCertificate(certified(place))].map((certificate) => {
+    const host = new Host();
+    const checkpoint = { height: place.height, place: encodeCheckpointPlace(place), certificate, header, chunks };
+    recoverLedger(host, { ...new SimDisk().recover(), checkpoint, stable: certificate && checkpoint }, () => {});
+    host.checkpoints.sayResumed(host);
+    return host.pledged;
+  });
+  t.same(pledged, [[4], []]);
+});
+
+t.test('PBFT-VC-2: a restart gives the commit certificates of the log back to the core', async (t) => {
+  const block = new Host().decide();
+  const place = { height: block.header.height, hash: block.hash };
+  const certificate: Certificate = { phase: 'commit', epoch, view: asView(2), ...place, signatures };
+  const decided = [{ ...place, bytes: encodeStoredBlock(block), certificate: encodeCertificate(certificate) }];
+  const views: number[] = [];
+  recoverLedger(new Host(), { ...new SimDisk().recover(), decided }, ({ view }) => views.push(view));
+  t.same(views, [2]);
+});
+
 t.test('EPO-12: a hard state counts in its own epoch, and version 1 is of epoch 0', async (t) => {
   const epochsOf = (version: number) => {
     const hardState = new LayoutWriter(9).u8(version).u64(2).done();
@@ -178,6 +212,16 @@ t.test('CFT-PR-1: only the decision of a delivered block gets the proof', async 
     sign: () => signatureOf(0),
   });
   t.same(records, [{ ...decided, certificate: encodeCertificate(deliver[0]!.certificate!) }, ...others]);
+});
+
+t.test('CFT-PR-1, EPO-11: the link to the next epoch gets the proof of the last block', async (t) => {
+  const host = new Host();
+  const [first, last] = [host.decide(), host.decide()];
+  for (const block of [first, last]) host.out.deliver.push({ block, certificate: null });
+  const next = { ...host.ledger.document, start: { height: last.header.height, hash: last.hash } };
+  host.out.ended = { next, link: { headerBytes: last.headerBytes, certificate: null, control: A }, waiting: [] };
+  const { ended } = attested(host.out.ready(asMillis(0)), { self: asReplicaId(0), epoch, sign: () => signatureOf(0) });
+  t.has(ended?.link, { certificate: { phase: 'decided', height: 2 } });
 });
 
 t.test('EPO-28: a block is placed if it is the end, or if a whole leaf below the end names it', async (t) => {

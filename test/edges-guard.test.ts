@@ -103,6 +103,17 @@ class Bench {
   }
 }
 
+t.test('GRD-1: a pledge is signed only after a write that began behind its promise', async (t) => {
+  const bench = new Bench();
+  const [first, second] = [prepare(0, 1, A), prepare(0, 2, A)];
+  bench.guard.promise({ pledges: [first], lock: null, log: start });
+  bench.guard.beginWrite();
+  bench.guard.promise({ pledges: [second], lock: null, log: start });
+  t.equal(bench.sign(first), 'guard-not-promised');
+  bench.guard.written();
+  t.same([bench.sign(first), bench.sign(second)], ['ok', 'guard-not-promised']);
+});
+
 t.test('GRD-19: nothing is promised below the highest term, and only its first append is written', async (t) => {
   const bench = new Bench();
   t.equal(bench.promise(appended(2)), 'written');
@@ -123,6 +134,7 @@ t.test('GRD-19: a key votes for one candidate in a term', async (t) => {
     ['written', 'held', 'guard-conflict'],
   );
   t.equal(bench.guard.state.request, null);
+  t.equal(bench.sign({ ...voteFor(1, 0), pledge: voteFor(1, 1).pledge }), 'guard-not-promised');
 });
 
 t.test('GRD-12: no pledge is promised at or below the abstained view', async (t) => {

@@ -1,3 +1,103 @@
 // Planted mistakes in the vote guard, the ledger and what all cores share that do no harm: each reason with the mistakes that it explains.
 
-export const guard: Readonly<Record<string, readonly string[]>> = {};
+export const guard: Readonly<Record<string, readonly string[]>> = {
+  'If the two numbers are equal, both branches give the same value.': [
+    'keys/marks.ts abstain: height > abstainedHeight => height >= abstainedHeight',
+    'keys/marks.ts abstain: view > abstainedView => view >= abstainedView',
+    'protocol/ledger.ts build: time < parent.header.time => time <= parent.header.time',
+    'protocol/wall-clock.ts clockOffset: wallAheadMs < low => wallAheadMs <= low',
+  ],
+  'The highest height is always held, and this comparison is made only for a height that is not.': [
+    'keys/marks.ts assertAgrees: height <= this.#highest => height < this.#highest',
+    'keys/marks.ts assertRises: height <= this.#highest => height < this.#highest',
+    'keys/marks.ts checkpoint: height <= highest => height < highest',
+  ],
+  'The only caller, in VoteGuard, has just compared the two views.': [
+    'keys/marks.ts assertRises: view === this.#view => true',
+    'keys/marks.ts start: this.#view === view => false',
+  ],
+  'Only saves work: the draft copies its own votes once more.': [
+    'keys/marks.ts copyVotes: this.#votesCopied => false',
+    'keys/marks.ts raiseView: this.#votesCopied = true; => nothing',
+  ],
+  'The heights are the keys of a map, so no two are equal.': [
+    'keys/marks.ts dropLowestHeights: height < lowest => height <= lowest',
+  ],
+  'The switch has an arm for every kind of place.': ['keys/marks.ts mark: unreachable(place); => nothing'],
+  'Only saves bytes: the same hash is written twice, and the slot has room for two hashes at each height.': [
+    'keys/marks.ts vote: other !== null && equalBytes(other, digest) => false',
+    "keys/marks.ts vote: phase === 'prepare' => false #2",
+    "keys/marks.ts vote: phase === 'prepare' => true",
+  ],
+  'Without a state the encoder throws, and the catch returns undefined as well.': [
+    'keys/sign-state.ts decodeSignState: state !== undefined => true',
+  ],
+  'A height in the marks has a prepare or a commit, so the two are never both null.': [
+    'keys/sign-state.ts encodeVotes: prepare !== null => true',
+  ],
+  'One slot holds even generations and the other one odd generations.': [
+    'keys/slots.ts decodeFile: first.generation.number > second.generation.number => first.generation.number >= second.generation.number',
+  ],
+  'A damaged slot is refused twice: at first, and later because it is not whole, torn or empty.': [
+    "keys/slots.ts decodeFile: first.is === 'damaged' => false",
+    "keys/slots.ts decodeFile: first.is === 'damaged' || second.is === 'damaged' => false",
+    "keys/slots.ts decodeFile: second.is === 'damaged' => false",
+    "keys/slots.ts decodeFile: other.is === 'empty' => true",
+  ],
+  'No other error has the code guard-conflict.': [
+    'keys/vote-guard.ts burnOnConflict: error instanceof GuardRefusal => true',
+  ],
+  '`beginWrite` sets the field before `written` reads it.': [
+    'keys/vote-guard.ts constructor: this.#carriedFloor = state.floor; => nothing',
+  ],
+  'The batch has only a lock. The second attempt with that lock throws the same refusal.': [
+    'keys/vote-guard.ts promiseAllowed: pledges.length === 0 => false',
+  ],
+  'An epoch ends with a delivered block, so `own` is undefined exactly if `ended` is null.': [
+    'protocol/attest.ts attested: ended === null => false #2',
+    'protocol/attest.ts attested: own === undefined => false',
+  ],
+  'The type of the record is checked twice, and either check is enough.': [
+    "protocol/attest.ts attested: record.type === 'decided' => true",
+    "protocol/attest.ts attested: record.type === 'decided' => true #2",
+  ],
+  'Differs only for a certificate at height 0, and no honest replica signs a checkpoint there.': [
+    'protocol/checkpoints.ts adopt: this.#stable !== null => true',
+  ],
+  'Both come from one entry of a map, so both are undefined or neither is.': [
+    'protocol/checkpoints.ts awaited: height === undefined => false',
+    'protocol/checkpoints.ts awaited: own === undefined => false',
+  ],
+  'The next check implies this one: own checkpoints lie above the stable one, and not above the head.': [
+    'protocol/checkpoints.ts learn: certificate.height <= this.stableHeight => certificate.height < this.stableHeight',
+    'protocol/checkpoints.ts learn: certificate.height <= this.stableHeight => false',
+    'protocol/checkpoints.ts learn: certificate.height <= this.stableHeight || certificate.height > host.ledger.height => false',
+    'protocol/checkpoints.ts learn: certificate.height > host.ledger.height => false',
+  ],
+  'The map has no entry for null.': ['protocol/checkpoints.ts sayResumed: this.#resumed === null => false'],
+  'At one height `splitOf` only compares the two hashes, so the order of the votes does not matter.': [
+    'protocol/conflict.ts votesOfOneView: one.height <= other.height => one.height < other.height',
+  ],
+  'Only saves work: without the shortcut the live sessions are counted, with the same verdict.': [
+    'protocol/ledger.ts checkpoint: this.#forgottenAt = this.height; => nothing',
+    'protocol/ledger.ts isFull: bound < BUCKET_SESSIONS_MAX => false',
+    'protocol/ledger.ts isFull: checkpoint <= this.#forgottenAt && this.#sessions.sizeOf(bucket) >= BUCKET_SESSIONS_MAX => false',
+    'protocol/ledger.ts isFull: checkpoint <= this.#forgottenAt => checkpoint < this.#forgottenAt',
+    'protocol/ledger.ts isFull: this.#sessions.sizeOf(bucket) >= BUCKET_SESSIONS_MAX => this.#sessions.sizeOf(bucket) > BUCKET_SESSIONS_MAX',
+  ],
+  'Only saves work: the general path gives the same result for an empty input.': [
+    'protocol/attest.ts attested: ready.deliver.length === 0 => false',
+    'protocol/ledger.ts restore: bytes.length === 0 => false',
+    'protocol/sessions.ts encode: changes.length === 0 => false',
+    'protocol/sessions.ts restore: bytes.length === 0 => false',
+    'protocol/votes.ts entries: this.#byReplica.size === 0 => false',
+  ],
+  'The line before returns if the order is 0.': ['protocol/sessions.ts findRow: order < 0 => order <= 0'],
+  'Only saves work: a session that is looked at too early is kept and watched again.': [
+    'protocol/sessions.ts forget: span < height => span <= height',
+  ],
+  'Only saves work: the votes for the hash are counted next, and they are no more than all votes.': [
+    'protocol/votes.ts certificate: (this.#slots.get(height)?.[phase].size ?? 0) < this.#quorums.quorum => false',
+    'protocol/votes.ts quorumHash: slot[phase].size < this.#quorums.quorum => false',
+  ],
+};
