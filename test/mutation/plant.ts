@@ -41,12 +41,15 @@ export function plant(
   const program = parse(code, { ecmaVersion: 2023, sourceType: 'module', onComment: comments });
   const members: Member[] = [];
   const changes: Change[] = [];
+  const bodies: Node[] = [];
   walk(program, null, (node, parent) => {
     const name = nameOf(node);
     if (name !== null) members.push({ name, start: node.start, end: node.end });
     // An assertion traps bugs: without it nothing else changes.
     if (isAssertion(node.type === 'ExpressionStatement' ? node.expression : node)) return false;
-    changes.push(...changesAt(node, parent, code));
+    if (/Function|ClassBody/.test(node.type)) bodies.push(node);
+    // A constant of the module is computed once, before any switch is set.
+    if (bodies.some(({ end }) => node.end <= end)) changes.push(...changesAt(node, parent, code));
     return true;
   });
   const rulesOf = ruleFinder(members, comments);
@@ -88,8 +91,10 @@ function changesAt(node: AnyNode, parent: AnyNode | null, code: string): Change[
 }
 
 function arithmetic(node: BinaryExpression, code: string): Change[] {
-  const left = code.slice(node.left.start, node.left.end);
-  const right = code.slice(node.right.start, node.right.end);
+  // Cut at the operator: the range of an operand leaves its parentheses out.
+  const at = code.indexOf(node.operator, node.left.end);
+  const left = code.slice(node.start, at).trim();
+  const right = code.slice(at + node.operator.length, node.end).trim();
   const other = oneOff[node.operator];
   if (other !== undefined) return [{ node, instead: `${left} ${other} ${right}` }];
   const isStep = (node.operator === '+' || node.operator === '-') && right === '1';
