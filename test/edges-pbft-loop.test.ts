@@ -4,9 +4,10 @@ import t from 'tap';
 import { native } from '../crypto/native.ts';
 import type { PbftMessage, Standing } from '../protocol/messages.ts';
 import { Pbft } from '../protocol/pbft/pbft.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
 import { adding, controlFor, EpochWorld, start } from './epoch-world.ts';
 import {
+  catchUp,
   disconnected,
   enter,
   give,
@@ -20,7 +21,7 @@ import {
   statusOf,
   votes,
 } from './pbft-kit.ts';
-import { epoch, heard, history, other, proposal, type Solo, viewChange, vote } from './solo.ts';
+import { epoch, heard, history, other, proposal, type Solo, text, viewChange, vote } from './solo.ts';
 
 const ids = (some: readonly number[]) => new Set(some.map(asReplicaId));
 const wants = (solo: Solo, message: PbftMessage, sender = 1, others: number[] = []) =>
@@ -214,5 +215,53 @@ t.test(
     const out = core.step([give(end)], asMillis(start + 100));
     t.strictSame([out.ended?.next.epoch, out.pledges, out.send], [1, [], []]);
     t.notOk(core.wants(viewChange(1), asReplicaId(1)));
+  },
+);
+
+t.test('BLK-9: statuses tell the clocks of the others', async (t) => {
+  const solo = replica();
+  solo.all(...solo.others.map((id) => heard(id, solo.status({ time: asWallTime(solo.now - 70) }))));
+  t.equal(solo.core.explain().clock?.offMs, 70);
+});
+
+t.test('FLR-1: a restored core has the same snapshot, and other bytes give no core', async (t) => {
+  const { core, genesis } = replica();
+  const options = { genesis, epoch, self: asReplicaId(3), sha256: native.sha256 };
+  const restored = Pbft.restore(options, core.snapshot());
+  t.ok(restored instanceof Pbft && Buffer.from(restored.snapshot()).equals(core.snapshot()));
+  t.notOk(Pbft.restore(options, text('no snapshot')) instanceof Pbft);
+});
+
+t.test('GEN-1: a new-view for view 0 is not wanted', async (t) => {
+  const solo = replica();
+  t.notOk(wants(solo, solo.newView(0), 0));
+});
+
+t.test('WHY-8: between views no place is held against a member', async (t) => {
+  const solo = replica();
+  const block = solo.block();
+  leave(solo);
+  solo.all(heard(2, solo.status()), ...votes('commit', block, 1, [0, 1]));
+  catchUp(solo, [block], 1);
+  leftAfter(solo, 300);
+  t.equal(solo.core.explain().peers[2]?.votes?.of, 0);
+});
+
+t.test(
+  'REQ-5, EPO-2: a primary proposes nothing if its only bundle is a control transaction past its last height',
+  async (t) => {
+    const world = new EpochWorld();
+    const draft = { changes: [adding('e')], by: ['a', 'b', 'c'], joins: { e: 0 }, body: { validUntil: asHeight(1) } };
+    const options = { genesis: world.genesis, epoch, self: asReplicaId(0), sha256: native.sha256 };
+    const core = new Pbft(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(start));
+    core.step(
+      [
+        { type: 'leading', view: asView(0) },
+        { type: 'bundle', bundle: world.bundle('x') },
+      ],
+      asMillis(start),
+    );
+    const out = core.step([{ type: 'bundle', bundle: world.bundle(controlFor(world.epoch, draft)) }], asMillis(start));
+    t.strictSame([out.admissions.map(({ code }) => code), out.pledges], [['pooled'], []]);
   },
 );

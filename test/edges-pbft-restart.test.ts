@@ -19,6 +19,7 @@ import {
   install,
   lead,
   leave,
+  leftAfter,
   nonce,
   proposals,
   quarantined,
@@ -28,7 +29,22 @@ import {
   statusOf,
   votes,
 } from './pbft-kit.ts';
-import { altered, epoch, history, type Out, other, Solo, said, sentKinds, text, viewChange, vote } from './solo.ts';
+import {
+  altered,
+  codes,
+  epoch,
+  history,
+  type Out,
+  other,
+  Solo,
+  said,
+  sentKinds,
+  small,
+  T,
+  text,
+  viewChange,
+  vote,
+} from './solo.ts';
 
 // ---- restart
 
@@ -171,6 +187,27 @@ t.test('EPO-22: connections that go on count at once, and hear nothing before th
     [true, true, false],
   );
 });
+
+t.test('PBFT-CU-4: a decided base that arrives after a restart gets no vote', async (t) => {
+  const solo = replica();
+  const base = solo.block();
+  enter(solo, 1, { commit: solo.certificate('commit', base) });
+  const again = restart(solo, { view: asView(1) });
+  again.all(give(base), ...proposals([solo.block({ proposer: 1 })], 1));
+  t.strictSame(again.prepares(), ['1/2']);
+});
+
+t.test(
+  'EPO-12: a core that inherits its state signs its checkpoint, and knows what the log still serves',
+  async (t) => {
+    const solo = replica({ parameters: small });
+    history(solo, 4);
+    for (const extension of solo.chain) solo.ledger.apply(extension);
+    solo.ledger.checkpoint();
+    const heir = restart(solo, {}, { log: null, inherited: { ledger: solo.ledger, lowest: asHeight(3) } });
+    t.strictSame([heir.pledgesOf('checkpoint').map(({ height }) => height), statusOf(heir)?.lowest], [[4], 3]);
+  },
+);
 
 // ---- its own signature
 
@@ -377,6 +414,22 @@ t.test('REC-1, PBFT-PP-9: a chain that was contradicted in quarantine had no vot
     solo.all({ type: 'readmitted', view: asView(0), height: asHeight(0) });
     t.strictSame([solo.view, solo.core.explain().height], ['1', 4]);
   }
+});
+
+t.test('REC-1: in quarantine nothing of a contradicted chain is waited for', async (t) => {
+  const solo = quarantined();
+  enter(solo, 1);
+  const accepted = rivals(solo, 3, 1);
+  solo.all(...proposals(accepted, 1));
+  catchUp(solo, [solo.block({ bundles: accepted.flatMap(({ bundles }) => bundles) })]);
+  solo.all({ type: 'readmitted', view: asView(0), height: asHeight(0) });
+  t.strictSame([solo.core.explain().inFlight, leftAfter(solo, 3 * T), solo.pledged], [0, null, []]);
+});
+
+t.test('REC-1, PBFT-PP-3: in quarantine an invalid proposal is refused once', async (t) => {
+  const solo = quarantined();
+  const out = solo.all(...proposals([altered(solo.block(), { logRoot: other(1) })]));
+  t.strictSame([codes(out).length, codes(solo.all()), solo.view], [1, [], '0']);
 });
 
 t.test('GRD-12: a log shows the view of its own epoch and the highest accepted block', async (t) => {

@@ -1,9 +1,11 @@
 // The timers of PBFT: when each one starts, what moves it and when it runs out. One core by hand; T is 500 ms.
 
 import t from 'tap';
+import { Pace } from '../protocol/pbft/pace.ts';
 import type { State } from '../protocol/pbft/state.ts';
 import { timeoutOf } from '../protocol/pbft/timeouts.ts';
-import { asHeight, asView } from '../protocol/types.ts';
+import { asHeight, asMillis, asView } from '../protocol/types.ts';
+import { SimClient } from '../sim/clients.ts';
 import {
   asking,
   bundle,
@@ -24,7 +26,7 @@ import {
   rivals,
   votes,
 } from './pbft-kit.ts';
-import { heard, history, Solo, type Step, small, T } from './solo.ts';
+import { heard, history, Solo, type Step, sentKinds, small, T, text } from './solo.ts';
 
 const silentPrimary = { alive: [1, 2] };
 const stalled = (what: 'disk' | 'loop', ms: number): Step => ({ type: 'stalled', what, ms });
@@ -176,6 +178,24 @@ t.test(
   },
 );
 
+t.test('STALL-2: if the disk and the event loop stall equally, the disk is named', async (t) => {
+  t.match(replica({ self: 0 }).all(stalled('disk', 2 * T), stalled('loop', 2 * T)).events, [{ reason: /disk/ }]);
+});
+
+t.test('STALL-1: a late first step is a stall, and is not held against the primary', async (t) => {
+  const solo = new Solo();
+  solo.now += 2 * T;
+  t.equal(solo.connect([1, 2]).view, '0');
+});
+
+t.test('PBFT-VC-1: a message that is kept for a later view is heard only once', async (t) => {
+  const solo = replica();
+  solo.all(...proposals([solo.block()], 4));
+  leftAfter(solo, 300, silentPrimary);
+  solo.hear(2, solo.newView(1));
+  t.equal(leftAfter(solo, T, silentPrimary), 250);
+});
+
 t.test('STALL-4: a primary leaves after T only if nobody else has voted for its blocks', async (t) => {
   for (const voters of [[], [1]]) {
     const solo = replica({ self: 0 });
@@ -221,6 +241,38 @@ t.test('PBFT-VC-1, PBFT-VC-4: a replica wakes in the first millisecond after a t
   const alone = replica();
   leave(alone);
   t.strictSame([sleep(replica({ self: 0 })), sleep(quarantined()), sleep(alone)], [100, 100, 100]);
+});
+
+t.test('PBFT-VC-1: a new-view counts as a heartbeat of its primary', async (t) => {
+  const solo = replica();
+  leftAfter(solo, 400, silentPrimary);
+  enter(solo, 1);
+  t.strictSame(solo.core.explain().waits, []);
+});
+
+t.test('REQ-1: a bundle is forwarded only by a backup in an active view', async (t) => {
+  const between = replica();
+  leave(between);
+  const forwarded = (solo: Solo) => sentKinds(solo.all(bundle(solo)), 'forward').length;
+  t.strictSame([replica(), replica({ self: 0 }), between].map(forwarded), [1, 0, 0]);
+});
+
+t.test('REQ-3: an expired bundle is reported within T', async (t) => {
+  const solo = replica();
+  const expiring = new SimClient(solo.genesis, 'bob').bundle([text('y')], { validUntil: 1 });
+  solo.all({ type: 'bundle', bundle: expiring });
+  solo.decide(solo.block());
+  t.strictSame(solo.wait(T).admissions, [{ digest: expiring.digest, code: 'expired' }]);
+});
+
+t.test('REQ-5: 256 full blocks may pass a bundle, and no more', async (t) => {
+  const solo = replica({ parameters: { blockBundlesMax: 1, checkpointInterval: 512 } });
+  solo.all(bundle(solo));
+  leftAfter(solo, 400);
+  catchUp(solo, history(solo, 256));
+  t.equal(leftAfter(solo, 200), null);
+  solo.decide(solo.block());
+  t.equal(leftAfter(solo, 200), 100);
 });
 
 // ---- the length of the timeout
@@ -386,6 +438,13 @@ t.test('LIVE-1: after T/2 a replica fetches the blocks that f + 1 have voted for
   t.strictSame(fetches(solo.wait(100)), []);
 });
 
+t.test('LIVE-1: the base of the view is fetched before any withheld block', async (t) => {
+  const solo = replica();
+  lackBase(solo);
+  solo.all(...votes('prepare', solo.block(), 4, [1, 2]));
+  t.strictSame(fetches(solo.wait(400)), [1]);
+});
+
 // ---- pace
 
 t.test('PACE-1, PACE-4: a primary owes a bundle only while this replica can tell that it could propose', async (t) => {
@@ -442,4 +501,27 @@ t.test('PACE-3, PACE-5: a late primary is left, and the next one starts with a c
   t.match(solo.core.explain().pace, { lateMs: 0, percent: 100, lateMsMax: 4 * T });
   leftAfter(solo, 100);
   t.equal(solo.core.explain().pace?.owedSince, solo.now - 50);
+});
+
+t.test(
+  'PACE-2, PACE-3: one round moves the average by a sixteenth, and exactly 2 T of lateness are tolerated',
+  async (t) => {
+    const pace = new Pace(asMillis(0));
+    const pacing = { viewTimeoutMs: T, heartbeatMs: 100 };
+    pace.measure(400);
+    pace.measure(560);
+    t.equal(pace.roundMs, 410);
+    const isTooSlowAt = (now: number) => {
+      pace.keep(asMillis(now), asMillis(0), true, pacing);
+      return pace.isTooSlow(pacing);
+    };
+    t.strictSame([T / 2, 2.5 * T, 2.5 * T + 1].map(isTooSlowAt), [false, false, true]);
+  },
+);
+
+t.test('PACE-3: the time in which a bundle is owed counts, also with no block in flight', async (t) => {
+  const solo = replica();
+  solo.all(bundle(solo));
+  leftAfter(solo, T);
+  t.equal(solo.core.explain().pace?.percent, 50);
 });

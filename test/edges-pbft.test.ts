@@ -21,6 +21,7 @@ import {
   proposals,
   replica,
   rivals,
+  statusOf,
   votes,
 } from './pbft-kit.ts';
 import {
@@ -34,6 +35,7 @@ import {
   said,
   sentKinds,
   signatureOf,
+  text,
   viewChange,
   vote,
 } from './solo.ts';
@@ -201,6 +203,49 @@ t.test('PBFT-PP-6: a lead counts only for the primary, in the view that it names
   t.strictSame(proposedHeights(solo.all(connected(1))), [2], 'the base is not retransmitted as a proposal');
 });
 
+t.test('PBFT-PP-2: above two undecided blocks a primary proposes only 48 KiB or more', async (t) => {
+  for (const short of [0, 1]) {
+    const solo = replica({ self: 0 });
+    t.strictSame(
+      ['bob', 'carol'].flatMap((name) => proposedHeights(solo.all(bundle(solo, name)))),
+      [1, 2],
+    );
+    const holding = (bytes: number) => solo.client.bundle([new Uint8Array(bytes)], { sequence: 1 });
+    const overhead = holding(1000).payload.length - 1000;
+    const out = solo.all({ type: 'bundle', bundle: holding(48 * 1024 - overhead - short) });
+    t.strictSame(proposedHeights(out), short === 0 ? [3] : []);
+  }
+});
+
+t.test('PBFT-B-3: a block beside the base is no offence if the primary has not proposed the base', async (t) => {
+  const solo = replica();
+  const base = solo.block();
+  solo.all(...proposals([base]));
+  enter(solo, 4, { prepared: solo.certificate('prepare', base) });
+  t.strictSame([codes(solo.all(...proposals(rivals(solo, 2), 4))), solo.view], [[], '5?']);
+});
+
+t.test('PBFT-C-2: a certificate decides accepted blocks at once, also more than two windows of them', async (t) => {
+  const solo = replica({ parameters: { window: 1 } });
+  const blocks = history(solo, 3);
+  t.equal(solo.all(...proposals(blocks), ...votes('commit', blocks[2]!)).deliver.length, 3);
+});
+
+t.test('PBFT-CU-4: a core keeps no body of a decided block, and does not grow with the chain', async (t) => {
+  const solo = replica();
+  const sizeAfter = (count: number) => {
+    for (const block of history(solo, count)) {
+      solo.all(...proposals([block]), ...votes('prepare', block));
+      solo.all(...votes('commit', block));
+    }
+    return solo.core.snapshot().length;
+  };
+  // The log tree has as many peaks at height 10 as at height 12.
+  t.equal(sizeAfter(10), sizeAfter(2));
+  solo.decide(solo.block({ bundles: [solo.client.bundle([text('a decided transaction')])] }));
+  t.notOk(Buffer.from(solo.core.snapshot()).includes('a decided transaction'));
+});
+
 // ---- views
 
 t.test(
@@ -338,6 +383,34 @@ t.test('STALL-3: only the primary of an active view can give it up', async (t) =
   leave(between);
   between.all(...asking(9, [1]));
   t.equal(between.view, '1?');
+});
+
+t.test('PBFT-NV-6: in its next view a primary proposes again what was given up', async (t) => {
+  const solo = replica();
+  lead(solo);
+  solo.all(bundle(solo));
+  t.strictSame(proposedHeights(solo.all(...asking(7))), [1]);
+  t.match(statusOf(solo), { view: 7, active: true });
+});
+
+t.test('PBFT-VC-2: a commit certificate is not replaced by an older one for the same block', async (t) => {
+  const solo = replica();
+  const block = solo.block();
+  catchUp(solo, [block], 1);
+  enter(solo, 2, { commit: solo.certificate('commit', block, 0) });
+  leave(solo);
+  t.equal(solo.pledgesOf('view-change')[0]?.commit?.view, 1);
+});
+
+t.test('PBFT-NV-2: an earlier commit certificate does not replace a later prepared one, in either order', async (t) => {
+  for (const isReversed of [false, true]) {
+    const solo = replica();
+    const [first, second] = [solo.block(), solo.block()];
+    solo.all(...proposals([first, second]));
+    const holding = [{ prepared: solo.certificate('prepare', second) }, { commit: solo.certificate('commit', first) }];
+    enter(solo, 1, ...(isReversed ? holding.reverse() : holding));
+    t.strictSame(solo.prepares(), ['0/1', '0/2', '1/2']);
+  }
 });
 
 // ---- evidence

@@ -1,3 +1,146 @@
 // Planted mistakes in PBFT that do no harm: each reason with the mistakes that it explains.
 
-export const pbft: Readonly<Record<string, readonly string[]>> = {};
+export const pbft: Readonly<Record<string, readonly string[]>> = {
+  '`isOtherNewView` makes the same check.': ['protocol/pbft/accuse.ts compareNewView: s.newView !== null => true'],
+  '`denies` is false for a view-change that is not above the view of the commit.': [
+    'protocol/pbft/accuse.ts compareViewChange: message.view > s.view => true',
+    'protocol/pbft/accuse.ts compareViewChange: message.view > s.view => message.view >= s.view',
+  ],
+  'The entry goes with the next decision, and every reader first checks that the height is undecided.': [
+    'protocol/pbft/chain.ts forgetUndecided: at <= height => at < height #2',
+  ],
+  '`giveUpChain` has just set the flag.': ['protocol/pbft/install.ts installState: s.mayPropose = true; => nothing'],
+  '`reachBase` drops a base at or below the decided head in the same step.': [
+    'protocol/pbft/new-view.ts enterView: base.certificate.height > s.ledger.height => true',
+    'protocol/pbft/new-view.ts enterView: base !== null && base.certificate.height > s.ledger.height => true',
+    'protocol/pbft/new-view.ts enterView: base.certificate.height > s.ledger.height => base.certificate.height >= s.ledger.height',
+  ],
+  'Without a certificate the distance is 0, which returns as well.': [
+    'protocol/pbft/new-view.ts reachDecided: certificate === null => false #2',
+  ],
+  'Between views there are no proposals and no counted votes.': [
+    "protocol/pbft/normal-case.ts acceptProposals: s.mode !== 'active' => false",
+    "protocol/pbft/normal-case.ts fetchWithheld: s.mode !== 'active' => false",
+  ],
+  '`acceptedAt` finds no block at or below the decided head.': [
+    'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.ledger.height => false',
+    'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.ledger.height => certificate.height < s.ledger.height',
+  ],
+  '`Ledger.build` returns null above the end of an epoch and without bundles.': [
+    'protocol/pbft/normal-case.ts propose: !s.ledger.endsEpoch(s.chain) => true',
+    'protocol/pbft/normal-case.ts propose: bundles.length === 0 => false',
+  ],
+  'The flag only saves a look at the pool.': [
+    'protocol/pbft/normal-case.ts propose: s.mayPropose = false; => nothing #2',
+    'protocol/pbft/normal-case.ts propose: s.mayPropose => true',
+    'protocol/pbft/normal-case.ts propose: s.mayPropose = false; => nothing',
+  ],
+  'Time never runs back, and 0 ms change no account.': [
+    'protocol/pbft/pace.ts keep: elapsed <= 0 => elapsed < 0',
+    'protocol/pbft/pace.ts keep: elapsed <= 0 => false',
+  ],
+  'If the view has changed, this message has opened it: the other half of the condition holds.': [
+    'protocol/pbft/pbft.ts onMessage: s.view !== before => false',
+  ],
+  'A replica votes only in an active view, and never asks for that view afterwards.': [
+    "protocol/pbft/pbft.ts onOwn: s.mode !== 'active' => false",
+  ],
+  'In quarantine a replica opens no view and ignores messages of its own key. View 0 is above no terms.': [
+    'protocol/pbft/quarantine.ts onQuarantineTime: isPrimary(s) => false',
+  ],
+  'Both branches give the same value if the two sides are equal.': [
+    'protocol/pbft/quarantine.ts onStanding: proof.height > quarantine.proven => proof.height >= quarantine.proven',
+    'protocol/pbft/timeouts.ts doublingsFor: failed <= USUAL_DOUBLINGS_MAX => failed < USUAL_DOUBLINGS_MAX',
+  ],
+  'A view that is only asked for has no new-view and no accepted blocks.': [
+    "protocol/pbft/recover.ts recover: s.mode === 'active' => true",
+  ],
+  'Here the marks are not above the view. So the key has led this very view, and is its primary.': [
+    'protocol/pbft/recover.ts recoverView: isPrimary(s) => true',
+    'protocol/pbft/recover.ts recoverView: isPrimary(s) => true #2',
+  ],
+  'Half of 0 is 0.': [
+    'protocol/pbft/timeouts.ts noteHeartbeat: s.timing.failed > 0 => s.timing.failed >= 0',
+    'protocol/pbft/timeouts.ts noteHeartbeat: s.timing.failed > 0 => true',
+  ],
+  '`doublingsFor` takes at most 5 from the result.': [
+    'protocol/pbft/timeouts.ts rarity: twos < DOUBLINGS_MAX => twos <= DOUBLINGS_MAX',
+  ],
+  'The chain is empty while the base is missing.': [
+    'protocol/pbft/timers.ts handsOver: s.base !== null => false',
+    'protocol/pbft/new-view.ts reachBase: giveUpChain(s); => nothing',
+    'protocol/pbft/pbft.ts advance: s.base === null => true',
+  ],
+  'A primary forwards nothing, so nothing is owed to it and its account of lateness stays at 0.': [
+    'protocol/pbft/timers.ts keepAccounts: !isPrimary(s) => true',
+    'protocol/pbft/timers.ts suspectPrimary: !isPrimary(s) => true #2',
+  ],
+  'Nothing reads the account between views, and `enterView` clears it.': [
+    "protocol/pbft/timers.ts keepAccounts: s.mode === 'active' => true",
+  ],
+  'Between views no lower request is held: `startViewChange` deletes them, and `onViewChange` ignores them.': [
+    'protocol/pbft/view-change.ts askersOf: message.view >= s.view => true',
+  ],
+  'The own request of a replica is never above its view.': [
+    'protocol/pbft/view-change.ts followPrimary: isPrimary(s) => false',
+  ],
+  '`leaveView` clears the flag, and between views there is no chain to contradict.': [
+    "protocol/pbft/view-change.ts leaveContradicted: s.mode === 'active' => true",
+  ],
+  '`startViewChange` does nothing in quarantine.': [
+    'protocol/pbft/view-change.ts leaveGuiltyPrimary: s.quarantine !== null => false',
+  ],
+  'The caller has just stored the status. Between views the new-view is null, and then `resendNewView` sends nothing.':
+    [
+      "protocol/pbft/view-change.ts showNewView: s.mode !== 'active' => false",
+      'protocol/pbft/view-change.ts showNewView: s.newView === null => false',
+      'protocol/pbft/view-change.ts showNewView: status === null => false',
+      "protocol/pbft/view-change.ts showNewView: s.mode !== 'active' || s.newView === null || status === null => false",
+    ],
+  'Nothing acts on the base between views, and `enterView` replaces it.': [
+    'protocol/pbft/view-change.ts startViewChange: s.base = null; => nothing',
+  ],
+  '`committed` holds no decided height.': [
+    'protocol/pbft/wants.ts tellsOfAnother: height <= s.ledger.height => false',
+    'protocol/pbft/wants.ts tellsOfAnother: height <= s.ledger.height => height < s.ledger.height',
+  ],
+  'The other votes come here only if their own block has a quorum, so no other block has one.': [
+    "protocol/pbft/wants.ts tellsOfAnother: kind !== 'prepare' => false",
+    'protocol/pbft/wants.ts tellsOfAnother: s.committed.has(height) => true',
+  ],
+  '`enterView` has noted the certificate of a decided base, so the check against the head certificate skips that base.':
+    ["protocol/pbft/new-view.ts pledgeAccepted: base.kind === 'prepared' => true"],
+  'The path to the decided head is empty. Another block there trips an assertion only if more than f replicas are faulty.':
+    [
+      'protocol/pbft/new-view.ts reachBase: certificate.height <= s.ledger.height => certificate.height < s.ledger.height',
+      'protocol/pbft/new-view.ts reachDecided: distance <= 0 => distance < 0',
+    ],
+  '`decide` has just set `decidedAt`, and the timers run from the later of the two.': [
+    'protocol/pbft/normal-case.ts decideCovered: s.waitingSince = s.now; => nothing',
+  ],
+  '`onMessage` has already dropped messages of the own key.': [
+    'protocol/pbft/normal-case.ts onPrePrepare: sender === s.self => false',
+  ],
+  'The head certificate is that of the decided head, so `reachDecided` does nothing. The same check follows it.': [
+    'protocol/pbft/pbft.ts advance: s.ledger.ended !== null => false',
+  ],
+  'The check only saves work: the next step would accept the same proposals.': [
+    'protocol/pbft/pbft.ts advance: wasFull => true',
+  ],
+  'Nothing counts or retransmits a request for the active view, and `startViewChange` drops it.': [
+    "protocol/pbft/pbft.ts onOwn: s.mode !== 'changing' => false",
+  ],
+  'The two views differ here.': ['protocol/pbft/pbft.ts wants: message.view > s.view => message.view >= s.view'],
+  'A view that is asked for is at least 1, and `null >= 1` is false.': [
+    'protocol/pbft/recover.ts recoverView: guard.led !== null => true',
+  ],
+  'Between views an old new-view is not sent. It could only give true evidence against its primary.': [
+    'protocol/pbft/recover.ts recoverView: s.newView = null; => nothing',
+  ],
+  'Without a stall of the disk all stalls are of the loop, so the comparison is false as well.': [
+    'protocol/pbft/timers.ts handsOver: s.stalls.disk !== null => true',
+  ],
+  '`newState` makes an entry for every other member.': [
+    'protocol/pbft/wants.ts tellsNews: known === undefined => false',
+  ],
+};
