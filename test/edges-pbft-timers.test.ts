@@ -525,3 +525,13 @@ t.test('PACE-3: the time in which a bundle is owed counts, also with no block in
   leftAfter(solo, T);
   t.equal(solo.core.explain().pace?.percent, 50);
 });
+
+t.test('PBFT-VC-4: a replica that loses its quorum between views asks for no step in the past', async (t) => {
+  const solo = replica();
+  solo.all(...asking(1), disconnected(0), disconnected(1));
+  for (let ms = 1; ms < 2 * T; ms++) {
+    const now = asMillis(solo.now + ms);
+    if (solo.core.step([], now).wakeAt <= now) return void t.fail(`after ${ms} ms`);
+  }
+  t.pass();
+});

@@ -219,6 +219,7 @@ export function wakeAt(s: State): Millis {
   const deadlines = [s.heartbeatAt];
   if (s.mode === 'active' && !isPrimary(s) && s.quarantine === null)
     deadlines.push(plus.millis(Math.max(s.primaryHeardAt, s.viewSince) as Millis, timeout + 1));
-  if (s.quorumAskedAt !== null) deadlines.push(plus.millis(s.quorumAskedAt, timeout + 1));
+  // Without a quorum in sight this timer does nothing, and its deadline would stay in the past.
+  if (s.quorumAskedAt !== null && seesQuorum(s)) deadlines.push(plus.millis(s.quorumAskedAt, timeout + 1));
   return Math.min(...deadlines) as Millis; // the least of branded numbers
 }
