@@ -373,7 +373,6 @@ export class Raft extends CrashCore {
     if (this.#log.last <= header.height) return;
     const isSame = entry !== undefined && equalBytes(entry.value.header.bodyHash, header.bodyHash);
     if (!isSame || entry.value.header.proposer !== header.proposer) this.#r.unsure = this.#log.last;
-    this.#r.dirty = true;
     this.#follow();
   }
 

@@ -57,7 +57,4 @@ export const proofs: Readonly<Record<string, readonly string[]>> = {
   "The key defaults to the member's, so it is undefined only if the member is.": [
     'protocol/wire/verify-message.ts verifyMessage: under === undefined => false',
   ],
-  'No epoch has a replica 128, so the check of the certificate refuses the receipt too.': [
-    'protocol/wire/verify-receipt.ts receiptSchema: MEMBERS_MAX - 1 => MEMBERS_MAX',
-  ],
 };
