@@ -9,6 +9,7 @@ import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { Parser, type Result } from 'tap-parser';
+import { PORTS } from '../daemon/cli/ports.ts';
 
 const usage = `Usage: npm test -- [options] [filter ...]
 
@@ -77,9 +78,9 @@ async function main(): Promise<number> {
   const totals = { passed: 0, failed: 0, skipped: 0 };
   const report: string[] = [];
   const width = Math.max(...[...jobs, ...last].map((job) => job.name.length), 0);
-  const run = async (job: Job) => {
+  const run = async (job: Job, ports: string) => {
     const startedAt = performance.now();
-    const outcome = await runJob(job);
+    const outcome = await runJob(job, ports);
     const seconds = ((performance.now() - startedAt) / 1000).toFixed(1).padStart(6);
     totals.passed += outcome.passed;
     totals.failed += outcome.failures.length;
@@ -135,7 +136,7 @@ function testFile(name: string): Job {
   };
 }
 
-async function runJob(job: Job): Promise<Outcome> {
+async function runJob(job: Job, ports: string): Promise<Outcome> {
   const failures: string[] = [];
   let passed = 0;
   let skipped = 0;
@@ -155,7 +156,7 @@ async function runJob(job: Job): Promise<Outcome> {
       if (!/^# (Subtest|time=)/.test(line)) remarks.push(line.slice(2).trimEnd());
     }),
   );
-  const ended = await execute(job.command, (chunk) => {
+  const ended = await execute(job.command, ports, (chunk) => {
     if (job.tap) parser.write(chunk);
   });
   if (job.tap) {
@@ -188,12 +189,13 @@ interface Ended {
 }
 
 /** Runs in a process group of its own, so that whatever a hanging test has started ends with it. */
-function execute(command: readonly string[], onOutput: (chunk: Buffer) => void): Promise<Ended> {
+function execute(command: readonly string[], ports: string, onOutput: (chunk: Buffer) => void): Promise<Ended> {
   return new Promise((resolve) => {
     const [file = '', ...args] = command;
     const seconds = settings.timeoutSeconds * (basename(args.at(-1) ?? '') === lastFile ? lastPatience : 1);
     const env = {
       ...process.env,
+      SYNOD_PORTS: ports,
       TAP: '1',
       TAP_TIMEOUT: String(seconds),
       NO_COLOR: '1',
@@ -245,10 +247,17 @@ function killGroup(pid: number | undefined): void {
   }
 }
 
-async function inParallel(jobs: readonly Job[], width: number, run: (job: Job) => Promise<void>): Promise<void> {
+/** Jobs that run at the same time get different ranges of ports. */
+async function inParallel(
+  jobs: readonly Job[],
+  width: number,
+  run: (job: Job, ports: string) => Promise<void>,
+): Promise<void> {
   const queue = [...jobs];
-  const worker = async () => {
-    for (let job = queue.shift(); job !== undefined; job = queue.shift()) await run(job);
+  const border = (lane: number) => PORTS[0] + Math.floor((lane * (PORTS[1] - PORTS[0])) / width);
+  const worker = async (_: unknown, lane: number) => {
+    const ports = `${border(lane)}-${border(lane + 1)}`;
+    for (let job = queue.shift(); job !== undefined; job = queue.shift()) await run(job, ports);
   };
   await Promise.all(Array.from({ length: width }, worker));
 }

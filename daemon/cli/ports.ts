@@ -5,12 +5,14 @@ import { createServer } from 'node:net';
 import { Complaint } from './errors.ts';
 
 /** Below the range from which operating systems take ports for outgoing connections, so that none slips in between. */
-const lowest = 20_000;
-const highest = 31_900;
+export const PORTS = [20_000, 31_900] as const;
 const attemptsMax = 50;
 
-/** The first of `count` consecutive ports that nobody listens on at this moment. */
+/** The first of `count` consecutive ports that nobody listens on at this moment; within SYNOD_PORTS (`20000-25000`), if that is set. */
 export async function freePortRange(host: string, count: number): Promise<number> {
+  // A port is also free while its replica restarts. Networks that are made side by side need ranges of their own.
+  const given = /^(\d{4,5})-(\d{4,5})$/.exec(process.env.SYNOD_PORTS ?? '');
+  const [lowest, highest] = given === null ? PORTS : [Number(given[1]), Math.min(Number(given[2]), 65_535)];
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const base = lowest + Math.floor(Math.random() * (highest - lowest - count));
     if (await areFree(host, base, count)) return base;
