@@ -81,6 +81,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
     Replica: ForgetsValues,
     seedsMax: 60,
     by: [
+      'reads-linearizable',
       'one-block-per-height',
       'one-certificate-per-place',
       'acknowledged-stays',

@@ -33,6 +33,7 @@ import { LayoutWriter } from '../protocol/layout.ts';
 import { encodeMsgpack } from '../protocol/msgpack.ts';
 import { decodeStep, encodeStep } from '../protocol/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../protocol/snapshot.ts';
+import { SNAPSHOT_VERSION } from '../protocol/snapshot-writer.ts';
 import { asMillis, asReplicaId, asView } from '../protocol/types.ts';
 import { randomFrom } from '../sim/random.ts';
 import { settingOf } from '../sim/setting.ts';
@@ -604,7 +605,9 @@ t.test('FLR-3: few bytes never ask for much memory', async (t) => {
   const { genesis } = settingOf(4);
   const context = { sha256: native.sha256, parameters: genesis.parameters };
   const empty = (count: number) => Array.from({ length: count }, () => []);
-  t.match(decodeSnapshot(encodeMsgpack([1, empty(1 << 20), [], [], []]), context), { problem: 'msgpack-values' });
+  t.match(decodeSnapshot(encodeMsgpack([SNAPSHOT_VERSION, empty(1 << 20), [], [], []]), context), {
+    problem: 'msgpack-values',
+  });
   const values = encodeMsgpack([7, ...empty(1 << 20)]);
   const step = concat(new LayoutWriter(4).u32(values.length).done(), values);
   t.match(decodeStep(step, context), { problem: 'msgpack-values' });
@@ -618,7 +621,7 @@ t.test('FLR-3: few bytes never ask for much memory', async (t) => {
   ]);
   const block = [new Uint8Array(9), Array.from({ length: 2_000 }, () => 0)];
   const bundles = [[bundle.payload, bundle.signature]];
-  t.match(decodeSnapshot(encodeMsgpack([1, 0, [block], bundles, []]), context), {
+  t.match(decodeSnapshot(encodeMsgpack([SNAPSHOT_VERSION, 0, [block], bundles, []]), context), {
     problem: 'more in its blocks than a core holds',
   });
   written(file, { ...whole, snapshot: new Uint8Array((32 << 20) + 1) });

@@ -15,6 +15,7 @@ import { Pool } from '../protocol/pool.ts';
 import { decodeStep, digestOf, encodeStep } from '../protocol/recording.ts';
 import { SessionTable } from '../protocol/sessions.ts';
 import { decodeSnapshot, encodeSnapshot } from '../protocol/snapshot.ts';
+import { SNAPSHOT_VERSION } from '../protocol/snapshot-writer.ts';
 import { CatchUp } from '../protocol/transfer.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
 import { Tally, VoteBox } from '../protocol/votes.ts';
@@ -365,10 +366,10 @@ t.test('FLR-1, FLR-3: snapshots and steps of anybody are refused, never thrown',
   }
   const refusals: readonly (readonly [Uint8Array, string])[] = [
     [new Uint8Array(0), 'snapshot-malformed'],
-    [encodeMsgpack([2, 1, [], [], []]), 'snapshot-malformed'],
+    [encodeMsgpack([SNAPSHOT_VERSION - 1, 1, [], [], []]), 'snapshot-malformed'],
     [encodeSnapshot({ view: 1 }), 'snapshot-other-software'],
-    [encodeMsgpack([1, [1, 0, 1], [], [], [['__proto__']]]), 'snapshot-malformed'],
-    [encodeMsgpack([1, 1, [], [[new Uint8Array(9), new Uint8Array(64)]], []]), 'snapshot-malformed'],
+    [encodeMsgpack([SNAPSHOT_VERSION, [1, 0, 1], [], [], [['__proto__']]]), 'snapshot-malformed'],
+    [encodeMsgpack([SNAPSHOT_VERSION, 1, [], [[new Uint8Array(9), new Uint8Array(64)]], []]), 'snapshot-malformed'],
   ];
   for (const [bytes, refused] of refusals) t.match(Pbft.restore(options, bytes), { refused });
 });
