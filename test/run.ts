@@ -37,6 +37,8 @@ const slowFiles = [
   'epochs-return-e2e.test.js',
   'real-adversaries.test.js',
 ];
+/** Long runs in virtual time. They touch no socket and no engine, so `--quick` leaves them out too. */
+const simulations = /^(adversary|amnesia|cheap|epochs-cluster|fast|paxos|raft|sim|slow|snapshot)\.test/;
 /** How many times as long as the others the last file may take: five hundred lives take as long as there are cores for them. */
 const lastPatience = 3;
 
@@ -64,7 +66,7 @@ async function main(): Promise<number> {
   const files = readdirSync(folder)
     .filter((name) => name.endsWith('.test.js'))
     .sort((a, b) => placeOf(a) - placeOf(b) || (a < b ? -1 : 1))
-    .filter((name) => !(settings.quick && (slowFiles.includes(name) || name === lastFile)))
+    .filter((name) => !(settings.quick && (slowFiles.includes(name) || simulations.test(name) || name === lastFile)))
     .filter((name) => settings.filters.length === 0 || settings.filters.some((filter) => isMeant(name, filter)));
   if (settings.list) {
     for (const name of files) console.log(name.slice(0, -'.test.js'.length));
