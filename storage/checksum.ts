@@ -23,7 +23,8 @@ function nativeCrc32(): Crc32 | undefined {
   if (typeof process === 'undefined' || typeof process.getBuiltinModule !== 'function') return undefined;
   const zlib = process.getBuiltinModule('node:zlib');
   if (typeof zlib.crc32 !== 'function') return undefined;
-  return (bytes, seed = 0) => zlib.crc32(bytes, seed);
+  // For an empty array without memory behind it, zlib returns 0 instead of the seed.
+  return (bytes, seed = 0) => (bytes.length === 0 ? seed : zlib.crc32(bytes, seed));
 }
 
 function makeTable(): Uint32Array {

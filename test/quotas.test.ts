@@ -23,6 +23,7 @@ import type { Cluster } from '../sim/cluster.ts';
 import { Operators } from '../sim/operators.ts';
 import { Dice } from '../sim/random.ts';
 import { standInKey } from '../sim/signatures.ts';
+import { keys, seal, unseal } from '../storage/layout.ts';
 import { begin, boundsOf, clientOf, everywhere, started, text } from './cluster-world.ts';
 
 t.setTimeout(0);
@@ -166,4 +167,9 @@ t.test('DISK-3: recordings go when space is short, and nothing else does', async
   };
   t.same(await lookWith(0), [false, 0, 3]);
   t.same(await lookWith(2 ** 32), [true, 1, 1]);
+});
+
+t.test('LOG-2: a chunk whose last session has expired is read back', async (t) => {
+  const key = keys.chunk(1, 16);
+  t.equal(unseal(key, seal(key, new Uint8Array(new ArrayBuffer(0))).value).length, 0);
 });
