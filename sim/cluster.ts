@@ -68,6 +68,8 @@ export class Cluster {
   readonly byzantine = new Set<number>();
   /** Replicas on an older disk that do not know it: what they sign may contradict what they have signed, and is not held against them. */
   readonly rolledBack = new Set<number>();
+  /** Those that ever were: what they signed then may arrive after their repair. */
+  readonly wasRolledBack = new Set<number>();
   /** Asked at each point of a write whether the process ends there. */
   strikes: (replica: SimReplica, point: CrashPoint) => boolean = () => false;
   /** How long a write of this replica takes beyond what is usual. */
@@ -254,7 +256,8 @@ export class Cluster {
     if (node.core === null) return; // it observes
     const { height } = node.core.explain();
     this.#heights[id] = height;
-    this.checks.booted(node.id, height, epoch.epoch, node.guard.quarantined || this.rolledBack.has(id));
+    const mayBeBehind = node.guard.quarantined || this.rolledBack.has(id) || this.hosts.second(id) !== undefined;
+    this.checks.booted(node.id, height, epoch.epoch, mayBeBehind);
     this.trace.add(this.now);
     this.trace.add(-1 - id);
     this.#say(id, () => `starts in epoch ${epoch.epoch} at height ${height}`);

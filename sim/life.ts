@@ -82,6 +82,7 @@ const HEADS_AGREE_MS_MAX = 60_000;
 const SETTLE_MS = 2_000;
 /** A slow primary leads for so many times the lateness that is held against it before it is given up (two timeouts at first), at most. */
 const PACE_PATIENCES = 2.5;
+const FULL_BLOCKS_MAX = 300;
 /** Clients that always have a small bundle waiting, or soon. */
 const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
 
@@ -269,6 +270,11 @@ class Life {
         now.filter(({ phase }) => phase !== 'view-change').length >= quorum - f
       );
     });
+    // [REQ-5] If every block is full, a primary may pass a bundle over for some hundred blocks.
+    if (dawdling.how === 'censor' && cluster.nodes[slow]!.epoch.parameters.blockBundlesMax === 1) {
+      const last = cluster.chain.size + FULL_BLOCKS_MAX;
+      cluster.until(() => isLeft() || cluster.chain.size >= last, HEADS_AGREE_MS_MAX);
+    }
     if (!cluster.until(isLeft, Math.max(...patience)))
       fail(
         'slow-primary-is-replaced',

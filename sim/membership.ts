@@ -25,13 +25,13 @@ export const nodeOf = ({ members }: EpochDocument, member: ReplicaId): number =>
 
 /** [PBFT-B-3] The same, if everybody whom an honest replica refuses in it is faulty. Tests that lie by hand read the refusals themselves. */
 export function deserved(
-  { byzantine, rolledBack }: { readonly byzantine: ReadonlySet<number>; readonly rolledBack: ReadonlySet<number> },
+  { byzantine, rolledBack, wasRolledBack }: Record<'byzantine' | 'rolledBack' | 'wasRolledBack', ReadonlySet<number>>,
   { id, epoch }: { readonly id: ReplicaId; readonly epoch: EpochDocument },
   ready: Ready<ReplicaMessage, ReplicaPledge>,
 ): Ready<ReplicaMessage, ReplicaPledge> {
   for (const { from, code, kind } of byzantine.has(id) ? [] : ready.refusals) {
     const node = nodeOf(epoch, from);
-    if (!byzantine.has(node) && !rolledBack.has(node))
+    if (!byzantine.has(node) && !rolledBack.has(node) && !(code === 'equivocation' && wasRolledBack.has(node)))
       fail('honest-is-not-refused', `node-${id} refuses a ${kind} of node-${node}, which is honest: ${code}`);
   }
   return ready;

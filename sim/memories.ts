@@ -75,6 +75,7 @@ export class Memories {
         disk.become(copy.disk);
         node.keyring.put(copy.files);
         cluster.rolledBack.add(id);
+        cluster.wasRolledBack.add(id);
         this.#boot(id);
         return true;
     }
