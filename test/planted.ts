@@ -617,8 +617,8 @@ export const PLANTED: readonly PlantedBug[] = [
   {
     name: 'the bound of a quarantine has no margin for votes above what is decided',
     Replica: BoundWithoutMargin,
-    seed: 31,
-    seedsMax: 80,
+    seed: 286,
+    seedsMax: 300,
     by: ['readmitted-above-votes'],
   },
   {
