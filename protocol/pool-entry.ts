@@ -1,4 +1,4 @@
-// What the pool keeps of a bundle, of its session and of its client.
+// The pool's record of a bundle, of its session and of its client.
 
 import type { SignedBundle } from './bundle.ts';
 import type { SessionKey } from './sessions.ts';

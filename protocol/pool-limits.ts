@@ -10,7 +10,7 @@ export const POOL_LIMITS = {
   sessionWindowMax: 4_096,
 } as const;
 
-/** What a transaction takes beside its bytes: a view of them, and the hash of its leaf (350 bytes of heap, measured). */
+/** Memory that a transaction takes beside its bytes: a view of them, and the hash of its leaf (350 bytes of heap, measured). */
 const TRANSACTION_COST = 384;
 
 /** Bytes of memory that a bundle takes. Its length says little: a thousand transactions of one byte each are 3 KiB of it, and a hundred times that here. */

@@ -1,4 +1,4 @@
-// What a seed draws before its run begins: the cluster, the clients and the faults.
+// The plan that a seed draws before its run begins: the cluster, the clients and the faults.
 
 import { WINDOW_MAX } from '../protocol/bounds.ts';
 import type { GenesisDocument } from '../protocol/genesis.ts';
@@ -28,7 +28,7 @@ export interface PlanOptions {
   readonly changes?: boolean | null;
 }
 
-/** What was drawn for a seed. */
+/** The draws of one seed. */
 export interface Plan {
   readonly n: number;
   readonly f: number;
@@ -60,11 +60,11 @@ export interface Plan {
  * goes on (Lamport and Massa, section 3.2). So mains break for ever only after so long a time in which all of them were well.
  */
 export const MAINS_WELL_MS = 12_000;
-/** Who may have forgotten something at one time, those broken for ever among them, where the epoch changes: as many as the fewest members bear. */
+/** If the epoch changes, so many replicas may be forgetful or broken at one time. The smallest network tolerates no more. */
 export const FORGETFUL_WITH_CHANGES_MAX = 1;
 /** As long as the shortest view timeout that is drawn. */
 const LEASE_MS = 400;
-/** What clients do in a life with a wide window. A primary goes far ahead only with large blocks, and only if many bundles wait. */
+/** The habits of clients in a run with a wide window. A primary goes far ahead only with large blocks, and only if many bundles wait. */
 const FILLS_WINDOWS: Partial<Habits> = {
   clients: 1,
   everyMs: 1_500,

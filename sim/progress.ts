@@ -1,4 +1,4 @@
-// What a healed fault leaves behind: after recovery a chain must not stand still for longer than a fresh one would, whatever came before.
+// After recovery a chain must not stand still for longer than a fresh one would, whatever came before.
 
 import { asView } from '../protocol/types.ts';
 import type { Cluster } from './cluster.ts';
@@ -9,7 +9,7 @@ const RECOVERY_BLOCKS = 10;
 /** For these blocks: the longest timeout, in units of T. */
 const RECOVERY_TIMEOUTS_MAX = 256;
 const WATCHED_BLOCKS = 40;
-/** What a client may take to find a replica that is sound, in units of T. */
+/** The time that a client may take to find a replica that is sound, in units of T. */
 const CLIENT_TIMEOUTS = 6;
 
 const DUTIES: readonly string[] = ['new-view', 'pre-prepare', 'prepare', 'commit', 'view-change'];

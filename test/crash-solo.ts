@@ -87,7 +87,7 @@ export class CrashSolo {
   core: ReplicaCore;
   /** Milliseconds since the start. */
   now = 0;
-  /** What the other replicas have decided. */
+  /** Decided by the other replicas. */
   readonly #ledger: Ledger;
   #unsynced: Step[] = [];
 

@@ -34,7 +34,7 @@ const { genesis } = settingOf(4, small);
 const quorums = byzantineQuorums(4);
 const [A, B, C] = [other(0xa), other(0xb), other(0xc)];
 
-/** What a core gives to its checkpoints. The interval is 4. */
+/** The host that a core gives to its checkpoints. The interval is 4. */
 class Host {
   readonly sha256 = sha256;
   readonly parameters = genesis.parameters;

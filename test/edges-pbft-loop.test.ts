@@ -1,4 +1,4 @@
-// What a PBFT core tells its loop: which messages it wants, which cannot wait, and that its epoch is over.
+// A PBFT core tells its loop which messages it wants, which cannot wait, and that its epoch is over.
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';

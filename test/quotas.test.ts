@@ -1,4 +1,4 @@
-// What no client may use up: the table of sessions, and the disks.
+// No client may use up the table of sessions, or the disks.
 
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';

@@ -14,7 +14,7 @@ const RESERVE_BYTES = 128 * MIB;
 const LOOK_MS = 1_000;
 const LOOKS_PER_MINUTE = 60_000 / LOOK_MS;
 const TREND_MINUTES = 60;
-/** What the log keeps beside the payloads: header, certificate, signatures and index. */
+/** Bytes that the log keeps beside the payloads: header, certificate, signatures and index. */
 const [BLOCK_BYTES, BUNDLE_BYTES] = [1_024, 160];
 /** The budget in bytes is kept to one part in so many. */
 const MARKS = 256;

@@ -1,4 +1,4 @@
-// What work for a client or a stranger costs, in microseconds. Three operations are timed when the process starts, and every price is made of them.
+// The prices of work for a client or a stranger, in microseconds. Three operations are timed when the process starts, and every price is made of them.
 // A stopwatch around each step would bill clients for the load of the host.
 
 import { native } from '../../crypto/native.ts';
