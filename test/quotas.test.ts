@@ -24,7 +24,9 @@ import { Operators } from '../sim/operators.ts';
 import { Dice } from '../sim/random.ts';
 import { standInKey } from '../sim/signatures.ts';
 import { keys, seal, unseal } from '../storage/layout.ts';
-import { begin, boundsOf, clientOf, everywhere, started, text } from './cluster-world.ts';
+import { openLogStore } from '../storage/log-store.ts';
+import { MemoryDisk } from '../storage/memory.ts';
+import { begin, boundsOf, clientOf, everywhere, orders, started, text } from './cluster-world.ts';
 
 t.setTimeout(0);
 
@@ -172,4 +174,25 @@ t.test('DISK-3: recordings go when space is short, and nothing else does', async
 t.test('LOG-2: a chunk whose last session has expired is read back', async (t) => {
   const key = keys.chunk(1, 16);
   t.equal(unseal(key, seal(key, new Uint8Array(new ArrayBuffer(0))).value).length, 0);
+});
+
+t.test('DISK-1: the log drops blocks beyond the budget, unless the chain wants them kept', async (t) => {
+  const { cluster, client } = begin({ parameters: { checkpointInterval: 16 } });
+  const { disk } = cluster.nodes[0]!;
+  const writes = t.capture(disk, 'write', disk.write);
+  while (cluster.chain.size < 40) t.ok(orders(cluster, client));
+  const batches = writes.args();
+  const lowestWith = async (least: number) => {
+    const options = { sha256, chainId: cluster.genesis.chainId, floor: null, retainBlocks: 'all' } as const;
+    const { log } = await openLogStore(new MemoryDisk().open(), options);
+    log.retainAtLeast(least);
+    log.retainAtMost(4);
+    for (const [records] of batches) {
+      await log.write(records);
+      // Deletions are planned between writes.
+      await new Promise(setImmediate);
+    }
+    return log.lowest;
+  };
+  t.same([await lowestWith(0), await lowestWith(100)], [32, 1], 'the stable checkpoint stays too');
 });
