@@ -100,8 +100,14 @@ export class KnownEpochs {
 
   /** [EPO-17] Blocks from this height on; their last certificate is checked, as a client does. */
   certified(node: SimReplica, from: number): readonly CertifiedBlock[] {
-    const answer = node.answer({ kind: 'fetch-blocks', from: asHeight(from), to: asHeight(from + 20) });
-    const blocks = answer?.kind === 'blocks' ? answer.blocks : [];
+    const blocks: CertifiedBlock[] = [];
+    // With a wide window, the next certificate may lie beyond one answer.
+    while ((blocks.at(-1)?.certificate ?? null) === null) {
+      const next = from + blocks.length;
+      const answer = node.answer({ kind: 'fetch-blocks', from: asHeight(next), to: asHeight(next + 20) });
+      if (answer?.kind !== 'blocks' || answer.blocks.length === 0) return [];
+      blocks.push(...answer.blocks);
+    }
     const certificate = blocks.at(-1)?.certificate ?? null;
     const context = certificate === null ? undefined : this.contextOf(certificate.epoch);
     return context !== undefined && certificate !== null && verifyCertificate(certificate, context) === null
