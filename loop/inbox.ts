@@ -2,10 +2,10 @@
 // is of the next epoch waits for that. A vote that completes nothing yet waits here for those that do (LOOP-1): six steps of the core for a block became
 // three, and what nobody needs any more costs none.
 
-import { toHex } from '../crypto/bytes.ts';
+import { equalBytes } from '../crypto/bytes.ts';
 import type { Core, Input } from '../protocol/core.ts';
 import type { PrePrepare, ReplicaMessage, ReplicaPledge, Signed, Verified, Vote } from '../protocol/messages.ts';
-import type { Epoch, ReplicaId } from '../protocol/types.ts';
+import type { Epoch, Hash, ReplicaId } from '../protocol/types.ts';
 import { epochIn } from '../protocol/verify.ts';
 import { canBeCarried, isAnswer, isRequest, isVote, type Request } from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
@@ -203,38 +203,36 @@ export class PeerInbox<Frame> {
   }
 }
 
+/** The hash that each replica has voted for. Null: its vote may be spent on an unknown one. */
+type VotesAtPlace = Record<Vote['kind'], Map<ReplicaId, Hash | null>>;
+
 /** [LOOP-2] Who has cast which vote. As in the core, the first one of a replica at a place counts, and no other (PBFT-P-3). */
 class CastVotes {
-  readonly #like = new Map<string, Set<ReplicaId>>();
-  readonly #spent = new Set<string>();
+  /** By height, then by view. */
+  readonly #places = new Map<number, Map<number, VotesAtPlace>>();
 
-  /** Who has cast this vote: beyond a quorum nobody's need be checked. */
+  /** Returns the replicas that have cast this vote. Beyond a quorum, no further vote needs a check. */
   like({ kind, view, height, hash }: Vote): ReadonlySet<ReplicaId> {
-    return this.#like.get(`${kind} ${view} ${height} ${toHex(hash)}`) ?? nobody;
+    const votes = this.#places.get(height)?.get(view)?.[kind];
+    if (votes === undefined) return nobody;
+    const voters = new Set<ReplicaId>();
+    for (const [voter, voted] of votes) if (voted !== null && equalBytes(voted, hash)) voters.add(voter);
+    return voters;
   }
 
-  add({ kind, view, height, hash }: Vote, sender: ReplicaId): void {
-    if (!this.#spend(`${kind} ${view} ${height}`, sender)) return;
-    const place = `${kind} ${view} ${height} ${toHex(hash)}`;
-    const votes = this.#like.get(place);
-    if (votes === undefined) this.#like.set(place, new Set([sender]));
-    else votes.add(sender);
+  add({ kind, view, height, hash }: Omit<Vote, 'epoch' | 'hash'> & { hash: Hash | null }, sender: ReplicaId): void {
+    const views = this.#places.get(height) ?? new Map<number, VotesAtPlace>();
+    const place = views.get(view) ?? { prepare: new Map(), commit: new Map() };
+    this.#places.set(height, views.set(view, place));
+    if (!place[kind].has(sender)) place[kind].set(sender, hash);
   }
 
   /** The core may take the proposal for its sender's prepare (PBFT-PP-5), or refuse it: so no prepare of that sender is sure to count. */
   proposed({ view, block }: PrePrepare, sender: ReplicaId): void {
-    this.#spend(`prepare ${view} ${block.header.height}`, sender);
-  }
-
-  #spend(place: string, sender: ReplicaId): boolean {
-    const key = `${place} ${sender}`;
-    if (this.#spent.has(key)) return false;
-    this.#spent.add(key);
-    return true;
+    this.add({ kind: 'prepare', view, height: block.header.height, hash: null }, sender);
   }
 
   clear(): void {
-    this.#like.clear();
-    this.#spent.clear();
+    if (this.#places.size > 0) this.#places.clear();
   }
 }

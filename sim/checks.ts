@@ -209,7 +209,7 @@ export class Checks {
 
   #isDurable(replica: ReplicaId, message: ReplicaMessage): void {
     const protocol = this.#contextOf(this.#said[replica]!.epoch)?.protocol;
-    mustBeDurable(replica, message, { ...this.#durable(replica), ballots: this.#ballots, protocol });
+    mustBeDurable(replica, message, this.#durable(replica), { ballots: this.#ballots, protocol });
   }
 
   #vote(replica: ReplicaId, vote: Omit<Vote, 'epoch'> & { readonly epoch: number }): void {

@@ -1,7 +1,7 @@
 // Clients: bundles in sequence, sent again and again, to whoever is up, until somebody shows that they are decided.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { ascii, toHex } from '../crypto/bytes.ts';
+import { toHex } from '../crypto/bytes.ts';
 import { leafHash } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
@@ -12,6 +12,8 @@ import type { Genesis } from '../protocol/genesis.ts';
 import { asHash, asHeight } from '../protocol/types.ts';
 import type { Dice } from './random.ts';
 import { keyPair } from './signatures.ts';
+
+const encoder = new TextEncoder();
 
 /** A client's bundles, in sequence. */
 export class SimClient {
@@ -178,7 +180,7 @@ export class PatientClient {
     this.#sequence += 1;
     this.#count += 1;
     const size = this.#dice.between(this.#habits.bytesMin ?? 1, this.#habits.bytesMax);
-    const transactions = [ascii(`${this.#name} ${this.#count} `.padEnd(size, '.'))];
+    const transactions = [encoder.encode(`${this.#name} ${this.#count} `.padEnd(size, '.'))];
     const height = Math.max(0, ...this.#service.live().map((id) => this.#service.height(id)));
     const bundle = this.#bundle(this.#sequence, transactions, height);
     this.#open.push({ bundle, digest: toHex(bundle.digest), sequence: this.#sequence, transactions });

@@ -20,7 +20,7 @@ export interface Durable {
   readonly disk: SimDisk;
 }
 
-interface Held extends Durable {
+interface Rules {
   readonly ballots: BallotChecks;
   readonly protocol: Protocol | undefined;
 }
@@ -29,7 +29,8 @@ interface Held extends Durable {
 export function mustBeDurable(
   replica: ReplicaId,
   message: ReplicaMessage,
-  { marks, lock, disk, ballots, protocol }: Held,
+  { marks, lock, disk }: Durable,
+  { ballots, protocol }: Rules,
 ): void {
   const must = (holds: boolean, what: string) => {
     if (!holds) fail('durable-before-spoken', `node-${replica} says a ${message.kind} before ${what} is durable`);

@@ -25,6 +25,7 @@ import { Reader } from './readers.ts';
 import type { SimReplica } from './replica.ts';
 import { keyPair, standInKey } from './signatures.ts';
 import type { Surroundings } from './surroundings.ts';
+import { sampled } from './timeline.ts';
 import { holdTurnout } from './turnout.ts';
 
 export interface LifeOptions extends PlanOptions, Pick<Surroundings, 'diskOf'> {
@@ -85,16 +86,6 @@ const PACE_PATIENCES = 2.5;
 const FULL_BLOCKS_MAX = 300;
 /** Clients that always have a small bundle waiting, or soon. */
 const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
-
-/** The same condition, reckoned anew only where some replica has moved since: it depends on nothing else. */
-function lookedAtMoves(cluster: Cluster, condition: () => boolean): () => boolean {
-  let [seen, held] = [-1, false];
-  return () => {
-    const moves = cluster.nodes.reduce((sum, { life }) => sum + life, cluster.turns);
-    if (moves !== seen) [seen, held] = [moves, condition()];
-    return held;
-  };
-}
 
 export function live(options: LifeOptions): Outcome {
   return new Life(options).run();
@@ -263,7 +254,7 @@ class Life {
     const dawdler = new Dawdler(cluster, slow, dawdling);
     // A liar may keep one of them in a view change of its own: those who order without it are enough.
     const { f, quorum } = quorumsOf(cluster.nodes[slow]!.epoch);
-    const isLeft = lookedAtMoves(cluster, () => {
+    const isLeft = sampled(cluster, () => {
       const now = explained();
       return (
         now.every(({ leader }) => leader !== slow) &&

@@ -144,3 +144,14 @@ export class Alarm {
 }
 
 const isBefore = (a: Planned, b: Planned): boolean => (a.at !== b.at ? a.at < b.at : a.order < b.order);
+
+const SAMPLE_MS = 20;
+
+/** Returns the same condition, computed only once in 20 ms of virtual time. It is for conditions that cost more than an event. */
+export function sampled(clock: { readonly now: number }, condition: () => boolean): () => boolean {
+  let [dueAt, held] = [clock.now, false];
+  return () => {
+    if (clock.now >= dueAt) [dueAt, held] = [clock.now + SAMPLE_MS, condition()];
+    return held;
+  };
+}

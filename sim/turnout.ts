@@ -4,6 +4,7 @@ import type { Explanation } from '../protocol/core.ts';
 import type { Cluster } from './cluster.ts';
 import { fail } from './failure.ts';
 import { memberIn } from './membership.ts';
+import { sampled } from './timeline.ts';
 
 /** After so long each of them has voted often enough, or missed enough, for everybody to know. */
 const KNOWN_MS_MAX = 30_000;
@@ -31,7 +32,12 @@ export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
             .map((other) => `node-${id} of node-${other}`),
     );
   const hold = (expected: number | null, what: string) => {
-    if (!cluster.until(() => silent(expected).length === 0, KNOWN_MS_MAX))
+    if (
+      !cluster.until(
+        sampled(cluster, () => silent(expected).length === 0),
+        KNOWN_MS_MAX,
+      )
+    )
       fail('silence-is-known', `${what}, and after ${KNOWN_MS_MAX / 1000} s it is not so to ${silent(expected)}`);
   };
   hold(null, 'all vote');

@@ -10,7 +10,6 @@ import type { BundleExplanation, Core, Evidence, Explanation, HeightExplanation,
 import { heedDisks } from '../disk-low.ts';
 import { Ledger } from '../ledger.ts';
 import type { PbftMessage, PbftPledge, Verified } from '../messages.ts';
-import { asVerified } from '../messages.ts';
 import { Outbox } from '../outbox.ts';
 import { Pool } from '../pool.ts';
 import { byzantineQuorums } from '../quorum.ts';
@@ -378,7 +377,7 @@ function advance(s: State): void {
 /** The same signed message with its type narrowed: TypeScript does not narrow a type parameter by a field of it. */
 function with_<M extends PbftMessage>(signed: Verified<PbftMessage>, message: M): Verified<M> {
   assert(signed.message === message, 'one message');
-  return asVerified({ ...signed, message });
+  return signed as Verified<M>; // as just asserted
 }
 
 function newState(
