@@ -11,7 +11,7 @@ import type { ReplicaMessage, Signed } from './messages.ts';
 import { GrowingScribe } from './wire/cursor.ts';
 
 /** Of the form of a snapshot; what stands in it is a matter of the software that wrote it. */
-export const SNAPSHOT_VERSION = 2;
+export const SNAPSHOT_VERSION = 3;
 /** What a composite value is; the first element of its array. */
 export const SORT = {
   array: 0,

@@ -508,8 +508,8 @@ t.test(
   async (t) => {
     const pace = new Pace(asMillis(0));
     const pacing = { viewTimeoutMs: T, heartbeatMs: 100 };
-    pace.measure(400);
-    pace.measure(560);
+    pace.measure(400, pacing);
+    pace.measure(560, pacing);
     t.equal(pace.roundMs, 410);
     const isTooSlowAt = (now: number) => {
       pace.keep(asMillis(now), asMillis(0), true, pacing);

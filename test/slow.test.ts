@@ -410,15 +410,15 @@ t.test('A4: planted: the judgement is never made: caught by the first seed', asy
 t.test('PACE-2: what is allowed follows the rounds, never beyond half a timeout', async (t) => {
   const pace = new Pace(asMillis(0));
   t.equal(pace.allowedMs(pacing), T / 2, 'before the first round');
-  for (let i = 0; i < 200; i++) pace.measure(20);
+  for (let i = 0; i < 200; i++) pace.measure(20, pacing);
   t.ok(pace.allowedMs(pacing) >= 20 && pace.allowedMs(pacing) <= 50);
-  for (let i = 0; i < 200; i++) pace.measure(5_000);
+  for (let i = 0; i < 200; i++) pace.measure(5_000, pacing);
   t.equal(pace.allowedMs(pacing), T / 2);
 });
 
 t.test('PACE-3, PACE-5: lateness adds up, is forgiven by a quarter, and patience doubles and shrinks', async (t) => {
   const pace = new Pace(asMillis(0));
-  for (let i = 0; i < 200; i++) pace.measure(10);
+  for (let i = 0; i < 200; i++) pace.measure(10, pacing);
   const allowed = pace.allowedMs(pacing);
   pace.keep(asMillis(100), asMillis(0), true, pacing);
   t.equal(Math.round(pace.lateMs), Math.round(100 - allowed - allowed / 4));
@@ -439,7 +439,7 @@ t.test('PACE-3, PACE-5: lateness adds up, is forgiven by a quarter, and patience
 
 t.test('PACE-4: own stalls are forgiven', async (t) => {
   const pace = new Pace(asMillis(0));
-  for (let i = 0; i < 200; i++) pace.measure(10);
+  for (let i = 0; i < 200; i++) pace.measure(10, pacing);
   pace.keep(asMillis(5_000), asMillis(0), true, pacing);
   t.ok(pace.isTooSlow(pacing));
   pace.forgive(5_000);

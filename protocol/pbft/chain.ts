@@ -68,7 +68,7 @@ export function decide(s: State, extension: Extension, certificate: Certificate 
   const { block } = extension;
   const { height } = block.header;
   const phases = s.phases.get(height);
-  if (phases !== undefined) s.pace.measure(s.now - phases.acceptedAt);
+  if (phases !== undefined) s.pace.measure(s.now - phases.acceptedAt, s.parameters);
   store(s, block);
   deliver(s, extension, certificate);
   s.decidedAt = s.now;

@@ -18,8 +18,7 @@ import type { State } from './state.ts';
 import { acceptedAt, hexOf, horizonOf, parentOf, primaryOf, tip } from './state.ts';
 import { startViewChange } from './view-change.ts';
 
-/** A block is proposed above an undecided one at once up to this depth; beyond it only a large enough one is worth its votes. */
-const EAGER_DEPTH = 2;
+/** A block of this size is worth its votes at any depth. */
 const WORTHWHILE_BYTES = 48 << 10;
 
 // ---- the primary --------------------------------------------------------------------------------------------------
@@ -36,7 +35,7 @@ export function propose(s: State): void {
       s.mayPropose = false;
       return;
     }
-    if (s.chain.length >= EAGER_DEPTH) {
+    if (s.chain.length >= s.pace.eagerDepth) {
       const bytes = bundles.reduce((sum, bundle) => sum + bundle.payload.length, 0);
       if (bytes < WORTHWHILE_BYTES) return;
     }

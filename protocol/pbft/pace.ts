@@ -15,6 +15,10 @@ const ALLOWED_HEARTBEATS = 0.1;
 const FORGIVEN_SHARE = 1 / 4;
 /** Late by so many timeouts in all, and it is given up. */
 const LATE_TIMEOUTS_MAX = 2;
+/** A round is quick if it takes no longer than this, nor than twice the allowance for timers. */
+const QUICK_ROUND_MS = 20;
+/** The members count as near when quick rounds outnumber the others by so many. */
+const QUICK_ROUNDS_MIN = 64;
 
 export interface Pacing {
   readonly viewTimeoutMs: number;
@@ -25,6 +29,8 @@ export interface Pacing {
 export class Pace {
   /** From the acceptance of a block to its decision, on average: two rounds of votes and the writes between them. Null: none was measured. */
   roundMs: number | null = null;
+  /** Quick rounds of this view, less the others. Bounded, so that it follows a change of the network. */
+  quickRounds = 0;
   /** How long the primary of this view has been late, in all, less what was forgiven; never below 0. */
   lateMs = 0;
   /** Of this view, since something was owed for the first time: the time that something was owed or in flight, and the part of it that was late. */
@@ -43,8 +49,15 @@ export class Pace {
   }
 
   /** [PACE-2] A block that was accepted in this view is decided. */
-  measure(roundMs: number): void {
+  measure(roundMs: number, { heartbeatMs }: Pacing): void {
+    const isQuick = roundMs <= Math.min(QUICK_ROUND_MS, 2 * ALLOWED_HEARTBEATS * heartbeatMs);
+    this.quickRounds = Math.max(0, Math.min(2 * QUICK_ROUNDS_MIN, this.quickRounds + (isQuick ? 1 : -1)));
     this.roundMs = this.roundMs === null ? roundMs : this.roundMs + (roundMs - this.roundMs) * ROUND_WEIGHT;
+  }
+
+  /** [PACE-6] A small block is proposed only while fewer blocks are undecided. Near members save votes by waiting; far ones would lose a round. */
+  get eagerDepth(): number {
+    return this.quickRounds >= QUICK_ROUNDS_MIN ? 1 : 2;
   }
 
   /** [PACE-2] How long the primary may take to propose what it was given, in ms; never more than half of the timeout. */
@@ -92,6 +105,7 @@ export class Pace {
   }
 
   beginView(now: Millis): void {
+    this.quickRounds = 0;
     this.lateMs = 0;
     this.busyMs = 0;
     this.busyLateMs = 0;
