@@ -36,6 +36,8 @@ export interface ClusterOptions {
   readonly viewTimeoutMs: number | null;
   /** Of the flight recorders, replica by replica in turns; empty: the default. */
   readonly recorderMiB: readonly number[];
+  /** A module that each replica loads first. */
+  readonly preload?: URL;
   /** Beside the network's files, before a replica starts. */
   readonly prepare?: (cluster: BenchCluster) => Promise<void>;
 }
@@ -122,7 +124,7 @@ export class BenchCluster {
   }
 
   startReplica(name: string, more: readonly string[] = []): void {
-    const { standIns, profileDirectory } = this.#options;
+    const { standIns, profileDirectory, preload } = this.#options;
     const profile =
       profileDirectory === null
         ? []
@@ -131,6 +133,7 @@ export class BenchCluster {
     const program = switches.length > 0 ? standInReplica : daemon;
     const args = [
       ...profile,
+      ...(preload === undefined ? [] : ['--import', preload.href]),
       program,
       ...switches,
       'start',

@@ -15,7 +15,7 @@ import { measureFloors } from './floors.ts';
 import { hotSpots } from './hot-spots.ts';
 import { asJson, asTables, describeMachine, loadNow, type RunResult } from './report.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
-import { measureSiege } from './siege.ts';
+import { measureCrowd, measureSiege } from './siege.ts';
 import { targetsOf } from './targets.ts';
 
 const parts = [
@@ -29,8 +29,9 @@ const parts = [
   'family',
   'delays',
   'siege',
+  'crowd',
 ] as const;
-const skippedInHaste: readonly string[] = ['soak', 'family', 'delays', 'siege'];
+const skippedInHaste: readonly string[] = ['soak', 'family', 'delays', 'siege', 'crowd'];
 type Part = (typeof parts)[number];
 
 interface Options {
@@ -130,6 +131,7 @@ async function bench(options: Options): Promise<void> {
     delays.push(await measureDelays({ protocol, requests: 20, recorderMiB }));
   }
   const siege = wants('siege') ? `\n${await measureSiege(seconds, say)}\n` : '';
+  const crowd = wants('crowd') ? `\n${await measureCrowd(seconds)}\n` : '';
   const result: RunResult = {
     startedAt,
     machine: describeMachine(loadBefore),
@@ -141,7 +143,7 @@ async function bench(options: Options): Promise<void> {
     delays,
   };
   const targets = targetsOf(result);
-  process.stdout.write(asTables(result, targets) + siege);
+  process.stdout.write(asTables(result, targets) + siege + crowd);
   if (profileDirectory !== null) process.stdout.write(`\n${hotSpots(profileDirectory)}`);
   if (options.json !== undefined) {
     mkdirSync(dirname(resolve(options.json)), { recursive: true });

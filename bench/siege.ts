@@ -1,6 +1,10 @@
 // The siege: what honest clients keep of their rate while attackers work on every replica (attacks.ts), each kind alone and then all at once.
 
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { Agent, request } from 'node:http';
+import { z } from 'zod';
 import { type Client, connect } from '../client/index.ts';
 import { findNetwork } from '../daemon/cli/network.ts';
 import { SecretKey } from '../keys/keypair.ts';
@@ -12,57 +16,95 @@ import { pause, startWorker } from './task.ts';
 
 /** Honest users, each with one transaction in flight. */
 const USERS = 64;
+const CROWD = 400;
 const SETTLE_MS = 2_000;
 /** More than a replica keeps ready for receipts. */
 const LARGE_BLOCKS = 8;
 
-/** Returns the table. Each attack is compared with the seconds just before it. */
-export async function measureSiege(seconds: number, say: (what: string) => void): Promise<string> {
-  const standIns = { sign: false, sync: false };
+/** Submits one transaction, and resolves with its receipt. */
+type User = (transaction: Uint8Array) => Promise<unknown>;
+
+const whole = (value: number): string => value.toFixed(0);
+
+async function withCluster(measure: (cluster: BenchCluster) => Promise<string>): Promise<string> {
   const cluster = await BenchCluster.start({
     replicas: 4,
-    standIns,
+    standIns: { sign: false, sync: false },
     profileDirectory: null,
     viewTimeoutMs: null,
     recorderMiB: [],
+    preload: new URL('./turn-probe.js', import.meta.url),
   });
-  const { directory } = cluster;
+  return await measure(cluster).finally(() => cluster.stop());
+}
+
+function clientOf({ directory }: BenchCluster): Promise<Client> {
   const { genesis, replicas } = findNetwork({ network: directory });
-  const client = await connect({ genesis, replicas, key: SecretKey.generate() });
-  try {
-    const digests = await largeBlocks(client);
-    const rows = [['attack', 'tx/s before', 'under attack', 'kept', 'new views', 'longest pause, ms', 'MiB']];
-    await rateOf(client, seconds);
-    for (const attacks of [...ATTACKS.map((each) => [each]), ATTACKS]) {
-      const name = attacks.length > 1 ? 'all at once' : attacks.join();
-      say(`siege: ${name}`);
-      const before = await rateOf(client, seconds);
-      const { height, view } = await cluster.lead();
-      const { rate, pauseMs } = await during(
-        { kind: 'attack', directory, attacks, height, digests },
-        seconds,
-        async () => {
-          await longestPauseMs(cluster);
-          return { rate: await rateOf(client, seconds), pauseMs: await longestPauseMs(cluster) };
-        },
-      );
-      const mib = Math.max(...[...cluster.usage().values()].map(({ residentBytes }) => residentBytes)) / 2 ** 20;
-      const views = (await cluster.lead()).view - view;
-      rows.push([
-        name,
-        before.toFixed(0),
-        rate.toFixed(0),
-        (rate / before).toFixed(2),
-        `${views}`,
-        pauseMs.toFixed(0),
-        mib.toFixed(0),
-      ]);
+  return connect({ genesis, replicas, key: SecretKey.generate() });
+}
+
+/** Returns the table. Each attack is compared with the seconds just before it. */
+export const measureSiege = (seconds: number, say: (what: string) => void): Promise<string> =>
+  withCluster(async (cluster) => {
+    const client = await clientOf(cluster);
+    const users = new Array<User>(USERS).fill((bytes) => client.submit(bytes));
+    try {
+      const digests = await largeBlocks(client);
+      const rows = [['attack', 'tx/s before', 'under attack', 'kept', 'new views', 'longest turn, ms', 'MiB']];
+      let returnMs = Number.NaN;
+      await rateOf(users, seconds);
+      for (const attacks of [...ATTACKS.map((each) => [each]), ATTACKS]) {
+        const name = attacks.length > 1 ? 'all at once' : attacks.join();
+        say(`siege: ${name}`);
+        const before = await rateOf(users, seconds);
+        const { height, view } = await cluster.lead();
+        await during({ kind: 'attack', directory: cluster.directory, attacks, height, digests }, seconds, async () => {
+          const since = Date.now();
+          const rate = await rateOf(users, seconds);
+          const turns = cluster.names.flatMap((each) =>
+            logSince(cluster, each, since).map(({ turnMs }) => turnMs ?? 0),
+          );
+          const bytes = [...cluster.usage().values()].map(({ residentBytes }) => residentBytes);
+          const costs = [(await cluster.lead()).view - view, Math.max(0, ...turns), Math.max(...bytes) / 2 ** 20];
+          rows.push([name, whole(before), whole(rate), (rate / before).toFixed(2), ...costs.map(whole)]);
+          if (attacks === ATTACKS) returnMs = await restartBackup(cluster);
+        });
+      }
+      return `${table('Siege', rows)}\nUnder all attacks, a restarted member had all its peers ${returnMs} ms after it began to listen.`;
+    } finally {
+      await client.close();
     }
-    return table('Siege', rows);
-  } finally {
-    await client.close();
-    await cluster.stop();
-  }
+  });
+
+/** Returns the table of many users with one transaction each in flight: with an SDK client each, and at the HTTP APIs. */
+export const measureCrowd = (seconds: number): Promise<string> =>
+  withCluster(async (cluster) => {
+    const agent = new Agent({ keepAlive: true });
+    const posting = cluster.names.map((name) => poster(`${cluster.door(name)}/v1/transactions`, agent));
+    const clients: Client[] = [];
+    const warmRateOf = (users: readonly User[]) => rateOf(users, seconds).then(() => rateOf(users, seconds));
+    try {
+      while (clients.length < CROWD) clients.push(await clientOf(cluster));
+      const bySdk = await warmRateOf(clients.map((client) => (bytes) => client.submit(bytes)));
+      for (const client of clients) await client.close();
+      const byHttp = await warmRateOf(clients.map((_, i) => posting[i % posting.length]!));
+      return table('Crowd', [
+        ['users', 'SDK, tx/s', 'HTTP, tx/s', 'ratio'],
+        [...[CROWD, bySdk, byHttp].map(whole), (bySdk / byHttp).toFixed(2)],
+      ]);
+    } finally {
+      agent.destroy();
+      for (const client of clients) await client.close();
+    }
+  });
+
+function poster(url: string, agent: Agent): User {
+  const options = { method: 'POST', agent, headers: { 'content-type': 'application/octet-stream' } };
+  return async (bytes) => {
+    const [response] = await once(request(url, options).end(bytes), 'response');
+    if (response.statusCode !== 200) throw new Error(`bench: ${url} answered ${response.statusCode}`);
+    await once(response.resume(), 'end');
+  };
 }
 
 async function during<Result>(task: AttackTask, seconds: number, measure: () => Promise<Result>): Promise<Result> {
@@ -93,26 +135,38 @@ async function largeBlocks(client: Client): Promise<Hash[]> {
 }
 
 /** Returns transactions a second, after a while to settle. */
-async function rateOf(client: Client, seconds: number): Promise<number> {
+async function rateOf(users: readonly User[], seconds: number): Promise<number> {
   let [count, goesOn] = [0, true];
-  const users = Array.from({ length: USERS }, async () => {
-    for (; goesOn; count++) await client.submit(randomBytes(256));
+  const running = users.map(async (submit) => {
+    for (; goesOn; count++) await submit(randomBytes(256));
   });
   await pause(SETTLE_MS);
   count = 0;
+  const began = performance.now();
   await pause(1_000 * seconds);
-  const rate = count / seconds;
+  const rate = (1_000 * count) / (performance.now() - began);
   goesOn = false;
-  await Promise.all(users);
+  await Promise.all(running);
   return rate;
 }
 
-/** Returns the longest delay of any event loop since the last call. It is wall time, so waiting for a processor counts too. */
-async function longestPauseMs(cluster: BenchCluster): Promise<number> {
-  const pages = await Promise.all(
-    cluster.names.map(async (name) => (await fetch(`${cluster.door(name)}/metrics`)).text()),
-  );
-  return Math.max(
-    ...pages.map((page) => 1_000 * Number(/event_loop_delay_seconds\{quantile="1"\} (\S+)/.exec(page)?.[1])),
-  );
+const logLine = z.object({ time: z.coerce.date(), msg: z.string().optional(), turnMs: z.number().optional() });
+
+function logSince(cluster: BenchCluster, name: string, since: number): z.infer<typeof logLine>[] {
+  const lines = readFileSync(cluster.logOf(name), 'utf8').split('\n').slice(0, -1);
+  return lines.map((line) => logLine.parse(JSON.parse(line))).filter(({ time }) => time.getTime() >= since);
+}
+
+/** Returns the milliseconds from the start of its transport until its last peer is connected. */
+async function restartBackup(cluster: BenchCluster): Promise<number> {
+  const { primary } = await cluster.lead();
+  const name = cluster.names.find((each) => each !== primary)!; // there are four
+  await cluster.kill(name);
+  const since = Date.now();
+  cluster.startReplica(name);
+  const timesOf = (what: string) =>
+    logSince(cluster, name, since).flatMap(({ time, msg }) => (msg === what ? [time.getTime()] : []));
+  await cluster.ready();
+  while (timesOf('peer connected').length < cluster.names.length - 1) await pause(100);
+  return timesOf('peer connected').at(-1)! - timesOf('started')[0]!;
 }
