@@ -466,7 +466,10 @@ export class Client {
   #tick(): void {
     const now = performance.now();
     this.#checkReady();
-    for (const link of [...this.#links, ...this.#sources]) link.tick(now);
+    const { headIntervalMs } = this.#settings;
+    // A receipt tells the head too. Streams compare the heads of all replicas, to notice one that withholds blocks.
+    const isInformed = now - this.#pipeline.receiptAt < 2 * headIntervalMs && this.#streams.size === 0;
+    for (const link of [...this.#links, ...this.#sources]) link.tick(now, headIntervalMs * (isInformed ? 8 : 1));
     this.#pipeline.tick(now);
     for (const stream of this.#streams) stream.tick(now);
   }

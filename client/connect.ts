@@ -9,10 +9,15 @@ import { type Genesis, parseGenesis } from '../protocol/genesis.ts';
 import { mainsOf, quorumsOf } from '../protocol/modes.ts';
 import { asHash, type Epoch } from '../protocol/types.ts';
 import { EpochChain } from '../protocol/verify.ts';
+import { SeenSignatures, verifyOnce } from '../protocol/wire/seen.ts';
 import { Client } from './client.ts';
 import { learnEpochs, learnTimeoutMs } from './epochs.ts';
 import { ClientError } from './errors.ts';
 import { type ClientOptions, type Settings, settingsOf } from './options.ts';
+
+const seen = new SeenSignatures(1_024);
+/** A head that has not moved is verified once. So is a certificate that many clients of one process receive. */
+const remembering: Crypto = { ...native, verify: (...signed) => verifyOnce(native, seen, ...signed) };
 
 export interface ReplicaAddress {
   /** As in the genesis document, or in a later epoch. */
@@ -56,7 +61,7 @@ export interface ConnectRequest {
  * epoch-fork.
  */
 export async function connect(request: ConnectRequest): Promise<Client> {
-  const { replicas, sources = [], key, crypto = native, options = {} } = request;
+  const { replicas, sources = [], key, crypto = remembering, options = {} } = request;
   const genesis = accepting(
     request.genesis instanceof Uint8Array ? readGenesis(crypto, request.genesis) : request.genesis,
     request.recoveries,

@@ -121,7 +121,7 @@ export class Link {
   #suspectedUntil = Number.NEGATIVE_INFINITY;
   #claim: Head | null = null;
   #askedAt: number | null = null;
-  #nextQuestionAt = 0;
+  #lastAskedAt = Number.NEGATIVE_INFINITY;
   #roundTripMs: number | null = null;
   #lastCode: string | null = null;
 
@@ -258,19 +258,19 @@ export class Link {
   queryHead(now: number): void {
     if (!this.open || this.#askedAt !== null) return;
     this.#askedAt = now;
-    this.#nextQuestionAt = now + this.#options.settings.headIntervalMs;
+    this.#lastAskedAt = now;
     this.send({ kind: 'query-head' });
   }
 
   /** Called every few milliseconds: heads are compared all the time, and a silent connection is ended. */
-  tick(now: number): void {
+  tick(now: number, headIntervalMs = this.#options.settings.headIntervalMs): void {
     if (this.#unprovedSince !== null && now - this.#unprovedSince > rekeyMsMax) return this.end('rekey-missing');
     if (!this.open) return;
     if (this.#askedAt !== null && now - this.#askedAt > this.#options.settings.silenceMsMax) {
       this.end('silent');
       return;
     }
-    if (now >= this.#nextQuestionAt) this.queryHead(now);
+    if (now >= this.#lastAskedAt + headIntervalMs) this.queryHead(now);
   }
 
   #dial(): void {
@@ -422,7 +422,7 @@ export class Link {
     this.#rekeys = 0;
     this.#claim = null;
     this.#askedAt = null;
-    this.#nextQuestionAt = 0;
+    this.#lastAskedAt = Number.NEGATIVE_INFINITY;
     socket?.close();
   }
 

@@ -13,7 +13,7 @@ export interface ClientOptions {
   readonly reconnectMsMax?: number;
   /** How long a replica that lied or withheld is used last. Default 60,000. */
   readonly suspicionMs?: number;
-  /** Between two questions for a replica's head. Default 1,000. */
+  /** Between two questions for a replica's head; eight times as long while receipts come. Default 1,000. */
   readonly headIntervalMs?: number;
   /** A connection on which a question for the head stays unanswered for so long is ended. Default 10,000. */
   readonly silenceMsMax?: number;

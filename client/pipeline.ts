@@ -48,6 +48,8 @@ export interface PipelineWorld {
 
 export class Pipeline {
   readonly queue: SubmitQueue;
+  /** When the last valid receipt came. */
+  receiptAt = Number.NEGATIVE_INFINITY;
   readonly #world: PipelineWorld;
   /** By digest, in the order of their sequences; at most bundlesInFlightMax. */
   readonly #flight = new Map<string, InFlight>();
@@ -365,6 +367,7 @@ export class Pipeline {
       }
       this.#settle(bundle);
       const now = performance.now();
+      this.receiptAt = now;
       this.#latency.add(now - bundle.sentAt);
       this.#progress(now);
       this.#window = Math.min(this.#window + 1, this.#world.settings.bundlesInFlightMax);
