@@ -12,11 +12,11 @@ export interface Prices {
   readonly frame: number;
   /** To admit a key that was never seen. */
   readonly key: number;
-  /** For one replica: to check, pool and order a bundle, and to keep the session that it opens. */
+  /** For one replica: to check, pool and order a bundle, perhaps in a block of its own, and to keep its new session. */
   readonly session: number;
   /** To look something up in the log. */
   readonly lookup: number;
-  /** The WebSocket upgrade, two checks and two signatures. */
+  /** The socket from its start to its end, the WebSocket upgrade, a new key, two checks and two signatures. */
   readonly handshake: number;
   readonly tls: number;
   /** To decode one transaction and hash it into a tree. */
@@ -42,9 +42,9 @@ export function calibrate(): Prices {
   return {
     frame: 1.5 * check,
     key: 2 * check,
-    session: 8 * check,
+    session: 32 * check,
     lookup: 2 * check,
-    handshake: 12 * check,
+    handshake: 30 * check,
     tls: 20 * check,
     transaction: (2 * hashes) / HASHES,
     byte: microsOf(() => native.sha256(bytes)) / bytes.length,

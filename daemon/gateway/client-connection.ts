@@ -72,6 +72,7 @@ const LEFT_BEHIND_MS = 5_000;
 const BUNDLE_COST_MIN = POOL_LIMITS.poolCostMax / POOL_LIMITS.poolBundlesMax;
 /** The handshake has paid for so many sessions. */
 const SESSIONS_FREE = 1;
+const POLL_MS_MIN = 900;
 /** A transaction costs two hashes however small it is. Below this size its bytes do not pay for them. */
 const TRANSACTION_BYTES_USUAL = 8;
 const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costOf(bundle));
@@ -97,6 +98,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   #queries: Promise<void> = Promise.resolve();
   #queriesOpen = 0;
   #sessions = 0;
+  #polledAt = Number.NEGATIVE_INFINITY;
 
   constructor(socket: ClientSocket, door: DoorParts) {
     this.#socket = socket;
@@ -181,7 +183,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     const { crypto, genesis } = this.#door.replica;
     if (!crypto.verify(frame.sender, frameSigningBytes(genesis.chainId, frame.kind, frame.payload), frame.signature))
       return this.#end('frame-signature');
-    this.account.surcharge(prices.frame);
+    if (message.kind !== 'query-head' || !this.#isPoll()) this.account.surcharge(prices.frame);
     switch (message.kind) {
       case 'follow':
         return this.#follow(message);
@@ -203,6 +205,13 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
         // isClientKind leaves only the seven above; the types of the wire cannot say it.
         return this.#end('kind-not-for-replicas');
     }
+  }
+
+  /** Every client asks for the head now and then. Returns true if this question keeps that pace. */
+  #isPoll(): boolean {
+    const before = this.#polledAt;
+    this.#polledAt = this.#door.now();
+    return this.#polledAt - before >= POLL_MS_MIN;
   }
 
   #submit(frame: Frame): void {
