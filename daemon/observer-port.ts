@@ -121,6 +121,7 @@ export class ObserverPort implements ReplicaPort {
       pace: null,
       stalls: { ms: 0, msMax: 0, loop: null, disk: null, loopMs: 0, diskMs: 0 },
       proven: [],
+      disks: { low: [], lowMax: 0 },
       peers: [],
     };
   }

@@ -268,6 +268,8 @@ export interface Explanation {
   readonly stalls: StallsView;
   /** [WHY-9] Members that have signed two statements which contradict each other, by rising id. The proof is in this replica's hands. */
   readonly proven: readonly ReplicaId[];
+  /** [DISK-2] Members whose disks are low, by rising id. With more than `lowMax`, only control transactions are ordered. */
+  readonly disks: { readonly low: readonly ReplicaId[]; readonly lowMax: number };
   /** All other replicas, by rising id. */
   readonly peers: readonly PeerView[];
 }

@@ -6,6 +6,7 @@ import t from 'tap';
 import { compareBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { BlockBudget, DiskWatch } from '../daemon/budget/disk.ts';
+import { actionWords, headline, speechOf } from '../daemon/why/words.ts';
 import type { SignedBundle } from '../protocol/bundle.ts';
 import { Ledger } from '../protocol/ledger.ts';
 import { protocols } from '../protocol/modes.ts';
@@ -27,6 +28,7 @@ import { keys, seal, unseal } from '../storage/layout.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { begin, boundsOf, clientOf, everywhere, orders, started, text } from './cluster-world.ts';
+import { codesOf, network, own } from './why-cluster.ts';
 
 t.setTimeout(0);
 
@@ -134,6 +136,31 @@ t.test('DISK-2: while f+1 disks are low, only operators are served', async (t) =
     disk(0, true);
     t.equal(started(cluster).length, views);
     t.ok(isOrdered(changeOf(cluster)), `${protocol}: a change of the epoch`);
+  }
+});
+
+t.test('WHY-11: one low disk is a warning, and f+1 are why nothing is ordered', async (t) => {
+  for (const protocol of protocols) {
+    const { cluster } = begin({ protocol });
+    const after = (id: number, isLow: boolean) => {
+      cluster.nodes[id]!.input({ type: 'disk', isLow });
+      cluster.run(2 * boundsOf(cluster).T);
+      const { state, codes, action } = network(cluster);
+      for (const each of cluster.live()) t.same(codesOf(own(cluster, each).causes), codes);
+      return [state, codes, action?.count];
+    };
+    const words = () => {
+      const [diagnosis, explanation] = [own(cluster, 0), cluster.nodes[0]!.core!.explain()];
+      const speech = speechOf(explanation, ['a', 'b', 'c', 'd']);
+      return `${headline(diagnosis, explanation, speech)}. ${actionWords(diagnosis.action!, speech)}`;
+    };
+    t.same(after(2, true), ['idle', ['disk-low 2'], 1], protocol);
+    t.match(words(), /^degraded: the disk of c is nearly full.* free some space on c:/);
+    t.same(after(1, true), ['stopped', ['disk-low 1,2'], 1]);
+    t.match(words(), /^nothing is ordered: the disks of b and c are nearly full, so .* free some space on b or c:/);
+    t.ok(own(cluster, 0).ready, 'reads and operators are still served');
+    after(1, false);
+    t.same(after(2, false), ['idle', [], undefined]);
   }
 });
 

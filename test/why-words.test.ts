@@ -299,6 +299,10 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'proven-faulty', who: ids(0), since: null },
     'north is proven faulty: the proof is two signed statements that contradict each other (`synod evidence`)',
   ],
+  [
+    { code: 'disk-low', who: ids(1), since: null, lowMax: 1 },
+    'the disk of south is nearly full; with 2 such disks, submissions are refused',
+  ],
   [{ code: 'door-silent', who: ids(1), since: null }, 'the HTTP door of south does not answer, and the peers hear it'],
   [
     { code: 'cut-off', who: ids(0), since: ago(9_000), have: 3, need: 3, of: 4 },
@@ -331,6 +335,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     behind: 'look',
     'block-missing': 'look',
     'disk-slow': 'disk',
+    'disk-low': 'free',
     'clock-off': 'clock',
     'proposal-misdated': 'wait',
     'votes-missing': 'look',

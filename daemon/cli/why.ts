@@ -115,6 +115,7 @@ const explanationSchema = z.object({
     })
     .nullable(),
   proven: ids,
+  disks: z.object({ low: ids, lowMax: count }),
   stalls: z.object({ ms: count, msMax: count, loop: stall, disk: stall, loopMs: count, diskMs: count }),
   peers: z
     .array(
@@ -175,6 +176,7 @@ async function ask(door: Door, { chainId, members }: Doors, timeout: number): Pr
     explanation.primary,
     explanation.self,
     ...explanation.proven,
+    ...explanation.disks.low,
     ...explanation.peers.map((peer) => peer.replica),
   ];
   if (!isSound || inRange.some((each) => each >= chain.members.length)) return failed('not-synod');

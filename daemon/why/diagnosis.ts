@@ -56,6 +56,8 @@ export type ReplicaCause =
   | (About<'block-missing'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
   /** Its own vote is not said, for it is not durable yet; who: itself. */
   | (About<'disk-slow'> & { readonly height: Height; readonly view: View; readonly what: Wait['what'] | 'write' })
+  /** These members say that their disks are nearly full. Up to `lowMax` of them are only a warning. */
+  | (About<'disk-low'> & { readonly lowMax: number })
   /** [WHY-6] Its wall clock is so far ahead of the others'; negative: behind them. Who: itself. Blocks are dated by the others' meanwhile (BLK-9). */
   | (About<'clock-off'> & { readonly offMs: number })
   /** The next block is so far ahead of the clocks that nobody votes for it; negative: behind them. Who: the primary. */
@@ -125,7 +127,7 @@ interface Behind {
 
 /** The smallest thing that helps. Any `count` of `who`; `wait`: it mends itself. */
 export interface Action {
-  readonly code: 'start' | 'connect' | 'look' | 'disk' | 'clock' | 'submit' | 'replace' | 'wait';
+  readonly code: 'start' | 'connect' | 'look' | 'disk' | 'free' | 'clock' | 'submit' | 'replace' | 'wait';
   readonly who: readonly ReplicaId[];
   readonly count: number;
 }
@@ -246,7 +248,17 @@ function causesOf(report: Report): ReplicaCause[] {
   const gone = away.filter((id) => !causes.some((cause) => isNamed(cause, id)));
   if (gone.length > 0)
     causes.push({ code: 'member-away', who: gone, since: lastHeard(explanation, gone), ...counted(explanation, away) });
-  return causes;
+  return withLowDisks(explanation, causes);
+}
+
+/** [WHY-11] True if so many disks are low that only control transactions are ordered. */
+export const isDiskStop = (cause: Cause): boolean => cause.code === 'disk-low' && cause.who.length > cause.lowMax;
+
+/** Adds low disks as the last cause. If they stop the chain, they stand first, since even a quarantine ends only with new blocks. */
+function withLowDisks({ disks: { low, lowMax } }: Explanation, causes: ReplicaCause[]): ReplicaCause[] {
+  if (low.length === 0) return causes;
+  const cause: ReplicaCause = { code: 'disk-low', who: low, since: null, lowMax };
+  return isDiskStop(cause) ? [cause, ...causes.filter(({ code }) => code !== 'proposal-missing')] : [...causes, cause];
 }
 
 /** [WHY-9] More than f votes for another block: one of them is honest, and votes for what the primary has signed. */
@@ -459,6 +471,8 @@ export function actionFor(cause: Cause): Action | null {
       return { code: 'start', who, count: who.length };
     case 'disk-slow':
       return { code: 'disk', who, count: who.length };
+    case 'disk-low':
+      return { code: 'free', who, count: who.length - (isDiskStop(cause) ? cause.lowMax : 0) };
     case 'stalled':
       return { code: cause.what === 'disk' ? 'disk' : 'look', who, count: who.length };
     case 'clock-off':

@@ -5,7 +5,16 @@ import type { Explanation } from '../../protocol/core.ts';
 import type { Millis, ReplicaId } from '../../protocol/types.ts';
 import { asReplicaId, plus } from '../../protocol/types.ts';
 import type { Action, Cause, CauseCode, Diagnosis, ReplicaCause, ReplicaState, Report } from './diagnosis.ts';
-import { actionFor, actionOf, answers, diagnose, earliestOf, isBetweenViews, latestOf } from './diagnosis.ts';
+import {
+  actionFor,
+  actionOf,
+  answers,
+  diagnose,
+  earliestOf,
+  isBetweenViews,
+  isDiskStop,
+  latestOf,
+} from './diagnosis.ts';
 import { countsVotes, type Margin, marginFor } from './margin.ts';
 import type { Speech } from './words.ts';
 
@@ -62,13 +71,15 @@ export function diagnoseNetwork({
   const own = ownCauses(witnesses, network);
   // [REC-1] [CHP-2] Before anything else: more than f without a vote stop a network, although all of them answer; and so does the lack of a working set.
   const first = own.filter(({ cause }) => firstCodes.includes(cause.code));
-  const others = own.filter((each) => !first.includes(each));
+  const disks = own.filter(({ cause }) => cause.code === 'disk-low');
+  const isFull = disks.some(({ cause }) => isDiskStop(cause)); // WHY-11
+  const others = own.filter((each) => !first.includes(each) && !disks.includes(each));
   const set = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
   const links = network.causes.flatMap((cause) => lessAway(cause, set)).map((cause) => ({ cause, by: [] }));
-  const causes = [...first, ...links, ...others];
+  const causes = isFull ? [...disks, ...first, ...links, ...others] : [...first, ...links, ...others, ...disks];
   const main = witnesses.filter(({ replica }) => network.inQuorum.has(replica));
   return {
-    state: network.stopped || set.length > 0 ? 'stopped' : stateOf(main, quorum),
+    state: network.stopped || isFull || set.length > 0 ? 'stopped' : stateOf(main, quorum),
     causes,
     action: actionOf(causes.map(({ cause }) => cause)),
     margin: marginFor(
@@ -259,7 +270,7 @@ function ownCauses(witnesses: readonly Witness[], links: Links): { cause: Cause;
       if (isElection(cause) && isFollowing(cause, witness, witnesses, links)) continue;
       const isOwn = selfCodes.includes(cause.code);
       if (!isOwn && (stopped || out.has(witness.replica))) continue;
-      const isWhole = isOwn || cause.code === 'working-set'; // one of it is enough, and it may be down
+      const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set'; // these count members that are down or cut off, too
       // [WHY-8] Named only if most of the others say so: one alone may have missed its votes.
       const isHeard = (id: ReplicaId) => cause.code === 'not-voting' && isVoting(id, witnesses, links);
       const who = isWhole
@@ -301,6 +312,7 @@ const unitedCodes: readonly CauseCode[] = [
   ...selfCodes.filter((code) => code !== 'quarantine'),
   'not-voting',
   'proven-faulty',
+  'disk-low',
 ];
 
 /** Equal for causes that differ only in when they were noticed, or in whom they name if members are united. */

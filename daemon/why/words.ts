@@ -6,7 +6,7 @@ import type { Millis, ReplicaId } from '../../protocol/types.ts';
 import { asReplicaId } from '../../protocol/types.ts';
 import { printable } from '../transport/log.ts';
 import type { Action, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
-import { waitBetweenViews } from './diagnosis.ts';
+import { isDiskStop, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
 
 /** What the sentences are made with. */
@@ -44,6 +44,7 @@ export function headline(diagnosis: Diagnosis, explanation: Explanation, speech:
   const { state, causes, margin } = diagnosis;
   const first = causes[0];
   const isAtWork = state === 'idle' || state === 'ordering';
+  if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${causeWords(first, speech)}`;
   if (first !== undefined)
     return isAtWork && goesOn(first)
       ? `degraded: ${causeWords(first, speech)}; ${mayFailWords(margin)}`
@@ -68,6 +69,7 @@ const degradedCodes: readonly Cause['code'][] = [
   'clock-off',
   'stalled',
   'disk-slow',
+  'disk-low',
   'draining',
 ];
 
@@ -147,6 +149,12 @@ export function causeWords(cause: Cause, speech: Speech): string {
       return cause.who.length === 1
         ? `the disk of ${who()} is slow: its ${own(cause)} is not durable${lasting}`
         : `the disks of ${who()} are slow: their votes are not durable${lasting}`;
+    case 'disk-low': {
+      const disks = cause.who.length === 1 ? `the disk of ${who()} is` : `the disks of ${who()} are`;
+      return isDiskStop(cause)
+        ? `${disks} nearly full, so all but control transactions are refused`
+        : `${disks} nearly full; with ${cause.lowMax + 1} such disks, submissions are refused`;
+    }
     case 'clock-off': {
       const blocks = 'blocks are dated by the others';
       return cause.who.length === 1
@@ -255,6 +263,8 @@ export function actionWords({ code, who, count }: Action, speech: Speech): strin
       return `look at the log of ${anyOf}`;
     case 'disk':
       return `look at the disk of ${all}: a vote leaves only when it is durable`;
+    case 'free':
+      return `free some space on ${anyOf}: enlarge the volume, delete other files, or lower \`retainMiB\``;
     case 'clock':
       return `set the clock of ${all} (NTP)`;
     case 'replace':

@@ -3,6 +3,7 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { BundleExplanation, Candidate, Explanation, HeightExplanation, Wait } from '../core.ts';
+import { explainDisks } from '../disk-low.ts';
 import { findTransaction } from '../search.ts';
 import { explainStalls } from '../stalls.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../types.ts';
@@ -52,6 +53,7 @@ export function explainOf(s: CrashState, { ballot, primary, active, elections, w
     clock: explainClock(s, s.ledger.head.header.time),
     pace: null,
     stalls: explainStalls(s.stalls, s.parameters.viewTimeoutMs),
+    disks: explainDisks(s),
     proven: [],
     peers: [...s.peers]
       .sort(([a], [b]) => a - b)

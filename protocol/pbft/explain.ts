@@ -3,6 +3,7 @@
 
 import { PROPOSED_INTERVALS } from '../bounds.ts';
 import type { CatchUpView, ClockView, Explanation, PaceView, Wait } from '../core.ts';
+import { explainDisks } from '../disk-low.ts';
 import { explainStalls } from '../stalls.ts';
 import type { Height, Millis, ReplicaId } from '../types.ts';
 import { asHeight, asView, plus } from '../types.ts';
@@ -41,6 +42,7 @@ export function explain(s: State): Explanation {
     clock: clockOf(s),
     pace: paceOf(s),
     stalls: explainStalls(s.stalls, s.parameters.viewTimeoutMs),
+    disks: explainDisks(s),
     proven: [...s.accused].sort((a, b) => a - b),
     peers: [...s.peers]
       .sort(([a], [b]) => a - b)
