@@ -7,6 +7,10 @@ import type { Sha256 } from './provider.ts';
 
 /** What the node above two neighbours hashes: its prefix and both of them. */
 const PAIR_BYTES = 1 + 2 * HASH_BYTES;
+const STEP_NODES = 256;
+
+/** Work that its caller may interrupt. Each step yields its cost, counted in hashes of a few bytes. */
+export type Steps<Result> = Generator<number, Result, void>;
 
 interface Level {
   readonly size: number;
@@ -17,21 +21,30 @@ interface Level {
 export class MerkleTree {
   readonly #sha256: Sha256;
   /** From the leaves to the root; the last level has one node. */
-  readonly #levels: readonly Level[];
+  readonly #levels: Level[] = [];
 
   constructor(sha256: Sha256, leafHashes: readonly Bytes[]) {
     this.#sha256 = sha256;
-    let level = emptyLevel(leafHashes.length);
-    for (const [i, hash] of leafHashes.entries()) {
-      if (hash.length !== HASH_BYTES) throw new RangeError('MerkleTree: not a hash');
-      level.pairs.set(hash, placeOf(i));
-    }
-    const levels = [level];
+    Array.from(this.#build(leafHashes));
+  }
+
+  /** Builds the same tree in short steps. */
+  static *inSteps(sha256: Sha256, leafHashes: readonly Bytes[]): Steps<MerkleTree> {
+    const tree = new MerkleTree(sha256, []);
+    tree.#levels.pop();
+    yield* tree.#build(leafHashes);
+    return tree;
+  }
+
+  *#build(leafHashes: readonly Bytes[]): Steps<void> {
+    let level = leafLevel(leafHashes);
+    this.#levels.push(level);
     while (level.size > 1) {
-      level = parents(sha256, level);
-      levels.push(level);
+      const above = emptyLevel(Math.ceil(level.size / 2));
+      for (let from = 0; from < above.size; from += STEP_NODES) yield fillParents(this.#sha256, level, above, from);
+      this.#levels.push(above);
+      level = above;
     }
-    this.#levels = levels;
   }
 
   get size(): number {
@@ -96,12 +109,22 @@ function nodeOf({ pairs }: Level, index: number): Bytes {
   return pairs.slice(at, at + HASH_BYTES);
 }
 
-function parents(sha256: Sha256, { size, pairs }: Level): Level {
-  const above = emptyLevel(Math.ceil(size / 2));
-  for (let i = 0; i < Math.floor(size / 2); i++)
-    above.pairs.set(sha256(pairs.subarray(i * PAIR_BYTES, (i + 1) * PAIR_BYTES)), placeOf(i));
-  // A last lonely node is lifted as it is.
-  const at = placeOf(size - 1);
-  if (size % 2 === 1) above.pairs.set(pairs.subarray(at, at + HASH_BYTES), placeOf(above.size - 1));
-  return above;
+function leafLevel(leafHashes: readonly Bytes[]): Level {
+  const level = emptyLevel(leafHashes.length);
+  for (const [i, hash] of leafHashes.entries()) {
+    if (hash.length !== HASH_BYTES) throw new RangeError('MerkleTree: not a hash');
+    level.pairs.set(hash, placeOf(i));
+  }
+  return level;
+}
+
+/** Fills one step's nodes of the level above, and returns their number. */
+function fillParents(sha256: Sha256, { size, pairs }: Level, above: Level, from: number): number {
+  const to = Math.min(above.size, from + STEP_NODES);
+  for (let i = from; i < to; i++) {
+    const pair = pairs.subarray(i * PAIR_BYTES, (i + 1) * PAIR_BYTES);
+    // A last lonely node is lifted as it is.
+    above.pairs.set(2 * i + 1 < size ? sha256(pair) : pair.subarray(1, 1 + HASH_BYTES), placeOf(i));
+  }
+  return to - from;
 }

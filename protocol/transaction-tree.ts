@@ -1,7 +1,8 @@
 // What a header says of its body, and the tree under its transaction root. Whoever proposes a block makes the tree for the root, and the block's
 // receipts soon after.
 
-import { MerkleTree } from '../crypto/tree.ts';
+import type { Bytes } from '../crypto/bytes.ts';
+import { MerkleTree, type Steps } from '../crypto/tree.ts';
 import type { BodyMarks, Sha256 } from './block.ts';
 import { bodyHash } from './block.ts';
 import type { SignedBundle } from './bundle.ts';
@@ -22,6 +23,23 @@ export function transactionTree(sha256: Sha256, bundles: readonly SignedBundle[]
   }
   return tree;
 }
+
+/** Builds the tree in short steps, so that `transactionTree` finds it ready. */
+export function* prepareTransactionTree(sha256: Sha256, bundles: readonly SignedBundle[]): Steps<void> {
+  const leaves: Bytes[] = [];
+  for (const bundle of bundles) {
+    leaves.push(...bundle.leaves);
+    yield stepCostOf(bundle);
+  }
+  trees.set(bundles, yield* MerkleTree.inSteps(sha256, leaves));
+}
+
+/** So many bytes take about as long to hash as one more call does. */
+const BYTES_PER_HASH = 256;
+
+/** Returns the cost of one pass over a bundle, as a step yields it. */
+export const stepCostOf = ({ transactions, payload }: SignedBundle): number =>
+  transactions.length + payload.length / BYTES_PER_HASH;
 
 export function bodyMarks(sha256: Sha256, bundles: readonly SignedBundle[]): BodyMarks {
   const tree = transactionTree(sha256, bundles);

@@ -1,13 +1,15 @@
 // The log as the doors read it: blocks for streams, and blocks with what proves them. A log that contradicts itself throws, as the
 // store does; that is for the replica to end by, never for a client to cause.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import type { Block } from '../../protocol/block.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Steps } from '../../crypto/tree.ts';
+import { type Block, blockHash, decodeHeader } from '../../protocol/block.ts';
+import type { SignedBundle } from '../../protocol/bundle.ts';
 import type { Certificate } from '../../protocol/certificate.ts';
 import {
   type BundleBytes,
+  decodeBundle,
   decodeCertificate,
-  decodeStoredBlock,
   isRefusal,
   LINKS_MAX,
   type WireContext,
@@ -15,6 +17,7 @@ import {
 import type { FollowedBlock } from '../../protocol/door.ts';
 import { storedParameters } from '../../protocol/genesis.ts';
 import type { StoredBlock } from '../../protocol/log.ts';
+import { bodyMarks, prepareTransactionTree, stepCostOf } from '../../protocol/transaction-tree.ts';
 import { asHeight, type Hash, type Height } from '../../protocol/types.ts';
 import type { EpochChain } from '../../protocol/verify.ts';
 import { Cursor } from '../../protocol/wire/cursor.ts';
@@ -26,6 +29,8 @@ import type { RangeWanted } from './recent-blocks.ts';
 
 /** More than LINKS_MAX headers with the largest certificates. */
 const linksBytesMax = 1 << 20;
+/** A turn ends after so many hashes: one or two milliseconds. */
+const turnCostMax = 1024;
 
 export class LogReader {
   readonly #log: LogStore;
@@ -70,8 +75,7 @@ export class LogReader {
     const stored = blocks[0];
     const certificate = certificateOf((proof.at(-1) ?? stored)?.certificate ?? null);
     if (stored === undefined || certificate === null) return undefined;
-    await ownTurn();
-    return { block: this.#block(stored), links: proof.map(({ header }) => header), certificate };
+    return { block: await inTurns(this.#block(stored)), links: proof.map(({ header }) => header), certificate };
   }
 
   /** Blocks for a stream, from `from` on; empty where that is not here. */
@@ -95,11 +99,39 @@ export class LogReader {
     return links.slice(0, end + 1);
   }
 
-  #block(stored: StoredBlock): Block {
-    const block = decodeStoredBlock(stored.bytes, this.#wire);
-    if (isRefusal(block))
-      throw new Error(`log: block ${stored.height} is not what was written: ${block.refused} ${block.field}`);
-    return block;
+  /** Decodes a block, and checks its body against its header. The tree of that check serves the receipts, too. */
+  *#block(stored: StoredBlock): Steps<Block> {
+    const { sha256 } = this.#wire;
+    const damaged = (what: string) => new Error(`log: block ${stored.height} is not what was written: ${what}`);
+    const headerBytes = new Uint8Array(stored.bytes.header);
+    const header = decodeHeader(headerBytes);
+    if (header === undefined) throw damaged('header');
+    const bundles: SignedBundle[] = [];
+    for (const item of splitBody(stored)) {
+      const bundle = decodeBundle(item, this.#wire);
+      if (isRefusal(bundle)) throw damaged(`${bundle.refused} ${bundle.field}`);
+      bundles.push(bundle);
+      yield stepCostOf(bundle);
+    }
+    yield* prepareTransactionTree(sha256, bundles);
+    const marks = bodyMarks(sha256, bundles);
+    for (const hash of ['bodyHash', 'transactionRoot'] as const)
+      if (!equalBytes(marks[hash], header[hash])) throw damaged(hash);
+    for (const count of ['bundleCount', 'transactionCount', 'payloadBytes'] as const)
+      if (marks[count] !== header[count]) throw damaged(count);
+    return { header, headerBytes, hash: blockHash(sha256, headerBytes), bundles };
+  }
+}
+
+/** [BUD-4] Runs the steps in short turns of the event loop, so that votes are read in between. */
+async function inTurns<Result>(steps: Steps<Result>): Promise<Result> {
+  for (;;) {
+    await ownTurn();
+    for (let cost = 0; cost < turnCostMax; ) {
+      const step = steps.next();
+      if (step.done) return step.value;
+      cost += step.value;
+    }
   }
 }
 
