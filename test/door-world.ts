@@ -393,6 +393,8 @@ export interface World {
 }
 
 interface WorldOptions {
+  /** The clock of the gateway and its budget. */
+  readonly now?: () => number;
   /** What the gateway knows of them. */
   readonly epochs?: GatewayOptions['epochs'];
   readonly gateway?: Partial<GatewayLimits>;
@@ -420,6 +422,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     meter: metrics,
     publicKey: () => self.publicKey,
     signStatement,
+    ...(options.now && { now: options.now }),
     ...(options.gateway && { limits: options.gateway }),
     ...(options.epochs && { epochs: options.epochs }),
   });

@@ -1,8 +1,10 @@
 // The HTTP door (daemon/http/) over real sockets, in front of a replica that decides what the test says. Adversary's book A14, A25, A26.
 
+import { request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import t from 'tap';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
+import { Account } from '../daemon/budget/budget.ts';
 import { receiptsFit } from '../daemon/http/forms.ts';
 import { problemCodes } from '../daemon/http/problem.ts';
 import openapi from '../daemon/openapi.json' with { type: 'json' };
@@ -688,6 +690,70 @@ t.test('HTTP: methods, malformed requests, slow ones, and floods (A25)', async (
   await rawHttp(http.port, `${head}content-length: 100\r\n\r\n{`, (socket) => socket.destroy());
   t.equal((await ask(`${url}/healthz`)).status, 200);
   t.equal(replica.submitted.length, 1);
+});
+
+const [flooder, neighbour] = ['127.0.0.1', '127.0.0.2'];
+const twoAddresses = { skip: process.platform === 'darwin' && 'macOS has one loopback address' };
+
+function postFrom(host: string, port: number, body: string | Uint8Array, query = 'wait=accepted') {
+  const headers = typeof body === 'string' ? jsonType : typed('application/octet-stream');
+  const path = `/v1/transactions?timeout=60000&${query}`;
+  return new Promise<number | undefined>((resolve, reject) =>
+    request({ host: '127.0.0.1', localAddress: host, port, path, headers, method: 'POST', agent: false }, (answer) =>
+      resolve(answer.resume().statusCode),
+    )
+      .on('error', reject)
+      .end(body),
+  );
+}
+
+t.test('BUD-6 HTTP: submissions are charged, and only the address that owes waits', twoAddresses, async (t) => {
+  let now = 0;
+  const { http, gateway, replica } = await world(t, { now: () => now });
+  const charges = t.capture(Account.prototype, 'charge', Account.prototype.charge);
+  const priceOf = async (body: string, query?: string) => {
+    await postFrom(flooder, http.port, body, query);
+    now += 1e6;
+    return charges().reduce((sum, { args }) => sum + Number(args[0]), 0);
+  };
+  const large = hex('x'.repeat(50_000));
+  const [small, valid] = [await priceOf(hex('x')), await priceOf(large)];
+  t.ok(small > 0 && valid > small);
+  t.ok((await priceOf(`${large}}`)) > 2 * valid, 'malformed');
+  t.ok((await priceOf(hex('x'), 'unknown=1')) > small, 'refused unread');
+
+  const account = gateway.budget.ofAddress(flooder, 'http');
+  account.charge(1e6);
+  const held = [postFrom(flooder, http.port, hex('late')), postFrom(flooder, http.port, '', 'unknown=1')];
+  await replica.waits.until('both wait', () => account.waiting === 2 || undefined);
+  t.equal(await postFrom(neighbour, http.port, hex('other')), 202);
+  t.same([replica.submitted.length, account.waiting], [3, 2]);
+  now += 1e6;
+  t.same(await Promise.all(held), [202, 400]);
+});
+
+t.test('BUD-7 HTTP: a flooding address leaves room for another', twoAddresses, async (t) => {
+  for (const [room, limits, count, bytes] of [
+    ['requests', { requestsMax: 16 }, 17, 1],
+    ['queue', {}, 140, 128 << 10],
+  ] as const) {
+    let now = 0;
+    const { http, replica } = await world(t, { http: limits, now: () => (now += 1e3) });
+    const send = (from: string) => postFrom(from, http.port, new Uint8Array(bytes), 'receipts=none');
+    const charges = t.capture(Account.prototype, 'charge', Account.prototype.charge);
+    const flood = Array.from({ length: count }, () => send(flooder));
+    t.equal(await Promise.race(flood), 503, room);
+    t.equal(await send(flooder), 503);
+    charges();
+    const other = send(neighbour);
+    await replica.waits.until('its turn', () => charges().length > 0 || undefined);
+    // Only a request that has found room can get the verdict of the pool.
+    replica.verdict = () => 'client-quota';
+    for (const { digest } of replica.submitted) replica.admit(digest, 'client-quota');
+    t.equal(await other, 429);
+    await Promise.all(flood);
+    t.equal(await send(flooder), 429, 'the room came back');
+  }
 });
 
 t.test('HTTP: without a key of its own the door only reads; answers that nobody takes are bounded', async (t) => {

@@ -2,16 +2,19 @@
 
 /** [BUD-5] An address may hold as much as is still free. So one address gets half of the room, three get a quarter each, and a newcomer finds some. */
 export class PoolShares {
-  /** By address, in the pool's bytes of memory. */
+  /** By address, in the unit of the room. */
   readonly #held = new Map<string, number>();
+  readonly #factor: number;
   #free: number;
 
-  constructor(room: number) {
+  /** With a factor, an address may hold so many times what is free. */
+  constructor(room: number, factor = 1) {
+    this.#factor = factor;
     this.#free = room;
   }
 
   hasRoom(address: string): boolean {
-    return (this.#held.get(address) ?? 0) < this.#free;
+    return (this.#held.get(address) ?? 0) < this.#factor * this.#free;
   }
 
   /** A negative cost gives room back. */

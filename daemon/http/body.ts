@@ -2,33 +2,16 @@
 
 import type { IncomingMessage } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { PoolShares } from '../gateway/pool-shares.ts';
+import { type Exchange, isFault } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 
-/** The memory that all bodies under way may take. */
-export class BodyBudget {
-  readonly #bytesMax: number;
-  #taken = 0;
-
-  constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
-  }
-
-  take(bytes: number): boolean {
-    if (this.#taken + bytes > this.#bytesMax) return false;
-    this.#taken += bytes;
-    return true;
-  }
-
-  give(bytes: number): void {
-    this.#taken -= bytes;
-  }
-}
-
-/** The whole body, or why not. Never rejects; null: the client went away. */
-export async function readBody(
-  request: IncomingMessage,
-  { bytesMax, budget }: { readonly bytesMax: number; readonly budget: BodyBudget },
-): Promise<Bytes | Problem | null> {
+/** Reads the whole body and passes it to `use`, or says why not. The memory counts for the address until `use` has ended. */
+export async function withBody<Result>(
+  { request, address }: Exchange,
+  { bytesMax, memory }: { readonly bytesMax: number; readonly memory: PoolShares },
+  use: (body: Bytes) => Promise<Result>,
+): Promise<Result | Problem> {
   const tooLarge = problem('body-too-large', `a body has at most ${bytesMax} bytes`, { field: 'content-length' });
   const announced = request.headers['content-length'];
   // Node's parser has refused anything but digits, and a length beside chunks.
@@ -38,11 +21,14 @@ export async function readBody(
   if (encoding !== undefined && encoding !== 'identity')
     return problem('content-encoding-unsupported', 'bodies are taken as they are', { field: 'content-encoding' });
   const reserved = length ?? bytesMax;
-  if (!budget.take(reserved)) return problem('busy', 'too many uploads at once', { retryAfterSeconds: 1 });
+  if (!memory.hasRoom(address)) return problem('busy', 'too many uploads at once', { retryAfterSeconds: 1 });
+  memory.hold(address, reserved);
   try {
-    return await collect(request, reserved, tooLarge);
+    const body = await collect(request, reserved, tooLarge);
+    if (body === null) return problem('request-malformed', 'the body was cut off');
+    return isFault(body) ? body : await use(body);
   } finally {
-    budget.give(reserved);
+    memory.hold(address, -reserved);
   }
 }
 

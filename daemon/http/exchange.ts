@@ -19,6 +19,8 @@ export interface Exchange {
   /** Segments of the path where the route has a name in braces; not checked. */
   readonly path: ReadonlyMap<string, string>;
   readonly query: Query;
+  /** The client's address; for IPv6, its /64. */
+  readonly address: string;
   /** Of the client's address. */
   readonly account: Account;
   /** Resolves when the client has gone away. */
@@ -35,6 +37,20 @@ export interface Route {
 }
 
 export type Query = ReadonlyMap<string, string>;
+
+/** Runs a step as soon as the account may go on. The step charges the account before the next one is let through. */
+export function whenSolvent<Result>(account: Account, step: () => Result): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    const goOn = () => {
+      try {
+        resolve(step());
+      } catch (error) {
+        reject(error);
+      }
+    };
+    if (!account.defers(goOn)) goOn();
+  });
+}
 
 export function json(status: number, value: object, headers: Readonly<Record<string, string>> = {}): Reply {
   return { status, contentType: 'application/json', body: `${JSON.stringify(value)}\n`, headers };

@@ -7,16 +7,17 @@ import type { Duplex } from 'node:stream';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify.ts';
+import type { Account } from '../budget/budget.ts';
 import type { EvidenceSource } from '../evidence.ts';
 import type { Gateway } from '../gateway/gateway.ts';
+import { PoolShares } from '../gateway/pool-shares.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { addressGroup } from '../transport/admission.ts';
 import { RecentRefusals } from '../why/refused.ts';
-import { BodyBudget } from './body.ts';
 import { noEvidence } from './evidence.ts';
-import { type Exchange, isFault, parseQuery, problemReply, type Reply, type Route } from './exchange.ts';
+import { type Exchange, isFault, parseQuery, problemReply, type Reply, type Route, whenSolvent } from './exchange.ts';
 import { HostNames } from './host-names.ts';
-import { defaultHttpLimits, type HttpLimits } from './limits.ts';
+import { defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
 import { LoopHealth } from './loop-health.ts';
 import { type Problem, problem } from './problem.ts';
 import { Reads } from './reads.ts';
@@ -71,7 +72,8 @@ export class HttpDoor {
   readonly #connections = new Set<Duplex>();
   /** Those without a request, the one that has waited longest first. */
   readonly #idle = new Set<Duplex>();
-  #requests = 0;
+  /** Requests being answered, by address. */
+  readonly #requests: PoolShares;
   #answersBytes = 0;
   #draining = false;
   #closing: Promise<void> | null = null;
@@ -103,7 +105,7 @@ export class HttpDoor {
     this.#refusals = new RecentRefusals(replica);
     replica.subscribe({ ended: () => this.#submitter?.handOver() });
     const draining = () => this.#draining;
-    const budget = new BodyBudget(limits.bodiesBytesMax);
+    this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.routes = routesOf({
       replica,
       reads: new Reads({ replica, reader, desk, epochs }),
@@ -111,7 +113,7 @@ export class HttpDoor {
       transactions: new Transactions({
         submitter: this.#submitter,
         parameters: () => replica.genesis.parameters,
-        budget,
+        memory: new PoolShares(limits.bodiesBytesMax, SHARE_FACTOR),
         epochs,
       }),
       health: this.#health,
@@ -204,7 +206,8 @@ export class HttpDoor {
     this.#idle.delete(socket);
     const matched = matchRoute(this.routes, request.method ?? '', request.url ?? '');
     const name = 'route' in matched ? matched.route.path : 'none';
-    this.#requests += 1;
+    const address = addressGroup(socket.remoteAddress) ?? '';
+    const account = this.#options.gateway.budget.ofAddress(address, 'http');
     const gone = new Promise<void>((resolve) => response.once('close', resolve));
     response.once('close', () => {
       if (!socket.destroyed) this.#idle.add(socket);
@@ -213,7 +216,9 @@ export class HttpDoor {
     try {
       const answer =
         this.#names.refuse(request.headers) ??
-        ('route' in matched ? await this.#ask(matched.route, { request, gone, ...matched }) : matched.problem);
+        ('route' in matched
+          ? await this.#ask(matched.route, { request, gone, address, account, ...matched })
+          : matched.problem);
       reply = isFault(answer) ? problemReply(answer) : answer;
       if (!('route' in matched) && matched.allow !== null)
         reply = { ...reply, headers: { ...reply.headers, allow: matched.allow } };
@@ -222,7 +227,7 @@ export class HttpDoor {
       this.#options.onError?.(error, name);
       reply = problemReply(problem('internal', 'this replica could not answer'));
     }
-    this.#requests -= 1;
+    if (request.method === 'POST' && reply.status >= 400) await this.#payRefusal(socket, account);
     this.#send(request, response, reply);
     const { meter } = this.#options;
     meter.count('synod_http_requests_total', { route: name, status: String(response.statusCode) });
@@ -231,20 +236,31 @@ export class HttpDoor {
 
   async #ask(
     route: Route,
-    { search, ...rest }: Omit<Exchange, 'query' | 'account'> & { readonly search: string },
+    { search, ...rest }: Omit<Exchange, 'query'> & { readonly search: string },
   ): Promise<Reply | Problem> {
     // [DOOR-3] Probes are answered whatever else is going on.
     const isProbe = !route.path.startsWith('/v1/');
-    if ((this.#isFull || this.#requests > this.#limits.requestsMax) && !isProbe)
+    if ((this.#isFull || !this.#requests.hasRoom(rest.address)) && !isProbe)
       return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
     const query = parseQuery(search, route.query);
     if (isFault(query)) return query;
-    const account = this.#options.gateway.budget.ofAddress(
-      addressGroup(rest.request.socket.remoteAddress) ?? '',
-      'http',
-    );
-    const exchange = { ...rest, query, account };
-    return await (isProbe || route.method === 'POST' ? route.answer(exchange) : this.#read(route, exchange));
+    const exchange = { ...rest, query };
+    if (isProbe) return await route.answer(exchange);
+    this.#requests.hold(rest.address, 1);
+    try {
+      return await (route.method === 'POST' ? route.answer(exchange) : this.#read(route, exchange));
+    } finally {
+      this.#requests.hold(rest.address, -1);
+    }
+  }
+
+  /** [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one. */
+  async #payRefusal(socket: Socket, account: Account): Promise<void> {
+    // With more waiting steps than connections, the client sends without waiting for answers.
+    if (account.waiting > this.#server.maxConnections) socket.destroy();
+    if (socket.destroyed) return;
+    this.#idle.add(socket);
+    await whenSolvent(account, () => account.surcharge(account.prices.frame));
   }
 
   /** [BUD-2] Answers a question when its address can pay for it. */
@@ -252,10 +268,7 @@ export class HttpDoor {
     const { account } = exchange;
     if (account.waiting >= this.#limits.waitingPerAddressMax)
       return problem('busy', 'too many requests from this address', { retryAfterSeconds: 1 });
-    await new Promise<void>((resolve) => {
-      const pay = () => resolve(account.surcharge(account.prices.lookup));
-      if (!account.defers(pay)) pay();
-    });
+    await whenSolvent(account, () => account.surcharge(account.prices.lookup));
     const answer = await route.answer(exchange);
     if (!isFault(answer)) account.surcharge(4 * answer.body.length * account.prices.byte);
     return answer;

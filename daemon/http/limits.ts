@@ -27,6 +27,9 @@ export interface HttpLimits {
   readonly closeMsMax: number;
 }
 
+/** [BUD-7] An address may hold so many times what is still free. A load balancer is one address, and gets seven eighths. */
+export const SHARE_FACTOR = 7;
+
 export const defaultHttpLimits: HttpLimits = {
   connectionsMax: 512,
   probeConnectionsMax: 64,

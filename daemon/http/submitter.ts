@@ -13,13 +13,14 @@ import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/cod
 import { asHash, asHeight, type Hash, type Height } from '../../protocol/types.ts';
 import { isControl, isControlSound } from '../../protocol/verify.ts';
 import type { Delivered } from '../gateway/block-source.ts';
+import { PoolShares } from '../gateway/pool-shares.ts';
 import type { DeskCode, ReceiptDesk, Waiting } from '../gateway/receipt-desk.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { SHARE_FACTOR } from './limits.ts';
 import type { Submission } from './submission.ts';
 
 const sessionsMax = 8;
-/** Requests that wait for a place in a bundle. */
-const queuedJobsMax = 4096;
+/** Of the requests that wait for a place in a bundle. The limit on open requests bounds their number. */
 const queuedBytesMax = 16 << 20;
 /** How long a bundle may be ordered, in blocks. After it, it is refused for ever, and its transactions may be sent again. */
 const validBlocks = 3584;
@@ -62,6 +63,7 @@ export interface Job {
 
 interface OpenJob extends Job {
   placed: Placed | null;
+  readonly address: string;
   readonly bundleBytes: number;
   attempts: number;
   accept(outcome: Outcome<Placed>): void;
@@ -95,7 +97,7 @@ export class Submitter implements Waiting {
   readonly #sessions: Session[] = Array.from({ length: sessionsMax }, newSession);
   readonly #byDigest = new Map<string, Session>();
   #queue: OpenJob[] = [];
-  #queuedBytes = 0;
+  readonly #shares = new PoolShares(queuedBytesMax, SHARE_FACTOR);
   #scheduled = false;
   #draining = false;
 
@@ -105,16 +107,15 @@ export class Submitter implements Waiting {
     this.#signer = options.signer;
   }
 
-  submit({ transactions, bundleBytes }: Submission): Job | { readonly refused: SubmitRefusal } {
+  submit({ transactions, bundleBytes }: Submission, address: string): Job | { readonly refused: SubmitRefusal } {
     if (this.#draining) return { refused: 'draining' };
-    if (this.#queue.length >= queuedJobsMax || this.#queuedBytes + bundleBytes > queuedBytesMax)
-      return { refused: 'busy' };
+    if (!this.#shares.hasRoom(address)) return { refused: 'busy' };
     // Peers would blame this replica for it, as for a bundle that is wrongly signed.
     if (!isControlSound({ transactions }, this.#replica.crypto, this.#replica.document))
       return { refused: 'control-refused' };
-    const job = openJob(transactions, bundleBytes);
+    const job = openJob(transactions, bundleBytes, address);
     this.#queue.push(job);
-    this.#queuedBytes += bundleBytes;
+    this.#shares.hold(address, bundleBytes);
     this.#schedule();
     return job;
   }
@@ -124,7 +125,7 @@ export class Submitter implements Waiting {
     const index = this.#queue.findIndex(({ committed }) => committed === job.committed);
     if (index < 0) return false;
     for (const queued of this.#queue.splice(index, 1)) {
-      this.#queuedBytes -= queued.bundleBytes;
+      this.#shares.hold(queued.address, -queued.bundleBytes);
       // For whoever has joined it, and so that its Idempotency-Key begins anew.
       refuse(queued, 'busy');
     }
@@ -135,7 +136,6 @@ export class Submitter implements Waiting {
     this.#draining = true;
     for (const job of this.#queue) refuse(job, 'draining');
     this.#queue = [];
-    this.#queuedBytes = 0;
   }
 
   /**
@@ -255,7 +255,7 @@ export class Submitter implements Waiting {
       // [EPO-8] A change of the epoch stands alone: nobody else's transactions are to be refused with it.
       const isAlone = job.transactions.some(isControl);
       if (count > 0 && (bytes > bundleBytesMax || transactions > bundleTransactionsMax || isAlone)) break;
-      this.#queuedBytes -= job.bundleBytes;
+      this.#shares.hold(job.address, -job.bundleBytes);
       count += 1;
       if (isAlone) break;
     }
@@ -312,7 +312,7 @@ export class Submitter implements Waiting {
       if (job.attempts >= attemptsMax || this.#draining) refuse(job, 'not-ordered');
       else {
         job.placed = null;
-        this.#queuedBytes += job.bundleBytes;
+        this.#shares.hold(job.address, job.bundleBytes);
         retried.push(job);
       }
     }
@@ -335,12 +335,13 @@ function renew(session: Session): void {
   Object.assign(session, newSession());
 }
 
-function openJob(transactions: readonly Bytes[], bundleBytes: number): OpenJob {
+function openJob(transactions: readonly Bytes[], bundleBytes: number, address: string): OpenJob {
   const accepted = settleable<Outcome<Placed>>();
   const committed = settleable<Outcome<CommittedJob>>();
   return {
     transactions,
     bundleBytes,
+    address,
     placed: null,
     attempts: 0,
     accepted: accepted.promise,

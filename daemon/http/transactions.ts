@@ -4,8 +4,10 @@ import { createHash } from 'node:crypto';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/genesis.ts';
 import type { EpochChain } from '../../protocol/verify.ts';
-import { type BodyBudget, readBody } from './body.ts';
-import { type Exchange, integer, isFault, json, type Reply, word } from './exchange.ts';
+import type { Account } from '../budget/budget.ts';
+import type { PoolShares } from '../gateway/pool-shares.ts';
+import { withBody } from './body.ts';
+import { type Exchange, integer, isFault, json, type Reply, whenSolvent, word } from './exchange.ts';
 import { committedForm, type Part, receiptsFit } from './forms.ts';
 import { IdempotencyKeys } from './idempotency.ts';
 import { type Problem, problem } from './problem.ts';
@@ -17,6 +19,8 @@ export const waitMsMax = 60_000;
 
 /** What surrounds the transactions in a JSON body of the largest bundle. */
 const bodyOverheadBytes = 16 << 10;
+/** A byte of a body or an answer is scanned, converted and copied. It is charged as so many hashed bytes. */
+const passesPerByte = 8;
 
 const sentences: Record<SubmitRefusal, string> = {
   busy: 'this replica takes no more at the moment',
@@ -33,7 +37,8 @@ export interface TransactionsOptions {
   readonly submitter: Submitter | null;
   /** Of the epoch at hand. */
   readonly parameters: () => Parameters;
-  readonly budget: BodyBudget;
+  /** For the bodies that are not parsed yet. */
+  readonly memory: PoolShares;
   readonly epochs: EpochChain;
 }
 
@@ -45,8 +50,9 @@ export class Transactions {
     this.#options = options;
   }
 
-  async post({ request, query, gone }: Exchange): Promise<Reply | Problem> {
-    const { submitter, budget } = this.#options;
+  async post(exchange: Exchange): Promise<Reply | Problem> {
+    const { query, gone, account } = exchange;
+    const { submitter, memory } = this.#options;
     const parameters = this.#options.parameters();
     if (submitter === null) return problem('submissions-disabled', 'this replica has no client key of its own');
     const wait = word(query.get('wait'), { name: 'wait', words: ['committed', 'accepted'] });
@@ -56,10 +62,10 @@ export class Transactions {
     if (isFault(receipts)) return receipts;
     if (isFault(waitMs)) return waitMs;
     // Hex is the wider of the two encodings.
-    const body = await readBody(request, { bytesMax: 2 * parameters.bundleBytesMax + bodyOverheadBytes, budget });
-    if (body === null) return problem('request-malformed', 'the body was cut off');
-    if (isFault(body)) return body;
-    const job = this.#submit(submitter, body, request.headers);
+    const bytesMax = 2 * parameters.bundleBytesMax + bodyOverheadBytes;
+    const job = await withBody(exchange, { bytesMax, memory }, (body) =>
+      whenSolvent(account, () => this.#submit(submitter, body, exchange)),
+    );
     if (isFault(job)) return job;
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<null>((resolve) => {
@@ -67,26 +73,35 @@ export class Transactions {
       void gone.then(() => resolve(null));
     });
     try {
-      return await this.#follow({ submitter, job, wait, withReceipts: receipts === 'each', late });
+      return await this.#follow({ submitter, account, job, wait, withReceipts: receipts === 'each', late });
     } finally {
       clearTimeout(timer);
     }
   }
 
-  #submit(submitter: Submitter, body: Bytes, headers: Exchange['request']['headers']): Job | Problem {
+  /** [BUD-6] Parses and queues a body, and charges for it. A body that orders nothing new pays the surcharge. */
+  #submit(submitter: Submitter, body: Bytes, { request: { headers }, address, account }: Exchange): Job | Problem {
+    const { prices } = account;
+    let micros = prices.frame + passesPerByte * body.length * prices.byte;
+    const inVain = (answer: Job | Problem) => {
+      account.surcharge(micros);
+      return answer;
+    };
     const key = headers['idempotency-key'];
     const known = this.#keys.find(key, () => digestOf(body, headers['content-type']));
-    if (known !== null) return known;
+    if (known !== null) return inVain(known);
     const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
-    if (isFault(submission)) return submission;
-    const job = submitter.submit(submission);
-    if ('refused' in job) return refusal(job.refused);
+    if (isFault(submission)) return inVain(submission);
+    micros += submission.transactions.length * prices.transaction;
+    const job = submitter.submit(submission, address);
+    if ('refused' in job) return inVain(refusal(job.refused));
+    account.charge(micros);
     this.#keys.keep(key, () => digestOf(body, headers['content-type']), job);
     return job;
   }
 
   async #follow(following: Following): Promise<Reply | Problem> {
-    const { job, wait, withReceipts, late } = following;
+    const { account, job, wait, withReceipts, late } = following;
     const count = job.transactions.length;
     if (wait === 'accepted') {
       const placed = await Promise.race([job.accepted, late]);
@@ -104,7 +119,11 @@ export class Transactions {
     // It is decided, so it must never look refused: where memory is short the receipts are left for the client to fetch.
     const lean = () => json(200, committedForm(delivered, part, null));
     if (!withReceipts || !receiptsFit(delivered.receipt.certificate.epoch, count, epochs)) return lean();
-    return { ...json(200, committedForm(delivered, part, epochs)), lean };
+    return await whenSolvent(account, () => {
+      const reply = json(200, committedForm(delivered, part, epochs));
+      account.charge(passesPerByte * reply.body.length * account.prices.byte);
+      return { ...reply, lean };
+    });
   }
 
   #late({ submitter, job }: Following): Reply | Problem {
@@ -117,6 +136,7 @@ export class Transactions {
 }
 
 interface Following {
+  readonly account: Account;
   readonly submitter: Submitter;
   readonly job: Job;
   readonly wait: 'accepted' | 'committed';
