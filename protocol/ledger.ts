@@ -71,6 +71,8 @@ export const STATE_CHUNKS = 1 + SESSION_BUCKETS;
 class Execution {
   readonly sessions = new Map<SessionKey, Placed>();
   readonly opened = new Map<number, number>();
+  /** Of each bucket. Null until a new session meets a bucket that may be full. */
+  sizes: number[] | null = null;
   openings = 0;
   transactions = 0;
 }
@@ -137,11 +139,15 @@ export class Ledger {
 
   /** The session after `chain`, undecided blocks above the head; undefined where it is new or already expired at `height`. */
   session(chain: readonly Extension[], bundle: SignedBundle, height: Height): Session | undefined {
-    const key = sessionKey(bundle);
-    let found: Session | undefined;
-    for (let i = chain.length - 1; i >= 0 && found === undefined; i--) found = chain[i]!.sessions.get(key)?.session;
-    found ??= this.#sessions.get(key)?.session;
+    const found = this.#placed(chain, sessionKey(bundle))?.session;
     return found !== undefined && found.expires >= height ? found : undefined;
+  }
+
+  /** Returns the newest record of a session, even if it has expired. */
+  #placed(chain: readonly Extension[], key: SessionKey): Placed | undefined {
+    let found: Placed | undefined;
+    for (let i = chain.length - 1; i >= 0 && found === undefined; i--) found = chain[i]!.sessions.get(key);
+    return found ?? this.#sessions.get(key);
   }
 
   /** The sequence that the next bundle of this session must have, were it in a block at `height` on top of `chain`. */
@@ -149,28 +155,41 @@ export class Ledger {
     return (this.session(chain, bundle, height)?.lastSequence ?? 0) + 1;
   }
 
-  /** [SES-5] As isFull, for a bundle that would open a session in a block directly above the head. */
-  isSessionTableFull(bundle: SignedBundle, height: Height): boolean {
-    return controlIn([bundle]) === null && this.#isFull([], bucketOf(this.#sha256, bundle), height, new Execution());
+  /** [SES-5] True if the decided blocks leave no place for the session that this bundle would open. */
+  isSessionTableFull(bundle: SignedBundle): boolean {
+    return this.#sessions.isFull && controlIn([bundle]) === null;
   }
 
-  /** [SES-5] Whether a new session finds its bucket full. Counts what the last checkpoint below `height` has left, on every replica alike. */
-  #isFull(chain: readonly Extension[], bucket: number, height: Height, running: Execution): boolean {
-    // Nearly always the bound alone decides.
-    let bound = this.#sessions.sizeOf(bucket) + (running.opened.get(bucket) ?? 0);
-    for (const { opened } of chain) bound += opened.get(bucket) ?? 0;
-    if (bound < BUCKET_SESSIONS_MAX) return false;
+  /** [SES-5] Takes a place for a new session, and returns its bucket. Null if every bucket is full. */
+  #place(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): number | null {
     const interval = this.#genesis.parameters.checkpointInterval;
     // The epoch began with the state of a checkpoint, wherever the interval would have put one (EPO-10).
     const regular = Math.floor((height - 1) / interval) * interval;
     const checkpoint = asHeight(Math.max(this.document.start.height, regular));
-    // That checkpoint has been taken here, so the table holds no session that it would forget.
-    if (checkpoint <= this.#forgottenAt && this.#sessions.sizeOf(bucket) >= BUCKET_SESSIONS_MAX) return true;
-    const live = new Set<SessionKey>(this.#sessions.liveIn(bucket, checkpoint));
-    for (const { sessions } of [...chain, running])
-      for (const [key, change] of sessions)
-        if (change.bucket === bucket && change.session.expires >= checkpoint) live.add(key);
-    return live.size >= BUCKET_SESSIONS_MAX;
+    const expired = this.#placed(chain, sessionKey(bundle));
+    if (expired !== undefined && expired.session.expires >= checkpoint) return expired.bucket;
+    const home = bucketOf(this.#sha256, bundle);
+    // Nearly always the bound alone decides.
+    let bound = this.#sessions.sizeOf(home);
+    for (const { opened } of [...chain, running]) bound += opened.get(home) ?? 0;
+    if (bound >= BUCKET_SESSIONS_MAX) running.sizes ??= this.#sizes([...chain, running], checkpoint);
+    const { sizes } = running;
+    if (sizes === null) return home;
+    const bucket = sizes[home]! < BUCKET_SESSIONS_MAX ? home : sizes.indexOf(Math.min(...sizes));
+    if (sizes[bucket]! >= BUCKET_SESSIONS_MAX) return null;
+    sizes[bucket]! += 1;
+    return bucket;
+  }
+
+  /** Returns the size of each bucket after these undecided blocks. The result is the same whether or not `checkpoint` has been taken here. */
+  #sizes(blocks: readonly Pick<Extension, 'sessions'>[], checkpoint: Height): number[] {
+    const sizes = this.#sessions.sizesAt(checkpoint <= this.#forgottenAt ? asHeight(0) : checkpoint);
+    for (const [key, placed] of new Map(blocks.flatMap(({ sessions }) => [...sessions]))) {
+      const old = this.#sessions.get(key);
+      if (old !== undefined && old.session.expires >= checkpoint) sizes[old.bucket]! -= 1;
+      if (placed.session.expires >= checkpoint) sizes[placed.bucket]! += 1;
+    }
+    return sizes;
   }
 
   /** [BLK-2..6, SES-1, SES-2] The block on top of `chain`, or why it may not stand there. Its body has been checked against its header (codec). */
@@ -248,14 +267,15 @@ export class Ledger {
     const horizon = validBlocksMax(bundle.sequence, this.#genesis.parameters);
     if (bundle.validUntil < height || bundle.validUntil > height + horizon) return 'block-bundle-out-of-date';
     const key = sessionKey(bundle);
-    const before = running.sessions.get(key)?.session ?? this.session(chain, bundle, height);
+    const placed = running.sessions.get(key) ?? this.#placed(chain, key);
+    const live = placed !== undefined && placed.session.expires >= height ? placed : undefined;
+    const before = live?.session;
     if (bundle.sequence !== (before?.lastSequence ?? 0) + 1) return 'block-bundle-out-of-sequence';
-    const bucket = this.#sessions.get(key)?.bucket ?? bucketOf(this.#sha256, bundle);
+    if (before === undefined && running.openings >= BLOCK_OPENINGS_MAX) return 'block-sessions-full'; // SES-7
+    const bucket = live?.bucket ?? this.#place(chain, bundle, height, running);
+    // [SES-8] A control transaction can end only one epoch, so it runs once without a session too.
+    if (bucket === null) return controlIn([bundle]) === null ? 'block-sessions-full' : null;
     if (before === undefined) {
-      if (running.openings >= BLOCK_OPENINGS_MAX) return 'block-sessions-full'; // SES-7
-      // [SES-8] A control transaction can end only one epoch, so it runs once without a session too.
-      if (this.#isFull(chain, bucket, height, running))
-        return controlIn([bundle]) === null ? 'block-sessions-full' : null;
       running.openings += 1;
       running.opened.set(bucket, (running.opened.get(bucket) ?? 0) + 1);
     }

@@ -108,7 +108,7 @@ export class Pool {
     // Without gaps: what is admitted can be ordered, so nobody fills the pool with what never can be (REQ-4).
     const isNext = bundle.sequence <= ledger.nextSequence(chain, bundle, nextHeight);
     if (!isNext && !session.bySequence.has(bundle.sequence - 1)) return 'sequence-gap';
-    if (nextSequence === 1 && ledger.isSessionTableFull(bundle, nextHeight)) return 'sessions-full';
+    if (nextSequence === 1 && ledger.isSessionTableFull(bundle)) return 'sessions-full';
     if (ledger.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
     if (this.#holdsBack(bundle)) return 'disk-low';
     const cost = costOf(bundle);
@@ -153,7 +153,7 @@ export class Pool {
     const mayStand = ({ bundle, client }: Entry): boolean => {
       if (bundle.validUntil < height || this.#holdsBack(bundle)) return false;
       if (bundle.sequence > 1) return true;
-      if (openings < BLOCK_OPENINGS_MAX) return !ledger.isSessionTableFull(bundle, height); // SES-7
+      if (openings < BLOCK_OPENINGS_MAX) return !ledger.isSessionTableFull(bundle); // SES-7
       postponed ??= client;
       return false;
     };
@@ -311,7 +311,7 @@ export class Pool {
       if (++looked > OWED_LOOKED_AT_MAX) break;
       if (bundle.validUntil < height || this.#holdsBack(bundle)) continue;
       const next = ledger.nextSequence(chain, bundle, height);
-      if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle, height))) continue;
+      if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle))) continue;
       return Math.max(handedAt ?? 0, this.#fullAt ?? 0) as Millis; // the later of branded numbers; what is owed was handed on
     }
     return null;
@@ -362,7 +362,7 @@ export class Pool {
       const since = session.advanced !== null && session.advanced.at > arrivedAt ? session.advanced.at : arrivedAt;
       if (since > before || bundle.validUntil < nextHeight || this.#holdsBack(bundle)) continue;
       const next = ledger.nextSequence([], bundle, nextHeight);
-      if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle, nextHeight))) continue;
+      if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle))) continue;
       if (ledger.controlProblem(bundle, nextHeight) !== null) continue;
       const from = [blocksBefore, session.advanced?.blocks ?? blocksBefore, this.#view.blocks];
       const passed = (kind: keyof Blocks) => this.#blocks[kind] - Math.max(...from.map((blocks) => blocks[kind]));

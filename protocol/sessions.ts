@@ -53,12 +53,12 @@ export const validBlocksMax = (
 export const opensMost = (bundles: readonly Pick<Bundle, 'sequence'>[]): boolean =>
   bundles.filter(({ sequence }) => sequence === 1).length >= BLOCK_OPENINGS_MAX;
 
-/** Which bucket a session falls into: hashed, so that a client's many sessions spread. */
+/** Returns the bucket that a new session tries first: hashed, so that a client's many sessions spread. */
 export function bucketOf(sha256: Sha256, bundle: Pick<Bundle, 'client' | 'session'>): number {
   return sha256(concat(bundle.client, new LayoutWriter(8).u64(bundle.session).done()))[0]!;
 }
 
-/** A session, and the bucket it falls into: whoever has found one need not hash its name. */
+/** A session, and the bucket that holds it until it is forgotten. */
 export interface Placed {
   readonly bucket: number;
   readonly session: Session;
@@ -90,9 +90,17 @@ export class SessionTable {
   }
 
   set(key: SessionKey, placed: Placed): void {
-    if (!this.#all.has(key)) this.#watch(key, placed.session);
+    const old = this.#all.get(key);
+    if (old === undefined) this.#watch(key, placed.session);
+    else if (old.bucket !== placed.bucket) this.#remove(key, old);
     this.#all.set(key, placed);
     this.#buckets[placed.bucket]!.set(key, placed.session);
+    this.#changed(key, placed);
+  }
+
+  #remove(key: SessionKey, placed: Placed): void {
+    this.#buckets[placed.bucket]!.delete(key);
+    this.#all.delete(key);
     this.#changed(key, placed);
   }
 
@@ -105,11 +113,20 @@ export class SessionTable {
     this.#expiring.set(span, (this.#expiring.get(span) ?? new Set<SessionKey>()).add(key));
   }
 
-  /** Sessions of a bucket that a checkpoint at `height` would not have forgotten. */
-  liveIn(bucket: number, height: Height): SessionKey[] {
-    const live: SessionKey[] = [];
-    for (const [key, session] of this.#buckets[bucket]!) if (session.expires >= height) live.push(key);
-    return live;
+  /** Returns the size of each bucket, without the sessions that a checkpoint at `height` would forget. */
+  sizesAt(height: Height): number[] {
+    const sizes = this.#buckets.map((_, bucket) => this.sizeOf(bucket));
+    // After a restore, two spans may name one session.
+    const due = new Set([...this.#expiring].flatMap(([span, keys]) => (span < height ? [...keys] : [])));
+    for (const key of due) {
+      const placed = this.#all.get(key);
+      if (placed !== undefined && placed.session.expires < height) sizes[placed.bucket]! -= 1;
+    }
+    return sizes;
+  }
+
+  get isFull(): boolean {
+    return this.#buckets.every((_, bucket) => this.sizeOf(bucket) >= BUCKET_SESSIONS_MAX);
   }
 
   sizeOf(bucket: number): number {
@@ -127,9 +144,7 @@ export class SessionTable {
         this.#watch(key, placed.session);
         continue;
       }
-      this.#buckets[placed.bucket]!.delete(key);
-      this.#all.delete(key);
-      this.#changed(key, placed);
+      this.#remove(key, placed);
     }
   }
 
@@ -152,7 +167,7 @@ export class SessionTable {
     let from = 0;
     for (const { key, row } of changes.sort((a, b) => compareBytes(a.row, b.row))) {
       const { start, end } = findRow(old, row.subarray(0, NAME_BYTES));
-      parts.push(old.subarray(from, start), this.#all.has(key) ? row : NO_BYTES);
+      parts.push(old.subarray(from, start), this.#buckets[bucket]!.has(key) ? row : NO_BYTES);
       from = end;
     }
     return concat(...parts, old.subarray(from));
@@ -162,7 +177,8 @@ export class SessionTable {
   restore(bucket: number, bytes: Bytes): void {
     assert(bytes.length % SESSION_BYTES === 0, 'a certified session chunk is whole');
     const into = this.#buckets[bucket]!;
-    for (const key of into.keys()) this.#all.delete(key);
+    // A chunk that was restored just before may hold a newer session of the same name.
+    for (const key of into.keys()) if (this.#all.get(key)?.bucket === bucket) this.#all.delete(key);
     into.clear();
     this.#dirty.delete(bucket);
     // A copy: a view would keep all of its frame in memory.

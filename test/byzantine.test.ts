@@ -22,6 +22,7 @@ import { Conspiracy } from '../sim/conspiracy.ts';
 import { keyPair } from '../sim/signatures.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
+import { fillOtherBuckets } from './full-table.ts';
 import { saidByHonest } from './said.ts';
 import { load, torment } from './torment.ts';
 
@@ -245,7 +246,8 @@ t.test('PBFT-NV-2, GEN-1: two sound new-views of one primary stop no honest repl
 
 // ---- clients ------------------------------------------------------------------------------------------------------------------
 
-t.test('REQ-5, SES-5: no client breaks a primary by filling a part of the session table', async (t) => {
+t.test('REQ-5, SES-5: no client breaks a primary by filling the session table', async (t) => {
+  const emptyOtherBuckets = fillOtherBuckets(t, 0);
   const cluster = begin();
   const client = keyPair('mallory').publicKey;
   const sessions: number[] = [];
@@ -268,9 +270,15 @@ t.test('REQ-5, SES-5: no client breaks a primary by filling a part of the sessio
   t.same(cluster.live(), [0, 1, 2, 3], 'nobody stops');
   t.equal(bundles.slice(-3).filter((bundle) => has(cluster, bundle)).length, 1, 'one of them is ordered');
   t.same(started(cluster), [], 'and no primary is blamed for the others');
+  emptyOtherBuckets();
   const bundle = new SimClient(cluster.genesis, 'alice').bundle([text('hello')]);
   cluster.submit(2, bundle);
-  t.ok(cluster.until(() => has(cluster, bundle), T));
+  const all = [bundle, ...bundles.slice(-3)];
+  submitTo(cluster, [2], ...bundles.slice(-3));
+  t.ok(
+    cluster.until(() => all.every((each) => has(cluster, each)), T),
+    'one full bucket keeps nobody out',
+  );
 });
 
 t.test('REQ-4: bundles behind a gap do not fill the pool', async (t) => {

@@ -17,6 +17,7 @@ import {
 import { bodyMarks } from '../protocol/transaction-tree.ts';
 import { asEpoch, asHeight, asReplicaId, asWallTime } from '../protocol/types.ts';
 import { controlFor, EpochWorld, sha256 } from './epoch-world.ts';
+import { fillOtherBuckets } from './full-table.ts';
 import { altered, other, small } from './solo.ts';
 
 const proposed = { time: asWallTime(0), proposer: asReplicaId(0) };
@@ -48,6 +49,13 @@ class World extends EpochWorld {
 
   control(by = ['a', 'b', 'c']) {
     return controlFor(this.epoch, { changes: [{ change: 'set-parameter', parameter: 'window', value: 1 }], by });
+  }
+
+  /** True if this bundle would open its session in its own bucket at `height`. Undecided blocks fill the heights between. */
+  isAtHome(bundle: SignedBundle, height: number, chain: Extension[] = []): boolean {
+    while (this.ledger.height + chain.length + 1 < height)
+      chain.push(this.build([this.bundle('in another bucket')], chain)!);
+    return this.build([bundle], chain)!.sessions.get(sessionKey(bundle))!.bucket === bucketOf(sha256, bundle);
   }
 
   /** Decides a block that leaves `free` places in the bucket of this bundle. */
@@ -113,15 +121,24 @@ t.test('SES-7: a block opens 64 sessions at most, and then counts as full', asyn
   t.same([bundles, [...bundles.slice(1), { sequence: 2 }]].map(opensMost), [true, false]);
 });
 
-t.test('SES-5: the last place of a bucket is taken once, also before its block is decided', async (t) => {
+t.test('SES-5: the last place of the table is taken once, also before its block is decided', async (t) => {
   const world = new World();
-  const first = world.bundle('x');
-  const second = neighbourOf(first);
+  const [first, second] = [world.bundle('x'), world.bundle('y')];
   world.crowd(first, 1);
-  t.notOk(world.ledger.isSessionTableFull(first, asHeight(2)));
-  const extension = world.build([first, second])!;
-  t.equal(extension.block.bundles.length, 1);
-  t.ok(world.build([second], [extension]) === null);
+  fillOtherBuckets(t, bucketOf(sha256, first));
+  t.notOk(world.ledger.isSessionTableFull(first));
+  for (const bundles of [
+    [first, second],
+    [second, first],
+  ]) {
+    const extension = world.build(bundles)!;
+    t.equal(extension.block.bundles.length, 1);
+    t.ok(world.build(bundles.slice(1), [extension]) === null);
+    t.same(world.ledger.extend([], { ...extension.block, bundles }), { refused: 'block-sessions-full' });
+  }
+  world.decide(first);
+  t.ok(world.ledger.isSessionTableFull(second));
+  t.ok(world.build([{ ...first, sequence: 2 }]), 'a session that is there goes on');
 });
 
 t.test('SES-5: a session in an undecided block holds its place until a checkpoint would forget it', async (t) => {
@@ -129,11 +146,8 @@ t.test('SES-5: a session in an undecided block holds its place until a checkpoin
   const first = world.bundle('x');
   const second = neighbourOf(first);
   world.crowd(first, 1);
-  const hasRoom = (expires: number, height: number) => {
-    const chain = [world.build([{ ...first, validUntil: asHeight(expires) }])!];
-    while (chain.length + 2 < height) chain.push(world.build([world.bundle('in another bucket')], chain)!);
-    return world.build([second], chain) !== null;
-  };
+  const hasRoom = (expires: number, height: number) =>
+    world.isAtHome(second, height, [world.build([{ ...first, validUntil: asHeight(expires) }])!]);
   t.same([hasRoom(3, 4), hasRoom(3, 5), hasRoom(4, 5)], [false, true, false]);
 });
 
@@ -142,7 +156,7 @@ t.test('SES-5: a session that expires and opens again holds one place', async (t
   const first = world.bundle('x');
   world.crowd(first, 2);
   world.decide({ ...first, validUntil: asHeight(2) });
-  t.equal(world.build([first, neighbourOf(first)])?.block.bundles.length, 2);
+  t.ok(world.isAtHome(neighbourOf(first), 4, [world.build([first])!]));
 });
 
 t.test('SES-3, SES-5: a full bucket has room above the checkpoint that forgets its sessions', async (t) => {
@@ -150,17 +164,54 @@ t.test('SES-3, SES-5: a full bucket has room above the checkpoint that forgets i
   const bundle = world.bundle('x');
   world.crowd(bundle, 0, 4);
   t.same(
-    [4, 5, 8, 9].map((height) => world.ledger.isSessionTableFull(bundle, asHeight(height))),
-    [true, true, true, false],
+    [4, 5, 8, 9].map((height) => world.isAtHome(bundle, height)),
+    [false, false, false, true],
   );
 });
 
-t.test('SES-8: a control transaction stands although its bucket is full', async (t) => {
+t.test('SES-1, SES-5: a session whose bucket is full stands in another, and only once', async (t) => {
+  const world = new World();
+  const bundle = world.bundle('x');
+  world.crowd(bundle, 0, 3);
+  t.notOk(world.ledger.isSessionTableFull(bundle));
+  const extension = world.build([bundle, bundle, neighbourOf(bundle)])!;
+  const bucketsOf = ({ sessions }: Extension) => [...sessions.values()].map(({ bucket }) => bucket);
+  t.same([extension.block.bundles.length, bucketsOf(extension)], [2, [0, 1]]);
+  t.ok(world.build([bundle], [extension]) === null);
+  world.ledger.apply(extension);
+  const { changed } = world.idle(2).ledger.checkpoint();
+  const { header, hash } = world.ledger.head;
+  const restored = new World();
+  restored.decide(bundle);
+  restored.ledger.restore(header, hash, new Map(changed.map(({ chunk, bytes }) => [chunk, bytes])));
+  for (const each of [world, restored]) {
+    t.ok(each.build([bundle]) === null, 'not again when its own bucket has room');
+    t.same(bucketsOf(each.build([{ ...bundle, sequence: 2 }])!), [0]);
+  }
+});
+
+t.test('SES-4, SES-5: a session that opens again changes its bucket only if it was forgotten', async (t) => {
+  for (const expires of [3, 4]) {
+    const world = new World();
+    const bundle = world.bundle('x');
+    world.crowd(bundle, 0, 3);
+    const extension = world.build([{ ...bundle, validUntil: asHeight(expires) }])!;
+    const verdicts = [world.isAtHome(bundle, 5, [extension])];
+    world.ledger.apply(extension);
+    verdicts.push(world.isAtHome(bundle, 5));
+    world.idle(2).ledger.checkpoint();
+    verdicts.push(world.isAtHome(bundle, 5));
+    t.same(verdicts, Array(3).fill(expires < 4), 'however many of the blocks below are decided');
+  }
+});
+
+t.test('SES-8: a control transaction stands although the table is full', async (t) => {
   const world = new World();
   const plain = world.bundle('x');
   const control = { ...world.bundle(world.control()), session: plain.session };
   world.crowd(plain, 0);
-  t.notOk(world.ledger.isSessionTableFull(control, asHeight(2)));
+  fillOtherBuckets(t, bucketOf(sha256, plain));
+  t.notOk(world.ledger.isSessionTableFull(control));
   t.equal(world.build([control])?.next?.epoch, 1);
 });
 
@@ -226,6 +277,18 @@ t.test('SES-4: a restored chunk replaces the sessions of its bucket, and later c
   table.forget(asHeight(8));
   for (const each of [source, table]) for (const number of [7, 4, 3]) each.set(...entry(0, number, 60));
   t.same(table.takeChanged(), source.takeChanged());
+});
+
+t.test('SES-4: a session that opens again in another bucket leaves the same chunks, forgotten or not', async (t) => {
+  const [forgotten, kept] = [8, 0].map((height) => {
+    const table = new SessionTable();
+    table.set(...entry(0, 1, 5));
+    table.takeChanged();
+    table.forget(asHeight(height));
+    table.set(...entry(1, 1, 50));
+    return table.takeChanged().map(({ bytes }) => bytes.length);
+  });
+  t.same([forgotten, kept], Array(2).fill([0, 72]));
 });
 
 t.test('SES-3, SES-5: the table keeps no trace of a forgotten session', async (t) => {

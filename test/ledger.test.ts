@@ -15,13 +15,7 @@ import type { Extension } from '../protocol/ledger.ts';
 import { Ledger, STATE_CHUNKS } from '../protocol/ledger.ts';
 import { byzantineQuorums } from '../protocol/quorum.ts';
 import type { Session } from '../protocol/sessions.ts';
-import {
-  BLOCK_OPENINGS_MAX,
-  BUCKET_SESSIONS_MAX,
-  bucketOf,
-  SESSION_BUCKETS,
-  sessionKey,
-} from '../protocol/sessions.ts';
+import { bucketOf, SESSION_BUCKETS, sessionKey } from '../protocol/sessions.ts';
 import type { ReplicaId } from '../protocol/types.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
 import { Tally, VoteBox } from '../protocol/votes.ts';
@@ -336,68 +330,6 @@ t.test('SES-3: a session is forgotten when none of its bundles can stand any mor
   ledger.checkpoint();
   t.equal(ledger.sessionCount, kept);
   t.equal(ledger.session([], first, asHeight(20)), undefined, 'which forgets it');
-});
-
-t.test('SES-5: a full bucket takes no new session, on every replica alike', async (t) => {
-  const parameters = { blockBundlesMax: 2048, checkpointInterval: 16 };
-  const crowded = settingOf(4, parameters).genesis;
-  const owner = new SimClient(crowded, 'crowd').key;
-  const template = new SimClient(crowded, 'crowd').bundle([text('x')], { validUntil: 104 });
-  // Nobody checks a client's signature here, so that one bundle serves for many sessions.
-  const sessions: SignedBundle[] = [];
-  for (let session = 1; sessions.length < BUCKET_SESSIONS_MAX + 2; session++) {
-    const bundle = { ...template, session, client: owner.publicKey };
-    if (bucketOf(native.sha256, bundle) === 7) sessions.push(bundle);
-  }
-  const ledger = newLedger(crowded);
-  const chain: Extension[] = [];
-  for (let from = 0; from < BUCKET_SESSIONS_MAX; from += BLOCK_OPENINGS_MAX) {
-    const extension = build(ledger, chain, sessions.slice(from, from + BLOCK_OPENINGS_MAX));
-    chain.push(extended(ledger, chain, extension.block));
-  }
-  const [one, two] = sessions.slice(BUCKET_SESSIONS_MAX);
-  const elsewhere = { ...template, client: new SimClient(crowded, 'other').key.publicKey, validUntil: asHeight(124) };
-  t.not(bucketOf(native.sha256, elsewhere), 7);
-  const next = (on: readonly Extension[], bundle: SignedBundle) => {
-    const parent = on.at(-1)?.block ?? ledger.head;
-    const body = build(ledger, on, [elsewhere]).block;
-    const block = withHeader({ ...body.header, parent: parent.hash }, [bundle]);
-    const verdict = refusal(ledger, on, block);
-    return verdict === 'block-log-root-wrong' ? 'accepted' : verdict; // the body is another one: all else was checked before
-  };
-  const known = { ...sessions[0]!, sequence: 2 };
-  t.equal(next(chain, one!), 'block-sessions-full', 'above an undecided chain');
-  t.equal(next(chain, elsewhere), 'accepted', 'another part has room');
-  t.equal(next(chain, known), 'accepted', 'a session that is there goes on');
-  t.equal(next(chain.slice(0, -1), one!), 'accepted');
-  const nearly = [...chain.slice(0, -1), build(ledger, chain.slice(0, -1), sessions.slice(-66, -3))];
-  t.equal(build(ledger, nearly, sessions.slice(-3)).block.bundles.length, 1, 'within one block, too');
-  for (const extension of chain) ledger.apply(extension);
-  t.equal(next([], two!), 'block-sessions-full', 'and above a decided one');
-  t.ok(ledger.isSessionTableFull(two!, asHeight(65)));
-  t.notOk(ledger.isSessionTableFull(elsewhere, asHeight(65)));
-
-  // Sessions that expired make room only as of the last checkpoint: a replica that keeps them longer gives the same verdict.
-  let height = ledger.height as number;
-  const stranger = (i: number) => {
-    const one = { ...elsewhere, session: 100 + i, validUntil: asHeight(i) };
-    while (bucketOf(native.sha256, one) === 7) one.session += 1000;
-    return one;
-  };
-  while (height < 111) ledger.apply(build(ledger, [], [stranger(++height)]));
-  const restored = newLedger(crowded);
-  t.equal(
-    next([], { ...two!, validUntil: asHeight(124) }),
-    'block-sessions-full',
-    'expired at 104, last checkpoint 96',
-  );
-  ledger.apply(build(ledger, [], [stranger(112)]));
-  t.equal(next([], { ...two!, validUntil: asHeight(124) }), 'accepted', 'forgotten at 112');
-  const { changed } = ledger.checkpoint();
-  const chunks = new Map(changed.map(({ chunk, bytes }) => [chunk, bytes]));
-  restored.restore(ledger.head.header, ledger.head.hash, chunks);
-  t.equal(restored.isSessionTableFull(two!, asHeight(113)), false);
-  t.ok(restored.sessionCount < 10, 'the table is as small again');
 });
 
 // ---- properties -------------------------------------------------------------------------------------------------------

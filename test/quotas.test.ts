@@ -8,11 +8,13 @@ import { native } from '../crypto/native.ts';
 import { BlockBudget, DiskWatch } from '../daemon/budget/disk.ts';
 import { actionWords, headline, speechOf } from '../daemon/why/words.ts';
 import type { SignedBundle } from '../protocol/bundle.ts';
+import { LayoutReader } from '../protocol/layout.ts';
 import { Ledger } from '../protocol/ledger.ts';
 import { protocols } from '../protocol/modes.ts';
 import {
   BUCKET_SESSIONS_MAX,
   bucketOf,
+  SESSION_BYTES,
   type Session,
   SessionTable,
   sessionKey,
@@ -28,6 +30,7 @@ import { keys, seal, unseal } from '../storage/layout.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { begin, boundsOf, clientOf, everywhere, orders, started, text } from './cluster-world.ts';
+import { fillOtherBuckets } from './full-table.ts';
 import { codesOf, network, own } from './why-cluster.ts';
 
 t.setTimeout(0);
@@ -76,8 +79,10 @@ t.test('SES-8: operators need no place in the table', async (t) => {
   for (let session = 1; crowd.length <= BUCKET_SESSIONS_MAX; session++)
     if (bucketOf(sha256, { client: template.client, session }) === bucket) crowd.push({ ...template, session });
   while (crowd.length > 1) ledger.apply(build(...crowd.splice(0, 64))!);
+  t.ok(build(...crowd), 'SES-5: one full bucket keeps nobody out');
+  fillOtherBuckets(t, bucket);
   t.equal(build(...crowd), null);
-  t.notOk(ledger.isSessionTableFull(change, asHeight(65)));
+  t.notOk(ledger.isSessionTableFull(change));
   t.match(ledger.extend([], build(change)!.block), { next: { epoch: 1 } });
 });
 
@@ -103,9 +108,13 @@ t.test('SES-3, SES-4: a chunk that was changed many times holds the live session
     table.forget(asHeight(height));
     for (const [key, { expires }] of live) if (expires < height) live.delete(key);
     const restored = new SessionTable();
-    restored.restore(0, table.takeChanged()[0]!.bytes);
+    const { bytes } = table.takeChanged()[0]!;
+    restored.restore(0, bytes);
     const wanted = [...live.values()].sort((a, b) => compareBytes(a.client, b.client) || a.session - b.session);
-    const found = restored.liveIn(0, asHeight(0)).map((key) => restored.get(key)!.session);
+    const found = Array.from({ length: bytes.length / SESSION_BYTES }, (_, i) => {
+      const row = new LayoutReader(bytes.subarray(i * SESSION_BYTES));
+      return restored.get(sessionKey({ client: row.bytes(32), session: row.u64() }))!.session;
+    });
     const plain = (all: Session[]) =>
       all.map((each) => `${sessionKey(each)} ${each.expires} ${each.lastSequence}`).join();
     t.equal(plain(found), plain(wanted));

@@ -189,9 +189,6 @@ export class Submitter implements Waiting {
         renew(landed.session);
         return this.#again(landed.jobs);
       case 'sessions-full':
-        // Sessions fall into parts of the table by chance; another one may find room.
-        renew(landed.session);
-        return this.#refuseAll(landed.jobs, 'sessions-full');
       case 'pool-full':
       case 'disk-low':
       case 'client-quota':

@@ -80,10 +80,9 @@ export const guard: Readonly<Record<string, readonly string[]>> = {
   ],
   'Only saves work: without the shortcut the live sessions are counted, with the same verdict.': [
     'protocol/ledger.ts checkpoint: this.#forgottenAt = this.height; => nothing',
-    'protocol/ledger.ts isFull: bound < BUCKET_SESSIONS_MAX => false',
-    'protocol/ledger.ts isFull: checkpoint <= this.#forgottenAt && this.#sessions.sizeOf(bucket) >= BUCKET_SESSIONS_MAX => false',
-    'protocol/ledger.ts isFull: checkpoint <= this.#forgottenAt => checkpoint < this.#forgottenAt',
-    'protocol/ledger.ts isFull: this.#sessions.sizeOf(bucket) >= BUCKET_SESSIONS_MAX => this.#sessions.sizeOf(bucket) > BUCKET_SESSIONS_MAX',
+    'protocol/ledger.ts sizes: checkpoint <= this.#forgottenAt => checkpoint < this.#forgottenAt',
+    'protocol/ledger.ts sizes: checkpoint <= this.#forgottenAt => false',
+    'protocol/sessions.ts sizesAt: span < height => span <= height',
   ],
   'Only saves work: the general path gives the same result for an empty input.': [
     'protocol/attest.ts attested: ready.deliver.length === 0 => false',
