@@ -45,6 +45,8 @@ export interface InFlight {
   readonly frame: Bytes;
   /** Connections on which it went out and was not refused since. As many as there are replicas, at most. */
   sentOn: number[];
+  /** True if an answer may have been lost at the end of an epoch. Then `sentOn` does not say who holds the bundle. */
+  mayBeLost: boolean;
   /** Null as long as nobody doubts; at most one for each replica. */
   doubts: Map<ReplicaId, Doubt> | null;
 }
@@ -83,6 +85,7 @@ export function signBundle(
     key: keyOf(digest),
     frame,
     sentOn: [],
+    mayBeLost: false,
     doubts: null,
   };
 }

@@ -32,6 +32,8 @@ const pauseMsMin = 5;
 const pauseMsMax = 1_000;
 /** The pause between retries doubles this often at most. */
 const retryDoublingsMax = 4;
+/** One in so many retries without progress also goes to replicas that should hold the bundle: a refusal may have been lost. */
+const fullRetryEvery = 3;
 
 export interface PipelineWorld {
   readonly settings: Settings;
@@ -94,6 +96,7 @@ export class Pipeline {
     // [EPO-2] A change of the epoch that has ended stands in a block up to here, or in none.
     for (const bundle of this.#flight.values())
       if (bundle.batch.transactions.some(isControl)) bundle.lastHeight = lower(bundle.lastHeight, chain.height);
+    for (const bundle of this.#flight.values()) bundle.mayBeLost = true;
     this.#doubts.enter();
     this.#progress(performance.now());
     this.retarget();
@@ -261,6 +264,7 @@ export class Pipeline {
     this.#retryAt = Math.min(this.#retryAt, performance.now() + this.#world.settings.witnessMs * 2 ** this.#retries);
   }
 
+  /** [BUD-8] Sends the oldest bundles to replicas that lack them. A replica that drops a bundle says so (REQ-3), or loses its connection. */
   #retry(now: number): void {
     const { settings, chain } = this.#world;
     this.#retries += 1;
@@ -270,10 +274,12 @@ export class Pipeline {
     const told = [...primary, ...(this.#retries === 1 ? others.slice(0, chain.quorums.oneHonest) : others)];
     let count = 0;
     for (const bundle of this.#flight.values()) {
-      if (count === 0) for (const link of told) this.#doubts.ask(link, bundle, now);
+      const isFull = bundle.mayBeLost || this.#retries % fullRetryEvery === 0;
+      const lacking = told.filter((link) => isFull || !bundle.sentOn.includes(link.connection));
+      if (count === 0) for (const link of lacking) this.#doubts.ask(link, bundle, now);
       count += 1;
       if (count > retryBundlesMax) return;
-      for (const link of told) this.#send(link, bundle);
+      for (const link of lacking) this.#send(link, bundle);
     }
   }
 
@@ -355,6 +361,7 @@ export class Pipeline {
       const signed = () => signedTransactions(bundle, this.#wire());
       const committed = this.#world.trust.committed({ receipt, digest, transactions, signed });
       if ('refused' in committed) {
+        bundle.mayBeLost = true;
         // Proved by members who are not known yet; it is asked for again when they are.
         if (committed.refused === 'certificate-epoch') return this.#world.outdated(link);
         // [EPO-28] The replica has made the receipt before it knew the end of the epoch. It is asked again, and others too.

@@ -728,6 +728,42 @@ t.test('PACE-1: what stays the oldest in flight goes to f+1 others once, so that
   await client.close();
 });
 
+t.test('BUD-8: a retry spares the replicas that hold the bundle, and still repairs a silent loss', async (t) => {
+  const { log, replicas, connect } = await cluster(t);
+  const client = await connect({ retryMs: 60 });
+  await until(() => replicas.every(({ heard }) => heard.length > 0));
+  for (const replica of replicas)
+    replica.onSubmit = (door, bundle) => {
+      // The last replica is told at the second retry, and again at the third. Until then every pool loses the bundle.
+      if (replica.id === 3 && replica.submitted.length === 2) replica.admit(door, bundle);
+      else door.admission(bundle, 'pooled');
+    };
+  await client.submit(text('a'));
+  await until(() => replicas.every(({ submitted }) => submitted.length >= 2));
+  t.same(
+    replicas.map(({ submitted }) => submitted.length),
+    [2, 2, 2, 2],
+  );
+  t.equal(replicas[0]!.heard.filter(({ kind }) => kind === 'query-bundle').length, 1);
+  t.same(mine(log), ['a']);
+});
+
+t.test('BUD-8: a bundle that the pool reports as dropped is sent again without a retry', async (t) => {
+  const { replicas, connect } = await cluster(t);
+  const client = await connect();
+  const primary = replicas[0]!;
+  await until(() => primary.heard.length > 0);
+  primary.onSubmit = (door, bundle) => {
+    if (primary.submitted.length > 1) return primary.admit(door, bundle);
+    for (const code of ['pooled', 'sequence-gap'] as const) door.admission(bundle, code);
+  };
+  await client.submit(text('a'));
+  t.same(
+    replicas.map(({ submitted }) => submitted.length),
+    [2, 0, 0, 0],
+  );
+});
+
 t.test('where every receipt takes long, nothing is sent twice', async (t) => {
   const { replicas, connect } = await cluster(t);
   const client = await connect({ witnessMs: 20, retryMs: 60 });
