@@ -60,6 +60,8 @@ export const measureSiege = (seconds: number, say: (what: string) => void): Prom
         const { height, view } = await cluster.lead();
         await during({ kind: 'attack', directory: cluster.directory, attacks, height, digests }, seconds, async () => {
           const since = Date.now();
+          // The attackers share the processors, and their start takes much of them.
+          await rateOf(users, 0);
           const rate = await rateOf(users, seconds);
           const turns = cluster.names.flatMap((each) =>
             logSince(cluster, each, since).map(({ turnMs }) => turnMs ?? 0),
