@@ -10,11 +10,11 @@ import { native } from '../crypto/native.ts';
 import { findNetwork } from '../daemon/cli/network.ts';
 import { type ClientSigner, clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
-import { encodeBundlePayload, encodeFrame, encodePayload } from '../protocol/codec.ts';
-import type { Follow, QueryBundle } from '../protocol/door.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import { asHash, asHeight, type Hash } from '../protocol/types.ts';
-import { EpochChain } from '../protocol/verify.ts';
+import { asHash, asHeight, type Hash } from '../protocol/base/types.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
+import { EpochChain } from '../protocol/verify/verify.ts';
+import type { Follow, QueryBundle } from '../protocol/wire/client-messages.ts';
+import { encodeBundlePayload, encodeFrame, encodePayload } from '../protocol/wire/codec.ts';
 
 export interface AttackTask {
   readonly kind: 'attack';

@@ -11,8 +11,8 @@ import type { NodeConfigDocument } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { loadKey } from '../keys/keystore.ts';
 import { operatorSigner, signJoin } from '../keys/operator-key.ts';
-import { asHash, asHeight } from '../protocol/types.ts';
-import { type Change, encodeControl, encodeControlBody } from '../protocol/verify.ts';
+import { asHash, asHeight } from '../protocol/base/types.ts';
+import { type Change, encodeControl, encodeControlBody } from '../protocol/verify/verify.ts';
 import type { BenchCluster } from './cluster.ts';
 
 const nextKeyFile = 'next.key';

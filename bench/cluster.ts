@@ -11,8 +11,8 @@ import { CONFIG_FILE, createNetwork, localReplicas } from '../daemon/cli/network
 import { freePortRange } from '../daemon/cli/ports.ts';
 import { fetchStatus, type ReplicaStatus } from '../daemon/cli/replica-http.ts';
 import type { NodeConfigDocument } from '../daemon/config.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import type { Protocol } from '../protocol/modes.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
 import { type Usage, usageOf } from './process-stats.ts';
 import type { StandIns } from './stand-ins.ts';
 import { pause } from './task.ts';

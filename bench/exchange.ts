@@ -8,9 +8,9 @@ import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
-import { bundleSigningBytes } from '../protocol/bundle.ts';
-import { byzantineQuorums } from '../protocol/quorum.ts';
-import { asHash, type Hash } from '../protocol/types.ts';
+import { byzantineQuorums } from '../protocol/base/quorum.ts';
+import { asHash, type Hash } from '../protocol/base/types.ts';
+import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
 import { Histogram, type Quantiles } from './histogram.ts';
 
 export type ExchangeTask =

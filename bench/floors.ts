@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import { freePortRange } from '../daemon/cli/ports.ts';
-import type { Protocol } from '../protocol/modes.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
 import type { ComputeFloors } from './floor-tasks.ts';
 import type { Quantiles } from './histogram.ts';
 import { pathOf } from './paths.ts';

@@ -5,7 +5,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { wholeNumber } from '../daemon/cli/options.ts';
-import { membersMin, type Protocol, protocols } from '../protocol/modes.ts';
+import { membersMin, type Protocol, protocols } from '../protocol/base/modes.ts';
 import { type CatchUpResult, measureCatchUp } from './catch-up.ts';
 import { makeDirectory, removeDirectory } from './cluster.ts';
 import { type DelaysResult, measureDelays } from './delays.ts';

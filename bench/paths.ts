@@ -1,7 +1,7 @@
 // The path of one commit in each protocol, from the client that signs a bundle to the same client with a checked receipt, when nothing else is
 // going on: what somebody waits for, one thing after the other. docs/family.md counts the same, and test/family-page.test.ts sees it in the simulator.
 
-import { type Protocol, quorumsAmong } from '../protocol/modes.ts';
+import { type Protocol, quorumsAmong } from '../protocol/base/modes.ts';
 
 export interface Path {
   /** Messages, one after the other. */

@@ -1,6 +1,6 @@
 // One scenario: a cluster, clients beside it, phases of load, and what each process used meanwhile.
 
-import type { Protocol } from '../protocol/modes.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
 import { BenchCluster } from './cluster.ts';
 import { median } from './histogram.ts';
 import type { LoadTask, Phase, PhaseResult } from './load.ts';

@@ -8,7 +8,7 @@ import { z } from 'zod';
 import { type Client, connect } from '../client/index.ts';
 import { findNetwork } from '../daemon/cli/network.ts';
 import { SecretKey } from '../keys/keypair.ts';
-import type { Hash } from '../protocol/types.ts';
+import type { Hash } from '../protocol/base/types.ts';
 import { ATTACKS, type AttackTask } from './attacks.ts';
 import { BenchCluster } from './cluster.ts';
 import { table } from './report.ts';

@@ -1,10 +1,8 @@
 // What a client believes of the chain: the highest height with a certificate, and who leads. No single replica moves either.
 
-import type { Certificate } from '../protocol/certificate.ts';
-import type { Head } from '../protocol/door.ts';
-import type { Parameters } from '../protocol/genesis.ts';
-import { proofOf, quorumsOf } from '../protocol/modes.ts';
-import type { Quorums } from '../protocol/quorum.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import { proofOf, quorumsOf } from '../protocol/base/modes.ts';
+import type { Quorums } from '../protocol/base/quorum.ts';
 import {
   asHeight,
   asReplicaId,
@@ -14,8 +12,10 @@ import {
   type Height,
   type ReplicaId,
   type View,
-} from '../protocol/types.ts';
-import { decodeEpochLink, type EpochChain, type EpochDocument, verifyCertificate } from '../protocol/verify.ts';
+} from '../protocol/base/types.ts';
+import type { Parameters } from '../protocol/chain/genesis.ts';
+import { decodeEpochLink, type EpochChain, type EpochDocument, verifyCertificate } from '../protocol/verify/verify.ts';
+import type { Head } from '../protocol/wire/client-messages.ts';
 
 export interface CertifiedHead {
   readonly height: Height;

@@ -2,11 +2,11 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../crypto/merkle.ts';
-import type { CheckpointHere, StateHere } from '../protocol/door.ts';
-import type { CertifiedState } from '../protocol/epoch/observer.ts';
-import { STATE_CHUNKS } from '../protocol/ledger.ts';
-import type { Height } from '../protocol/types.ts';
-import { verifyCheckpointProof } from '../protocol/verify.ts';
+import type { Height } from '../protocol/base/types.ts';
+import { STATE_CHUNKS } from '../protocol/engine/ledger.ts';
+import type { CertifiedState } from '../protocol/engine/observer.ts';
+import { verifyCheckpointProof } from '../protocol/verify/verify.ts';
+import type { CheckpointHere, StateHere } from '../protocol/wire/client-messages.ts';
 import { Conversation, type ConversationRequest } from './conversation.ts';
 
 /** Chunks that are asked for at once: each may be the better part of a megabyte. */

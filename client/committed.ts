@@ -6,12 +6,12 @@ import { equalBytes } from '../crypto/bytes.ts';
 import { BoundedCache } from '../crypto/cache.ts';
 import { leafHash, verifyRange } from '../crypto/merkle.ts';
 import type { Crypto } from '../crypto/provider.ts';
-import { type BlockHeader, blockHash } from '../protocol/block.ts';
-import type { Certificate } from '../protocol/certificate.ts';
-import type { BundleReceipt } from '../protocol/door.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import type { Epoch, Hash } from '../protocol/types.ts';
-import { type EpochChain, type VerifyCode, verifyDecided } from '../protocol/verify.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import type { Epoch, Hash } from '../protocol/base/types.ts';
+import { type BlockHeader, blockHash } from '../protocol/chain/block.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
+import { type EpochChain, type VerifyCode, verifyDecided } from '../protocol/verify/verify.ts';
+import type { BundleReceipt } from '../protocol/wire/client-messages.ts';
 import type { ChainView } from './chain-view.ts';
 import { keyOf } from './in-flight.ts';
 

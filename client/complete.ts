@@ -2,9 +2,9 @@
 
 import { equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
-import { blockHash, decodeHeader } from '../protocol/block.ts';
-import { LINKS_MAX } from '../protocol/codec.ts';
-import { certificateForm, placeForm, type TransactionReceipt } from '../protocol/verify.ts';
+import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
+import { certificateForm, placeForm, type TransactionReceipt } from '../protocol/verify/verify.ts';
+import { LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { Client } from './client.ts';
 import { ClientError } from './errors.ts';
 

@@ -4,11 +4,18 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { ClientSigner } from '../keys/client-key.ts';
-import { decodeFrame, decodePayload, encodeFrame, encodePayload, isDoorKind, isRefusal } from '../protocol/codec.ts';
-import type { DoorMessage, QueryCheckpoint, QueryEpochs, QueryState } from '../protocol/door.ts';
-import { Handshake, type HandshakeMessage } from '../protocol/handshake.ts';
-import type { Hash } from '../protocol/types.ts';
-import type { EpochChain } from '../protocol/verify.ts';
+import type { Hash } from '../protocol/base/types.ts';
+import type { EpochChain } from '../protocol/verify/verify.ts';
+import type { DoorMessage, QueryCheckpoint, QueryEpochs, QueryState } from '../protocol/wire/client-messages.ts';
+import {
+  decodeFrame,
+  decodePayload,
+  encodeFrame,
+  encodePayload,
+  isDoorKind,
+  isRefusal,
+} from '../protocol/wire/codec.ts';
+import { Handshake, type HandshakeMessage } from '../protocol/wire/handshake.ts';
 import { randomBytes } from './runtime.ts';
 import type { MessageSocket, OpenSocket } from './socket.ts';
 

@@ -3,11 +3,11 @@
 // stand in for it; and it names the blocks that it looked into, so that it cannot be taken for more than it is.
 
 import { equalBytes } from '../crypto/bytes.ts';
-import type { QueryAnswer } from '../protocol/door.ts';
-import { asHeight, type ReplicaId } from '../protocol/types.ts';
+import { asHeight, type ReplicaId } from '../protocol/base/types.ts';
+import type { QueryAnswer } from '../protocol/wire/client-messages.ts';
 import type { ChainView } from './chain-view.ts';
 import type { Doubt, DoubtCode, InFlight } from './in-flight.ts';
-import type { Link } from './link.ts';
+import type { Link } from './replica-connection.ts';
 import { randomQuestion } from './runtime.ts';
 
 const codes: readonly DoubtCode[] = ['bundle-invalid', 'expired', 'sequence-passed', 'outcome-unknown'];

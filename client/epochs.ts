@@ -2,9 +2,9 @@
 // before it (EPO-11). So it asks at an address, whoever answers there and under whatever key, and believes nothing but links.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { decodeHeader } from '../protocol/block.ts';
-import { asEpoch, type Epoch } from '../protocol/types.ts';
-import { decodeEpochLink, type EpochChain } from '../protocol/verify.ts';
+import { asEpoch, type Epoch } from '../protocol/base/types.ts';
+import { decodeHeader } from '../protocol/chain/block.ts';
+import { decodeEpochLink, type EpochChain } from '../protocol/verify/verify.ts';
 import { Conversation, type ConversationRequest } from './conversation.ts';
 import type { Settings } from './options.ts';
 

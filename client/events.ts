@@ -1,6 +1,6 @@
 // What a client tells its owner as it happens; nothing in it needs an answer.
 
-import type { Epoch, Height, View } from '../protocol/types.ts';
+import type { Epoch, Height, View } from '../protocol/base/types.ts';
 
 export interface ClientEvents {
   /** A replica proved its key and the connection works. */

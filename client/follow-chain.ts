@@ -1,14 +1,20 @@
-// The blocks of a stream, believed only once a commit certificate covers them. The links and the bodies are protocol/verify.ts's
+// The blocks of a stream, believed only once a commit certificate covers them. The links and the bodies are protocol/verify/verify.ts's
 // business; this adds where the stream begins and ends. A stream from height 1 on is anchored by the genesis block, one that begins
 // higher up by its first certificate.
 
 import type { Crypto } from '../crypto/provider.ts';
-import { decodeHeader } from '../protocol/block.ts';
-import { LINKS_MAX } from '../protocol/codec.ts';
-import type * as door from '../protocol/door.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import { asEpoch, asHeight, type Height } from '../protocol/types.ts';
-import { ChainVerifier, EpochChain, type ProvenBlock, type TrustedHead, type VerifyCode } from '../protocol/verify.ts';
+import { asEpoch, asHeight, type Height } from '../protocol/base/types.ts';
+import { decodeHeader } from '../protocol/chain/block.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
+import {
+  ChainVerifier,
+  EpochChain,
+  type ProvenBlock,
+  type TrustedHead,
+  type VerifyCode,
+} from '../protocol/verify/verify.ts';
+import type * as door from '../protocol/wire/client-messages.ts';
+import { LINKS_MAX } from '../protocol/wire/codec.ts';
 
 /**
  * A decided block. Bundles and transactions are views into what was received, up to a megabyte: copy what is kept for long.

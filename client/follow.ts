@@ -2,16 +2,16 @@
 // beside it. A replica that withholds, lies or goes away is left for another, and the stream goes on at the very next height.
 
 import type { Crypto } from '../crypto/provider.ts';
-import { decodeHeader } from '../protocol/block.ts';
-import type { DoorMessage, FollowBlocks, FollowEnd } from '../protocol/door.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import { asHeight, type Height, type ReplicaId } from '../protocol/types.ts';
-import type { EpochChain, TrustedHead } from '../protocol/verify.ts';
+import { asHeight, type Height, type ReplicaId } from '../protocol/base/types.ts';
+import { decodeHeader } from '../protocol/chain/block.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
+import type { EpochChain, TrustedHead } from '../protocol/verify/verify.ts';
+import type { DoorMessage, FollowBlocks, FollowEnd } from '../protocol/wire/client-messages.ts';
 import type { ChainView } from './chain-view.ts';
 import { ClientError } from './errors.ts';
 import { FollowChain, type FollowedBlock } from './follow-chain.ts';
-import type { Link, LinkEvents } from './link.ts';
 import type { Settings } from './options.ts';
+import type { Link, LinkEvents } from './replica-connection.ts';
 
 export interface FollowRequest {
   /** `newest`: the highest certified block that is known now, and all after it. `oldest`: the first that is still kept. */

@@ -3,6 +3,7 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { ClientSigner } from '../keys/client-key.ts';
+import { asHash, type Hash, type Height, type ReplicaId } from '../protocol/base/types.ts';
 import {
   decodeFrame,
   decodeMessage,
@@ -10,8 +11,7 @@ import {
   encodeFrame,
   isRefusal,
   type WireContext,
-} from '../protocol/codec.ts';
-import { asHash, type Hash, type Height, type ReplicaId } from '../protocol/types.ts';
+} from '../protocol/wire/codec.ts';
 import type { Batch } from './queue.ts';
 
 /** Why a bundle can never be ordered; `outcome-unknown`: nobody can tell any more whether it was. */

@@ -1,6 +1,6 @@
 // Every option of a client with its default, unit and range. Nothing that matters is left to a library's default.
 
-import type { Parameters } from '../protocol/genesis.ts';
+import type { Parameters } from '../protocol/chain/genesis.ts';
 import { ClientError } from './errors.ts';
 import { type OpenSocket, openWebSocket } from './socket.ts';
 

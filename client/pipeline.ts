@@ -6,21 +6,21 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { ClientSigner } from '../keys/client-key.ts';
-import type { WireContext } from '../protocol/codec.ts';
-import type { BundleAdmission, Receipts } from '../protocol/door.ts';
-import { storedParameters } from '../protocol/genesis.ts';
-import { validBlocksMax } from '../protocol/sessions.ts';
-import { asHeight, type Height, plus } from '../protocol/types.ts';
-import { controlVerdict, decodeControl, isControl } from '../protocol/verify.ts';
+import { asHeight, type Height, plus } from '../protocol/base/types.ts';
+import { storedParameters } from '../protocol/chain/genesis.ts';
+import { validBlocksMax } from '../protocol/engine/client-sessions.ts';
+import { controlVerdict, decodeControl, isControl } from '../protocol/verify/verify.ts';
+import type { BundleAdmission, Receipts } from '../protocol/wire/client-messages.ts';
+import type { WireContext } from '../protocol/wire/codec.ts';
 import type { ChainView } from './chain-view.ts';
 import type { BlockTrust } from './committed.ts';
 import { Doubts } from './doubts.ts';
 import { ClientError } from './errors.ts';
 import { type Doubt, type DoubtCode, type InFlight, keyOf, signBundle, signedTransactions } from './in-flight.ts';
 import { Latency } from './latency.ts';
-import type { Link } from './link.ts';
 import type { Settings } from './options.ts';
 import { SubmitQueue } from './queue.ts';
+import type { Link } from './replica-connection.ts';
 import { randomSession, soon } from './runtime.ts';
 
 /** Bundles sent again when nothing moves; the rest follows as soon as something does. */

@@ -4,8 +4,8 @@
 // waits until its bundle is full or a short delay has passed. One timer for the open bundle, none for a transaction.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import type { Parameters } from '../protocol/genesis.ts';
-import { isControl } from '../protocol/verify.ts';
+import type { Parameters } from '../protocol/chain/genesis.ts';
+import { isControl } from '../protocol/verify/verify.ts';
 import { ClientError } from './errors.ts';
 import type { Settings } from './options.ts';
 import type { Waiter } from './waiter.ts';
@@ -18,7 +18,7 @@ export interface Batch {
   bytes: number;
 }
 
-/** What the payload holds besides the transactions, and what each of them adds, at most (protocol/wire/bundle.ts). */
+/** What the payload holds besides the transactions, and what each of them adds, at most (protocol/wire/encode-bundle.ts). */
 const bundleOverheadBytes = 96;
 const transactionOverheadBytes = 5;
 

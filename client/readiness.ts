@@ -1,7 +1,7 @@
 // When a new client knows enough to begin.
 
-import type { Epoch } from '../protocol/types.ts';
-import type { Link } from './link.ts';
+import type { Epoch } from '../protocol/base/types.ts';
+import type { Link } from './replica-connection.ts';
 
 /** How long those are waited for who have not answered, when enough others have. */
 const patienceMs = 1_000;

@@ -3,9 +3,9 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
-import { assert } from '../protocol/assert.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import type { Hash, Height, WallTime } from '../protocol/types.ts';
+import { assert } from '../protocol/base/assert.ts';
+import type { Hash, Height, WallTime } from '../protocol/base/types.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
 import {
   EpochChain,
   type ProvenTransaction,
@@ -13,7 +13,7 @@ import {
   transactionReceipt,
   type VerifyRefusal,
   verifyTransactionReceipt,
-} from '../protocol/verify.ts';
+} from '../protocol/verify/verify.ts';
 import type { CommittedBundle } from './committed.ts';
 
 export class Receipt {

@@ -2,7 +2,7 @@
 
 import WebSocket from 'ws';
 import type { Bytes } from '../crypto/bytes.ts';
-import { FRAME_BYTES_MAX } from '../protocol/genesis.ts';
+import { FRAME_BYTES_MAX } from '../protocol/chain/genesis.ts';
 
 export interface SocketEvents {
   open(): void;

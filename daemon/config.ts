@@ -8,8 +8,8 @@ import { z } from 'zod';
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { PassphraseSource } from '../keys/passphrase.ts';
-import { type Genesis, parseGenesis } from '../protocol/genesis.ts';
-import { asHash, type Hash } from '../protocol/types.ts';
+import { asHash, type Hash } from '../protocol/base/types.ts';
+import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 
 /** Of a config file or a genesis document. */
 export const fileBytesMax = 1 << 20;
@@ -101,9 +101,9 @@ export interface NodeConfig {
   readonly logDir: string;
   /** What this key has signed (keys/guard.ts), in `dataDir`; `synod init` makes it, since only a new key may begin without one. */
   readonly signState: string;
-  /** The links that prove this replica's epoch (epochs.ts), in `dataDir`. */
+  /** The links that prove this replica's epoch (epochs/epochs.ts), in `dataDir`. */
   readonly epochsFile: string;
-  /** What other replicas were seen to do wrong (evidence.ts), in `dataDir`. */
+  /** What other replicas were seen to do wrong (evidence/evidence.ts), in `dataDir`. */
   readonly evidenceDir: string;
   /** The flight recorder's segments (recorder/), in `dataDir`. */
   readonly recorderDir: string;

@@ -1,11 +1,13 @@
-// The seams inside the daemon, as types: the loop (replica.ts) knows neither sockets nor HTTP; the transport and the doors know
+// The seams inside the daemon, as types: the loop (replica/replica.ts) knows neither sockets nor HTTP; the transport and the doors know
 // nothing of the protocol. main.ts plugs them together.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { Lane } from '../loop/kinds.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import type { Certificate } from '../protocol/certificate.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import type { Hash, Height, ReplicaId } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
 import type {
   AdmissionCode,
   BundleExplanation,
@@ -16,10 +18,8 @@ import type {
   HeightExplanation,
 } from '../protocol/core.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import type { Hash, Height, ReplicaId } from '../protocol/types.ts';
 import type { LogStore } from '../storage/log-store.ts';
-import type { ReadPoint } from './read-desk.ts';
+import type { ReadPoint } from './replica/read-tracker.ts';
 
 export type { Lane };
 
@@ -84,7 +84,7 @@ export interface ReplicaEvents {
   ended?(end: EpochEnd, written: Promise<boolean>): void;
 }
 
-/** Figures that the parts report; metrics.ts turns them into Prometheus series. All times in milliseconds. */
+/** Figures that the parts report; telemetry/metrics.ts turns them into Prometheus series. All times in milliseconds. */
 export interface Meter {
   count(name: string, labels?: Readonly<Record<string, string>>, by?: number): void;
   gauge(name: string, value: number, labels?: Readonly<Record<string, string>>): void;

@@ -3,8 +3,8 @@
 // safety rests on a client's memory. A replica's vote is the opposite, which is why it passes guard.ts.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { bundleSigningBytes } from '../protocol/bundle.ts';
-import type { Hash } from '../protocol/types.ts';
+import type { Hash } from '../protocol/base/types.ts';
+import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import { type SecretKey, signBytes } from './keypair.ts';
 import { type FrameSigningBytes, statementBytes } from './statement.ts';
@@ -12,7 +12,7 @@ import { type FrameSigningBytes, statementBytes } from './statement.ts';
 export interface ClientSigner {
   /** 32 bytes. */
   readonly publicKey: Bytes;
-  /** 64 bytes, over the layout of protocol/bundle.ts. */
+  /** 64 bytes, over the layout of protocol/chain/bundle.ts. */
   signBundle(digest: Hash): Bytes;
   /**
    * For the client's handshake and requests; 64 bytes.

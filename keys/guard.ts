@@ -7,10 +7,10 @@
 // write nothing is signed any more.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import type { LogPosition } from '../protocol/log.ts';
-import type { CheckpointPlace, ReplicaPledge } from '../protocol/messages.ts';
-import { asEpoch, type Epoch, type Hash, type Height, type View } from '../protocol/types.ts';
+import { asEpoch, type Epoch, type Hash, type Height, type View } from '../protocol/base/types.ts';
+import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
+import type { CheckpointPlace, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { GuardError } from './errors.ts';
 import { type SecretKey, signBytes } from './keypair.ts';
 import type { PledgeLayouts } from './pledges.ts';

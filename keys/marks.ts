@@ -5,10 +5,18 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
-import { assert, unreachable } from '../protocol/assert.ts';
-import { GUARDED_HEIGHTS_MAX } from '../protocol/bounds.ts';
-import type { VotePhase, VotePlace } from '../protocol/certificate.ts';
-import { asHeight, asView, type Epoch, type Hash, type Height, type ReplicaId, type View } from '../protocol/types.ts';
+import { assert, unreachable } from '../protocol/base/assert.ts';
+import { GUARDED_HEIGHTS_MAX } from '../protocol/base/bounds.ts';
+import type { VotePhase, VotePlace } from '../protocol/base/certificate.ts';
+import {
+  asHeight,
+  asView,
+  type Epoch,
+  type Hash,
+  type Height,
+  type ReplicaId,
+  type View,
+} from '../protocol/base/types.ts';
 import { GuardRefusal } from './errors.ts';
 
 /** Heights of one view that are remembered. Beyond it the floor rises (GRD-5). */

@@ -2,8 +2,8 @@
 // epoch it ends and can end it once, and two of them are two offers of which the chain takes one at most (EPO-2).
 
 import type { Bytes } from '../crypto/bytes.ts';
+import type { Hash, Height } from '../protocol/base/types.ts';
 import { controlSigningBytes, joinSigningBytes } from '../protocol/epoch/control.ts';
-import type { Hash, Height } from '../protocol/types.ts';
 import { type SecretKey, signBytes } from './keypair.ts';
 
 export interface OperatorSigner {

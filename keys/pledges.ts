@@ -2,9 +2,9 @@
 
 import { hash as digestOf } from 'node:crypto';
 import type { Bytes } from '../crypto/bytes.ts';
-import { voteSigningBytes } from '../protocol/certificate.ts';
-import type { CheckpointPlace, ReplicaPledge } from '../protocol/messages.ts';
-import type { Hash } from '../protocol/types.ts';
+import { voteSigningBytes } from '../protocol/base/certificate.ts';
+import type { Hash } from '../protocol/base/types.ts';
+import type { CheckpointPlace, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { type Place, PROMISED, votedDigest } from './marks.ts';
 import { assertFrame, assertNote, type FrameSigningBytes } from './statement.ts';
 

@@ -1,10 +1,10 @@
 // What a core is told at its start about its own key: where it may vote, and the certificate that it must hold on to.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import type { Certificate } from '../protocol/certificate.ts';
-import { decodeCertificate, isRefusal } from '../protocol/codec.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import { asHeight, asView } from '../protocol/base/types.ts';
 import type { Recovery } from '../protocol/cores.ts';
-import { asHeight, asView } from '../protocol/types.ts';
+import { decodeCertificate, isRefusal } from '../protocol/wire/codec.ts';
 import type { GuardState } from './vote-guard.ts';
 
 export function recoveryOf({ view, led, lock, request, abstained, marks }: GuardState): Recovery['guard'] {

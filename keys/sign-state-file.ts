@@ -4,8 +4,8 @@
 import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
-import type { LogPosition } from '../protocol/log.ts';
-import type { Epoch } from '../protocol/types.ts';
+import type { Epoch } from '../protocol/base/types.ts';
+import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { GuardError } from './errors.ts';
 import { assertAtHome, homeFileOf } from './home.ts';
 import {

@@ -1,10 +1,19 @@
 // The content of the sign-state file: a fixed layout, big-endian, as long as it needs to be. slots.ts puts it on disk.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { assert } from '../protocol/assert.ts';
-import { LayoutReader, LayoutWriter } from '../protocol/layout.ts';
-import type { LogPosition } from '../protocol/log.ts';
-import { asEpoch, asHash, asHeight, asView, type Epoch, type Hash, type Height, type View } from '../protocol/types.ts';
+import { assert } from '../protocol/base/assert.ts';
+import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
+import {
+  asEpoch,
+  asHash,
+  asHeight,
+  asView,
+  type Epoch,
+  type Hash,
+  type Height,
+  type View,
+} from '../protocol/base/types.ts';
+import type { LogPosition } from '../protocol/chain/log-records.ts';
 import {
   type CheckpointMark,
   checkpointsMax,

@@ -10,7 +10,7 @@
 import { hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { ascii, type Bytes, equalBytes } from '../crypto/bytes.ts';
-import { assert } from '../protocol/assert.ts';
+import { assert } from '../protocol/base/assert.ts';
 import { contentBytesMax } from './sign-state.ts';
 
 const SECTOR_BYTES = 512;

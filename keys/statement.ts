@@ -1,7 +1,7 @@
 // Statements: what a key signs without a mark, because it binds nobody (status, forward, fetch, handshake).
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { domainTag } from '../protocol/layout.ts';
+import { domainTag } from '../protocol/base/layout.ts';
 import { type Kind, kindNumbers } from '../protocol/wire/kinds.ts';
 import { GuardRefusal } from './errors.ts';
 

@@ -5,12 +5,12 @@
 // `written` says that it is durable. A change that came after `beginWrite` is not durable with that write (GRD-1).
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
-import { assert } from '../protocol/assert.ts';
-import { GUARDED_HEIGHTS_MAX } from '../protocol/bounds.ts';
-import { decidedSigningBytes, type VotePlace, voteSigningBytes } from '../protocol/certificate.ts';
-import type { LogPosition } from '../protocol/log.ts';
-import type { ReplicaPledge } from '../protocol/messages.ts';
-import { asView, type Epoch, type Height, type View } from '../protocol/types.ts';
+import { assert } from '../protocol/base/assert.ts';
+import { GUARDED_HEIGHTS_MAX } from '../protocol/base/bounds.ts';
+import { decidedSigningBytes, type VotePlace, voteSigningBytes } from '../protocol/base/certificate.ts';
+import { asView, type Epoch, type Height, type View } from '../protocol/base/types.ts';
+import type { LogPosition } from '../protocol/chain/log-records.ts';
+import type { ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { GuardRefusal } from './errors.ts';
 import {
   assertCount,

@@ -3,10 +3,17 @@
 // three, and what nobody needs any more costs none.
 
 import { equalBytes } from '../crypto/bytes.ts';
+import type { Epoch, Hash, ReplicaId } from '../protocol/base/types.ts';
 import type { Core, Input } from '../protocol/core.ts';
-import type { PrePrepare, ReplicaMessage, ReplicaPledge, Signed, Verified, Vote } from '../protocol/messages.ts';
-import type { Epoch, Hash, ReplicaId } from '../protocol/types.ts';
-import { epochIn } from '../protocol/verify.ts';
+import { epochIn } from '../protocol/verify/verify.ts';
+import type {
+  PrePrepare,
+  ReplicaMessage,
+  ReplicaPledge,
+  Signed,
+  Verified,
+  Vote,
+} from '../protocol/wire/replica-messages.ts';
 import { canBeCarried, isAnswer, isRequest, isVote, type Request } from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
 

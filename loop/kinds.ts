@@ -1,5 +1,6 @@
 // What the loop needs to know of a message by its kind alone.
 
+import type { Height } from '../protocol/base/types.ts';
 import type {
   BlockData,
   Blocks,
@@ -11,8 +12,7 @@ import type {
   ReplicaMessage,
   StateChunk,
   Vote,
-} from '../protocol/messages.ts';
-import type { Height } from '../protocol/types.ts';
+} from '../protocol/wire/replica-messages.ts';
 
 /** What a peer that is behind asks for, and what it gets. Needs nothing of the core. */
 export type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;

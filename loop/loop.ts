@@ -5,12 +5,12 @@
 //        ▲                                                                       │
 //        └────── own votes, once they are durable and signed ────────────────────┘
 
-import { attested, type Witness } from '../protocol/attest.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
+import type { Height, Millis, ReplicaId } from '../protocol/base/types.ts';
+import { asHeight, asMillis } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Core, Decided, Input, Ready, Stall } from '../protocol/core.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/messages.ts';
-import type { Height, Millis, ReplicaId } from '../protocol/types.ts';
-import { asHeight, asMillis } from '../protocol/types.ts';
+import { attested, type Witness } from '../protocol/engine/crash-proof.ts';
+import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import type { Arrived, PeerInbox } from './inbox.ts';
 import { LOOP_LIMITS } from './limits.ts';
 

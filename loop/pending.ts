@@ -1,10 +1,10 @@
 // What waits to be made durable: what the Readys since the last write want, gathered for the next one (group commit).
 
-import type { Certificate } from '../protocol/certificate.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import type { View } from '../protocol/base/types.ts';
+import type { LogRecord } from '../protocol/chain/log-records.ts';
 import type { Pledged, Ready } from '../protocol/core.ts';
-import type { LogRecord } from '../protocol/log.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/messages.ts';
-import type { View } from '../protocol/types.ts';
+import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 
 export interface Pending {
   records: LogRecord[];

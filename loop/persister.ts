@@ -5,12 +5,12 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import type { GuardRefusal } from '../keys/errors.ts';
 import type { VoteGuard } from '../keys/vote-guard.ts';
-import { assert } from '../protocol/assert.ts';
-import { encodeCertificate, encodePayload } from '../protocol/codec.ts';
+import { assert } from '../protocol/base/assert.ts';
+import type { Height, View } from '../protocol/base/types.ts';
+import type { LogPosition, LogRecord } from '../protocol/chain/log-records.ts';
 import type { Audience, Input, Pledged, Ready } from '../protocol/core.ts';
-import type { LogPosition, LogRecord } from '../protocol/log.ts';
-import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../protocol/messages.ts';
-import type { Height, View } from '../protocol/types.ts';
+import { encodeCertificate, encodePayload } from '../protocol/wire/codec.ts';
+import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../protocol/wire/replica-messages.ts';
 import { gather, isEmpty, isUrgent, nothingPending, type Pending } from './pending.ts';
 import { WriteLag } from './write-lag.ts';
 

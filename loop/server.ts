@@ -5,8 +5,12 @@ import type { Bytes } from '../crypto/bytes.ts';
 import { equalBytes } from '../crypto/bytes.ts';
 import { leafHash } from '../crypto/merkle.ts';
 import { MerkleTree } from '../crypto/tree.ts';
-import type { Block, Sha256 } from '../protocol/block.ts';
-import type { WireContext } from '../protocol/codec.ts';
+import type { Hash, Height } from '../protocol/base/types.ts';
+import { asHeight } from '../protocol/base/types.ts';
+import type { Block, Sha256 } from '../protocol/chain/block.ts';
+import type { BlockBytes, StoredBlock, StoredCheckpoint } from '../protocol/chain/log-records.ts';
+import { STATE_CHUNKS } from '../protocol/engine/ledger.ts';
+import type { WireContext } from '../protocol/wire/codec.ts';
 import {
   certifiedBlockBytes,
   decodeCertificate,
@@ -16,9 +20,7 @@ import {
   isRefusal,
   LINKS_MAX,
   PAYLOAD_BYTES_MAX,
-} from '../protocol/codec.ts';
-import { STATE_CHUNKS } from '../protocol/ledger.ts';
-import type { BlockBytes, StoredBlock, StoredCheckpoint } from '../protocol/log.ts';
+} from '../protocol/wire/codec.ts';
 import type {
   Blocks,
   CertifiedBlock,
@@ -26,9 +28,7 @@ import type {
   FetchBlocks,
   FetchState,
   StateChunk,
-} from '../protocol/messages.ts';
-import type { Hash, Height } from '../protocol/types.ts';
-import { asHeight } from '../protocol/types.ts';
+} from '../protocol/wire/replica-messages.ts';
 import type { Answer, Request } from './kinds.ts';
 import { type Eventually, now, type Reading, run } from './reading.ts';
 

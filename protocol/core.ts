@@ -10,22 +10,22 @@
 //   3. Only when both are durable: sign each pledge, send it to every other replica, and give it back as an `own` input (and
 //      `lead` as `leading`, `readmit` as `readmitted`). Persist before you speak. The core counts its own vote when it comes back, not before.
 //   4. Hand `deliver` to the application side, in order. Blocks in it are decided: they never change. Where the members are trusted, the core
-//      gives them no certificate: first of all the caller puts this replica's word in its place, there and in the records (attest.ts).
+//      gives them no certificate: first of all the caller puts this replica's word in its place, there and in the records (engine/crash-proof.ts).
 //   5. Call `step` again at `wakeAt` at the latest, even if nothing arrived.
 //   6. Where `ended` is set, the core has done its work: make its records durable, sign none of its pledges, and begin the next epoch
 //      with a core that goes on from its `successor`, or after a crash from the log (EPO-12).
 //   7. If step throws, stop the process: a bug was found, and going on could break agreement. A bad peer never makes it throw.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import type { Block } from './block.ts';
-import type { SignedBundle } from './bundle.ts';
-import type { Certificate } from './certificate.ts';
-import type { EpochLink } from './epoch/chain.ts';
+import type { Certificate } from './base/certificate.ts';
+import type { Epoch, Hash, Height, Millis, ReplicaId, View } from './base/types.ts';
+import type { Block } from './chain/block.ts';
+import type { SignedBundle } from './chain/bundle.ts';
+import type { LogRecord } from './chain/log-records.ts';
+import type { Ledger } from './engine/ledger.ts';
 import type { EpochDocument } from './epoch/document.ts';
-import type { Ledger } from './ledger.ts';
-import type { LogRecord } from './log.ts';
-import type { Verified } from './messages.ts';
-import type { Epoch, Hash, Height, Millis, ReplicaId, View } from './types.ts';
+import type { EpochLink } from './verify/epoch-chain.ts';
+import type { Verified } from './wire/replica-messages.ts';
 
 /** `Message`: everything replicas of this protocol say. `Pledge`: the part of it that binds the speaker. */
 export interface Core<Message, Pledge> {
@@ -57,7 +57,7 @@ export interface Core<Message, Pledge> {
   /** Where a bundle stands that is not decided: by its digest, or by the SHA-256 of a transaction in it. */
   explainBundle(digest: Hash): BundleExplanation;
   /**
-   * [FLR-1] All that this core knows, as bytes (snapshot.ts): a core that is restored from them goes on bit for bit as this one does. The same
+   * [FLR-1] All that this core knows, as bytes (recording/snapshot.ts): a core that is restored from them goes on bit for bit as this one does. The same
    * state gives the same bytes. Changes nothing. As large as the pool and the sessions, in the worst case 64 MiB and 72 MiB. Some milliseconds
    * for each megabyte, so whoever is in a hurry says how large it may be: null, and at once where that can be told, if it would be larger.
    */
@@ -66,7 +66,7 @@ export interface Core<Message, Pledge> {
 }
 
 export type Input<Message, Pledge> =
-  /** From another replica; signatures and certificates have been checked (verify.ts). */
+  /** From another replica; signatures and certificates have been checked (verify/verify.ts). */
   | { readonly type: 'message'; readonly signed: Verified<Message> }
   /** One of this replica's own pledges: durable, signed, and on its way. */
   | { readonly type: 'own'; readonly signed: Verified<Pledge> }
@@ -149,7 +149,7 @@ export interface Ready<Message, Pledge> {
 
 export interface EpochEnd {
   readonly next: EpochDocument;
-  /** Proves `next` to whoever knows the epoch that has ended; its certificate is null where attest.ts puts it in. */
+  /** Proves `next` to whoever knows the epoch that has ended; its certificate is null where engine/crash-proof.ts puts it in. */
   readonly link: Omit<EpochLink, 'certificate'> & Pick<Decided, 'certificate'>;
   /** What waited in the pool, in order: to be given to the next core. */
   readonly waiting: readonly SignedBundle[];
@@ -173,7 +173,7 @@ export interface Outgoing<Message> {
 
 export interface Decided {
   readonly block: Block;
-  /** Null where the certificate of a block delivered later covers this one: nearly always in the same Ready; or where attest.ts puts it in. */
+  /** Null where the certificate of a block delivered later covers this one: nearly always in the same Ready; or where engine/crash-proof.ts puts it in. */
   readonly certificate: Certificate | null;
 }
 
@@ -274,7 +274,7 @@ export interface Explanation {
   readonly peers: readonly PeerView[];
 }
 
-/** The time in blocks (wall-clock.ts). */
+/** The time in blocks (engine/wall-clock.ts). */
 export interface ClockView {
   /** How far this replica's wall clock is ahead of the others', in ms; negative: behind them. Null: fewer than a quorum are heard. */
   readonly offMs: number | null;
@@ -381,7 +381,7 @@ export interface PeerView {
   readonly votes: TurnoutView | null;
 }
 
-/** [WHY-8] How a member votes, as this replica hears it (turnout.ts). */
+/** [WHY-8] How a member votes, as this replica hears it (engine/turnout.ts). */
 export interface TurnoutView {
   /** Of the last `of` places that were looked at, the number for which its prepare and its commit were heard, late ones included. */
   readonly heard: number;

@@ -1,10 +1,10 @@
 // A core for the protocol that the genesis names: the one place that knows all of them.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { InvariantViolation } from './assert.ts';
+import { InvariantViolation } from './base/assert.ts';
+import { asMillis, asView, type Millis } from './base/types.ts';
 import type { Core } from './core.ts';
 import type { CrashCore } from './crash/core.ts';
-import type { ReplicaMessage, ReplicaPledge } from './messages.ts';
 import { BasicPaxos } from './paxos/basic.ts';
 import { CheapPaxos } from './paxos/cheap.ts';
 import { FastPaxos } from './paxos/fast.ts';
@@ -12,8 +12,8 @@ import { MultiPaxos } from './paxos/multi.ts';
 import { Pbft } from './pbft/pbft.ts';
 import type { PbftOptions as CoreOptions, PbftRecovery as Recovery } from './pbft/recover.ts';
 import { Raft } from './raft/raft.ts';
-import type { SnapshotRefusal } from './snapshot.ts';
-import { asMillis, asView, type Millis } from './types.ts';
+import type { SnapshotRefusal } from './recording/snapshot.ts';
+import type { ReplicaMessage, ReplicaPledge } from './wire/replica-messages.ts';
 
 export type ReplicaCore = Core<ReplicaMessage, ReplicaPledge>;
 
@@ -39,7 +39,7 @@ export function restoreCore(options: CoreOptions, snapshot: Bytes): ReplicaCore 
 
 const NOTHING: Recovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
 
-/** The cast: frames of another protocol do not pass verify.ts (CFT-W-1), so what this core is given is its own. */
+/** The cast: frames of another protocol do not pass verify/verify.ts (CFT-W-1), so what this core is given is its own. */
 const asCore = (core: Pbft): ReplicaCore => core as unknown as ReplicaCore;
 
 function makeCrashCore(options: CoreOptions, recovery: Recovery, now: Millis): CrashCore {

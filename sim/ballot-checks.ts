@@ -1,9 +1,9 @@
 // What must hold of what is said where members are trusted: promises, acceptances, votes and appends (checks.ts has the rest).
 
 import { equalBytes, toHex } from '../crypto/bytes.ts';
-import type { ReplicaMessage } from '../protocol/messages.ts';
-import type { Protocol } from '../protocol/modes.ts';
-import type { Hash, ReplicaId } from '../protocol/types.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
+import type { Hash, ReplicaId } from '../protocol/base/types.ts';
+import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
 import type { SimDisk } from './disk.ts';
 import { fail } from './failure.ts';
 import { forsakenOn, promisedOn, serverOn, workingOn } from './hard-states.ts';

@@ -1,9 +1,9 @@
 // Changes of the epoch as they come in a life: members come and go, keys are replaced, limits change, at any moment and sometimes two at once.
 // The operators are careful in one thing: what is broken for ever stays within what the next epoch's members bear.
 
-import { parameterNames } from '../protocol/genesis.ts';
-import { bearsLies, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../protocol/modes.ts';
-import { type Change, signaturesNeeded } from '../protocol/verify.ts';
+import { bearsLies, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
+import { parameterNames } from '../protocol/chain/genesis.ts';
+import { type Change, signaturesNeeded } from '../protocol/verify/verify.ts';
 import type { Cluster } from './cluster.ts';
 import type { EpochChange, Fault } from './faults.ts';
 import { nodeOf } from './membership.ts';
@@ -178,7 +178,7 @@ export class Changes {
 
   /**
    * Another protocol; null: none. Only where members are trusted in all of them: a liar that PBFT bears, the others do not. And to Cheap Paxos only in lives
-   * that begin with it, since those have times in which all mains are well (life.ts).
+   * that begin with it, since those have times in which all mains are well (run.ts).
    */
   #protocol(pick: number): Change | null {
     const { genesis } = this.#cluster;

@@ -4,18 +4,25 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { heightsMax } from '../keys/marks.ts';
-import type { Block, BlockHeader } from '../protocol/block.ts';
-import type { Certificate } from '../protocol/certificate.ts';
-import { decodeCheckpointCertificate, isRefusal } from '../protocol/codec.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import { proofOf } from '../protocol/base/modes.ts';
+import type { ReplicaId } from '../protocol/base/types.ts';
+import type { Block, BlockHeader } from '../protocol/chain/block.ts';
 import type { Decided, Explanation, Ready } from '../protocol/core.ts';
-import { controlIn, type EpochLink } from '../protocol/epoch/chain.ts';
-import type { NewView, ReplicaMessage, ReplicaPledge, Signed, ViewChange, Vote } from '../protocol/messages.ts';
-import { proofOf } from '../protocol/modes.ts';
-import { POOL_LIMITS } from '../protocol/pool-limits.ts';
-import { sessionKey } from '../protocol/sessions.ts';
-import type { ReplicaId } from '../protocol/types.ts';
-import type { VerifyContext } from '../protocol/verify.ts';
-import { verifyCertificate, verifyCheckpoint, verifyMessage } from '../protocol/verify.ts';
+import { sessionKey } from '../protocol/engine/client-sessions.ts';
+import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
+import { controlIn, type EpochLink } from '../protocol/verify/epoch-chain.ts';
+import type { VerifyContext } from '../protocol/verify/verify.ts';
+import { verifyCertificate, verifyCheckpoint, verifyMessage } from '../protocol/verify/verify.ts';
+import { decodeCheckpointCertificate, isRefusal } from '../protocol/wire/codec.ts';
+import type {
+  NewView,
+  ReplicaMessage,
+  ReplicaPledge,
+  Signed,
+  ViewChange,
+  Vote,
+} from '../protocol/wire/replica-messages.ts';
 import { BallotChecks, inEpoch } from './ballot-checks.ts';
 import { type Durable, isAbove, mustBeDurable, type ViewAndHeight } from './durable.ts';
 import { fail } from './failure.ts';

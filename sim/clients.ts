@@ -5,11 +5,11 @@ import { toHex } from '../crypto/bytes.ts';
 import { leafHash } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { bundleSigningBytes } from '../protocol/bundle.ts';
-import { encodeBundlePayload } from '../protocol/codec.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import { asHash, asHeight } from '../protocol/types.ts';
+import { asHash, asHeight } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
+import { encodeBundlePayload } from '../protocol/wire/codec.ts';
 import type { Dice } from './random.ts';
 import { keyPair } from './signatures.ts';
 

@@ -2,11 +2,11 @@
 // of honest ones. A Byzantine replica is an honest core with what it says overridden: nothing here would be refused for its form.
 
 import { toHex } from '../crypto/bytes.ts';
-import type { Block } from '../protocol/block.ts';
-import type { ReplicaMessage, ViewChange, Vote } from '../protocol/messages.ts';
-import { byzantineQuorums } from '../protocol/quorum.ts';
-import type { View } from '../protocol/types.ts';
-import { asEpoch, asReplicaId, asView } from '../protocol/types.ts';
+import { byzantineQuorums } from '../protocol/base/quorum.ts';
+import type { View } from '../protocol/base/types.ts';
+import { asEpoch, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import type { ReplicaMessage, ViewChange, Vote } from '../protocol/wire/replica-messages.ts';
 import type { Cluster } from './cluster.ts';
 import { forged } from './liars.ts';
 import type { Tamper } from './network.ts';

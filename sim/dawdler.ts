@@ -2,9 +2,9 @@
 // bundles late, a little at a time, or never; that is all that is overridden.
 
 import { toHex } from '../crypto/bytes.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Input } from '../protocol/core.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/messages.ts';
+import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import type { Cluster } from './cluster.ts';
 import { heardInstead } from './sealed.ts';
 

@@ -4,11 +4,11 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import { equalBytes } from '../crypto/bytes.ts';
 import type { ServedLog } from '../loop/server.ts';
-import { assert } from '../protocol/assert.ts';
-import { STATE_CHUNKS } from '../protocol/ledger.ts';
-import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/log.ts';
-import type { Hash, Height, View } from '../protocol/types.ts';
-import { asHash, asHeight } from '../protocol/types.ts';
+import { assert } from '../protocol/base/assert.ts';
+import type { Hash, Height, View } from '../protocol/base/types.ts';
+import { asHash, asHeight } from '../protocol/base/types.ts';
+import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/chain/log-records.ts';
+import { STATE_CHUNKS } from '../protocol/engine/ledger.ts';
 
 interface StoredCheckpoint {
   readonly place: Bytes;

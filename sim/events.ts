@@ -1,6 +1,6 @@
 // What the cores of a cluster say of themselves, with the time.
 
-import type { ReplicaId } from '../protocol/types.ts';
+import type { ReplicaId } from '../protocol/base/types.ts';
 
 /** What a core said of itself. */
 export class ClusterEvent {

@@ -1,7 +1,7 @@
 // What goes wrong, and when: a list that is drawn up front from the seed, so that a fault can be taken out of it and the run repeated.
 // Swarm testing: each seed draws which kinds there are at all, and how strong, since faults that are always there hide what others do.
 
-import { unreachable } from '../protocol/assert.ts';
+import { unreachable } from '../protocol/base/assert.ts';
 import type { Dawdling } from './dawdler.ts';
 import type { Dice } from './random.ts';
 import type { CrashPoint, Interrupted } from './replica.ts';

@@ -1,7 +1,7 @@
-// What ends a quarantine on a quiet chain: the fillers that the daemon around a replica submits (daemon/filler.ts).
+// What ends a quarantine on a quiet chain: the fillers that the daemon around a replica submits (daemon/replica/filler.ts).
 
 import type { SimulationKey } from '../keys/simulation-key.ts';
-import { fillerAt, QuietChain } from '../protocol/filler.ts';
+import { fillerAt, QuietChain } from '../protocol/engine/filler.ts';
 import { SimClient } from './clients.ts';
 import type { Cluster } from './cluster.ts';
 

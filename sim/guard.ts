@@ -8,16 +8,16 @@ import type { SignState, SignStateOwner } from '../keys/sign-state.ts';
 import { decodeSignState, encodeSignState, firstState, withoutLog } from '../keys/sign-state.ts';
 import type { GivenUp } from '../keys/vote-guard.ts';
 import { VoteGuard } from '../keys/vote-guard.ts';
-import { assert } from '../protocol/assert.ts';
-import type { Certificate } from '../protocol/certificate.ts';
-import { checkpointSigningBytes } from '../protocol/checkpoint-note.ts';
+import { assert } from '../protocol/base/assert.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import type { Epoch } from '../protocol/base/types.ts';
+import { asEpoch } from '../protocol/base/types.ts';
+import type { LogPosition } from '../protocol/chain/log-records.ts';
 import type { Recovery } from '../protocol/cores.ts';
-import type { LogPosition } from '../protocol/log.ts';
-import type { PrePrepare, ReplicaPledge } from '../protocol/messages.ts';
 import type { QuarantineStart } from '../protocol/pbft/quarantine.ts';
-import type { Epoch } from '../protocol/types.ts';
-import { asEpoch } from '../protocol/types.ts';
+import { checkpointSigningBytes } from '../protocol/wire/checkpoint-note.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
+import type { PrePrepare, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 
 export interface Durably {
   readonly marks: Marks;

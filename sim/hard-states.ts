@@ -1,9 +1,9 @@
 // What the hard state on a replica's disk says of an epoch, whichever protocol of the crash-fault family wrote it: for the checks.
 
+import type { Epoch } from '../protocol/base/types.ts';
+import { hardStateIn } from '../protocol/engine/recover.ts';
 import { decodeHardState } from '../protocol/paxos/hard-state.ts';
 import { decodeHardState as decodeRaftState } from '../protocol/raft/hard-state.ts';
-import { hardStateIn } from '../protocol/restart.ts';
-import type { Epoch } from '../protocol/types.ts';
 import type { SimDisk } from './disk.ts';
 
 const acceptorOn = (disk: SimDisk, epoch: Epoch) => {

@@ -1,10 +1,10 @@
 // The inbox of the real loop (loop/inbox.ts) over messages that go by value.
 
 import { PeerInbox } from '../loop/inbox.ts';
+import type { ReplicaId } from '../protocol/base/types.ts';
 import type { ReplicaCore } from '../protocol/cores.ts';
-import type { ReplicaMessage, Signed, Verified } from '../protocol/messages.ts';
-import type { ReplicaId } from '../protocol/types.ts';
-import { epochIn } from '../protocol/verify.ts';
+import { epochIn } from '../protocol/verify/verify.ts';
+import type { ReplicaMessage, Signed, Verified } from '../protocol/wire/replica-messages.ts';
 import type { SimReplica } from './replica.ts';
 import type { Surroundings } from './surroundings.ts';
 

@@ -3,7 +3,7 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { toHex } from '../crypto/bytes.ts';
-import type { Epoch, Hash } from '../protocol/types.ts';
+import type { Epoch, Hash } from '../protocol/base/types.ts';
 import { SimGuard } from './guard.ts';
 
 /** Files by key, in hex. */

@@ -4,11 +4,14 @@
 
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import type { Block } from '../protocol/block.ts';
-import { blockHash, encodeHeader } from '../protocol/block.ts';
-import { encodePayload } from '../protocol/codec.ts';
+import { byzantineQuorums } from '../protocol/base/quorum.ts';
+import type { ReplicaId } from '../protocol/base/types.ts';
+import { asHash, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import { blockHash, encodeHeader } from '../protocol/chain/block.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { Core, Input } from '../protocol/core.ts';
-import type { Genesis } from '../protocol/genesis.ts';
+import { encodePayload } from '../protocol/wire/codec.ts';
 import type {
   CertifiedBlock,
   NewView,
@@ -16,10 +19,7 @@ import type {
   ReplicaPledge,
   Signed,
   ViewChange,
-} from '../protocol/messages.ts';
-import { byzantineQuorums } from '../protocol/quorum.ts';
-import type { ReplicaId } from '../protocol/types.ts';
-import { asHash, asMillis, asReplicaId, asView } from '../protocol/types.ts';
+} from '../protocol/wire/replica-messages.ts';
 import type { Cluster } from './cluster.ts';
 import { nudged } from './mutants.ts';
 import { Rivals } from './rivals.ts';

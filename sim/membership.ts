@@ -1,9 +1,9 @@
 // Which node is which member: a node keeps its name, and has another number in each epoch.
 
+import type { ReplicaId } from '../protocol/base/types.ts';
 import type { Ready } from '../protocol/core.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/messages.ts';
-import type { ReplicaId } from '../protocol/types.ts';
+import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { fail } from './failure.ts';
 
 /** Members by the number of their node: asked with every message. */

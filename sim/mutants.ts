@@ -3,11 +3,11 @@
 // these are well formed. The changes are made to the fields as they stand on the wire, so that no kind of message has code of its own here.
 
 import { native } from '../crypto/native.ts';
-import { decodeHeader, encodeHeader, HEADER_BYTES } from '../protocol/block.ts';
-import { decodePayload, encodePayload, isRefusal, PAYLOAD_BYTES_MAX } from '../protocol/codec.ts';
-import type { Parameters } from '../protocol/genesis.ts';
-import type { ReplicaMessage } from '../protocol/messages.ts';
-import { decodeMsgpack, encodeMsgpack, type WireValue } from '../protocol/msgpack.ts';
+import { decodeMsgpack, encodeMsgpack, type WireValue } from '../protocol/base/msgpack.ts';
+import { decodeHeader, encodeHeader, HEADER_BYTES } from '../protocol/chain/block.ts';
+import type { Parameters } from '../protocol/chain/genesis.ts';
+import { decodePayload, encodePayload, isRefusal, PAYLOAD_BYTES_MAX } from '../protocol/wire/codec.ts';
+import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
 
 export interface Mutant {
   /** Where, such as `2.0.hash`: places in the arrays of the wire, names in a header. */

@@ -2,8 +2,8 @@
 // link only where it is told to. Nothing is altered without a trace: a changed message is changed bytes, for the real decoder to judge.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import type { ReplicaMessage, Signed } from '../protocol/messages.ts';
-import type { ReplicaId } from '../protocol/types.ts';
+import type { ReplicaId } from '../protocol/base/types.ts';
+import type { ReplicaMessage, Signed } from '../protocol/wire/replica-messages.ts';
 import { Dice, seedOf } from './random.ts';
 import type { Timeline } from './timeline.ts';
 

@@ -2,12 +2,12 @@
 
 import { inclusionProof, leafHash } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
-import { type BlockHeader, blockHash, encodeHeader, logLeafData } from '../protocol/block.ts';
-import { type Certificate, voteSigningBytes } from '../protocol/certificate.ts';
-import { EpochChain, encodeEpochLink } from '../protocol/epoch/chain.ts';
-import type { Place } from '../protocol/place.ts';
-import { asHash, asHeight, asWallTime } from '../protocol/types.ts';
-import { ChainVerifier, verifyCertificate } from '../protocol/verify.ts';
+import { type Certificate, voteSigningBytes } from '../protocol/base/certificate.ts';
+import { asHash, asHeight, asWallTime } from '../protocol/base/types.ts';
+import { type BlockHeader, blockHash, encodeHeader, logLeafData } from '../protocol/chain/block.ts';
+import { EpochChain, encodeEpochLink } from '../protocol/verify/epoch-chain.ts';
+import type { Place } from '../protocol/verify/place.ts';
+import { ChainVerifier, verifyCertificate } from '../protocol/verify/verify.ts';
 import type { Cluster } from './cluster.ts';
 import { fail } from './failure.ts';
 import { nodeOf } from './membership.ts';

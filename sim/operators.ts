@@ -3,8 +3,8 @@
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { asHash, asHeight } from '../protocol/types.ts';
+import { asHash, asHeight } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import {
   type Change,
   controlSigningBytes,
@@ -12,7 +12,7 @@ import {
   encodeControl,
   encodeControlBody,
   joinSigningBytes,
-} from '../protocol/verify.ts';
+} from '../protocol/verify/verify.ts';
 import { SimClient } from './clients.ts';
 import type { Cluster } from './cluster.ts';
 import { keyPair, standInKey } from './signatures.ts';

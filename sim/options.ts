@@ -1,7 +1,7 @@
 // What a cluster is made of, and what it writes down of what its cores said.
 
-import type { GenesisDocument } from '../protocol/genesis.ts';
-import type { Protocol } from '../protocol/modes.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
+import type { GenesisDocument } from '../protocol/chain/genesis.ts';
 import type { SimReplica } from './replica.ts';
 import type { Surroundings } from './surroundings.ts';
 

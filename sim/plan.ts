@@ -1,9 +1,9 @@
 // The plan that a seed draws before its run begins: the cluster, the clients and the faults.
 
-import { WINDOW_MAX } from '../protocol/bounds.ts';
-import type { GenesisDocument } from '../protocol/genesis.ts';
-import type { Protocol } from '../protocol/modes.ts';
-import { bearsLies, hasLeader, quorumsAmong } from '../protocol/modes.ts';
+import { WINDOW_MAX } from '../protocol/base/bounds.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
+import { bearsLies, hasLeader, quorumsAmong } from '../protocol/base/modes.ts';
+import type { GenesisDocument } from '../protocol/chain/genesis.ts';
 import { drawChanges, withChanges } from './changes.ts';
 import type { Habits } from './clients.ts';
 import type { Dawdling } from './dawdler.ts';

@@ -1,6 +1,6 @@
 // After recovery a chain must not stand still for longer than a fresh one would, whatever came before.
 
-import { asView } from '../protocol/types.ts';
+import { asView } from '../protocol/base/types.ts';
 import type { Cluster } from './cluster.ts';
 import { fail } from './failure.ts';
 

@@ -5,15 +5,15 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import { equalBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { assert } from '../protocol/assert.ts';
-import { decodeHeader } from '../protocol/block.ts';
-import type { LogPosition, LogRecord, RecoveredLog } from '../protocol/log.ts';
-import { isPlaced } from '../protocol/place.ts';
-import type { Hash, Height } from '../protocol/types.ts';
+import { assert } from '../protocol/base/assert.ts';
+import type { Hash, Height } from '../protocol/base/types.ts';
+import { decodeHeader } from '../protocol/chain/block.ts';
+import type { LogPosition, LogRecord, RecoveredLog } from '../protocol/chain/log-records.ts';
+import { isPlaced } from '../protocol/verify/place.ts';
 import { type LogStore, openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { SimDisk } from './disk.ts';
-import { type LifeOptions, live, type Outcome } from './life.ts';
+import { type LifeOptions, live, type Outcome } from './run.ts';
 import type { Surroundings } from './surroundings.ts';
 
 const REAL_LOG_ONE_IN = 10;

@@ -10,22 +10,22 @@ import { Loop } from '../loop/loop.ts';
 import { LAZY_WRITE_MS_MAX } from '../loop/pending.ts';
 import { Persister, type PersisterParts, type StoredIn } from '../loop/persister.ts';
 import { Server } from '../loop/server.ts';
-import { assert } from '../protocol/assert.ts';
-import { undecidedMax } from '../protocol/bounds.ts';
+import { assert } from '../protocol/base/assert.ts';
+import { undecidedMax } from '../protocol/base/bounds.ts';
+import { bearsLies } from '../protocol/base/modes.ts';
+import type { ReplicaId } from '../protocol/base/types.ts';
+import { storedParameters } from '../protocol/chain/genesis.ts';
+import type { LogRecord, RecoveredLog } from '../protocol/chain/log-records.ts';
 import type { EpochEnd, Input } from '../protocol/core.ts';
 import type { Recovery, ReplicaCore } from '../protocol/cores.ts';
 import { makeCore } from '../protocol/cores.ts';
-import { epochOf, fits } from '../protocol/epoch/begin.ts';
+import { epochOf, fits } from '../protocol/engine/begin-epoch.ts';
+import { Observer } from '../protocol/engine/observer.ts';
+import type { Inheritance } from '../protocol/engine/recover.ts';
 import { type EpochDocument, genesisEpoch, genesisOf } from '../protocol/epoch/document.ts';
-import { Observer } from '../protocol/epoch/observer.ts';
-import { storedParameters } from '../protocol/genesis.ts';
-import type { LogRecord, RecoveredLog } from '../protocol/log.ts';
-import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../protocol/messages.ts';
-import { bearsLies } from '../protocol/modes.ts';
 import type { QuarantineStart } from '../protocol/pbft/quarantine.ts';
 import { tracesIn } from '../protocol/pbft/quarantine.ts';
-import type { Inheritance } from '../protocol/restart.ts';
-import type { ReplicaId } from '../protocol/types.ts';
+import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../protocol/wire/replica-messages.ts';
 import type { Held } from './checks.ts';
 import { fail } from './checks.ts';
 import { SimClock } from './clock.ts';
@@ -224,7 +224,7 @@ export class SimReplica {
     this.guard = this.keyring.guardOf(publicKey);
   }
 
-  /** [EPO-17] As daemon/observe.ts does: blocks of whoever has them, until this one is a member of the latest epoch that anybody can prove. */
+  /** [EPO-17] As daemon/epochs/observe.ts does: blocks of whoever has them, until this one is a member of the latest epoch that anybody can prove. */
   #observe(): void {
     const { genesis } = this.world;
     this.#isObserving = true;
@@ -457,7 +457,7 @@ export class SimReplica {
     return this.guard.pledgeBytes(pledge, payload);
   }
 
-  /** How long the write under way has taken; 0: none is. As in daemon/speaker.ts. */
+  /** How long the write under way has taken; 0: none is. As in daemon/replica/persist-then-send.ts. */
   get writingMs(): number {
     return this.#persister?.writingMs ?? 0;
   }

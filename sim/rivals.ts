@@ -3,12 +3,12 @@
 
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import type { Block } from '../protocol/block.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import type { Extension } from '../protocol/ledger.ts';
-import { Ledger } from '../protocol/ledger.ts';
-import { asEpoch, asMillis, asReplicaId } from '../protocol/types.ts';
+import { asEpoch, asMillis, asReplicaId } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
+import type { Extension } from '../protocol/engine/ledger.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
 
 export class Rivals {
   /** Follows what is decided, so that the other chains are sound. */

@@ -2,9 +2,9 @@
 // a core keeps what it was given, and its state is what is in that (FLR-1).
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { encodePayload } from '../protocol/codec.ts';
-import type { ReplicaMessage, Signed, Verified } from '../protocol/messages.ts';
-import { asVerified } from '../protocol/messages.ts';
+import { encodePayload } from '../protocol/wire/codec.ts';
+import type { ReplicaMessage, Signed, Verified } from '../protocol/wire/replica-messages.ts';
+import { asVerified } from '../protocol/wire/replica-messages.ts';
 
 export interface Seal {
   /** The very object; another one with its signature may say anything. */

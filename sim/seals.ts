@@ -3,13 +3,13 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
-import { decidedSigningBytes } from '../protocol/certificate.ts';
-import { decodeFrame, encodeFrame, encodePayload, isRefusal } from '../protocol/codec.ts';
-import type { ReplicaMessage, Signed, Verified } from '../protocol/messages.ts';
-import { asVerified } from '../protocol/messages.ts';
-import type { Hash, ReplicaId } from '../protocol/types.ts';
-import type { VerifyContext } from '../protocol/verify.ts';
-import { openFrame, signingBytes, verifyMessage } from '../protocol/verify.ts';
+import { decidedSigningBytes } from '../protocol/base/certificate.ts';
+import type { Hash, ReplicaId } from '../protocol/base/types.ts';
+import type { VerifyContext } from '../protocol/verify/verify.ts';
+import { openFrame, signingBytes, verifyMessage } from '../protocol/verify/verify.ts';
+import { decodeFrame, encodeFrame, encodePayload, isRefusal } from '../protocol/wire/codec.ts';
+import type { ReplicaMessage, Signed, Verified } from '../protocol/wire/replica-messages.ts';
+import { asVerified } from '../protocol/wire/replica-messages.ts';
 import type { KnownEpochs } from './epochs.ts';
 import type { SimReplica } from './replica.ts';
 import { sealed } from './sealed.ts';

@@ -1,9 +1,9 @@
 // A failing life with as few faults as it takes: delta debugging by deletion (Zeller and Hildebrandt, 2002). First halves of the list are
 // left out, then ever smaller pieces; what fails in the same way without them did not need them.
 
-import type { Failure, LifeOptions, Outcome } from './life.ts';
 import { drawPlan } from './plan.ts';
 import { liveWithLog } from './real-log.ts';
+import type { Failure, LifeOptions, Outcome } from './run.ts';
 
 export interface Shrunk {
   /** Numbers of the faults that are left; they are needed, one by one, unless the runs ran out. */

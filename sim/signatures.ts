@@ -1,6 +1,6 @@
 // Whose signatures the simulated replicas and clients give. Real ones are Ed25519. A stand-in is a SHA-256 over a secret of its key and the
 // message: it binds the key to the bytes like a signature, nobody without the secret can make one, and it costs a fiftieth. Everything
-// above is the same: the real verifier (protocol/verify.ts) checks both through the port of crypto/provider.ts.
+// above is the same: the real verifier (protocol/verify/verify.ts) checks both through the port of crypto/provider.ts.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { ascii, equalBytes } from '../crypto/bytes.ts';

@@ -1,13 +1,19 @@
 // What a simulated replica asks of the cluster around it, and where a crash may strike it.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import type { Witness } from '../protocol/attest.ts';
-import type { Block } from '../protocol/block.ts';
+import type { ReplicaId } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { Audience, Ready } from '../protocol/core.ts';
-import type { CertifiedState } from '../protocol/epoch/observer.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import type { CertifiedBlock, ReplicaMessage, ReplicaPledge, Signed, Verified } from '../protocol/messages.ts';
-import type { ReplicaId } from '../protocol/types.ts';
+import type { Witness } from '../protocol/engine/crash-proof.ts';
+import type { CertifiedState } from '../protocol/engine/observer.ts';
+import type {
+  CertifiedBlock,
+  ReplicaMessage,
+  ReplicaPledge,
+  Signed,
+  Verified,
+} from '../protocol/wire/replica-messages.ts';
 import type { SimDisk } from './disk.ts';
 import type { SimReplica } from './replica.ts';
 import type { Timeline } from './timeline.ts';
@@ -24,7 +30,7 @@ export interface Surroundings {
   sign<M extends ReplicaMessage>(replica: ReplicaId, message: M, payload?: Bytes, bytes?: Bytes): Verified<M>;
   /** The same with its sender's number in the epoch of this replica; null: nobody there has the key. */
   heard(replica: SimReplica, signed: Signed<ReplicaMessage>): Signed<ReplicaMessage> | null;
-  /** As protocol/verify.ts says; null: refused, and counted. */
+  /** As protocol/verify/verify.ts says; null: refused, and counted. */
   verify(replica: ReplicaId, signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> | null;
   /** Decoded and verified from bytes; null: refused, and counted. */
   verifyBytes(replica: ReplicaId, bytes: Bytes): Verified<ReplicaMessage> | null;

@@ -1,6 +1,6 @@
 // Many lives, added up.
 
-import type { Outcome } from './life.ts';
+import type { Outcome } from './run.ts';
 
 export interface Totals {
   readonly seeds: number;

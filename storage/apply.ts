@@ -1,10 +1,10 @@
-// What each kind of record does to the store: the one place where the words of protocol/log.ts become keys and values.
+// What each kind of record does to the store: the one place where the words of protocol/chain/log-records.ts become keys and values.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
-import { assert, unreachable } from '../protocol/assert.ts';
-import { type BlockHeader, blockHash, decodeHeader, type Sha256 } from '../protocol/block.ts';
-import type { LogRecord, StoredBlock } from '../protocol/log.ts';
-import { asHeight } from '../protocol/types.ts';
+import { assert, unreachable } from '../protocol/base/assert.ts';
+import { asHeight } from '../protocol/base/types.ts';
+import { type BlockHeader, blockHash, decodeHeader, type Sha256 } from '../protocol/chain/block.ts';
+import type { LogRecord, StoredBlock } from '../protocol/chain/log-records.ts';
 import { Batch } from './batch.ts';
 import type { KeyValueStore } from './kv.ts';
 import {

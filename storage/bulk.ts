@@ -5,8 +5,8 @@
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Bytes, concat } from '../crypto/bytes.ts';
-import { assert } from '../protocol/assert.ts';
-import { LayoutReader, LayoutWriter } from '../protocol/layout.ts';
+import { assert } from '../protocol/base/assert.ts';
+import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
 import { BodyFile, makeStage, type Part, readParts } from './body-file.ts';
 import { readError, syncDirectory, UnderWay, writeError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';

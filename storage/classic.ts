@@ -3,7 +3,7 @@
 
 import type { ClassicLevel } from 'classic-level';
 import type { Bytes } from '../crypto/bytes.ts';
-import { assert } from '../protocol/assert.ts';
+import { assert } from '../protocol/base/assert.ts';
 import { directoryBytes, makeDirectory, openError, readError, UnderWay, writeError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
 import { engineFilesMax } from './open-files.ts';

@@ -3,8 +3,8 @@
 
 import { type Bytes, concat, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
-import { domainTag, LayoutReader, LayoutWriter } from '../protocol/layout.ts';
-import type { LogPosition } from '../protocol/log.ts';
+import { domainTag, LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
+import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
 import { checksum, column, crcOf, damaged, decodeHeight, keys, placeOf, unseal } from './layout.ts';

@@ -3,10 +3,10 @@
 // stored as it came, in the header record beside it.
 
 import { type Bytes, concat } from '../crypto/bytes.ts';
-import { assert } from '../protocol/assert.ts';
-import { decodeHeader, HEADER_BYTES } from '../protocol/block.ts';
-import { LayoutReader, LayoutWriter } from '../protocol/layout.ts';
-import { asHash, asHeight, asView, type Hash, type Height, type View } from '../protocol/types.ts';
+import { assert } from '../protocol/base/assert.ts';
+import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
+import { asHash, asHeight, asView, type Hash, type Height, type View } from '../protocol/base/types.ts';
+import { decodeHeader, HEADER_BYTES } from '../protocol/chain/block.ts';
 import { crc32 } from './checksum.ts';
 import { StorageError } from './errors.ts';
 

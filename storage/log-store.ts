@@ -4,10 +4,10 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import { BoundedCache } from '../crypto/cache.ts';
 import type { Roots } from '../crypto/sparse-tree.ts';
-import { assert } from '../protocol/assert.ts';
-import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/log.ts';
-import type { Place } from '../protocol/place.ts';
-import { asHeight, type Hash, type Height } from '../protocol/types.ts';
+import { assert } from '../protocol/base/assert.ts';
+import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
+import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/chain/log-records.ts';
+import type { Place } from '../protocol/verify/place.ts';
 import { type Applied, applyRecords } from './apply.ts';
 import type { Batch } from './batch.ts';
 import { StorageError } from './errors.ts';

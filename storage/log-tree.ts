@@ -11,9 +11,9 @@ import {
   type SparseTree,
   sparseInclusionProof,
 } from '../crypto/sparse-tree.ts';
-import { decodeHeader, logLeafData } from '../protocol/block.ts';
-import type { Place } from '../protocol/place.ts';
-import { asHash, asHeight, type Height } from '../protocol/types.ts';
+import { asHash, asHeight, type Height } from '../protocol/base/types.ts';
+import { decodeHeader, logLeafData } from '../protocol/chain/block.ts';
+import type { Place } from '../protocol/verify/place.ts';
 import { damaged, decodeHeaderRecord, keys, placeOf, unseal } from './layout.ts';
 import { type ReaderContext, readDecidedRange } from './reader.ts';
 

@@ -3,7 +3,7 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { compareBytes } from '../crypto/bytes.ts';
-import { assert } from '../protocol/assert.ts';
+import { assert } from '../protocol/base/assert.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
 

@@ -3,6 +3,7 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
+import type { Hash, Height } from '../protocol/base/types.ts';
 import type {
   BlockBytes,
   LogPosition,
@@ -10,9 +11,8 @@ import type {
   RecoveredLog,
   StoredBlock,
   StoredCheckpoint,
-} from '../protocol/log.ts';
-import type { Place } from '../protocol/place.ts';
-import type { Hash, Height } from '../protocol/types.ts';
+} from '../protocol/chain/log-records.ts';
+import type { Place } from '../protocol/verify/place.ts';
 import type { DecidedRange, DecidedRangeQuery } from './reader.ts';
 import type { RetainBlocks } from './retention.ts';
 

@@ -2,9 +2,9 @@
 // parent of every block (LOG-2, LOG-11).
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
-import { blockHash, decodeHeader, type Sha256 } from '../protocol/block.ts';
-import type { BlockBytes, StoredBlock } from '../protocol/log.ts';
-import { asHeight, type Hash, type Height } from '../protocol/types.ts';
+import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
+import { blockHash, decodeHeader, type Sha256 } from '../protocol/chain/block.ts';
+import type { BlockBytes, StoredBlock } from '../protocol/chain/log-records.ts';
 import type { KeyValueStore } from './kv.ts';
 import { bodyHashIn, checksum, damaged, decodeDecided, decodeHeaderRecord, type HeaderRecord, keys } from './layout.ts';
 import type { RecentBlocks } from './recent.ts';

@@ -1,8 +1,8 @@
 // Blocks in memory: the newest decided ones, so that followers at the head never touch the disk, and the undecided ones.
 
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
-import type { StoredBlock } from '../protocol/log.ts';
-import type { Hash } from '../protocol/types.ts';
+import type { Hash } from '../protocol/base/types.ts';
+import type { StoredBlock } from '../protocol/chain/log-records.ts';
 import { bodyHashIn, type HeaderRecord } from './layout.ts';
 
 /** The newest decided blocks, up to a number of bytes. */

@@ -2,9 +2,9 @@
 // what was decided above it, never the whole chain; what lies below is checked when it is read.
 
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
-import { blockHash, decodeHeader } from '../protocol/block.ts';
-import type { RecoveredLog, StoredBlock, StoredCheckpoint } from '../protocol/log.ts';
-import { asHash, asHeight, type Hash } from '../protocol/types.ts';
+import { asHash, asHeight, type Hash } from '../protocol/base/types.ts';
+import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
+import type { RecoveredLog, StoredBlock, StoredCheckpoint } from '../protocol/chain/log-records.ts';
 import { StorageError } from './errors.ts';
 import { checkValues, type Journal, noPosition, readJournal } from './journal.ts';
 import type { KeyValueStore } from './kv.ts';

@@ -3,7 +3,7 @@
 
 import type { RocksDatabase } from 'rocksdb';
 import type { Bytes } from '../crypto/bytes.ts';
-import { assert } from '../protocol/assert.ts';
+import { assert } from '../protocol/base/assert.ts';
 import { reasonOf } from './errors.ts';
 import { directoryBytes, makeDirectory, openError, readError, UnderWay, writeError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';

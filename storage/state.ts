@@ -1,7 +1,7 @@
 // What the writer knows without reading: where the log ends and begins, what is accepted, pending and stable.
 
-import type { LogPosition } from '../protocol/log.ts';
-import type { Hash } from '../protocol/types.ts';
+import type { Hash } from '../protocol/base/types.ts';
+import type { LogPosition } from '../protocol/chain/log-records.ts';
 import type { Bounds } from './layout.ts';
 import type { PendingBlocks } from './recent.ts';
 

@@ -1,12 +1,12 @@
 // The adversary's book (docs/adversary.md), row by row, on whole clusters in virtual time: what one does who has a few keys, the network,
-// the power or a clock in hand, what holds all the same, and how soon. Bounds come from the chain's own parameters (cluster-world.ts).
+// the power or a clock in hand, what holds all the same, and how soon. Bounds come from the chain's own parameters (support/cluster-world.ts).
 // Rows that are not about a cluster point at the test that holds them; real processes are in real-adversaries.test.ts.
 
 import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { POOL_LIMITS } from '../protocol/pool-limits.ts';
-import { asMillis } from '../protocol/types.ts';
+import { asMillis } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
 import { SimClient } from '../sim/clients.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { calm } from '../sim/cluster.ts';
@@ -26,7 +26,7 @@ import {
   started,
   text,
   views,
-} from './cluster-world.ts';
+} from './support/cluster-world.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);

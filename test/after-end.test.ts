@@ -6,13 +6,11 @@ import { join } from 'node:path';
 import t from 'tap';
 import { native } from '../crypto/native.ts';
 import { ChainFileWriter } from '../daemon/cli/chain-file.ts';
-import { encodeEpochsFile } from '../daemon/epochs-file.ts';
-import { type Block, blockHash, encodeHeader } from '../protocol/block.ts';
-import { type Certificate, voteSigningBytes } from '../protocol/certificate.ts';
-import { encodePayload } from '../protocol/codec.ts';
-import type { Signed, Vote } from '../protocol/messages.ts';
-import { bodyMarks } from '../protocol/transaction-tree.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
+import { encodeEpochsFile } from '../daemon/epochs/epochs-file.ts';
+import { type Certificate, voteSigningBytes } from '../protocol/base/certificate.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { type Block, blockHash, encodeHeader } from '../protocol/chain/block.ts';
+import { bodyMarks } from '../protocol/chain/transaction-tree.ts';
 import {
   decodeEvidence,
   EpochChain,
@@ -21,10 +19,12 @@ import {
   evidenceAfterEnd,
   signingBytes,
   verifyEvidence,
-} from '../protocol/verify.ts';
-import { adding, controlFor, EpochWorld, sha256, signerOf, start } from './epoch-world.ts';
-import { synod } from './program.ts';
-import { must } from './wire-fixtures.ts';
+} from '../protocol/verify/verify.ts';
+import { encodePayload } from '../protocol/wire/codec.ts';
+import type { Signed, Vote } from '../protocol/wire/replica-messages.ts';
+import { adding, controlFor, EpochWorld, sha256, signerOf, start } from './support/epoch-world.ts';
+import { synod } from './support/program.ts';
+import { must } from './support/wire-fixtures.ts';
 
 t.setTimeout(0);
 

@@ -5,14 +5,14 @@
 
 import t from 'tap';
 import { decodeSignState, encodeSignState, firstState } from '../keys/sign-state.ts';
-import type { ReplicaMessage } from '../protocol/messages.ts';
-import { asEpoch, asHeight, asView } from '../protocol/types.ts';
+import { asEpoch, asHeight, asView } from '../protocol/base/types.ts';
+import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster, calm, type Tamper } from '../sim/cluster.ts';
 import { SimDisk } from '../sim/disk.ts';
-import { rollBack, snapshot, type Witness, wipe, witness } from './readmission.ts';
-import { heard, join, proposal, Solo, vote } from './solo.ts';
-import { load } from './torment.ts';
+import { rollBack, snapshot, type Witness, wipe, witness } from './support/readmission.ts';
+import { heard, join, proposal, Solo, vote } from './support/solo.ts';
+import { load } from './support/torment.ts';
 
 t.setTimeout(0);
 

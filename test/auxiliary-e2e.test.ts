@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { connect } from '../client/index.ts';
-import { ChaosStage } from './chaos/stage.ts';
+import { ChaosStage } from './support/chaos/stage.ts';
 
 t.setTimeout(0);
 

@@ -1,12 +1,25 @@
 // What is composed of bounded parts fits into what holds it: the largest message of every kind that an honest node sends, the vote guard's file,
-// and the queues, for every number of members. And the numbers of protocol/bounds.ts agree with each other.
+// and the queues, for every number of members. And the numbers of protocol/base/bounds.ts agree with each other.
 
 import t from 'tap';
 import { defaultOptions } from '../daemon/transport/options.ts';
 import { beginEpoch, firstState, fits } from '../keys/sign-state.ts';
-import { GUARDED_HEIGHTS_MAX, HORIZON_MAX, horizonAbove, WINDOW_MAX } from '../protocol/bounds.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import type { Certificate } from '../protocol/certificate.ts';
+import { GUARDED_HEIGHTS_MAX, HORIZON_MAX, horizonAbove, WINDOW_MAX } from '../protocol/base/bounds.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import {
+  bearsLies,
+  checkpointQuorum,
+  membersMin,
+  type Protocol,
+  protocols,
+  quorumsAmong,
+} from '../protocol/base/modes.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { FRAME_BYTES_MAX, storedParameters } from '../protocol/chain/genesis.ts';
+import type { Outgoing } from '../protocol/core.ts';
+import { handOn } from '../protocol/engine/forward.ts';
+import { Pool } from '../protocol/engine/pool.ts';
 import {
   ADMISSIONS_MAX,
   decodePayload,
@@ -18,15 +31,9 @@ import {
   LINKS_MAX,
   type Message,
   STATE_CHUNK_BYTES_MAX,
-} from '../protocol/codec.ts';
-import type { Outgoing } from '../protocol/core.ts';
-import { handOn } from '../protocol/forward.ts';
-import { FRAME_BYTES_MAX, storedParameters } from '../protocol/genesis.ts';
-import type { CheckpointCertificate, Forward, Signed, ViewChange } from '../protocol/messages.ts';
-import { bearsLies, checkpointQuorum, membersMin, type Protocol, protocols, quorumsAmong } from '../protocol/modes.ts';
-import { Pool } from '../protocol/pool.ts';
-import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/types.ts';
-import * as fx from './wire-fixtures.ts';
+} from '../protocol/wire/codec.ts';
+import type { CheckpointCertificate, Forward, Signed, ViewChange } from '../protocol/wire/replica-messages.ts';
+import * as fx from './support/wire-fixtures.ts';
 
 t.setTimeout(0);
 

@@ -10,8 +10,8 @@ import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { type Bytes, equalBytes, fromHex } from '../crypto/bytes.ts';
 import { deferred } from '../daemon/cli/deferred.ts';
-import type { LogPosition } from '../protocol/log.ts';
-import { asHash, asHeight } from '../protocol/types.ts';
+import { asHash, asHeight } from '../protocol/base/types.ts';
+import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { BodyFile, makeStage, type Part, readParts } from '../storage/body-file.ts';
 import { withBulk } from '../storage/bulk.ts';
 import { openClassic } from '../storage/classic.ts';
@@ -32,7 +32,7 @@ import {
   options,
   type Reopen,
   settle,
-} from './storage-compliance.ts';
+} from './support/storage-compliance.ts';
 
 t.setTimeout(0);
 
@@ -226,7 +226,7 @@ onDisk(
 
 /** Arguments of node: block after block, until it is killed. */
 function writerCall(path: string, bytes: number, backend: Backend): readonly string[] {
-  const from = JSON.stringify(new URL('./storage-compliance.js', import.meta.url).href);
+  const from = JSON.stringify(new URL('./support/storage-compliance.js', import.meta.url).href);
   const store = JSON.stringify({ backend, bulkBytesMin: always });
   const call = `writeUntilKilled(${JSON.stringify(path)}, ${bytes}, ${store})`;
   return ['--input-type=module', '-e', `import { writeUntilKilled } from ${from}; await ${call};`];

@@ -12,11 +12,11 @@ import { fileURLToPath } from 'node:url';
 import tap, { type Test } from 'tap';
 import { homeFileOf } from '../keys/home.ts';
 import { randomFrom } from '../sim/random.ts';
-import { type Damage, damages, signedFor } from './chaos/damage.ts';
-import { type Habit, Submitter } from './chaos/load.ts';
-import { Schedule } from './chaos/schedule.ts';
-import { type Settling, settle } from './chaos/settle.ts';
-import { ChaosStage, type StageOptions } from './chaos/stage.ts';
+import { type Damage, damages, signedFor } from './support/chaos/damage.ts';
+import { type Habit, Submitter } from './support/chaos/load.ts';
+import { Schedule } from './support/chaos/schedule.ts';
+import { type Settling, settle } from './support/chaos/settle.ts';
+import { ChaosStage, type StageOptions } from './support/chaos/stage.ts';
 
 const program = fileURLToPath(new URL('../daemon/main.js', import.meta.url));
 

@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { Chart } from '../daemon/sim/chart.ts';
 import { explainProtocol } from '../daemon/sim/explain.ts';
-import { type Protocol, protocols } from '../protocol/modes.ts';
-import { synod } from './program.ts';
+import { type Protocol, protocols } from '../protocol/base/modes.ts';
+import { synod } from './support/program.ts';
 
 t.setTimeout(0);
 

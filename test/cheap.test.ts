@@ -1,22 +1,22 @@
 // Cheap Paxos: who counts, what an auxiliary is told and keeps, and what becomes of a main that fails and comes back; lives from seeds, and planted bugs.
 
 import t from 'tap';
-import { encodePayload } from '../protocol/codec.ts';
-import type { PaxosPromise, ReplicaMessage, WorkingSet } from '../protocol/messages.ts';
-import { checkpointQuorum, mainsOf } from '../protocol/modes.ts';
+import { checkpointQuorum, mainsOf } from '../protocol/base/modes.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
 import { decodeHardState, encodeHardState } from '../protocol/paxos/hard-state.ts';
-import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/types.ts';
+import { encodePayload } from '../protocol/wire/codec.ts';
+import type { PaxosPromise, ReplicaMessage, WorkingSet } from '../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../sim/checks.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
-import { live } from '../sim/life.ts';
 import { fair } from '../sim/network.ts';
 import { SimReplica } from '../sim/replica.ts';
+import { live } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
-import { livesFromSeeds, plantedBugsAreCaught } from './family-lives.ts';
-import { answersWithNoMain, PLANTED_CHEAP } from './planted-cheap.ts';
-import { newTally, twinned } from './twin.ts';
-import { codesOf, network, own } from './why-cluster.ts';
+import { livesFromSeeds, plantedBugsAreCaught } from './support/family-runs.ts';
+import { answersWithNoMain, PLANTED_CHEAP } from './support/planted-cheap.ts';
+import { newTally, twinned } from './support/twin.ts';
+import { codesOf, network, own } from './support/why-cluster.ts';
 
 t.setTimeout(0);
 

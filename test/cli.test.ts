@@ -22,10 +22,10 @@ import { native } from '../crypto/native.ts';
 import { ChainFileWriter, readChainFile } from '../daemon/cli/chain-file.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis } from '../daemon/config.ts';
 import { bitcoinMerkleRoot, displayed, parseBitcoinBlock } from '../daemon/demo/bitcoin.ts';
-import { encodePayload } from '../protocol/codec.ts';
-import { asMillis } from '../protocol/types.ts';
-import { type Run, synod } from './program.ts';
-import * as fx from './wire-fixtures.ts';
+import { asMillis } from '../protocol/base/types.ts';
+import { encodePayload } from '../protocol/wire/codec.ts';
+import { type Run, synod } from './support/program.ts';
+import * as fx from './support/wire-fixtures.ts';
 
 // tap's own 30 seconds are for tests without a cluster.
 tap.setTimeout(0);

@@ -17,16 +17,16 @@ import {
 } from '../client/index.ts';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { type Block, memberSetHash } from '../protocol/block.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import type { Certificate } from '../protocol/certificate.ts';
-import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../protocol/codec.ts';
-import type * as door from '../protocol/door.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import { Handshake, type HandshakeMessage } from '../protocol/handshake.ts';
-import { genesisBlock } from '../protocol/ledger.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, type ReplicaId } from '../protocol/types.ts';
-import { signingBytes } from '../protocol/verify.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, type ReplicaId } from '../protocol/base/types.ts';
+import { type Block, memberSetHash } from '../protocol/chain/block.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
+import { genesisBlock } from '../protocol/engine/ledger.ts';
+import { signingBytes } from '../protocol/verify/verify.ts';
+import type * as door from '../protocol/wire/client-messages.ts';
+import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../protocol/wire/codec.ts';
+import { Handshake, type HandshakeMessage } from '../protocol/wire/handshake.ts';
 import {
   block,
   bundle,
@@ -42,7 +42,7 @@ import {
   sha256,
   type TestKey,
   text,
-} from './wire-fixtures.ts';
+} from './support/wire-fixtures.ts';
 
 // All of the file, on a busy machine.
 t.setTimeout(0);

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t from 'tap';
 import { freePortRange } from '../daemon/cli/ports.ts';
-import { EpochNet } from './epoch-net.ts';
-import { Program } from './program.ts';
+import { EpochNet } from './support/epoch-net.ts';
+import { Program } from './support/program.ts';
 
 t.setTimeout(0);
 

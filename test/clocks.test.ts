@@ -2,16 +2,16 @@
 // virtual time; clocks-e2e.test.ts does the same to processes.
 
 import t from 'tap';
-import { asVerified } from '../protocol/messages.ts';
-import type { Protocol } from '../protocol/modes.ts';
-import { byzantineQuorums } from '../protocol/quorum.ts';
-import { asMillis, asReplicaId, asWallTime } from '../protocol/types.ts';
-import { blockClock, type Clocks, clockOffset, explainClock, timeProblem } from '../protocol/wall-clock.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
+import { byzantineQuorums } from '../protocol/base/quorum.ts';
+import { asMillis, asReplicaId, asWallTime } from '../protocol/base/types.ts';
+import { blockClock, type Clocks, clockOffset, explainClock, timeProblem } from '../protocol/engine/wall-clock.ts';
+import { asVerified } from '../protocol/wire/replica-messages.ts';
 import type { SimClient } from '../sim/clients.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { Operators } from '../sim/operators.ts';
-import { begin, between, boundsOf, everywhere, orders, text } from './cluster-world.ts';
-import { parameters } from './wire-fixtures.ts';
+import { begin, between, boundsOf, everywhere, orders, text } from './support/cluster-world.ts';
+import { parameters } from './support/wire-fixtures.ts';
 
 t.setTimeout(0);
 const HOUR_MS = 3_600_000;

@@ -1,14 +1,14 @@
-// The compliance suite of the cores: one set of scenarios that every protocol passes, on whole clusters in virtual time. A new one is on the list when it is in modes.ts.
+// The compliance suite of the cores: one set of scenarios that every protocol passes, on whole clusters in virtual time. A new one is on the list when it is in base/modes.ts.
 
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { mainsOf, membersMin, protocols } from '../protocol/modes.ts';
+import { mainsOf, membersMin, protocols } from '../protocol/base/modes.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster, type ClusterOptions } from '../sim/cluster.ts';
 import { Operators } from '../sim/operators.ts';
 import type { CrashPoint } from '../sim/replica.ts';
-import { text } from './cluster-world.ts';
+import { text } from './support/cluster-world.ts';
 
 t.setTimeout(0);
 

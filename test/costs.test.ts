@@ -4,12 +4,10 @@ import t from 'tap';
 import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { decodePayload, encodePayload } from '../protocol/codec.ts';
+import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { makeCore } from '../protocol/cores.ts';
-import { signersOf } from '../protocol/epoch/chain.ts';
-import type { ReplicaMessage } from '../protocol/messages.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
+import { signersOf } from '../protocol/verify/epoch-chain.ts';
 import {
   controlVerdict,
   type EpochDocument,
@@ -17,9 +15,11 @@ import {
   judgeControl,
   signingBytes,
   verifyMessage,
-} from '../protocol/verify.ts';
+} from '../protocol/verify/verify.ts';
+import { decodePayload, encodePayload } from '../protocol/wire/codec.ts';
+import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';
-import { adding, controlFor, EpochWorld, opened, rekey, replicaKey } from './epoch-world.ts';
+import { adding, controlFor, EpochWorld, opened, rekey, replicaKey } from './support/epoch-world.ts';
 
 /** The native implementation, with a count of the signatures and keys that it was asked about. */
 function counting(): { readonly crypto: Crypto; taken(): number } {

@@ -45,7 +45,7 @@ import type { Crypto } from '../crypto/provider.ts';
 import { isCanonical, isSmallOrder, scalarHolds } from '../crypto/rule.ts';
 import { open, seal } from '../crypto/seal.ts';
 import { encodeUtf8, isWellFormed } from '../crypto/utf8.ts';
-import { fc } from './property.ts';
+import { fc } from './support/property.ts';
 
 const implementations: readonly Crypto[] = [portable, openssl, native];
 const sha256 = native.sha256;

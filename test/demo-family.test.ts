@@ -3,8 +3,8 @@
 import { readdirSync } from 'node:fs';
 import t from 'tap';
 import { z } from 'zod';
-import { protocols } from '../protocol/modes.ts';
-import { synod } from './program.ts';
+import { protocols } from '../protocol/base/modes.ts';
+import { synod } from './support/program.ts';
 
 // Real processes, on a machine that has other things to do.
 t.setTimeout(0);

@@ -4,8 +4,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { bearsLies, protocols } from '../protocol/modes.ts';
-import { Program, synod } from './program.ts';
+import { bearsLies, protocols } from '../protocol/base/modes.ts';
+import { Program, synod } from './support/program.ts';
 
 // Real processes, on a machine that has other things to do.
 t.setTimeout(0);

@@ -6,19 +6,29 @@ import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { inclusionProof, leafHash, merkleRoot, rangeProof } from '../crypto/merkle.ts';
 import { MerkleTree } from '../crypto/tree.ts';
 import { defaultGatewayLimits } from '../daemon/gateway/limits.ts';
-import { certify } from '../daemon/gateway/receipt-desk.ts';
+import { certify } from '../daemon/gateway/receipt-tracker.ts';
 import { TokenBuckets } from '../daemon/gateway/token-bucket.ts';
-import { Metrics, seriesTable } from '../daemon/metrics.ts';
-import { assert } from '../protocol/assert.ts';
-import type { Block } from '../protocol/block.ts';
-import { encodeBundlePayload, encodeFrame, type Message } from '../protocol/codec.ts';
-import type { BundleAdmission } from '../protocol/door.ts';
-import { asHeight, asReplicaId, asView } from '../protocol/types.ts';
-import { verifyReceipt } from '../protocol/verify.ts';
-import { bundleOf, checkStream, context, type DoorClient, doorKey, Gate, same, turn, world } from './door-world.ts';
-import { adding, controlFor, type Draft, EpochWorld } from './epoch-world.ts';
-import { fc } from './property.ts';
-import * as fixture from './wire-fixtures.ts';
+import { Metrics, seriesTable } from '../daemon/telemetry/metrics.ts';
+import { assert } from '../protocol/base/assert.ts';
+import { asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import { verifyReceipt } from '../protocol/verify/verify.ts';
+import type { BundleAdmission } from '../protocol/wire/client-messages.ts';
+import { encodeBundlePayload, encodeFrame, type Message } from '../protocol/wire/codec.ts';
+import { adding, controlFor, type Draft, EpochWorld } from './support/epoch-world.ts';
+import {
+  bundleOf,
+  checkStream,
+  context,
+  type DoorClient,
+  doorKey,
+  Gate,
+  same,
+  turn,
+  world,
+} from './support/gateway-world.ts';
+import { fc } from './support/property.ts';
+import * as fixture from './support/wire-fixtures.ts';
 
 const { parameters, sha256, text, keyOf, filled } = fixture;
 type TestKey = fixture.TestKey;

@@ -6,7 +6,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
 import { z } from 'zod';
-import { Program, type Run, synod as run } from './program.ts';
+import { Program, type Run, synod as run } from './support/program.ts';
 
 // tap's own 30 seconds are for tests without a cluster.
 tap.setTimeout(0);

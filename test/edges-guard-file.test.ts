@@ -15,8 +15,8 @@ import {
 } from '../keys/sign-state.ts';
 import { SlotFile } from '../keys/slot-file.ts';
 import { decodeFile, encodeSlot, FILE_BYTES, offsetOf } from '../keys/slots.ts';
-import { asHeight, asView } from '../protocol/types.ts';
-import { A, B, chainId, epoch, freshGuard, prepare, promise, secret, sign } from './guard-kit.ts';
+import { asHeight, asView } from '../protocol/base/types.ts';
+import { A, B, chainId, epoch, freshGuard, prepare, promise, secret, sign } from './support/guard-kit.ts';
 
 function stateWith(marks: Partial<Marks>, more: Partial<SignState> = {}): SignState {
   const first = firstState({ publicKey: Uint8Array.from(secret.publicKey), chainId }, epoch, false);

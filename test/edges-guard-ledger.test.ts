@@ -1,10 +1,11 @@
 // The ledger and its table of sessions at their edges: the limits of a block, a bucket that is nearly full, and the end of an epoch.
 
 import t from 'tap';
-import type { BlockHeader } from '../protocol/block.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { blockTransactionsMax } from '../protocol/genesis.ts';
-import type { Extension } from '../protocol/ledger.ts';
+import { asEpoch, asHeight, asReplicaId, asWallTime } from '../protocol/base/types.ts';
+import type { BlockHeader } from '../protocol/chain/block.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { blockTransactionsMax } from '../protocol/chain/genesis.ts';
+import { bodyMarks } from '../protocol/chain/transaction-tree.ts';
 import {
   BLOCK_OPENINGS_MAX,
   BUCKET_SESSIONS_MAX,
@@ -13,12 +14,11 @@ import {
   type Placed,
   SessionTable,
   sessionKey,
-} from '../protocol/sessions.ts';
-import { bodyMarks } from '../protocol/transaction-tree.ts';
-import { asEpoch, asHeight, asReplicaId, asWallTime } from '../protocol/types.ts';
-import { controlFor, EpochWorld, sha256 } from './epoch-world.ts';
-import { fillOtherBuckets } from './full-table.ts';
-import { altered, other, small } from './solo.ts';
+} from '../protocol/engine/client-sessions.ts';
+import type { Extension } from '../protocol/engine/ledger.ts';
+import { controlFor, EpochWorld, sha256 } from './support/epoch-world.ts';
+import { fillOtherBuckets } from './support/full-table.ts';
+import { altered, other, small } from './support/solo.ts';
 
 const proposed = { time: asWallTime(0), proposer: asReplicaId(0) };
 const stranger = other(1);

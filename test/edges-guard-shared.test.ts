@@ -3,31 +3,31 @@
 import t from 'tap';
 import { leafHash, merkleRoot } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
-import { attested } from '../protocol/attest.ts';
-import { encodeHeader, LOG_LEAF_BYTES } from '../protocol/block.ts';
-import type { Certificate } from '../protocol/certificate.ts';
-import { Checkpoints, placeOf } from '../protocol/checkpoints.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import { LayoutWriter } from '../protocol/base/layout.ts';
+import { byzantineQuorums } from '../protocol/base/quorum.ts';
+import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
+import { encodeHeader, LOG_LEAF_BYTES } from '../protocol/chain/block.ts';
+import { Checkpoints, placeOf } from '../protocol/engine/checkpoints.ts';
+import { attested } from '../protocol/engine/crash-proof.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
+import { Outbox } from '../protocol/engine/outbox.ts';
+import { hardStateIn, inherit, recoverLedger } from '../protocol/engine/recover.ts';
+import { VoteBox } from '../protocol/engine/votes.ts';
+import { blockClock, type Clocks, clockOffset, explainClock, timeProblem } from '../protocol/engine/wall-clock.ts';
+import { afterEndOf, conflictOf, denies, splitOf, votesOfOneView } from '../protocol/verify/conflict.ts';
+import { isPlaced } from '../protocol/verify/place.ts';
 import {
   encodeCertificate,
   encodeCheckpointCertificate,
   encodeCheckpointPlace,
   encodeStoredBlock,
-} from '../protocol/codec.ts';
-import { afterEndOf, conflictOf, denies, splitOf, votesOfOneView } from '../protocol/conflict.ts';
-import { LayoutWriter } from '../protocol/layout.ts';
-import { Ledger } from '../protocol/ledger.ts';
-import type { CheckpointPlace, CheckpointVote, PbftPledge, Vote } from '../protocol/messages.ts';
-import { Outbox } from '../protocol/outbox.ts';
-import { isPlaced } from '../protocol/place.ts';
-import { byzantineQuorums } from '../protocol/quorum.ts';
-import { hardStateIn, inherit, recoverLedger } from '../protocol/restart.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
-import { VoteBox } from '../protocol/votes.ts';
-import { blockClock, type Clocks, clockOffset, explainClock, timeProblem } from '../protocol/wall-clock.ts';
+} from '../protocol/wire/codec.ts';
+import type { CheckpointPlace, CheckpointVote, PbftPledge, Vote } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';
 import { SimDisk } from '../sim/disk.ts';
 import { settingOf } from '../sim/setting.ts';
-import { epoch, other, said, signatureOf, small, text, viewChange } from './solo.ts';
+import { epoch, other, said, signatureOf, small, text, viewChange } from './support/solo.ts';
 
 const { sha256 } = native;
 const { genesis } = settingOf(4, small);

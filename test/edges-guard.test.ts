@@ -6,8 +6,8 @@ import { heightsMax } from '../keys/marks.ts';
 import type { PledgeLayouts } from '../keys/pledges.ts';
 import { firstState, isSealed, lockBytesMax, sealed, withoutLog } from '../keys/sign-state.ts';
 import { type PledgePayload, type PromiseBatch, VoteGuard } from '../keys/vote-guard.ts';
-import { InvariantViolation } from '../protocol/assert.ts';
-import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/types.ts';
+import { InvariantViolation } from '../protocol/base/assert.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import {
   A,
@@ -24,7 +24,7 @@ import {
   secret,
   start,
   viewChange,
-} from './guard-kit.ts';
+} from './support/guard-kit.ts';
 
 const layouts: PledgeLayouts = {
   chainId,

@@ -1,9 +1,9 @@
-// Cheap Paxos at its edges: working sets and auxiliaries. Replicas 0 to 2 are mains, 3 and 4 auxiliaries. paxos-solo.ts explains the notation.
+// Cheap Paxos at its edges: working sets and auxiliaries. Replicas 0 to 2 are mains, 3 and 4 auxiliaries. support/paxos-solo.ts explains the notation.
 
 import t from 'tap';
 import { PROMISED_SLOTS_MAX } from '../protocol/wire/paxos-payloads.ts';
-import { HEARTBEAT, PaxosSolo, RETRANSMIT } from './paxos-solo.ts';
-import { T } from './solo.ts';
+import { HEARTBEAT, PaxosSolo, RETRANSMIT } from './support/paxos-solo.ts';
+import { T } from './support/solo.ts';
 
 const cheap = (self = 0) => new PaxosSolo('cheap-paxos', { n: 5, self });
 

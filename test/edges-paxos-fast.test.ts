@@ -1,10 +1,10 @@
-// Fast Paxos at its edges, with five replicas: three are a majority, and four a fast quorum. paxos-solo.ts explains the notation.
+// Fast Paxos at its edges, with five replicas: three are a majority, and four a fast quorum. support/paxos-solo.ts explains the notation.
 
 import t from 'tap';
+import { asView } from '../protocol/base/types.ts';
 import { FastPaxos } from '../protocol/paxos/fast.ts';
-import { asView } from '../protocol/types.ts';
-import { HEARTBEAT, PaxosSolo } from './paxos-solo.ts';
-import { altered, epoch, other, T } from './solo.ts';
+import { HEARTBEAT, PaxosSolo } from './support/paxos-solo.ts';
+import { altered, epoch, other, T } from './support/solo.ts';
 
 const fast = (self = 0) => new PaxosSolo('fast-paxos', { n: 5, self });
 

@@ -1,16 +1,16 @@
-// Acceptor, proposer, learner, Basic Paxos and Multi-Paxos at their edges. paxos-solo.ts explains the notation.
+// Acceptor, proposer, learner, Basic Paxos and Multi-Paxos at their edges. support/paxos-solo.ts explains the notation.
 
 import t from 'tap';
-import type { Accepted, PaxosPledge, PaxosPromise, ReplicaMessage } from '../protocol/messages.ts';
-import { Outbox } from '../protocol/outbox.ts';
+import { asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
+import { Outbox } from '../protocol/engine/outbox.ts';
 import { Acceptor } from '../protocol/paxos/acceptor.ts';
 import { decodeHardState, encodeHardState } from '../protocol/paxos/hard-state.ts';
 import { Learner } from '../protocol/paxos/learner.ts';
 import { Proposer } from '../protocol/paxos/proposer.ts';
-import { asHeight, asReplicaId, asView } from '../protocol/types.ts';
 import { ACCEPTED_SLOTS_MAX } from '../protocol/wire/paxos-payloads.ts';
-import { HEARTBEAT, type Options, PaxosSolo, RETRANSMIT, signedBy } from './paxos-solo.ts';
-import { altered, epoch, other, T } from './solo.ts';
+import type { Accepted, PaxosPledge, PaxosPromise, ReplicaMessage } from '../protocol/wire/replica-messages.ts';
+import { HEARTBEAT, type Options, PaxosSolo, RETRANSMIT, signedBy } from './support/paxos-solo.ts';
+import { altered, epoch, other, T } from './support/solo.ts';
 
 const [one, two] = [asHeight(1), asHeight(2)];
 const four = asView(4);

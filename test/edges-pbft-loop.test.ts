@@ -2,10 +2,10 @@
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
-import type { PbftMessage, Standing } from '../protocol/messages.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import { Pbft } from '../protocol/pbft/pbft.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
-import { adding, controlFor, EpochWorld, start } from './epoch-world.ts';
+import type { PbftMessage, Standing } from '../protocol/wire/replica-messages.ts';
+import { adding, controlFor, EpochWorld, start } from './support/epoch-world.ts';
 import {
   catchUp,
   disconnected,
@@ -20,8 +20,8 @@ import {
   rivals,
   statusOf,
   votes,
-} from './pbft-kit.ts';
-import { epoch, heard, history, other, proposal, type Solo, text, viewChange, vote } from './solo.ts';
+} from './support/pbft-kit.ts';
+import { epoch, heard, history, other, proposal, type Solo, text, viewChange, vote } from './support/solo.ts';
 
 const ids = (some: readonly number[]) => new Set(some.map(asReplicaId));
 const wants = (solo: Solo, message: PbftMessage, sender = 1, others: number[] = []) =>

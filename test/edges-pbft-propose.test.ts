@@ -1,10 +1,10 @@
 // When a PBFT primary proposes above a block that is not decided.
 
 import t from 'tap';
-import type { Block } from '../protocol/block.ts';
-import { Ledger } from '../protocol/ledger.ts';
-import { bundle, replica } from './pbft-kit.ts';
-import { type Out, type Solo, text } from './solo.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
+import { bundle, replica } from './support/pbft-kit.ts';
+import { type Out, type Solo, text } from './support/solo.ts';
 
 const proposed = ({ send }: Out): Block[] =>
   send.flatMap(({ message }) => (message.kind === 'pre-prepare' ? [message.block] : []));

@@ -1,13 +1,13 @@
 // PBFT after a restart and after a lost memory: each condition at its edge, with one core by hand.
 
 import t from 'tap';
-import type { VotePhase } from '../protocol/certificate.ts';
-import { encodePayload } from '../protocol/codec.ts';
-import type { Standing } from '../protocol/messages.ts';
+import type { VotePhase } from '../protocol/base/certificate.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
 import { decodeHardState, encodeHardState } from '../protocol/pbft/hard-state.ts';
 import type { PbftRecovery } from '../protocol/pbft/pbft.ts';
 import { tracesIn } from '../protocol/pbft/quarantine.ts';
-import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/types.ts';
+import { encodePayload } from '../protocol/wire/codec.ts';
+import type { Standing } from '../protocol/wire/replica-messages.ts';
 import {
   answering,
   asking,
@@ -28,7 +28,7 @@ import {
   rivals,
   statusOf,
   votes,
-} from './pbft-kit.ts';
+} from './support/pbft-kit.ts';
 import {
   altered,
   codes,
@@ -44,7 +44,7 @@ import {
   text,
   viewChange,
   vote,
-} from './solo.ts';
+} from './support/solo.ts';
 
 // ---- restart
 

@@ -1,10 +1,10 @@
 // The timers of PBFT: when each one starts, what moves it and when it runs out. One core by hand; T is 500 ms.
 
 import t from 'tap';
+import { asHeight, asMillis, asView } from '../protocol/base/types.ts';
 import { Pace } from '../protocol/pbft/pace.ts';
 import type { State } from '../protocol/pbft/state.ts';
 import { timeoutOf } from '../protocol/pbft/timeouts.ts';
-import { asHeight, asMillis, asView } from '../protocol/types.ts';
 import { SimClient } from '../sim/clients.ts';
 import {
   asking,
@@ -25,8 +25,8 @@ import {
   restart,
   rivals,
   votes,
-} from './pbft-kit.ts';
-import { heard, history, Solo, type Step, sentKinds, small, T, text } from './solo.ts';
+} from './support/pbft-kit.ts';
+import { heard, history, Solo, type Step, sentKinds, small, T, text } from './support/solo.ts';
 
 const silentPrimary = { alive: [1, 2] };
 const stalled = (what: 'disk' | 'loop', ms: number): Step => ({ type: 'stalled', what, ms });

@@ -1,11 +1,11 @@
 // The votes, views and evidence of PBFT: each condition at its edge, with one core by hand.
 
 import t from 'tap';
-import type { Block } from '../protocol/block.ts';
-import type { Certificate } from '../protocol/certificate.ts';
-import type { NewView, PbftMessage, PbftPledge } from '../protocol/messages.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import { asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
 import { decodeHardState } from '../protocol/pbft/hard-state.ts';
-import { asHeight, asReplicaId, asView } from '../protocol/types.ts';
+import type { NewView, PbftMessage, PbftPledge } from '../protocol/wire/replica-messages.ts';
 import {
   asking,
   bundle,
@@ -23,7 +23,7 @@ import {
   rivals,
   statusOf,
   votes,
-} from './pbft-kit.ts';
+} from './support/pbft-kit.ts';
 import {
   codes,
   heard,
@@ -38,7 +38,7 @@ import {
   text,
   viewChange,
   vote,
-} from './solo.ts';
+} from './support/solo.ts';
 
 const candidates = (solo: Solo, height: number) => solo.core.explainHeight(asHeight(height)).candidates;
 const culprits = (out: Out) => out.evidence.map(({ culprit }) => culprit);

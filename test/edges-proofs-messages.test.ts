@@ -3,11 +3,9 @@
 import t from 'tap';
 import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import type { Block } from '../protocol/block.ts';
-import { type Certificate, voteSigningBytes } from '../protocol/certificate.ts';
-import type { Message } from '../protocol/codec.ts';
-import type { Blocks, CheckpointCertificate, ReplicaMessage, Standing } from '../protocol/messages.ts';
-import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/types.ts';
+import { type Certificate, voteSigningBytes } from '../protocol/base/certificate.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
 import {
   epochOfFrame,
   openFrame,
@@ -18,9 +16,11 @@ import {
   verifyFrame,
   verifyMessage,
   verifyReceipt,
-} from '../protocol/verify.ts';
-import { verifyVotes } from '../protocol/wire/verify-certificate.ts';
-import * as fx from './wire-fixtures.ts';
+} from '../protocol/verify/verify.ts';
+import { verifyVotes } from '../protocol/verify/verify-certificate.ts';
+import type { Message } from '../protocol/wire/codec.ts';
+import type { Blocks, CheckpointCertificate, ReplicaMessage, Standing } from '../protocol/wire/replica-messages.ts';
+import * as fx from './support/wire-fixtures.ts';
 
 const codeOf = (value: object | null): unknown => (value !== null && 'refused' in value ? value.refused : 'ok');
 const { epoch, verifyContext: context } = fx;

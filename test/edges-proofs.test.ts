@@ -6,21 +6,18 @@ import { leafHash } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { FRONTIER_INTERVAL } from '../crypto/sparse-tree.ts';
-import { type Block, type BlockHeader, blockHash, encodeHeader } from '../protocol/block.ts';
-import type { Certificate } from '../protocol/certificate.ts';
-import { encodeCertificate, encodePayload } from '../protocol/codec.ts';
-import type { BundleReceipt, FollowedBlock } from '../protocol/door.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
+import { encodeMsgpack } from '../protocol/base/msgpack.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
+import { type Block, type BlockHeader, blockHash, encodeHeader } from '../protocol/chain/block.ts';
+import { parameterNames } from '../protocol/chain/genesis.ts';
+import type { LogRecord } from '../protocol/chain/log-records.ts';
+import { fits, goesOn } from '../protocol/engine/begin-epoch.ts';
+import { Observer } from '../protocol/engine/observer.ts';
 import { addressOf, givenByConfig } from '../protocol/epoch/address.ts';
-import { fits, goesOn } from '../protocol/epoch/begin.ts';
-import { controlIn, signersOf } from '../protocol/epoch/chain.ts';
 import { CONTROL_BYTES_MAX } from '../protocol/epoch/control.ts';
-import { Observer } from '../protocol/epoch/observer.ts';
-import { parameterNames } from '../protocol/genesis.ts';
-import type { LogRecord } from '../protocol/log.ts';
-import type { PbftPledge } from '../protocol/messages.ts';
-import type { Protocol } from '../protocol/modes.ts';
-import { encodeMsgpack } from '../protocol/msgpack.ts';
-import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../protocol/types.ts';
+import { controlIn, signersOf } from '../protocol/verify/epoch-chain.ts';
 import {
   type ChainOptions,
   ChainVerifier,
@@ -51,8 +48,11 @@ import {
   verifyDecided,
   verifyEvidence,
   verifyTransactionReceipt,
-} from '../protocol/verify.ts';
-import { RECEIPT_CHARS_MAX } from '../protocol/wire/verify-receipt.ts';
+} from '../protocol/verify/verify.ts';
+import { RECEIPT_CHARS_MAX } from '../protocol/verify/verify-receipt.ts';
+import type { BundleReceipt, FollowedBlock } from '../protocol/wire/client-messages.ts';
+import { encodeCertificate, encodePayload } from '../protocol/wire/codec.ts';
+import type { PbftPledge } from '../protocol/wire/replica-messages.ts';
 import {
   adding,
   controlFor,
@@ -63,8 +63,8 @@ import {
   rekey,
   replicaKey,
   sha256,
-} from './epoch-world.ts';
-import { filled, hashOf, must, text } from './wire-fixtures.ts';
+} from './support/epoch-world.ts';
+import { filled, hashOf, must, text } from './support/wire-fixtures.ts';
 
 const codeOf = (value: object | null): unknown => (value !== null && 'refused' in value ? value.refused : 'ok');
 const abc = ['a', 'b', 'c'];

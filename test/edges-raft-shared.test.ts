@@ -1,15 +1,15 @@
 // Parts that crash-fault protocols share, each by itself at its edges: pre-vote, leadership transfer and read points.
 
 import t from 'tap';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import { leaderless } from '../protocol/crash/election.ts';
-import { beginHandOver, handOver, isWell, type Lead } from '../protocol/crash/hand-over.ts';
+import { beginHandOver, handOver, isWell, type Lead } from '../protocol/crash/leadership-transfer.ts';
+import { countedMs } from '../protocol/crash/lease.ts';
 import { READS_PENDING_MAX, type Reading } from '../protocol/crash/reads.ts';
 import { type CrashState, newState, type Peer } from '../protocol/crash/state.ts';
-import { countedMs } from '../protocol/paxos/lease.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
-import { chainOf, statusWith } from './crash-solo.ts';
-import { sha256 } from './epoch-world.ts';
-import { epoch, small, T } from './solo.ts';
+import { chainOf, statusWith } from './support/crash-solo.ts';
+import { sha256 } from './support/epoch-world.ts';
+import { epoch, small, T } from './support/solo.ts';
 
 const LEASE = 400;
 const plain = chainOf('multi-paxos', small);

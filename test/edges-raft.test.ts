@@ -1,18 +1,18 @@
 // The rules of Raft, and of the core that crash-fault protocols share, at their edges: one replica by hand, node 2 of three.
 
 import t from 'tap';
-import type { Block } from '../protocol/block.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
 import { makeCore, restoreCore } from '../protocol/cores.ts';
-import { Ledger } from '../protocol/ledger.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
 import { decodeHardState } from '../protocol/raft/hard-state.ts';
 import { EntryLog } from '../protocol/raft/log.ts';
 import { Progress } from '../protocol/raft/progress.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
-import { genesisOf } from '../protocol/verify.ts';
+import { genesisOf } from '../protocol/verify/verify.ts';
 import { SimClient } from '../sim/clients.ts';
-import { CrashSolo, chainOf, connected, disconnected, heard, type Step, status } from './crash-solo.ts';
-import { controlFor, rekey, start } from './epoch-world.ts';
-import { altered, epoch, other, small, T, text } from './solo.ts';
+import { CrashSolo, chainOf, connected, disconnected, heard, type Step, status } from './support/crash-solo.ts';
+import { controlFor, rekey, start } from './support/epoch-world.ts';
+import { altered, epoch, other, small, T, text } from './support/solo.ts';
 
 const usual = chainOf('raft');
 const narrow = chainOf('raft', small);

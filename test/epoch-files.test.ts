@@ -13,22 +13,20 @@ import { native } from '../crypto/native.ts';
 import { ChainFileWriter } from '../daemon/cli/chain-file.ts';
 import { combineControls, inOrder, writeControlFile } from '../daemon/cli/control-file.ts';
 import { planInWords, planOf } from '../daemon/cli/epoch-plan.ts';
-import { keepEpochs } from '../daemon/epochs.ts';
-import { decodeEpochsFile, encodeEpochsFile } from '../daemon/epochs-file.ts';
-import { addressesOf } from '../daemon/observe.ts';
+import { keepEpochs } from '../daemon/epochs/epochs.ts';
+import { decodeEpochsFile, encodeEpochsFile } from '../daemon/epochs/epochs-file.ts';
+import { addressesOf } from '../daemon/epochs/observe.ts';
 import {
   decodeWitness,
   encodeProvenWitness,
   encodeWitness,
   readWitness,
   type WitnessRecord,
-} from '../daemon/witness-file.ts';
+} from '../daemon/evidence/witness-file.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { operatorSigner, signJoin } from '../keys/operator-key.ts';
-import { encodeFrame, encodePayload } from '../protocol/codec.ts';
-import { Observer } from '../protocol/epoch/observer.ts';
-import type { ReplicaMessage, Signed } from '../protocol/messages.ts';
-import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../protocol/types.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
+import { Observer } from '../protocol/engine/observer.ts';
 import {
   type Change,
   controlSigningBytes,
@@ -38,10 +36,12 @@ import {
   joinSigningBytes,
   signingBytes,
   transactionReceipt,
-} from '../protocol/verify.ts';
+} from '../protocol/verify/verify.ts';
+import { encodeFrame, encodePayload } from '../protocol/wire/codec.ts';
+import type { ReplicaMessage, Signed } from '../protocol/wire/replica-messages.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
-import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from './epoch-world.ts';
+import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from './support/epoch-world.ts';
 
 t.setTimeout(0);
 const program = fileURLToPath(new URL('../daemon/main.js', import.meta.url));

@@ -4,18 +4,18 @@
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { quorumsOf } from '../protocol/modes.ts';
-import { type Change, decodeControl, signaturesNeeded } from '../protocol/verify.ts';
+import { quorumsOf } from '../protocol/base/modes.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { type Change, decodeControl, signaturesNeeded } from '../protocol/verify/verify.ts';
 import { CHANGE_KINDS, Changes } from '../sim/changes.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster, type ClusterOptions, calm } from '../sim/cluster.ts';
 import { SimDisk } from '../sim/disk.ts';
-import { live } from '../sim/life.ts';
 import { Operators } from '../sim/operators.ts';
 import type { CrashPoint } from '../sim/replica.ts';
-import { VotesAboveEnds } from './said.ts';
-import { load, torment } from './torment.ts';
+import { live } from '../sim/run.ts';
+import { VotesAboveEnds } from './support/said.ts';
+import { load, torment } from './support/torment.ts';
 
 t.setTimeout(0);
 const text = (value: string) => Buffer.from(value);

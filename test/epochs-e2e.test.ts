@@ -8,8 +8,8 @@ import { connect } from '../client/index.ts';
 import { native } from '../crypto/native.ts';
 import { loadGenesis } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
-import { EpochNet, freePort } from './epoch-net.ts';
-import { synod as run } from './program.ts';
+import { EpochNet, freePort } from './support/epoch-net.ts';
+import { synod as run } from './support/program.ts';
 
 t.setTimeout(0);
 t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its members while it orders', async (t) => {

@@ -7,9 +7,9 @@ import t from 'tap';
 import { connect } from '../client/index.ts';
 import { fetchStatus } from '../daemon/cli/replica-http.ts';
 import { SecretKey } from '../keys/keypair.ts';
-import { byzantineQuorums } from '../protocol/quorum.ts';
-import { EpochNet, GENESIS } from './epoch-net.ts';
-import { SteadyLoad } from './steady-load.ts';
+import { byzantineQuorums } from '../protocol/base/quorum.ts';
+import { EpochNet, GENESIS } from './support/epoch-net.ts';
+import { SteadyLoad } from './support/steady-load.ts';
 
 t.setTimeout(0);
 

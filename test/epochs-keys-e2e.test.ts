@@ -4,7 +4,7 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { EpochNet, GENESIS } from './epoch-net.ts';
+import { EpochNet, GENESIS } from './support/epoch-net.ts';
 
 t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);

@@ -3,8 +3,8 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { EpochNet } from './epoch-net.ts';
-import { Program } from './program.ts';
+import { EpochNet } from './support/epoch-net.ts';
+import { Program } from './support/program.ts';
 
 t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);

@@ -8,7 +8,7 @@ import { type Client, connect, verifyReceiptFile } from '../client/index.ts';
 import { native } from '../crypto/native.ts';
 import { loadGenesis } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
-import { EpochNet, GENESIS } from './epoch-net.ts';
+import { EpochNet, GENESIS } from './support/epoch-net.ts';
 
 t.setTimeout(0);
 

@@ -5,20 +5,19 @@ import t from 'tap';
 import { type Bytes, concat, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { portable } from '../crypto/portable.ts';
-import { InvariantViolation } from '../protocol/assert.ts';
-import type { Block } from '../protocol/block.ts';
-import { blockHash, bodyHash, encodeHeader, memberSetHash } from '../protocol/block.ts';
-import { encodePayload, LINKS_MAX } from '../protocol/codec.ts';
-import { epochOf } from '../protocol/epoch/begin.ts';
-import { signersOf } from '../protocol/epoch/chain.ts';
-import { Observer } from '../protocol/epoch/observer.ts';
-import { parseGenesis } from '../protocol/genesis.ts';
-import { Ledger } from '../protocol/ledger.ts';
-import { protocols } from '../protocol/modes.ts';
-import { encodeMsgpack } from '../protocol/msgpack.ts';
+import { InvariantViolation } from '../protocol/base/assert.ts';
+import { protocols } from '../protocol/base/modes.ts';
+import { encodeMsgpack } from '../protocol/base/msgpack.ts';
+import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import { blockHash, bodyHash, encodeHeader, memberSetHash } from '../protocol/chain/block.ts';
+import { parseGenesis } from '../protocol/chain/genesis.ts';
+import { epochOf } from '../protocol/engine/begin-epoch.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
+import { Observer } from '../protocol/engine/observer.ts';
+import { Pool } from '../protocol/engine/pool.ts';
 import { Pbft } from '../protocol/pbft/pbft.ts';
-import { Pool } from '../protocol/pool.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
+import { signersOf } from '../protocol/verify/epoch-chain.ts';
 import {
   ChainVerifier,
   type Change,
@@ -41,7 +40,8 @@ import {
   verifyBundle,
   verifyDecided,
   verifyMessage,
-} from '../protocol/verify.ts';
+} from '../protocol/verify/verify.ts';
+import { encodePayload, LINKS_MAX } from '../protocol/wire/codec.ts';
 import { SimDisk } from '../sim/disk.ts';
 import {
   adding,
@@ -56,8 +56,8 @@ import {
   sha256,
   signerOf,
   start,
-} from './epoch-world.ts';
-import { fc } from './property.ts';
+} from './support/epoch-world.ts';
+import { fc } from './support/property.ts';
 
 const abc = ['a', 'b', 'c'];
 const codeOf = (result: object | null) => (result !== null && 'refused' in result ? String(result.refused) : 'ok');

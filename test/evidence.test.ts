@@ -6,30 +6,19 @@ import { join } from 'node:path';
 import t from 'tap';
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { collectWitness, EVIDENCE_LIMITS, EvidenceBook } from '../daemon/evidence.ts';
-import type { Replica } from '../daemon/replica.ts';
-import { Succession } from '../daemon/succession.ts';
-import { decodeWitness, encodeWitness, readWitness } from '../daemon/witness-file.ts';
-import type { Block } from '../protocol/block.ts';
-import { type Certificate, voteSigningBytes } from '../protocol/certificate.ts';
-import { encodeFrame, encodePayload } from '../protocol/codec.ts';
-import { denies } from '../protocol/conflict.ts';
+import { Succession } from '../daemon/epochs/current-replica.ts';
+import { collectWitness, EVIDENCE_LIMITS, EvidenceBook } from '../daemon/evidence/evidence.ts';
+import { decodeWitness, encodeWitness, readWitness } from '../daemon/evidence/witness-file.ts';
+import type { Replica } from '../daemon/replica/replica.ts';
+import { type Certificate, voteSigningBytes } from '../protocol/base/certificate.ts';
+import { encodeMsgpack, type WireValue } from '../protocol/base/msgpack.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { Evidence } from '../protocol/core.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import { Ledger } from '../protocol/ledger.ts';
-import type {
-  CheckpointVote,
-  NewView,
-  PrePrepare,
-  ReplicaMessage,
-  Signed,
-  ViewChange,
-  Vote,
-} from '../protocol/messages.ts';
-import { asVerified } from '../protocol/messages.ts';
-import { encodeMsgpack, type WireValue } from '../protocol/msgpack.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
 import { encodeHardState } from '../protocol/pbft/hard-state.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
+import { denies } from '../protocol/verify/conflict.ts';
 import {
   decodeEvidence,
   encodeEvidence,
@@ -38,14 +27,25 @@ import {
   type ProvenEvidence,
   signingBytes,
   verifyEvidence,
-} from '../protocol/verify.ts';
+} from '../protocol/verify/verify.ts';
+import { encodeFrame, encodePayload } from '../protocol/wire/codec.ts';
+import type {
+  CheckpointVote,
+  NewView,
+  PrePrepare,
+  ReplicaMessage,
+  Signed,
+  ViewChange,
+  Vote,
+} from '../protocol/wire/replica-messages.ts';
+import { asVerified } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster, calm } from '../sim/cluster.ts';
 import { Rivals } from '../sim/rivals.ts';
 import { settingOf } from '../sim/setting.ts';
-import { EverythingSaid } from './said.ts';
-import { load, torment } from './torment.ts';
-import * as fx from './wire-fixtures.ts';
+import { EverythingSaid } from './support/said.ts';
+import { load, torment } from './support/torment.ts';
+import * as fx from './support/wire-fixtures.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);

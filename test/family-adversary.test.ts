@@ -3,20 +3,20 @@
 
 import t, { type Test } from 'tap';
 import { toHex } from '../crypto/bytes.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { mainsOf, type Protocol } from '../protocol/modes.ts';
-import { asEpoch, asHeight, asView } from '../protocol/types.ts';
+import { mainsOf, type Protocol } from '../protocol/base/modes.ts';
+import { asEpoch, asHeight, asView } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { CheckFailure } from '../sim/checks.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster, type ClusterOptions } from '../sim/cluster.ts';
 import { Operators } from '../sim/operators.ts';
 import type { CrashPoint } from '../sim/replica.ts';
-import { boundsOf, msUntil, text } from './cluster-world.ts';
-import type { PlantedBug } from './planted.ts';
-import { SpeaksTooSoon } from './planted.ts';
-import { PLANTED_FAST } from './planted-fast.ts';
-import { PLANTED_PAXOS } from './planted-paxos.ts';
-import { anyTermCounts } from './planted-raft.ts';
+import { boundsOf, msUntil, text } from './support/cluster-world.ts';
+import type { PlantedBug } from './support/planted.ts';
+import { SpeaksTooSoon } from './support/planted.ts';
+import { PLANTED_FAST } from './support/planted-fast.ts';
+import { PLANTED_PAXOS } from './support/planted-paxos.ts';
+import { anyTermCounts } from './support/planted-raft.ts';
 
 t.setTimeout(0);
 

@@ -4,8 +4,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { mainsOf, membersMin, type Protocol, protocols, quorumsOf } from '../protocol/modes.ts';
-import { fastQuorum } from '../protocol/quorum.ts';
+import { mainsOf, membersMin, type Protocol, protocols, quorumsOf } from '../protocol/base/modes.ts';
+import { fastQuorum } from '../protocol/base/quorum.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster, calm } from '../sim/cluster.ts';
 

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import t from 'tap';
-import { protocols } from '../protocol/modes.ts';
-import { ChaosStage } from './chaos/stage.ts';
+import { protocols } from '../protocol/base/modes.ts';
+import { ChaosStage } from './support/chaos/stage.ts';
 
 // Real processes, on a machine that has other things to do.
 t.setTimeout(0);

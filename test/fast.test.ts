@@ -2,16 +2,16 @@
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
-import type { Protocol } from '../protocol/modes.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
+import { crashQuorums, fastQuorum } from '../protocol/base/quorum.ts';
+import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
 import { FastPaxos } from '../protocol/paxos/fast.ts';
 import type { Bound, Report } from '../protocol/paxos/proposer.ts';
-import { crashQuorums, fastQuorum } from '../protocol/quorum.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { settingOf } from '../sim/setting.ts';
-import { livesFromSeeds, plantedBugsAreCaught } from './family-lives.ts';
-import { PLANTED_FAST } from './planted-fast.ts';
+import { livesFromSeeds, plantedBugsAreCaught } from './support/family-runs.ts';
+import { PLANTED_FAST } from './support/planted-fast.ts';
 
 t.setTimeout(0);
 

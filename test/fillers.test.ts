@@ -1,12 +1,12 @@
 // A quarantine on a chain that nobody uses (docs/adr/0006-amnesia.md): the replica makes the blocks that it waits for.
 
 import t from 'tap';
-import { isFiller } from '../protocol/filler.ts';
+import { isFiller } from '../protocol/engine/filler.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { fillWhileQuiet } from '../sim/fillers.ts';
 import { keyPair } from '../sim/signatures.ts';
-import { wipe, witness } from './readmission.ts';
-import { load } from './torment.ts';
+import { wipe, witness } from './support/readmission.ts';
+import { load } from './support/torment.ts';
 
 const parameters = { window: 2, checkpointInterval: 8 };
 

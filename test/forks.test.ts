@@ -4,29 +4,29 @@
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import type { Certificate } from '../protocol/certificate.ts';
-import { decodePayload, isRefusal } from '../protocol/codec.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import { byzantineQuorums } from '../protocol/base/quorum.ts';
+import { asHeight, type ReplicaId } from '../protocol/base/types.ts';
 import type { Ready } from '../protocol/core.ts';
 import type { Recovery, ReplicaCore } from '../protocol/cores.ts';
-import type { NewView, ReplicaMessage, ReplicaPledge, Verified } from '../protocol/messages.ts';
-import { asVerified } from '../protocol/messages.ts';
 import { decodeHardState } from '../protocol/pbft/hard-state.ts';
-import { byzantineQuorums } from '../protocol/quorum.ts';
-import { asHeight, type ReplicaId } from '../protocol/types.ts';
-import { Audit, type Branch, encodeEvidence, evidenceOf, verifyEvidence } from '../protocol/verify.ts';
+import { Audit, type Branch, encodeEvidence, evidenceOf, verifyEvidence } from '../protocol/verify/verify.ts';
+import { decodePayload, isRefusal } from '../protocol/wire/codec.ts';
+import type { NewView, ReplicaMessage, ReplicaPledge, Verified } from '../protocol/wire/replica-messages.ts';
+import { asVerified } from '../protocol/wire/replica-messages.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { Conspiracy } from '../sim/conspiracy.ts';
 import { SimReplica } from '../sim/replica.ts';
 import { standInCrypto } from '../sim/signatures.ts';
-import { faultsOf } from './cluster-world.ts';
-import { saidByHonest } from './said.ts';
-import { load, torment } from './torment.ts';
+import { faultsOf } from './support/cluster-world.ts';
+import { saidByHonest } from './support/said.ts';
+import { load, torment } from './support/torment.ts';
 
 t.setTimeout(0);
 
 const LIFE_MS = 4_000;
 
-/** What honest replicas keep for an audit (daemon/evidence.ts), over all their lives. */
+/** What honest replicas keep for an audit (daemon/evidence/evidence.ts), over all their lives. */
 class Kept {
   readonly newViews: Verified<NewView>[] = [];
   /** By replica: what it decided, by height. */

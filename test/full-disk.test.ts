@@ -12,13 +12,13 @@ import { ownFilesOf } from '../daemon/cli/own-keys.ts';
 import { fetchAnswer } from '../daemon/cli/replica-http.ts';
 import { decodeSignState } from '../keys/sign-state.ts';
 import { decodeFile, FILE_BYTES, SLOT_BYTES } from '../keys/slots.ts';
-import { asHeight } from '../protocol/types.ts';
+import { asHeight } from '../protocol/base/types.ts';
 import { randomFrom } from '../sim/random.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { openStore } from '../storage/open.ts';
-import { Submitter } from './chaos/load.ts';
-import { settle } from './chaos/settle.ts';
-import { ChaosStage } from './chaos/stage.ts';
+import { Submitter } from './support/chaos/load.ts';
+import { settle } from './support/chaos/settle.ts';
+import { ChaosStage } from './support/chaos/stage.ts';
 
 tap.setTimeout(0);
 

@@ -3,9 +3,9 @@
 
 import { join } from 'node:path';
 import t from 'tap';
-import type { Protocol } from '../protocol/modes.ts';
-import { ChaosStage } from './chaos/stage.ts';
-import { synod } from './program.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
+import { ChaosStage } from './support/chaos/stage.ts';
+import { synod } from './support/program.ts';
 
 const LED = ['pbft', 'raft', 'multi-paxos', 'cheap-paxos', 'fast-paxos'] as const satisfies readonly Protocol[];
 

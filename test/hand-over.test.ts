@@ -3,14 +3,14 @@
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
-import { mainsOf, membersMin, type Protocol } from '../protocol/modes.ts';
-import { decodeStep, encodeStep } from '../protocol/recording.ts';
-import { asMillis } from '../protocol/types.ts';
+import { mainsOf, membersMin, type Protocol } from '../protocol/base/modes.ts';
+import { asMillis } from '../protocol/base/types.ts';
+import { decodeStep, encodeStep } from '../protocol/recording/recording.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
-import { text } from './cluster-world.ts';
-import { plantedBugsAreCaught } from './family-lives.ts';
-import { goesOnLeading, PLANTED_HAND_OVER, waitsForNobody } from './planted-hand-over.ts';
+import { text } from './support/cluster-world.ts';
+import { plantedBugsAreCaught } from './support/family-runs.ts';
+import { goesOnLeading, PLANTED_HAND_OVER, waitsForNobody } from './support/planted-hand-over.ts';
 
 t.setTimeout(0);
 

@@ -8,13 +8,13 @@ import { Account } from '../daemon/budget/budget.ts';
 import { receiptsFit } from '../daemon/http/forms.ts';
 import { problemCodes } from '../daemon/http/problem.ts';
 import openapi from '../daemon/openapi.json' with { type: 'json' };
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
-import { encodeControl, verifyTransactionReceipt } from '../protocol/verify.ts';
-import { bundleOf, context, deadlineMs, Gate, genesisDocument, turn, world } from './door-world.ts';
-import { adding, controlFor, EpochWorld, opened } from './epoch-world.ts';
-import { fc } from './property.ts';
-import { chainId, text } from './wire-fixtures.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { encodeControl, verifyTransactionReceipt } from '../protocol/verify/verify.ts';
+import { adding, controlFor, EpochWorld, opened } from './support/epoch-world.ts';
+import { bundleOf, context, deadlineMs, Gate, genesisDocument, turn, world } from './support/gateway-world.ts';
+import { fc } from './support/property.ts';
+import { chainId, text } from './support/wire-fixtures.ts';
 
 // A busy machine is slow, not wrong.
 t.setTimeout(0);

@@ -20,11 +20,11 @@ import { checkpointsMax, heightsMax } from '../keys/marks.ts';
 import { contentBytesMax, decodeSignState, encodeSignState, lockBytesMax } from '../keys/sign-state.ts';
 import { decodeFile, encodeSlot, FILE_BYTES, offsetOf, SLOT_BYTES } from '../keys/slots.ts';
 import type { GuardState, PledgePayload, ProposalPlace } from '../keys/vote-guard.ts';
-import { bundleSigningBytes } from '../protocol/bundle.ts';
-import { voteSigningBytes } from '../protocol/certificate.ts';
-import type { ReplicaPledge, Vote } from '../protocol/messages.ts';
-import { asEpoch, asHeight, asView, type Hash } from '../protocol/types.ts';
+import { voteSigningBytes } from '../protocol/base/certificate.ts';
+import { asEpoch, asHeight, asView, type Hash } from '../protocol/base/types.ts';
+import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
+import type { ReplicaPledge, Vote } from '../protocol/wire/replica-messages.ts';
 import {
   A,
   B,
@@ -51,8 +51,8 @@ import {
   verifies,
   viewChange,
   vote,
-} from './guard-kit.ts';
-import { fc } from './property.ts';
+} from './support/guard-kit.ts';
+import { fc } from './support/property.ts';
 
 // Real syncs and real processes: on a busy machine they take several times as long as on an idle one.
 t.setTimeout(0);

@@ -3,7 +3,7 @@
 import { connect, createServer, type Socket } from 'node:net';
 import t from 'tap';
 import { defaultOptions } from '../daemon/transport/options.ts';
-import { frame, Node, one, zero } from './transport-world.ts';
+import { frame, Node, one, zero } from './support/transport-world.ts';
 
 t.setTimeout(0);
 

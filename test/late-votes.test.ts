@@ -3,10 +3,10 @@
 
 import t from 'tap';
 import { equalBytes } from '../crypto/bytes.ts';
-import { InvariantViolation } from '../protocol/assert.ts';
+import { InvariantViolation } from '../protocol/base/assert.ts';
+import { asHeight, asView } from '../protocol/base/types.ts';
 import { baseOf } from '../protocol/pbft/new-view.ts';
-import { asHeight, asView } from '../protocol/types.ts';
-import { epoch, heard, join, proposal, Solo, said, sentKinds, T, viewChange, vote } from './solo.ts';
+import { epoch, heard, join, proposal, Solo, said, sentKinds, T, viewChange, vote } from './support/solo.ts';
 
 t.setTimeout(0);
 

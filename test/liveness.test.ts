@@ -5,8 +5,8 @@ import type { Cluster } from '../sim/cluster.ts';
 import type { Faults } from '../sim/network.ts';
 import { fair } from '../sim/network.ts';
 import { shirk } from '../sim/progress.ts';
-import { begin, boundsOf, everywhere, orders, others, started, text, views } from './cluster-world.ts';
-import { heard, Solo, T, viewChange, vote } from './solo.ts';
+import { begin, boundsOf, everywhere, orders, others, started, text, views } from './support/cluster-world.ts';
+import { heard, Solo, T, viewChange, vote } from './support/solo.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);

@@ -9,18 +9,27 @@ import { BoundedCache } from '../crypto/cache.ts';
 import { Frontier, inclusionProof, leafHash, merkleRoot } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import { isFrontierKept, type SparseTree, sparseInclusionProof } from '../crypto/sparse-tree.ts';
-import { decodeHeader, logLeafData } from '../protocol/block.ts';
-import type { LogRecord } from '../protocol/log.ts';
-import { isPlaced } from '../protocol/place.ts';
-import { asHash, asHeight, type Height } from '../protocol/types.ts';
+import { asHash, asHeight, type Height } from '../protocol/base/types.ts';
+import { decodeHeader, logLeafData } from '../protocol/chain/block.ts';
+import type { LogRecord } from '../protocol/chain/log-records.ts';
+import { isPlaced } from '../protocol/verify/place.ts';
 import type { KeyValueStore } from '../storage/kv.ts';
 import { keys } from '../storage/layout.ts';
 import { type LogStore, openLogStore } from '../storage/log-store.ts';
 import { headersFrom } from '../storage/log-tree.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { type Backend, bearsRocks, openStore } from '../storage/open.ts';
-import { fc } from './property.ts';
-import { type BlockRecord, chain, checkpoint, decided, keysIn, options, reset, settle } from './storage-compliance.ts';
+import { fc } from './support/property.ts';
+import {
+  type BlockRecord,
+  chain,
+  checkpoint,
+  decided,
+  keysIn,
+  options,
+  reset,
+  settle,
+} from './support/storage-compliance.ts';
 
 t.setTimeout(0);
 

@@ -1,25 +1,32 @@
-// The loop around the core (daemon/replica.ts) and its mouth (daemon/speaker.ts): what takes a turn, what is bounded, who is punished, when
+// The loop around the core (daemon/replica/replica.ts) and its mouth (daemon/replica/persist-then-send.ts): what takes a turn, what is bounded, who is punished, when
 // the core is called, and that nothing is said before it is durable. The core is made up where its answers matter, the real one where its
 // judgement does; the log is the real one on a disk that waits for the test; guard and network write down what they are asked.
 
 import t, { type Test } from 'tap';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { Clock } from '../daemon/clock.ts';
-import { frameInbox } from '../daemon/frames.ts';
+import { Succession } from '../daemon/epochs/current-replica.ts';
 import type { Meter, PeerTransport } from '../daemon/ports.ts';
-import { type Logger, Replica } from '../daemon/replica.ts';
-import { Speaker } from '../daemon/speaker.ts';
-import { Succession } from '../daemon/succession.ts';
+import { Clock } from '../daemon/replica/clock.ts';
+import { frameInbox } from '../daemon/replica/frames.ts';
+import { Speaker } from '../daemon/replica/persist-then-send.ts';
+import { type Logger, Replica } from '../daemon/replica/replica.ts';
 import { GuardRefusal } from '../keys/errors.ts';
 import type { Guard } from '../keys/guard.ts';
 import { type SimulationKey, simulationKey } from '../keys/simulation-key.ts';
 import type { GuardState, PromiseBatch, ProposalPlace } from '../keys/vote-guard.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
 import { LAZY_WRITE_MS_MAX } from '../loop/pending.ts';
-import { InvariantViolation } from '../protocol/assert.ts';
-import type { Block } from '../protocol/block.ts';
-import { type VotePhase, voteSigningBytes } from '../protocol/certificate.ts';
+import { InvariantViolation } from '../protocol/base/assert.ts';
+import { type VotePhase, voteSigningBytes } from '../protocol/base/certificate.ts';
+import { byzantineQuorums } from '../protocol/base/quorum.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime, type Millis } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import type { LogRecord } from '../protocol/chain/log-records.ts';
+import type { Core, Evidence, Explanation, Input, Ready } from '../protocol/core.ts';
+import type { ReplicaCore } from '../protocol/cores.ts';
+import { Outbox } from '../protocol/engine/outbox.ts';
+import { firstSpan, genesisEpoch, openFrame, signingBytes, type VerifyContext } from '../protocol/verify/verify.ts';
 import {
   decodeFrame,
   encodeBody,
@@ -27,19 +34,18 @@ import {
   encodeFrame,
   encodePayload,
   isRefusal,
-} from '../protocol/codec.ts';
-import type { Core, Evidence, Explanation, Input, Ready } from '../protocol/core.ts';
-import type { ReplicaCore } from '../protocol/cores.ts';
-import type { LogRecord } from '../protocol/log.ts';
-import type { Blocks, CheckpointVote, ReplicaMessage, ReplicaPledge, Status } from '../protocol/messages.ts';
-import { Outbox } from '../protocol/outbox.ts';
-import { byzantineQuorums } from '../protocol/quorum.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime, type Millis } from '../protocol/types.ts';
-import { firstSpan, genesisEpoch, openFrame, signingBytes, type VerifyContext } from '../protocol/verify.ts';
+} from '../protocol/wire/codec.ts';
+import type {
+  Blocks,
+  CheckpointVote,
+  ReplicaMessage,
+  ReplicaPledge,
+  Status,
+} from '../protocol/wire/replica-messages.ts';
 import { settingOf } from '../sim/setting.ts';
 import { type LogStore, openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk, type WriteFate } from '../storage/memory.ts';
-import { altered, epoch, other, proposal, Solo, said, viewChange, vote } from './solo.ts';
+import { altered, epoch, other, proposal, Solo, said, viewChange, vote } from './support/solo.ts';
 
 // A busy machine is slow, not wrong.
 t.setTimeout(0);

@@ -3,7 +3,7 @@
 import { readdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { EpochNet } from './epoch-net.ts';
+import { EpochNet } from './support/epoch-net.ts';
 
 t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);

@@ -8,7 +8,7 @@ import { assertAtHome, homeFileOf } from '../keys/home.ts';
 import { contentBytesMax } from '../keys/sign-state.ts';
 import { createQuarantined, giveUpLog, inspectSignState, undoQuarantine } from '../keys/sign-state-file.ts';
 import { decodeFile } from '../keys/slots.ts';
-import { asEpoch, asHeight, asView, type Hash } from '../protocol/types.ts';
+import { asEpoch, asHeight, asView, type Hash } from '../protocol/base/types.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import {
   A,
@@ -29,7 +29,7 @@ import {
   reopened,
   verifies,
   viewChange,
-} from './guard-kit.ts';
+} from './support/guard-kit.ts';
 
 t.setTimeout(0);
 

@@ -3,6 +3,9 @@
 
 import t from 'tap';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
+import { decodeMsgpack, type WireValue } from '../protocol/base/msgpack.ts';
+import { asReplicaId } from '../protocol/base/types.ts';
+import { signingBytes, verifyFrame } from '../protocol/verify/verify.ts';
 import {
   decodeFrame,
   decodeMessage,
@@ -13,17 +16,14 @@ import {
   isReplicaKind,
   type Kind,
   kindNumbers,
-} from '../protocol/codec.ts';
-import { decodeMsgpack, type WireValue } from '../protocol/msgpack.ts';
-import { asReplicaId } from '../protocol/types.ts';
-import { signingBytes, verifyFrame } from '../protocol/verify.ts';
+} from '../protocol/wire/codec.ts';
 import { isKindOf } from '../protocol/wire/kinds.ts';
 import { calm } from '../sim/cluster.ts';
 import { fieldsOf, mutantsOf } from '../sim/mutants.ts';
-import { begin, culprits, everywhere, orders, retained, text } from './cluster-world.ts';
-import { wipe } from './readmission.ts';
-import * as fx from './wire-fixtures.ts';
-import { samples } from './wire-samples.ts';
+import { begin, culprits, everywhere, orders, retained, text } from './support/cluster-world.ts';
+import { wipe } from './support/readmission.ts';
+import * as fx from './support/wire-fixtures.ts';
+import { samples } from './support/wire-samples.ts';
 
 t.setTimeout(0);
 
@@ -71,7 +71,7 @@ t.test(
     t.strictSame(
       kinds.filter((kind) => !changed.has(kind)),
       [],
-      'every kind has a sample (test/wire-samples.ts)',
+      'every kind has a sample (test/support/wire-samples.ts)',
     );
     t.strictSame(
       kinds.filter((kind) => (changed.get(kind)?.size ?? 0) === 0),

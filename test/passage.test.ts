@@ -2,13 +2,13 @@
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
-import { Passage } from '../daemon/passage.ts';
+import { Passage } from '../daemon/epochs/passage.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { SimClient } from '../sim/clients.ts';
 import { keyPair } from '../sim/signatures.ts';
-import { text } from './cluster-world.ts';
-import { EpochWorld } from './epoch-world.ts';
+import { text } from './support/cluster-world.ts';
+import { EpochWorld } from './support/epoch-world.ts';
 
 const { epoch: to, genesis } = new EpochWorld();
 const clientOf = (name: string) => new SimClient(genesis, name, 1, keyPair(name));

@@ -8,8 +8,8 @@ import { connect } from '../client/index.ts';
 import { native } from '../crypto/native.ts';
 import { loadGenesis } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
-import { asEpoch } from '../protocol/types.ts';
-import { EpochNet, GENESIS } from './epoch-net.ts';
+import { asEpoch } from '../protocol/base/types.ts';
+import { EpochNet, GENESIS } from './support/epoch-net.ts';
 
 t.setTimeout(0);
 t.test('[WIRE-39] what is served of an epoch that has ended convinces those who know its end', async (t) => {

@@ -4,12 +4,12 @@ import t from 'tap';
 import { z } from 'zod';
 import { fromHex, toHex } from '../crypto/bytes.ts';
 import { leafHash, merkleRoot } from '../crypto/merkle.ts';
-import { blockHash, decodeHeader, logLeafData } from '../protocol/block.ts';
-import type { FollowedBlock } from '../protocol/door.ts';
-import { type EpochEnd, isPlaced, type Place } from '../protocol/place.ts';
-import { asHash, asHeight } from '../protocol/types.ts';
-import { bundleOf, type DoorClient, type FakeReplica, world } from './door-world.ts';
-import { sha256 } from './wire-fixtures.ts';
+import { asHash, asHeight } from '../protocol/base/types.ts';
+import { blockHash, decodeHeader, logLeafData } from '../protocol/chain/block.ts';
+import { type EpochEnd, isPlaced, type Place } from '../protocol/verify/place.ts';
+import type { FollowedBlock } from '../protocol/wire/client-messages.ts';
+import { bundleOf, type DoorClient, type FakeReplica, world } from './support/gateway-world.ts';
+import { sha256 } from './support/wire-fixtures.ts';
 
 t.setTimeout(0);
 

@@ -3,16 +3,16 @@
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { encodeBundlePayload } from '../protocol/codec.ts';
-import type { Extension } from '../protocol/ledger.ts';
-import { Ledger } from '../protocol/ledger.ts';
-import { Pool } from '../protocol/pool.ts';
-import { POOL_LIMITS } from '../protocol/pool-limits.ts';
-import type { Millis } from '../protocol/types.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId } from '../protocol/types.ts';
+import type { Millis } from '../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asMillis, asReplicaId } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import type { Extension } from '../protocol/engine/ledger.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
+import { Pool } from '../protocol/engine/pool.ts';
+import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
+import { encodeBundlePayload } from '../protocol/wire/codec.ts';
 import { settingOf } from '../sim/setting.ts';
-import { fc } from './property.ts';
+import { fc } from './support/property.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);

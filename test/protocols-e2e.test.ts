@@ -5,9 +5,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { connect, type Receipt } from '../client/index.ts';
-import type { Protocol } from '../protocol/modes.ts';
-import { EpochNet, GENESIS } from './epoch-net.ts';
-import { SteadyLoad } from './steady-load.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
+import { EpochNet, GENESIS } from './support/epoch-net.ts';
+import { SteadyLoad } from './support/steady-load.ts';
 
 t.setTimeout(0);
 const names = [0, 1, 2, 3].map((i) => `node-${i}`);

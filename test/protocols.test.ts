@@ -3,11 +3,11 @@
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
-import { decodeCertificate, decodeStoredBlock, isRefusal } from '../protocol/codec.ts';
-import { signersOf } from '../protocol/epoch/chain.ts';
-import { type Protocol, proofOf } from '../protocol/modes.ts';
-import { asEpoch } from '../protocol/types.ts';
-import { ChainVerifier, EpochChain } from '../protocol/verify.ts';
+import { type Protocol, proofOf } from '../protocol/base/modes.ts';
+import { asEpoch } from '../protocol/base/types.ts';
+import { signersOf } from '../protocol/verify/epoch-chain.ts';
+import { ChainVerifier, EpochChain } from '../protocol/verify/verify.ts';
+import { decodeCertificate, decodeStoredBlock, isRefusal } from '../protocol/wire/codec.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { Operators } from '../sim/operators.ts';

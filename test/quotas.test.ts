@@ -7,10 +7,10 @@ import { compareBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { BlockBudget, DiskWatch } from '../daemon/budget/disk.ts';
 import { actionWords, headline, speechOf } from '../daemon/why/words.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { LayoutReader } from '../protocol/layout.ts';
-import { Ledger } from '../protocol/ledger.ts';
-import { protocols } from '../protocol/modes.ts';
+import { LayoutReader } from '../protocol/base/layout.ts';
+import { protocols } from '../protocol/base/modes.ts';
+import { asEpoch, asHeight, asReplicaId, asWallTime } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import {
   BUCKET_SESSIONS_MAX,
   bucketOf,
@@ -19,8 +19,8 @@ import {
   SessionTable,
   sessionKey,
   validBlocksMax,
-} from '../protocol/sessions.ts';
-import { asEpoch, asHeight, asReplicaId, asWallTime } from '../protocol/types.ts';
+} from '../protocol/engine/client-sessions.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
 import { SimClient } from '../sim/clients.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { Operators } from '../sim/operators.ts';
@@ -29,9 +29,9 @@ import { standInKey } from '../sim/signatures.ts';
 import { keys, seal, unseal } from '../storage/layout.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
-import { begin, boundsOf, clientOf, everywhere, orders, started, text } from './cluster-world.ts';
-import { fillOtherBuckets } from './full-table.ts';
-import { codesOf, network, own } from './why-cluster.ts';
+import { begin, boundsOf, clientOf, everywhere, orders, started, text } from './support/cluster-world.ts';
+import { fillOtherBuckets } from './support/full-table.ts';
+import { codesOf, network, own } from './support/why-cluster.ts';
 
 t.setTimeout(0);
 

@@ -3,27 +3,27 @@
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
-import type { Block } from '../protocol/block.ts';
-import { encodePayload } from '../protocol/codec.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import type { LogRecord } from '../protocol/chain/log-records.ts';
 import type { Input } from '../protocol/core.ts';
 import { Election } from '../protocol/crash/election.ts';
 import type { CrashState } from '../protocol/crash/state.ts';
 import { makeValue } from '../protocol/crash/value.ts';
-import { Ledger } from '../protocol/ledger.ts';
-import type { LogRecord } from '../protocol/log.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/messages.ts';
-import { asVerified } from '../protocol/messages.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
 import { decodeHardState, encodeHardState } from '../protocol/raft/hard-state.ts';
 import { EntryLog, isUpToDate } from '../protocol/raft/log.ts';
 import { Raft } from '../protocol/raft/raft.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
+import { encodePayload } from '../protocol/wire/codec.ts';
+import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
+import { asVerified } from '../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../sim/checks.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
-import { live } from '../sim/life.ts';
+import { live } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
-import { livesFromSeeds, plantedBugsAreCaught } from './family-lives.ts';
-import { anyLogIsUpToDate, everythingMatches, PLANTED_RAFT } from './planted-raft.ts';
+import { livesFromSeeds, plantedBugsAreCaught } from './support/family-runs.ts';
+import { anyLogIsUpToDate, everythingMatches, PLANTED_RAFT } from './support/planted-raft.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);

@@ -2,22 +2,22 @@
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
+import { mainsOf, type Protocol, protocols } from '../protocol/base/modes.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId } from '../protocol/base/types.ts';
+import { type Parameters, parameterProblem } from '../protocol/chain/genesis.ts';
 import { restoreCore } from '../protocol/cores.ts';
+import { countedMs, Lease } from '../protocol/crash/lease.ts';
 import { READS_PENDING_MAX } from '../protocol/crash/reads.ts';
 import { decodeEpoch, encodeEpoch, epochDocument, genesisEpoch } from '../protocol/epoch/document.ts';
-import { type Parameters, parameterProblem } from '../protocol/genesis.ts';
-import type { ReplicaMessage } from '../protocol/messages.ts';
-import { mainsOf, type Protocol, protocols } from '../protocol/modes.ts';
-import { countedMs, Lease } from '../protocol/paxos/lease.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId } from '../protocol/types.ts';
+import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../sim/checks.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { Linearizability } from '../sim/linearizability.ts';
 import { settingOf } from '../sim/setting.ts';
-import { world } from './door-world.ts';
-import { plantedBugsAreCaught } from './family-lives.ts';
-import { PLANTED_LEASES, PLANTED_READS } from './planted-reads.ts';
+import { plantedBugsAreCaught } from './support/family-runs.ts';
+import { world } from './support/gateway-world.ts';
+import { PLANTED_LEASES, PLANTED_READS } from './support/planted-reads.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);

@@ -17,15 +17,15 @@ import { freePortRange } from '../daemon/cli/ports.ts';
 import { dataPaths } from '../daemon/config.ts';
 import { openGuard } from '../keys/guard.ts';
 import { loadKey } from '../keys/keystore.ts';
-import { parseGenesis } from '../protocol/genesis.ts';
-import { asEpoch } from '../protocol/types.ts';
+import { asEpoch } from '../protocol/base/types.ts';
+import { parseGenesis } from '../protocol/chain/genesis.ts';
 import type { LieName } from '../sim/liars.ts';
 import { randomFrom } from '../sim/random.ts';
-import { Flood } from './chaos/flood.ts';
-import { Submitter } from './chaos/load.ts';
-import { type Settling, settle } from './chaos/settle.ts';
-import { ChaosStage, settleMsMax, within } from './chaos/stage.ts';
-import { synod } from './program.ts';
+import { Flood } from './support/chaos/flood.ts';
+import { Submitter } from './support/chaos/load.ts';
+import { type Settling, settle } from './support/chaos/settle.ts';
+import { ChaosStage, settleMsMax, within } from './support/chaos/stage.ts';
+import { synod } from './support/program.ts';
 
 tap.setTimeout(0);
 
@@ -280,7 +280,7 @@ async function connectToAnotherChain({ directory, network: { replicas } }: Chaos
 
 /**
  * Resident memory of a replica, whatever clients do: what it takes under the load of the benchmark (bench/targets.ts, 400 MiB), its pool full
- * (protocol/pool.ts, 160 MiB), as much again for what was read and is not judged yet, and 300 MiB of a heap that is collected later. Seen: 384 to 637 MiB,
+ * (protocol/engine/pool.ts, 160 MiB), as much again for what was read and is not judged yet, and 300 MiB of a heap that is collected later. Seen: 384 to 637 MiB,
  * the more the faster the machine.
  */
 const RESIDENT_MIB_MAX = 1_024;

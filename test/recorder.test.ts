@@ -28,20 +28,20 @@ import {
   segmentBytesOf,
 } from '../daemon/recorder/recorder.ts';
 import { folderAt, type SegmentFolder, segmentName } from '../daemon/recorder/segment-files.ts';
+import { LayoutWriter } from '../protocol/base/layout.ts';
+import { encodeMsgpack } from '../protocol/base/msgpack.ts';
+import { asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
 import { genesisEpoch } from '../protocol/epoch/document.ts';
-import { LayoutWriter } from '../protocol/layout.ts';
-import { encodeMsgpack } from '../protocol/msgpack.ts';
-import { decodeStep, encodeStep } from '../protocol/recording.ts';
-import { decodeSnapshot, encodeSnapshot } from '../protocol/snapshot.ts';
-import { SNAPSHOT_VERSION } from '../protocol/snapshot-writer.ts';
-import { asMillis, asReplicaId, asView } from '../protocol/types.ts';
+import { decodeStep, encodeStep } from '../protocol/recording/recording.ts';
+import { decodeSnapshot, encodeSnapshot } from '../protocol/recording/snapshot.ts';
+import { SNAPSHOT_VERSION } from '../protocol/recording/snapshot-writer.ts';
 import { randomFrom } from '../sim/random.ts';
 import { settingOf } from '../sim/setting.ts';
 import { crc32 } from '../storage/checksum.ts';
-import { Submitter } from './chaos/load.ts';
-import { ChaosStage, pause } from './chaos/stage.ts';
-import { type Run, synod } from './program.ts';
-import { type Out, Solo, type Step, said, text } from './solo.ts';
+import { Submitter } from './support/chaos/load.ts';
+import { ChaosStage, pause } from './support/chaos/stage.ts';
+import { type Run, synod } from './support/program.ts';
+import { type Out, Solo, type Step, said, text } from './support/solo.ts';
 
 t.setTimeout(0);
 

@@ -3,7 +3,7 @@
 import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { EpochNet, GENESIS } from './epoch-net.ts';
+import { EpochNet, GENESIS } from './support/epoch-net.ts';
 
 t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);

@@ -6,17 +6,15 @@ import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { certifiedIn } from '../daemon/cli/memory-file.ts';
 import { planRecovery } from '../daemon/cli/recovery-plan.ts';
-import { writeEpochs } from '../daemon/epochs.ts';
-import { openOwnLog } from '../daemon/own-log.ts';
+import { writeEpochs } from '../daemon/epochs/epochs.ts';
+import { openOwnLog } from '../daemon/epochs/own-log.ts';
 import { openGuard } from '../keys/guard.ts';
 import { sealEpoch } from '../keys/sign-state-file.ts';
-import type { Certificate } from '../protocol/certificate.ts';
-import { bodyOf, encodeCertificate } from '../protocol/codec.ts';
-import type { BundleReceipt } from '../protocol/door.ts';
-import { epochOf } from '../protocol/epoch/begin.ts';
-import { Observer } from '../protocol/epoch/observer.ts';
-import type { Genesis } from '../protocol/genesis.ts';
-import { asEpoch, asHeight, asView, type Hash, type Height } from '../protocol/types.ts';
+import type { Certificate } from '../protocol/base/certificate.ts';
+import { asEpoch, asHeight, asView, type Hash, type Height } from '../protocol/base/types.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
+import { epochOf } from '../protocol/engine/begin-epoch.ts';
+import { Observer } from '../protocol/engine/observer.ts';
 import {
   type Change,
   controlVerdict,
@@ -27,14 +25,16 @@ import {
   transactionReceipt,
   verifyDecided,
   verifyTransactionReceipt,
-} from '../protocol/verify.ts';
+} from '../protocol/verify/verify.ts';
+import type { BundleReceipt } from '../protocol/wire/client-messages.ts';
+import { bodyOf, encodeCertificate } from '../protocol/wire/codec.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { standInCrypto } from '../sim/signatures.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { openStore } from '../storage/open.ts';
-import { controlFor, type Draft, EpochWorld, opened, rekey, sha256 } from './epoch-world.ts';
-import { A, B, commit, freshGuard, newPath, optionsFor, prepare, secret, start } from './guard-kit.ts';
-import { load, torment } from './torment.ts';
+import { controlFor, type Draft, EpochWorld, opened, rekey, sha256 } from './support/epoch-world.ts';
+import { A, B, commit, freshGuard, newPath, optionsFor, prepare, secret, start } from './support/guard-kit.ts';
+import { load, torment } from './support/torment.ts';
 
 /** SEEDS=n: that many. */
 const SEEDS = Array.from({ length: Number(process.env.SEEDS ?? 4) }, (_, i) => i + 1);

@@ -5,12 +5,12 @@ import t from 'tap';
 import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { TransportEpoch } from '../daemon/transport/peers.ts';
-import { encodeHandshakePayload, Handshake, type HandshakeStep } from '../protocol/handshake.ts';
-import { Session } from '../protocol/session.ts';
-import { asEpoch, asHash, asReplicaId, type Member, type ReplicaId } from '../protocol/types.ts';
+import { asEpoch, asHash, asReplicaId, type Member, type ReplicaId } from '../protocol/base/types.ts';
 import { decodeFrame, type Frame } from '../protocol/wire/frame.ts';
+import { encodeHandshakePayload, Handshake, type HandshakeStep } from '../protocol/wire/handshake.ts';
 import { isClientKind, isDoorKind, isReplicaKind } from '../protocol/wire/kinds.ts';
-import { fc } from './property.ts';
+import { Session } from '../protocol/wire/rekey.ts';
+import { fc } from './support/property.ts';
 import {
   chainId,
   client,
@@ -30,7 +30,7 @@ import {
   three,
   two,
   zero,
-} from './transport-world.ts';
+} from './support/transport-world.ts';
 
 t.setTimeout(0);
 

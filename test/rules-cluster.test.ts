@@ -4,15 +4,15 @@
 import t from 'tap';
 import { equalBytes } from '../crypto/bytes.ts';
 import { certificateIn } from '../keys/recovery.ts';
-import { isLater } from '../protocol/certificate.ts';
+import { isLater } from '../protocol/base/certificate.ts';
+import { byzantineQuorums } from '../protocol/base/quorum.ts';
+import { asMillis, asReplicaId } from '../protocol/base/types.ts';
 import type { Input } from '../protocol/core.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/messages.ts';
-import { Outbox } from '../protocol/outbox.ts';
-import { byzantineQuorums } from '../protocol/quorum.ts';
-import { asMillis, asReplicaId } from '../protocol/types.ts';
+import { Outbox } from '../protocol/engine/outbox.ts';
+import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';
 import { type Cluster, calm } from '../sim/cluster.ts';
-import { begin, between, everywhere, orders, started, text, views } from './cluster-world.ts';
+import { begin, between, everywhere, orders, started, text, views } from './support/cluster-world.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);

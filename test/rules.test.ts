@@ -5,17 +5,17 @@ import t from 'tap';
 import type { Bytes } from '../crypto/bytes.ts';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { InvariantViolation } from '../protocol/assert.ts';
-import type { Block } from '../protocol/block.ts';
-import { WINDOW_MAX } from '../protocol/bounds.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { encodePayload, LINKS_MAX } from '../protocol/codec.ts';
-import type { Extension } from '../protocol/ledger.ts';
-import { Ledger } from '../protocol/ledger.ts';
-import type { CheckpointVote, PbftMessage, PrePrepare, Status, ViewChange } from '../protocol/messages.ts';
-import { byzantineQuorums } from '../protocol/quorum.ts';
-import type { Millis } from '../protocol/types.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
+import { InvariantViolation } from '../protocol/base/assert.ts';
+import { WINDOW_MAX } from '../protocol/base/bounds.ts';
+import { byzantineQuorums } from '../protocol/base/quorum.ts';
+import type { Millis } from '../protocol/base/types.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import type { Extension } from '../protocol/engine/ledger.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
+import { encodePayload, LINKS_MAX } from '../protocol/wire/codec.ts';
+import type { CheckpointVote, PbftMessage, PrePrepare, Status, ViewChange } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';
 import { SimDisk } from '../sim/disk.ts';
 import {
@@ -39,7 +39,7 @@ import {
   text,
   viewChange,
   vote,
-} from './solo.ts';
+} from './support/solo.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);

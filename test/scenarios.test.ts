@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { parseScenario, rewritten, Scenario } from './scenario.ts';
+import { parseScenario, rewritten, Scenario } from './support/scenario.ts';
 
 const folder = fileURLToPath(new URL('../../test/scenarios/', import.meta.url));
 const files = readdirSync(folder)

@@ -4,13 +4,13 @@
 import { availableParallelism } from 'node:os';
 import t from 'tap';
 import { askAll, liveAll } from '../daemon/sim/workers.ts';
-import { protocols } from '../protocol/modes.ts';
+import { protocols } from '../protocol/base/modes.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
-import type { LifeOptions, Outcome } from '../sim/life.ts';
+import type { LifeOptions, Outcome } from '../sim/run.ts';
 import { Tally } from '../sim/tally.ts';
-import { PLANTED } from './planted.ts';
-import type { Caught } from './planted-worker.ts';
+import { PLANTED } from './support/planted.ts';
+import type { Caught } from './support/planted-worker.ts';
 
 // Five hundred lives take minutes, and more where others want the machine.
 t.setTimeout(0);
@@ -114,7 +114,7 @@ t.test(
     const began = performance.now();
     const heard = new Set<string>();
     await askAll(
-      new URL('./planted-worker.js', import.meta.url),
+      new URL('./support/planted-worker.js', import.meta.url),
       PLANTED.map(({ name }) => ({ name, ms: PLANTED_MS })).values(),
       {
         jobs: Math.min(jobs, PLANTED.length),

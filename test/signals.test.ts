@@ -8,9 +8,9 @@ import { connect } from 'node:net';
 import { constants } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { LogOutput } from '../daemon/log-output.ts';
-import { freePort } from './epoch-net.ts';
-import { Program, program, synod } from './program.ts';
+import { LogOutput } from '../daemon/telemetry/log-output.ts';
+import { freePort } from './support/epoch-net.ts';
+import { Program, program, synod } from './support/program.ts';
 
 t.setTimeout(0);
 const dir = t.testdir();

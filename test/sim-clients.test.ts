@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Service } from '../sim/clients.ts';
 import { PatientClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';

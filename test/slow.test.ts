@@ -1,22 +1,22 @@
 // Slow and unfair primaries, and blaming oneself first (adversary's book, A4, A5 and A32), on whole clusters in virtual time, each with its bound;
-// and the rules of pace.ts and stalls.ts at their edges. Why it is done this way: docs/adr/0008-slow-primary.md.
+// and the rules of pace.ts and engine/stalls.ts at their edges. Why it is done this way: docs/adr/0008-slow-primary.md.
 
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
-import { Clock } from '../daemon/clock.ts';
-import { LoopLag } from '../daemon/loop-lag.ts';
+import { Clock } from '../daemon/replica/clock.ts';
+import { LoopLag } from '../daemon/replica/loop-lag.ts';
 import { WriteLag } from '../loop/write-lag.ts';
-import type { GenesisDocument } from '../protocol/genesis.ts';
+import { asMillis, asReplicaId } from '../protocol/base/types.ts';
+import type { GenesisDocument } from '../protocol/chain/genesis.ts';
+import { Stalls } from '../protocol/engine/stalls.ts';
 import { Pace } from '../protocol/pbft/pace.ts';
-import { Stalls } from '../protocol/stalls.ts';
-import { asMillis, asReplicaId } from '../protocol/types.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import type { Dawdling } from '../sim/dawdler.ts';
 import { Dawdler } from '../sim/dawdler.ts';
 import { fair } from '../sim/network.ts';
 import { Dice } from '../sim/random.ts';
-import { heard, Solo, T, viewChange } from './solo.ts';
+import { heard, Solo, T, viewChange } from './support/solo.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);

@@ -6,27 +6,27 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { concat, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { Checkpoints } from '../protocol/checkpoints.ts';
-import { Ledger } from '../protocol/ledger.ts';
-import { protocols } from '../protocol/modes.ts';
-import { encodeMsgpack } from '../protocol/msgpack.ts';
+import { protocols } from '../protocol/base/modes.ts';
+import { encodeMsgpack } from '../protocol/base/msgpack.ts';
+import { asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { CatchUp } from '../protocol/engine/catch-up.ts';
+import { Checkpoints } from '../protocol/engine/checkpoints.ts';
+import { SessionTable } from '../protocol/engine/client-sessions.ts';
+import { Ledger } from '../protocol/engine/ledger.ts';
+import { Pool } from '../protocol/engine/pool.ts';
+import { Tally, VoteBox } from '../protocol/engine/votes.ts';
 import { Pbft } from '../protocol/pbft/pbft.ts';
-import { Pool } from '../protocol/pool.ts';
-import { decodeStep, digestOf, encodeStep } from '../protocol/recording.ts';
-import { SessionTable } from '../protocol/sessions.ts';
-import { decodeSnapshot, encodeSnapshot } from '../protocol/snapshot.ts';
-import { SNAPSHOT_VERSION } from '../protocol/snapshot-writer.ts';
-import { CatchUp } from '../protocol/transfer.ts';
-import { asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
-import { Tally, VoteBox } from '../protocol/votes.ts';
+import { decodeStep, digestOf, encodeStep } from '../protocol/recording/recording.ts';
+import { decodeSnapshot, encodeSnapshot } from '../protocol/recording/snapshot.ts';
+import { SNAPSHOT_VERSION } from '../protocol/recording/snapshot-writer.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { Dawdler } from '../sim/dawdler.ts';
-import { live } from '../sim/life.ts';
 import { Operators } from '../sim/operators.ts';
 import { randomFrom } from '../sim/random.ts';
-import { epoch, heard, Solo, said, text } from './solo.ts';
-import { newTally, twinned } from './twin.ts';
+import { live } from '../sim/run.ts';
+import { epoch, heard, Solo, said, text } from './support/solo.ts';
+import { newTally, twinned } from './support/twin.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);
@@ -192,7 +192,7 @@ t.test('FLR-1: a core that has not taken a step yet, and fresh bundles of a pool
 const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   Acceptor: ['numberOf'],
   CheapPaxos: ['mains', 'isAuxiliary'],
-  // The state that all of them share is walked, field by field (state-snapshot.ts).
+  // The state that all of them share is walked, field by field (recording/state-snapshot.ts).
   CrashCore: ['s', 'wakeAt', 'course'],
   FastPaxos: ['quorum'],
   MultiPaxos: ['isChosen'],

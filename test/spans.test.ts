@@ -13,19 +13,17 @@ import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { ChainFileWriter, readChainFile } from '../daemon/cli/chain-file.ts';
 import { loadConfig } from '../daemon/config.ts';
-import { keepEpochs } from '../daemon/epochs.ts';
-import { encodeEpochsFile } from '../daemon/epochs-file.ts';
-import { observe } from '../daemon/observe.ts';
+import { keepEpochs } from '../daemon/epochs/epochs.ts';
+import { encodeEpochsFile } from '../daemon/epochs/epochs-file.ts';
+import { observe } from '../daemon/epochs/observe.ts';
 import { clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { saveKey } from '../keys/keystore.ts';
-import { encodeHeader } from '../protocol/block.ts';
-import { LINKS_MAX } from '../protocol/codec.ts';
-import type { BundleReceipt, FollowedBlock } from '../protocol/door.ts';
+import { asEpoch, asHash, asHeight, asMillis, asView, type Epoch } from '../protocol/base/types.ts';
+import { encodeHeader } from '../protocol/chain/block.ts';
+import { Observer } from '../protocol/engine/observer.ts';
 import { genesisEpoch } from '../protocol/epoch/document.ts';
-import { Observer } from '../protocol/epoch/observer.ts';
-import type { Place } from '../protocol/place.ts';
-import { asEpoch, asHash, asHeight, asMillis, asView, type Epoch } from '../protocol/types.ts';
+import type { Place } from '../protocol/verify/place.ts';
 import {
   ChainVerifier,
   EpochChain,
@@ -37,11 +35,13 @@ import {
   verifyCheckpoint,
   verifyDecided,
   verifyTransactionReceipt,
-} from '../protocol/verify.ts';
+} from '../protocol/verify/verify.ts';
+import type { BundleReceipt, FollowedBlock } from '../protocol/wire/client-messages.ts';
+import { LINKS_MAX } from '../protocol/wire/codec.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
-import { EpochNode } from './epoch-nodes.ts';
-import { controlFor, EpochWorld, replicaKey, sha256 } from './epoch-world.ts';
+import { EpochNode } from './support/epoch-nodes.ts';
+import { controlFor, EpochWorld, replicaKey, sha256 } from './support/epoch-world.ts';
 
 t.setTimeout(0);
 const abc = ['a', 'b', 'c'];

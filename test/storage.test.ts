@@ -10,8 +10,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { ascii, type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
-import type { LogPosition } from '../protocol/log.ts';
-import { asHash, asHeight, type Hash } from '../protocol/types.ts';
+import { asHash, asHeight, type Hash } from '../protocol/base/types.ts';
+import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { crc32, portableCrc32 } from '../storage/checksum.ts';
 import { StorageError } from '../storage/errors.ts';
 import type { KeyValueStore } from '../storage/kv.ts';
@@ -19,7 +19,7 @@ import { bodyHashIn, keys } from '../storage/layout.ts';
 import { type LogStore, openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk, type WriteFate } from '../storage/memory.ts';
 import { type Backend, bearsRocks, openStore } from '../storage/open.ts';
-import { fc } from './property.ts';
+import { fc } from './support/property.ts';
 import {
   accepted,
   block,
@@ -33,8 +33,8 @@ import {
   hardState,
   options,
   type Reopen,
-} from './storage-compliance.ts';
-import { randomHistories } from './storage-model.ts';
+} from './support/storage-compliance.ts';
+import { randomHistories } from './support/storage-model.ts';
 
 // Real disks and processes: on a loaded machine they take their time.
 t.setTimeout(0);
@@ -318,7 +318,7 @@ interface Writer {
 
 /** Arguments of node. */
 function writerCall(path: string, bytes: number, backend: Backend): readonly string[] {
-  const from = JSON.stringify(new URL('./storage-compliance.js', import.meta.url).href);
+  const from = JSON.stringify(new URL('./support/storage-compliance.js', import.meta.url).href);
   const call = `writeUntilKilled(${JSON.stringify(path)}, ${bytes}, { backend: '${backend}' })`;
   return ['--input-type=module', '-e', `import { writeUntilKilled } from ${from}; await ${call};`];
 }

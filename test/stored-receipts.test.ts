@@ -3,10 +3,10 @@
 import t from 'tap';
 import { ReceiptMaker } from '../daemon/gateway/block-source.ts';
 import { LogReader } from '../daemon/gateway/log-reader.ts';
-import { decodeBundle, encodeBody, encodeBundlePayload, isRefusal } from '../protocol/codec.ts';
-import { asHeight } from '../protocol/types.ts';
-import { bundleOf, FakeReplica, turn } from './door-world.ts';
-import { text, wire } from './wire-fixtures.ts';
+import { asHeight } from '../protocol/base/types.ts';
+import { decodeBundle, encodeBody, encodeBundlePayload, isRefusal } from '../protocol/wire/codec.ts';
+import { bundleOf, FakeReplica, turn } from './support/gateway-world.ts';
+import { text, wire } from './support/wire-fixtures.ts';
 
 t.setTimeout(0);
 

@@ -16,7 +16,7 @@ import { PoolShares } from '../daemon/gateway/pool-shares.ts';
 import { ClientPlaces } from '../daemon/transport/client-places.ts';
 import { Knocks, knockFor } from '../daemon/transport/knock.ts';
 import { makeTlsIdentity } from '../keys/tls-identity.ts';
-import { asEpoch } from '../protocol/types.ts';
+import { asEpoch } from '../protocol/base/types.ts';
 import {
   alive,
   chainId,
@@ -32,7 +32,7 @@ import {
   signer,
   two,
   zero,
-} from './transport-world.ts';
+} from './support/transport-world.ts';
 
 t.setTimeout(0);
 

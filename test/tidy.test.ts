@@ -12,7 +12,7 @@ const linesMax = 500;
 const testLinesMax = 1500;
 
 interface Source {
-  /** From the root, with slashes: `protocol/block.ts`. */
+  /** From the root, with slashes: `protocol/chain/block.ts`. */
   readonly path: string;
   readonly folder: string;
   readonly text: string;
@@ -20,7 +20,7 @@ interface Source {
 }
 
 interface Import {
-  /** `protocol/block.ts` for files of this tree, else the package or `node:` name. */
+  /** `protocol/chain/block.ts` for files of this tree, else the package or `node:` name. */
   readonly target: string;
   readonly own: boolean;
   /** Names in braces; empty for a namespace, a default or a side effect. */

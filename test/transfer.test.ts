@@ -1,4 +1,4 @@
-// State transfer (PBFT-CU-3): a core that takes a checkpoint from its peers, chunk by chunk (protocol/transfer.ts), and a replica that gives
+// State transfer (PBFT-CU-3): a core that takes a checkpoint from its peers, chunk by chunk (protocol/engine/catch-up.ts), and a replica that gives
 // one from its log (loop/server.ts). Whole clusters do it in rules-cluster.test.ts.
 
 import t from 'tap';
@@ -7,18 +7,18 @@ import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { inclusionProof, leafHash, verifyInclusion } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import { Server } from '../loop/server.ts';
-import type { Block } from '../protocol/block.ts';
+import { asHeight, asReplicaId } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
+import type { LogRecord } from '../protocol/chain/log-records.ts';
+import type { Extension } from '../protocol/engine/ledger.ts';
+import { Ledger, STATE_CHUNKS } from '../protocol/engine/ledger.ts';
 import {
   encodeBody,
   encodeCertificate,
   encodeCheckpointCertificate,
   encodeCheckpointPlace,
-} from '../protocol/codec.ts';
-import type { Extension } from '../protocol/ledger.ts';
-import { Ledger, STATE_CHUNKS } from '../protocol/ledger.ts';
-import type { LogRecord } from '../protocol/log.ts';
-import type { CheckpointPlace, CheckpointProof, StateChunk, Status } from '../protocol/messages.ts';
-import { asHeight, asReplicaId } from '../protocol/types.ts';
+} from '../protocol/wire/codec.ts';
+import type { CheckpointPlace, CheckpointProof, StateChunk, Status } from '../protocol/wire/replica-messages.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import {
@@ -35,7 +35,7 @@ import {
   small,
   T,
   text,
-} from './solo.ts';
+} from './support/solo.ts';
 
 t.setTimeout(0);
 

@@ -20,9 +20,9 @@ import { defaultOptions, type TransportOptions } from '../daemon/transport/optio
 import { Penalty } from '../daemon/transport/penalties.ts';
 import { FrameQueue } from '../daemon/transport/queue.ts';
 import { makeTlsIdentity } from '../keys/tls-identity.ts';
-import { asEpoch, asHash, asReplicaId, type ReplicaId } from '../protocol/types.ts';
+import { asEpoch, asHash, asReplicaId, type ReplicaId } from '../protocol/base/types.ts';
 import { decodeFrame } from '../protocol/wire/frame.ts';
-import { fc } from './property.ts';
+import { fc } from './support/property.ts';
 import {
   alive,
   type Claim,
@@ -44,7 +44,7 @@ import {
   three,
   two,
   zero,
-} from './transport-world.ts';
+} from './support/transport-world.ts';
 
 // ---- the other process ------------------------------------------------------------------------------------------------------
 

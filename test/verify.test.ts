@@ -6,14 +6,13 @@ import { type Bytes, concat, equalBytes, toHex } from '../crypto/bytes.ts';
 import { inclusionProof, leafHash, rangeProof } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import { portable } from '../crypto/portable.ts';
-import { decodeHeader, HEADER_BYTES } from '../protocol/block.ts';
-import type { SignedBundle } from '../protocol/bundle.ts';
-import { type Certificate, decidedSigningBytes } from '../protocol/certificate.ts';
-import type { FollowedBlock } from '../protocol/door.ts';
-import { goesOn } from '../protocol/epoch/begin.ts';
-import type { ReplicaMessage, Signed } from '../protocol/messages.ts';
-import type { Protocol } from '../protocol/modes.ts';
-import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
+import { type Certificate, decidedSigningBytes } from '../protocol/base/certificate.ts';
+import type { Protocol } from '../protocol/base/modes.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
+import { decodeHeader, HEADER_BYTES } from '../protocol/chain/block.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { goesOn } from '../protocol/engine/begin-epoch.ts';
+import { inclusionFromRange } from '../protocol/verify/inclusion.ts';
 import {
   type ChainOptions,
   ChainVerifier,
@@ -36,11 +35,12 @@ import {
   verifyMessage,
   verifyReceipt,
   verifyTransactionReceipt,
-} from '../protocol/verify.ts';
+} from '../protocol/verify/verify.ts';
+import type { FollowedBlock } from '../protocol/wire/client-messages.ts';
 import type { Frame } from '../protocol/wire/frame.ts';
-import { inclusionFromRange } from '../protocol/wire/inclusion.ts';
-import { fc } from './property.ts';
-import * as fx from './wire-fixtures.ts';
+import type { ReplicaMessage, Signed } from '../protocol/wire/replica-messages.ts';
+import { fc } from './support/property.ts';
+import * as fx from './support/wire-fixtures.ts';
 
 const context = fx.verifyContext;
 const blocks = fx.chain(6);

@@ -6,11 +6,11 @@ import { GuardRefusal } from '../keys/errors.ts';
 import type { PledgeLayouts } from '../keys/pledges.ts';
 import { firstState, type SignState } from '../keys/sign-state.ts';
 import { type PledgePayload, VoteGuard } from '../keys/vote-guard.ts';
-import { asEpoch, asView } from '../protocol/types.ts';
+import { asEpoch, asView } from '../protocol/base/types.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import { Dice } from '../sim/random.ts';
-import { A, B, chainId, checkpointSigningBytes, proposal, secret, start, vote } from './guard-kit.ts';
-import { patched } from './planted.ts';
+import { A, B, chainId, checkpointSigningBytes, proposal, secret, start, vote } from './support/guard-kit.ts';
+import { patched } from './support/planted.ts';
 
 const layouts: PledgeLayouts = {
   chainId,

@@ -2,11 +2,11 @@
 // the faults that were injected and no others, and nobody's disk is one of them.
 
 import t from 'tap';
-import { bearsLies, hasLeader, mainsOf, type Protocol, protocols } from '../protocol/modes.ts';
+import { bearsLies, hasLeader, mainsOf, type Protocol, protocols } from '../protocol/base/modes.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { settingOf } from '../sim/setting.ts';
-import * as why from './why-cluster.ts';
-import { codesOf, give, network, order, own, T } from './why-cluster.ts';
+import * as why from './support/why-cluster.ts';
+import { codesOf, give, network, order, own, T } from './support/why-cluster.ts';
 
 t.setTimeout(0);
 

@@ -2,15 +2,15 @@
 // proposes two blocks, in virtual time. The diagnosis must name the faults that were injected and no others.
 
 import t from 'tap';
-import type { ReplicaMessage } from '../protocol/messages.ts';
-import { asReplicaId } from '../protocol/types.ts';
+import { asReplicaId } from '../protocol/base/types.ts';
+import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { LIES, lieIn } from '../sim/liars.ts';
 import { fair } from '../sim/network.ts';
-import { wipe } from './readmission.ts';
-import { heard, Solo, vote } from './solo.ts';
-import { begin, codesOf, give, network, order, own, T } from './why-cluster.ts';
+import { wipe } from './support/readmission.ts';
+import { heard, Solo, vote } from './support/solo.ts';
+import { begin, codesOf, give, network, order, own, T } from './support/why-cluster.ts';
 
 t.setTimeout(0);
 

@@ -28,11 +28,11 @@ import {
   stateWords,
   waitWords,
 } from '../daemon/why/words.ts';
+import type { Hash, Height, ReplicaId } from '../protocol/base/types.ts';
+import { asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
 import type { AdmissionCode, Explanation, Wait } from '../protocol/core.ts';
-import type { Hash, Height, ReplicaId } from '../protocol/types.ts';
-import { asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/types.ts';
-import { synod } from './program.ts';
-import * as fx from './wire-fixtures.ts';
+import { synod } from './support/program.ts';
+import * as fx from './support/wire-fixtures.ts';
 
 // Processes are slow to start on a busy machine.
 t.setTimeout(0);

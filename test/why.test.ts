@@ -4,11 +4,11 @@
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { asHash, asHeight, asMillis, asReplicaId } from '../protocol/types.ts';
+import { asHash, asHeight, asMillis, asReplicaId } from '../protocol/base/types.ts';
 import { SimClient } from '../sim/clients.ts';
 import type { Tamper } from '../sim/cluster.ts';
-import { wipe } from './readmission.ts';
-import { begin, codesOf, give, network, order, own, T } from './why-cluster.ts';
+import { wipe } from './support/readmission.ts';
+import { begin, codesOf, give, network, order, own, T } from './support/why-cluster.ts';
 
 t.setTimeout(0);
 

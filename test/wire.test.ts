@@ -6,10 +6,23 @@ import t from 'tap';
 import { type Bytes, concat, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { isWellFormed } from '../crypto/utf8.ts';
-import { type Block, blockHash, decodeHeader, encodeHeader, HEADER_BYTES, memberSetHash } from '../protocol/block.ts';
-import { bundleSigningBytes, type SignedBundle } from '../protocol/bundle.ts';
-import { voteSigningBytes } from '../protocol/certificate.ts';
-import { checkpointSigningText } from '../protocol/checkpoint-note.ts';
+import { voteSigningBytes } from '../protocol/base/certificate.ts';
+import { decodeMsgpack, encodeMsgpack, scanMsgpack, type WireValue } from '../protocol/base/msgpack.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
+import {
+  type Block,
+  blockHash,
+  decodeHeader,
+  encodeHeader,
+  HEADER_BYTES,
+  memberSetHash,
+} from '../protocol/chain/block.ts';
+import { bundleSigningBytes, type SignedBundle } from '../protocol/chain/bundle.ts';
+import { FRAME_BYTES_MAX, parseGenesis } from '../protocol/chain/genesis.ts';
+import { genesisBlock } from '../protocol/engine/ledger.ts';
+import { certificateValue } from '../protocol/wire/certificate.ts';
+import { checkpointSigningText } from '../protocol/wire/checkpoint-note.ts';
+import { followedPayload } from '../protocol/wire/client-payloads.ts';
 import {
   admissionCodes,
   blockBytesOnWire,
@@ -41,19 +54,13 @@ import {
   kindNumbers,
   kindOf,
   PAYLOAD_BYTES_MAX,
-} from '../protocol/codec.ts';
-import { FRAME_BYTES_MAX, parseGenesis } from '../protocol/genesis.ts';
-import { Handshake, type HandshakeMessage, type HandshakeStep } from '../protocol/handshake.ts';
-import { genesisBlock } from '../protocol/ledger.ts';
-import type { ReplicaMessage } from '../protocol/messages.ts';
-import { decodeMsgpack, encodeMsgpack, scanMsgpack, type WireValue } from '../protocol/msgpack.ts';
-import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../protocol/types.ts';
-import { certificateValue } from '../protocol/wire/certificate.ts';
-import { followedPayload } from '../protocol/wire/door-payloads.ts';
+} from '../protocol/wire/codec.ts';
 import { writeFrame } from '../protocol/wire/frame.ts';
-import { fc } from './property.ts';
-import * as fx from './wire-fixtures.ts';
-import { first, samples } from './wire-samples.ts';
+import { Handshake, type HandshakeMessage, type HandshakeStep } from '../protocol/wire/handshake.ts';
+import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
+import { fc } from './support/property.ts';
+import * as fx from './support/wire-fixtures.ts';
+import { first, samples } from './support/wire-samples.ts';
 
 const bytesOf = (hex: string): Bytes => fromHex(hex.replaceAll(/[-\s]/g, ''))!;
 const limits = { bytesMax: 1 << 20, depthMax: 8, valuesMax: 10_000 };

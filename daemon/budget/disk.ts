@@ -1,7 +1,7 @@
 // Watches the volume of the data directory. When space runs out, the flight recorder gives its files up first; then the replica tells the others.
 
 import { statfs } from 'node:fs/promises';
-import type { BlockHeader } from '../../protocol/block.ts';
+import type { BlockHeader } from '../../protocol/chain/block.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Meter } from '../ports.ts';

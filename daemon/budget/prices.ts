@@ -4,8 +4,8 @@
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { bundleSigningBytes } from '../../protocol/bundle.ts';
-import { asHash } from '../../protocol/types.ts';
+import { asHash } from '../../protocol/base/types.ts';
+import { bundleSigningBytes } from '../../protocol/chain/bundle.ts';
 
 export interface Prices {
   /** To read a small frame, check its signature and answer it. */

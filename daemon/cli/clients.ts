@@ -3,7 +3,7 @@
 import { type Client, type ClientOptions, connect } from '../../client/index.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
-import type { EpochChain } from '../../protocol/verify.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Complaint, EXIT } from './errors.ts';
 import type { Network } from './network.ts';
 import { fetchEpochs, longestOf } from './replica-http.ts';

@@ -6,7 +6,7 @@ import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { type Control, decodeControl, encodeControl } from '../../protocol/verify.ts';
+import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
 import { Complaint, EXIT } from './errors.ts';
 
 /** More than the largest control transaction in hex, with what surrounds it. */

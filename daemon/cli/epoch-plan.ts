@@ -3,9 +3,9 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { blockHash, decodeHeader } from '../../protocol/block.ts';
-import { bearsLies, type Protocol, quorumsOf } from '../../protocol/modes.ts';
-import { asHeight, type Height, type Member } from '../../protocol/types.ts';
+import { bearsLies, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
+import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
+import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import {
   type Change,
   type Control,
@@ -17,7 +17,7 @@ import {
   recoveryIn,
   type Successor,
   signaturesNeeded,
-} from '../../protocol/verify.ts';
+} from '../../protocol/verify/verify.ts';
 
 /** What a replica says of itself. */
 export interface Standing {

@@ -6,7 +6,7 @@ import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
 import { GuardError, type GuardErrorCode, KeyError, type KeyErrorCode } from '../../keys/errors.ts';
 import { StorageError, type StorageErrorCode } from '../../storage/errors.ts';
 import type { ConfigProblem } from '../config.ts';
-import { HistoryError } from '../history-error.ts';
+import { HistoryError } from '../epochs/history-error.ts';
 
 /** Documented in docs/operations.md. */
 export const EXIT = {

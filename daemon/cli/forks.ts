@@ -3,10 +3,10 @@
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { blockHash, decodeHeader } from '../../protocol/block.ts';
-import type { Certificate } from '../../protocol/certificate.ts';
-import type { Genesis } from '../../protocol/genesis.ts';
-import { asHash, asHeight } from '../../protocol/types.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import { asHash, asHeight } from '../../protocol/base/types.ts';
+import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
 import {
   type Branch,
   type Continuation,
@@ -15,8 +15,8 @@ import {
   type Fork,
   type Need,
   type ProvenBlock,
-} from '../../protocol/verify.ts';
-import type { WitnessProblem } from '../witness-file.ts';
+} from '../../protocol/verify/verify.ts';
+import type { WitnessProblem } from '../evidence/witness-file.ts';
 import { readChainFile } from './chain-file.ts';
 import { Runs, Testimony } from './testimony.ts';
 

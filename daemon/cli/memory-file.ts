@@ -7,13 +7,13 @@ import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { certificateIn } from '../../keys/recovery.ts';
-import type { Certificate } from '../../protocol/certificate.ts';
-import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/codec.ts';
-import { type Genesis, NAME_PATTERN } from '../../protocol/genesis.ts';
-import type { RecoveredLog } from '../../protocol/log.ts';
-import { asHeight } from '../../protocol/types.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import { asHeight } from '../../protocol/base/types.ts';
+import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
+import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
+import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import { blocksUpTo } from '../accepted-chain.ts';
+import { blocksUpTo } from '../epochs/accepted-chain.ts';
 import { Complaint, EXIT } from './errors.ts';
 
 /** A certificate, and the header of its block. Null: no log at hand leads there. */

@@ -1,7 +1,7 @@
 // Parsers of command-line values: each says what it wanted when it did not get it.
 
 import { InvalidArgumentError, Option } from 'commander';
-import { membersMin, type Protocol, protocols } from '../../protocol/modes.ts';
+import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
 import { usageError } from './errors.ts';
 
 export function wholeNumber(low: number, high: number = Number.MAX_SAFE_INTEGER): (text: string) => number {

@@ -8,7 +8,7 @@ import { native } from '../../crypto/native.ts';
 import { GuardError } from '../../keys/errors.ts';
 import type { SignStateOwner } from '../../keys/sign-state.ts';
 import { inspectSignState } from '../../keys/sign-state-file.ts';
-import type { Genesis } from '../../protocol/genesis.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis, type NodeConfig } from '../config.ts';
 import { orComplain } from './errors.ts';
 import { inspectKeyFile } from './key-files.ts';

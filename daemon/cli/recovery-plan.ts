@@ -3,12 +3,12 @@
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Crypto } from '../../crypto/provider.ts';
-import { blockHash } from '../../protocol/block.ts';
-import type { Certificate } from '../../protocol/certificate.ts';
-import { signersOf } from '../../protocol/epoch/chain.ts';
-import { quorumsOf } from '../../protocol/modes.ts';
-import type { EpochDocument } from '../../protocol/verify.ts';
-import { verifyCertificate } from '../../protocol/verify.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import { blockHash } from '../../protocol/chain/block.ts';
+import { signersOf } from '../../protocol/verify/epoch-chain.ts';
+import type { EpochDocument } from '../../protocol/verify/verify.ts';
+import { verifyCertificate } from '../../protocol/verify/verify.ts';
 import type { Found } from './memory-file.ts';
 
 /** The certificates in one file. */

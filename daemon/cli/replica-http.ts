@@ -2,9 +2,9 @@
 // door's own business (daemon/http/openapi.json).
 
 import { z } from 'zod';
-import type { Genesis } from '../../protocol/genesis.ts';
-import { EpochChain } from '../../protocol/verify.ts';
-import { decodeEpochsFile } from '../epochs-file.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { decodeEpochsFile } from '../epochs/epochs-file.ts';
 
 /** More than the largest piece of evidence: two new-views of 128 members. */
 const fileBytesMax = 4 << 20;

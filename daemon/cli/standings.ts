@@ -2,9 +2,9 @@
 // epochs they can prove.
 
 import { toHex } from '../../crypto/bytes.ts';
-import type { Genesis } from '../../protocol/genesis.ts';
-import type { Change, EpochChain } from '../../protocol/verify.ts';
-import type { Door } from './doors.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { Change, EpochChain } from '../../protocol/verify/verify.ts';
+import type { Door } from './endpoints.ts';
 import type { Later, Standing } from './epoch-plan.ts';
 import { note } from './output.ts';
 import { fetchEpochs, fetchStatus } from './replica-http.ts';

@@ -3,12 +3,10 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { type BlockHeader, decodeHeader } from '../../protocol/block.ts';
-import type { Certificate } from '../../protocol/certificate.ts';
-import { LINKS_MAX } from '../../protocol/codec.ts';
-import type { FollowedBlock } from '../../protocol/door.ts';
-import { controlIn, signersOf } from '../../protocol/epoch/chain.ts';
-import { asHeight, type Epoch } from '../../protocol/types.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import { asHeight, type Epoch } from '../../protocol/base/types.ts';
+import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
+import { controlIn, signersOf } from '../../protocol/verify/epoch-chain.ts';
 import {
   ChainVerifier,
   type Continuation,
@@ -18,7 +16,9 @@ import {
   type ProvenBlock,
   type TrustedHead,
   type VerifyRefusal,
-} from '../../protocol/verify.ts';
+} from '../../protocol/verify/verify.ts';
+import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 
 /** Checks each block by the members of the epoch that it names, and does not ask whether that epoch has ended. */
 export class Testimony {

@@ -4,7 +4,7 @@
 import { existsSync } from 'node:fs';
 import { ClientError } from '../../client/errors.ts';
 import type { Client } from '../../client/index.ts';
-import { bearsLies, quorumsOf } from '../../protocol/modes.ts';
+import { bearsLies, quorumsOf } from '../../protocol/base/modes.ts';
 import { openClient } from './clients.ts';
 import { loadEpochs } from './epochs-file.ts';
 import { Complaint, EXIT } from './errors.ts';

@@ -1,7 +1,7 @@
 // Transactions cut into bundles, in order, within the limits of the chain.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { Parameters } from '../../protocol/genesis.ts';
+import type { Parameters } from '../../protocol/chain/genesis.ts';
 
 /** More than what surrounds the transactions in a bundle, and each of them (docs/wire.md, "Bundles"). */
 const bundleOverheadBytes = 256;

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { z } from 'zod';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { blockHash } from '../../protocol/block.ts';
+import { blockHash } from '../../protocol/chain/block.ts';
 import type { KnownReplica } from '../cli/network.ts';
 import { GENESIS_FILE } from '../cli/network-files.ts';
 import { type BitcoinBlock, bitcoinMerkleRoot, displayed } from './bitcoin.ts';

@@ -3,7 +3,7 @@
 
 import type { BundleReceipt, Client } from '../../client/index.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { hasLeader } from '../../protocol/modes.ts';
+import { hasLeader } from '../../protocol/base/modes.ts';
 import { within } from '../cli/clients.ts';
 import { Complaint } from '../cli/errors.ts';
 import { pause, type Stage } from './stage.ts';

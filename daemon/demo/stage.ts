@@ -2,7 +2,7 @@
 
 import { mkdirSync, mkdtempSync, rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { mainsOf, type Protocol } from '../../protocol/modes.ts';
+import { mainsOf, type Protocol } from '../../protocol/base/modes.ts';
 import { LocalCluster, type ReplicaExit } from '../cli/cluster.ts';
 import { Complaint } from '../cli/errors.ts';
 import { describeExit } from '../cli/exits.ts';

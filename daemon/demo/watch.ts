@@ -46,7 +46,7 @@ export class Watch {
     await this.#loops;
   }
 
-  /** Events of the core stand in the log with their type (daemon/replica.ts). */
+  /** Events of the core stand in the log with their type (daemon/replica/replica.ts). */
   logLine(replica: string, entry: LogEntry): void {
     const { type, view } = entry;
     if (typeof type !== 'string') return;

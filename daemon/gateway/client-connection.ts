@@ -2,7 +2,18 @@
 // arrives, nothing throws: a frame that an honest client never sends ends the connection with a code.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
-import { bundleSigningBytes, type SignedBundle } from '../../protocol/bundle.ts';
+import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
+import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
+import { costOf, POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
+import { controlVerdict } from '../../protocol/verify/verify.ts';
+import type {
+  BundleAdmission,
+  Follow,
+  FollowEnd,
+  QueryBundle,
+  QueryCheckpoint,
+  QueryState,
+} from '../../protocol/wire/client-messages.ts';
 import {
   decodeBundle,
   decodeFrame,
@@ -12,18 +23,7 @@ import {
   isClientKind,
   isRefusal,
   type WireContext,
-} from '../../protocol/codec.ts';
-import type {
-  BundleAdmission,
-  Follow,
-  FollowEnd,
-  QueryBundle,
-  QueryCheckpoint,
-  QueryState,
-} from '../../protocol/door.ts';
-import { costOf, POOL_LIMITS } from '../../protocol/pool-limits.ts';
-import { asHash, type Epoch, type Hash, type Height } from '../../protocol/types.ts';
-import { controlVerdict } from '../../protocol/verify.ts';
+} from '../../protocol/wire/codec.ts';
 import { type Account, type Budget, ownTurn } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
@@ -34,7 +34,7 @@ import { FollowStream } from './follow-stream.ts';
 import type { GatewayLimits } from './limits.ts';
 import { Outbox } from './outbox.ts';
 import type { PoolShares } from './pool-shares.ts';
-import type { DeskCode, ReceiptDesk, Waiting } from './receipt-desk.ts';
+import type { DeskCode, ReceiptDesk, Waiting } from './receipt-tracker.ts';
 import type { FrameSealer } from './seal-frames.ts';
 import type { TokenBuckets } from './token-bucket.ts';
 

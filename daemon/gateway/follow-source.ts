@@ -1,10 +1,10 @@
 // Blocks by height for all streams of this replica: from memory near the head, from the log below, as sealed frames of a bounded size.
 
+import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Decided } from '../../protocol/core.ts';
-import type { FollowedBlock } from '../../protocol/door.ts';
-import { asHeight, type Height } from '../../protocol/types.ts';
+import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
 import { type Account, ownTurn } from '../budget/budget.ts';
-import { SpentBytes } from '../young.ts';
+import { SpentBytes } from '../transport/minor-gc.ts';
 import type { LogReader } from './log-reader.ts';
 import { RecentBlocks } from './recent-blocks.ts';
 import type { FrameSealer } from './seal-frames.ts';

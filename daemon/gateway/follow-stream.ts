@@ -2,8 +2,8 @@
 // and the live end join without a gap or a duplicate by construction. At most one read is under way, of a bounded size, and none
 // while the reader has unsent bytes or no credit: a slow reader holds one frame of memory here.
 
-import type { Follow, FollowEnd } from '../../protocol/door.ts';
-import { asHeight, type Height } from '../../protocol/types.ts';
+import { asHeight, type Height } from '../../protocol/base/types.ts';
+import type { Follow, FollowEnd } from '../../protocol/wire/client-messages.ts';
 import type { Account } from '../budget/budget.ts';
 import type { FollowSource } from './follow-source.ts';
 

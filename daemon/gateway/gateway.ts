@@ -2,11 +2,17 @@
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { Server } from '../../loop/server.ts';
-import { EPOCH_LINKS_BYTES_MAX, EPOCH_LINKS_MAX, type WireContext } from '../../protocol/codec.ts';
-import type { CheckpointHere, Epochs, QueryCheckpoint, QueryState, StateHere } from '../../protocol/door.ts';
-import { storedParameters } from '../../protocol/genesis.ts';
-import { asHeight, type Epoch } from '../../protocol/types.ts';
-import type { EpochChain } from '../../protocol/verify.ts';
+import { asHeight, type Epoch } from '../../protocol/base/types.ts';
+import { storedParameters } from '../../protocol/chain/genesis.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type {
+  CheckpointHere,
+  Epochs,
+  QueryCheckpoint,
+  QueryState,
+  StateHere,
+} from '../../protocol/wire/client-messages.ts';
+import { EPOCH_LINKS_BYTES_MAX, EPOCH_LINKS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
 import { Budget } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
@@ -16,7 +22,7 @@ import { FollowSource } from './follow-source.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
 import { LogReader } from './log-reader.ts';
 import { PoolShares } from './pool-shares.ts';
-import { ReceiptDesk } from './receipt-desk.ts';
+import { ReceiptDesk } from './receipt-tracker.ts';
 import { type FrameSealer, frameSealer, type SignStatement } from './seal-frames.ts';
 import { TokenBuckets } from './token-bucket.ts';
 

@@ -1,6 +1,6 @@
 // Every bound of the client door in one place. Genesis holds what all replicas must agree on; these are this replica's own business.
 
-import { POOL_LIMITS } from '../../protocol/pool-limits.ts';
+import { POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
 import type { BucketRate } from './token-bucket.ts';
 
 export interface GatewayLimits {

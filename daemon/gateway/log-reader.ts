@@ -3,9 +3,15 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Steps } from '../../crypto/tree.ts';
-import { type Block, blockHash, decodeHeader } from '../../protocol/block.ts';
-import type { SignedBundle } from '../../protocol/bundle.ts';
-import type { Certificate } from '../../protocol/certificate.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
+import { type Block, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import { storedParameters } from '../../protocol/chain/genesis.ts';
+import type { StoredBlock } from '../../protocol/chain/log-records.ts';
+import { bodyMarks, prepareTransactionTree, stepCostOf } from '../../protocol/chain/transaction-tree.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
 import {
   type BundleBytes,
   decodeBundle,
@@ -13,13 +19,7 @@ import {
   isRefusal,
   LINKS_MAX,
   type WireContext,
-} from '../../protocol/codec.ts';
-import type { FollowedBlock } from '../../protocol/door.ts';
-import { storedParameters } from '../../protocol/genesis.ts';
-import type { StoredBlock } from '../../protocol/log.ts';
-import { bodyMarks, prepareTransactionTree, stepCostOf } from '../../protocol/transaction-tree.ts';
-import { asHeight, type Hash, type Height } from '../../protocol/types.ts';
-import type { EpochChain } from '../../protocol/verify.ts';
+} from '../../protocol/wire/codec.ts';
 import { Cursor } from '../../protocol/wire/cursor.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { ownTurn } from '../budget/budget.ts';

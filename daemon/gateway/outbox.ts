@@ -2,9 +2,9 @@
 // the wire allows, because each costs a signature.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { HEADER_BYTES } from '../../protocol/block.ts';
-import { ADMISSIONS_MAX, certificateBytesMax, RECEIPTS_MAX } from '../../protocol/codec.ts';
-import type { BundleAdmission, BundleReceipt, QueryAnswer } from '../../protocol/door.ts';
+import { HEADER_BYTES } from '../../protocol/chain/block.ts';
+import type { BundleAdmission, BundleReceipt, QueryAnswer } from '../../protocol/wire/client-messages.ts';
+import { ADMISSIONS_MAX, certificateBytesMax, RECEIPTS_MAX } from '../../protocol/wire/codec.ts';
 import type { FrameSealer } from './seal-frames.ts';
 
 /** Half a frame: the sizes below are upper bounds, and no reader should wait for a megabyte to see its first receipt. */

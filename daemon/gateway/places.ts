@@ -1,11 +1,11 @@
 // [WIRE-39] The proof that a block lies below the end of its epoch. Old keys may have been stolen since, so a client that knows the end does not believe a
 // certificate of that epoch alone. The proof is made out of the log when the block is served.
 
-import { type BlockHeader, decodeHeader } from '../../protocol/block.ts';
-import { LINKS_MAX } from '../../protocol/codec.ts';
-import type { FollowedBlock } from '../../protocol/door.ts';
-import type { Place } from '../../protocol/place.ts';
-import { type EpochChain, placeForm } from '../../protocol/verify.ts';
+import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
+import type { Place } from '../../protocol/verify/place.ts';
+import { type EpochChain, placeForm } from '../../protocol/verify/verify.ts';
+import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 
 export interface PlacesOptions {

@@ -2,10 +2,10 @@
 // of them costs no read, no encoding and no signature.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { HEADER_BYTES } from '../../protocol/block.ts';
-import { bodyBytes, certificateBytesMax } from '../../protocol/codec.ts';
+import type { Height } from '../../protocol/base/types.ts';
+import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import type { Decided } from '../../protocol/core.ts';
-import type { Height } from '../../protocol/types.ts';
+import { bodyBytes, certificateBytesMax } from '../../protocol/wire/codec.ts';
 
 /** Frames kept; followers at the head ask for the same one or two. */
 const framesMax = 8;

@@ -2,8 +2,8 @@
 // callers put into one message what one turn of the event loop has produced, and one frame of a stream serves all its readers.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { type DoorMessage, provesItself } from '../../protocol/door.ts';
-import { followedPayload } from '../../protocol/wire/door-payloads.ts';
+import { type DoorMessage, provesItself } from '../../protocol/wire/client-messages.ts';
+import { followedPayload } from '../../protocol/wire/client-payloads.ts';
 import { encodeFrame, writeFrame } from '../../protocol/wire/frame.ts';
 import { encodePayload } from '../../protocol/wire/payload.ts';
 

@@ -1,7 +1,7 @@
 // The GET routes about evidence: what is kept, and each piece as the file that `synod verify` takes.
 
-import type { EvidenceSource } from '../evidence.ts';
-import { offenceInWords } from '../offences.ts';
+import type { EvidenceSource } from '../evidence/evidence.ts';
+import { offenceInWords } from '../evidence/offences.ts';
 import { type Exchange, json, type Reply } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 

@@ -2,9 +2,9 @@
 
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import type { Block, BlockHeader } from '../../protocol/block.ts';
-import type { Epoch, Hash } from '../../protocol/types.ts';
-import { certificateForm, type EpochChain, type TransactionReceipt } from '../../protocol/verify.ts';
+import type { Epoch, Hash } from '../../protocol/base/types.ts';
+import type { Block, BlockHeader } from '../../protocol/chain/block.ts';
+import { certificateForm, type EpochChain, type TransactionReceipt } from '../../protocol/verify/verify.ts';
 import type { CertifiedChain, Delivered } from '../gateway/block-source.ts';
 import { placeField } from '../gateway/places.ts';
 
@@ -90,7 +90,7 @@ export function committedForm(delivered: Delivered, { first, count }: Part, epoc
   };
 }
 
-/** [WIRE-26] The same as transactionReceipt of protocol/verify.ts gives, from the block's tree, so that many of them cost O(log n) each. */
+/** [WIRE-26] The same as transactionReceipt of protocol/verify/verify.ts gives, from the block's tree, so that many of them cost O(log n) each. */
 export function transactionReceipts(
   { bundle, receipt, maker }: Delivered,
   { first, count }: Part,

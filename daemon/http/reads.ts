@@ -1,13 +1,13 @@
 // The GET routes about the log: blocks, headers, and the receipts of decided bundles.
 
 import { fromHex, toHex } from '../../crypto/bytes.ts';
-import { blockHash, decodeHeader } from '../../protocol/block.ts';
+import { asHash, asHeight } from '../../protocol/base/types.ts';
+import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import type { ReadRefusal } from '../../protocol/core.ts';
-import { asHash, asHeight } from '../../protocol/types.ts';
-import { certificateForm, type EpochChain } from '../../protocol/verify.ts';
+import { certificateForm, type EpochChain } from '../../protocol/verify/verify.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import { placeField } from '../gateway/places.ts';
-import type { ReceiptDesk } from '../gateway/receipt-desk.ts';
+import type { ReceiptDesk } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { type Exchange, integer, isFault, json, type Reply, word } from './exchange.ts';
 import { blockForm, committedForm, headerForm, receiptsFit } from './forms.ts';

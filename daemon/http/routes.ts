@@ -1,9 +1,9 @@
 // Every route of the HTTP door. openapi.json describes exactly these; a test compares the two.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { EpochChain } from '../../protocol/verify.ts';
-import { encodeEpochsFile } from '../epochs-file.ts';
-import type { EvidenceSource } from '../evidence.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { encodeEpochsFile } from '../epochs/epochs-file.ts';
+import type { EvidenceSource } from '../evidence/evidence.ts';
 import openapi from '../openapi.json' with { type: 'json' };
 import type { ReplicaPort } from '../ports.ts';
 import { evidenceFile, evidenceList } from './evidence.ts';
@@ -11,11 +11,11 @@ import { json, type Route } from './exchange.ts';
 import type { LoopHealth } from './loop-health.ts';
 import { problem } from './problem.ts';
 import type { Reads } from './reads.ts';
-import { type NodeInfo, notReady, statusForm } from './standing.ts';
+import { type NodeInfo, notReady, statusForm } from './status.ts';
 import type { Transactions } from './transactions.ts';
 import type { Why } from './why.ts';
 
-/** The text of a scrape (daemon/metrics.ts). */
+/** The text of a scrape (daemon/telemetry/metrics.ts). */
 export interface MetricsSource {
   readonly contentType: string;
   scrape(): Promise<string>;

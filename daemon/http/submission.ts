@@ -3,7 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import { fromBase64 } from '../../crypto/base64.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
-import type { Parameters } from '../../protocol/genesis.ts';
+import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { type Problem, problem } from './problem.ts';
 
 /** What surrounds the transactions in a bundle, and each of them: upper bounds of the encoding (docs/wire.md, "Bundles"). */

@@ -8,13 +8,13 @@
 import { randomInt } from 'node:crypto';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
-import { assert } from '../../protocol/assert.ts';
-import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/codec.ts';
-import { asHash, asHeight, type Hash, type Height } from '../../protocol/types.ts';
-import { isControl, isControlSound } from '../../protocol/verify.ts';
+import { assert } from '../../protocol/base/assert.ts';
+import { asHash, asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
+import { isControl, isControlSound } from '../../protocol/verify/verify.ts';
+import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
-import type { DeskCode, ReceiptDesk, Waiting } from '../gateway/receipt-desk.ts';
+import type { DeskCode, ReceiptDesk, Waiting } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { SHARE_FACTOR } from './limits.ts';
 import type { Submission } from './submission.ts';

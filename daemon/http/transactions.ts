@@ -2,8 +2,8 @@
 
 import { createHash } from 'node:crypto';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import type { Parameters } from '../../protocol/genesis.ts';
-import type { EpochChain } from '../../protocol/verify.ts';
+import type { Parameters } from '../../protocol/chain/genesis.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Account } from '../budget/budget.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import { withBody } from './body.ts';

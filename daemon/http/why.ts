@@ -2,14 +2,14 @@
 // with stable codes, and in words (daemon/why/).
 
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { bearsLies, quorumsOf } from '../../protocol/base/modes.ts';
+import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
+import { asHash, asHeight, asMillis } from '../../protocol/base/types.ts';
 import type { Candidate } from '../../protocol/core.ts';
-import { bearsLies, quorumsOf } from '../../protocol/modes.ts';
-import { costOf } from '../../protocol/pool-limits.ts';
-import { SEARCHED_COST_MAX } from '../../protocol/search.ts';
-import type { Hash, Height, ReplicaId } from '../../protocol/types.ts';
-import { asHash, asHeight, asMillis } from '../../protocol/types.ts';
+import { costOf } from '../../protocol/engine/pool-limits.ts';
+import { SEARCHED_COST_MAX } from '../../protocol/engine/search.ts';
 import type { Account } from '../budget/budget.ts';
-import type { ReceiptDesk } from '../gateway/receipt-desk.ts';
+import type { ReceiptDesk } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { Diagnosis, Report } from '../why/diagnosis.ts';
 import { diagnose, isBetweenViews } from '../why/diagnosis.ts';

@@ -3,10 +3,10 @@
 // state, the others are its steps. Where everything was written the last record is an end. docs/operations.md says what people do with it.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
-import { domainTag, LayoutReader, LayoutWriter } from '../../protocol/layout.ts';
-import { decodeMsgpack, encodeMsgpack, type WireValue } from '../../protocol/msgpack.ts';
-import type { Hash, ReplicaId } from '../../protocol/types.ts';
-import { asHash, asReplicaId } from '../../protocol/types.ts';
+import { domainTag, LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
+import { decodeMsgpack, encodeMsgpack, type WireValue } from '../../protocol/base/msgpack.ts';
+import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
+import { asHash, asReplicaId } from '../../protocol/base/types.ts';
 import { crc32 } from '../../storage/checksum.ts';
 
 export const RECORDING_VERSION = 1;
@@ -67,7 +67,7 @@ export interface SegmentEnd {
 }
 
 export interface StepRecord {
-  /** Of the Ready (protocol/recording.ts); null: the core threw. */
+  /** Of the Ready (protocol/recording/recording.ts); null: the core threw. */
   readonly digest: number | null;
   /** What the core threw; empty where it did not. */
   readonly threw: string;

@@ -3,13 +3,13 @@
 // fails here is counted and logged, and the ring goes on with a new segment.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Hash, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import type { Core, Input } from '../../protocol/core.ts';
 import { type EpochDocument, encodeEpoch } from '../../protocol/epoch/document.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../../protocol/messages.ts';
-import { type AnyReady, digestOf, encodeStep } from '../../protocol/recording.ts';
-import type { Hash, Millis, ReplicaId } from '../../protocol/types.ts';
+import { type AnyReady, digestOf, encodeStep } from '../../protocol/recording/recording.ts';
+import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import type { Meter } from '../ports.ts';
-import type { Logger } from '../replica.ts';
+import type { Logger } from '../replica/replica.ts';
 import {
   END_BYTES_MAX,
   type Ending,

@@ -5,8 +5,8 @@ import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Explanation, Ready } from '../../protocol/core.ts';
 import { type ReplicaCore, restoreCore } from '../../protocol/cores.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../../protocol/messages.ts';
-import { decodeStep, digestOf, type RecordedStep } from '../../protocol/recording.ts';
+import { decodeStep, digestOf, type RecordedStep } from '../../protocol/recording/recording.ts';
+import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import type { StepRecord } from '../recorder/format.ts';
 import type { Recording, RecordingProblem } from './recordings.ts';
 

@@ -1,11 +1,11 @@
 // Steps of a replay in words: what came, and what the core made of it. Names of members are those of the genesis document; what a stranger may have
 // put into a recording is printed as data, never as text of its own.
 
+import type { ReplicaId } from '../../protocol/base/types.ts';
+import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import type { Audience, CoreEvent, Input, Ready } from '../../protocol/core.ts';
-import { describeMessage, short } from '../../protocol/describe.ts';
-import type { LogRecord } from '../../protocol/log.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../../protocol/messages.ts';
-import type { ReplicaId } from '../../protocol/types.ts';
+import { describeMessage, short } from '../../protocol/wire/describe.ts';
+import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { printable } from '../transport/log.ts';
 
 export type NameOf = (replica: ReplicaId) => string;

@@ -1,9 +1,9 @@
 // `synod sim --explain`: how a protocol works, to watch: one decision, the crash of the leader and the next decision without it, and its return, in the
 // simulator's cluster of real cores, as a chart of messages (chart.ts). Nothing else goes wrong in it.
 
-import { describeMessage } from '../../protocol/describe.ts';
-import type { ReplicaMessage } from '../../protocol/messages.ts';
-import { hasLeader, mainsOf, membersMin, type Protocol, quorumsOf } from '../../protocol/modes.ts';
+import { hasLeader, mainsOf, membersMin, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
+import { describeMessage } from '../../protocol/wire/describe.ts';
+import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/clients.ts';
 import { Cluster, calm } from '../../sim/cluster.ts';
 import { Chart } from './chart.ts';

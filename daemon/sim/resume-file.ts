@@ -3,8 +3,8 @@
 
 import { appendFileSync, existsSync, readFileSync, statSync, truncateSync } from 'node:fs';
 import { z } from 'zod';
-import { protocols } from '../../protocol/modes.ts';
-import type { Outcome } from '../../sim/life.ts';
+import { protocols } from '../../protocol/base/modes.ts';
+import type { Outcome } from '../../sim/run.ts';
 import { Complaint, EXIT } from '../cli/errors.ts';
 
 /** A million seeds take about 400 MB. */

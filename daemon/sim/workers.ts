@@ -1,8 +1,8 @@
 // Work in several processes: each gets the next task when it has done its last one.
 
 import { type ChildProcess, fork } from 'node:child_process';
-import type { LifeOptions, Outcome } from '../../sim/life.ts';
 import { liveWithLog } from '../../sim/real-log.ts';
+import type { LifeOptions, Outcome } from '../../sim/run.ts';
 import { Complaint } from '../cli/errors.ts';
 
 /**

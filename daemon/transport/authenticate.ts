@@ -1,13 +1,13 @@
-// Drives the handshake (protocol/handshake.ts, which is pure) over one connection: decodes, signs, sends, and says goodbye. All of
+// Drives the handshake (protocol/wire/handshake.ts, which is pure) over one connection: decodes, signs, sends, and says goodbye. All of
 // it happens inside the connection's own callbacks, so that no frame can slip in between the handshake and what follows it. Its
 // deadline is the caller's business.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
-import { encodeHandshakePayload, Handshake, type HandshakeMessage, type Peer } from '../../protocol/handshake.ts';
-import { Session } from '../../protocol/session.ts';
-import type { Epoch, Hash, Member } from '../../protocol/types.ts';
+import type { Epoch, Hash, Member } from '../../protocol/base/types.ts';
 import { decodeFrame, encodeFrame } from '../../protocol/wire/frame.ts';
+import { encodeHandshakePayload, Handshake, type HandshakeMessage, type Peer } from '../../protocol/wire/handshake.ts';
+import { Session } from '../../protocol/wire/rekey.ts';
 import { type Connection, closeCode } from './connection.ts';
 
 /** Who this replica is, and whom it lets in. */

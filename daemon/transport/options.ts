@@ -1,7 +1,7 @@
 // Every limit, queue and timeout of the transport, in one object, with its default beside it. Bounds against peers are generous:
 // a member proved its key, and what it sends beyond them is slowed down, not judged. Bounds against strangers are tight.
 
-import { FRAME_BYTES_MAX } from '../../protocol/genesis.ts';
+import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
 import type { Lane } from '../ports.ts';
 
 /** What one connection may do; a set for each lane and one for clients. */

@@ -3,7 +3,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
-import type { Member, ReplicaId } from '../../protocol/types.ts';
+import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { Budget } from '../budget/budget.ts';
 import type { Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
@@ -11,9 +11,9 @@ import type { ClientEvents, ClientSocket } from './client.ts';
 import { closeCode } from './connection.ts';
 import { Context } from './context.ts';
 import { type DialTls, isProxied } from './dial.ts';
-import { Link, type LinkEnds } from './link.ts';
 import { type Log, printable } from './log.ts';
 import { defaultOptions, lanes, type TransportOptions } from './options.ts';
+import { Link, type LinkEnds } from './peer-connection.ts';
 import { Penalty } from './penalties.ts';
 import { type Arrival, type Listen, Server } from './server.ts';
 

@@ -8,8 +8,8 @@ import { createServer as createTlsServer, type Server as TlsServer } from 'node:
 import { type WebSocket, WebSocketServer } from 'ws';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
-import type { Peer } from '../../protocol/handshake.ts';
-import type { Session } from '../../protocol/session.ts';
+import type { Peer } from '../../protocol/wire/handshake.ts';
+import type { Session } from '../../protocol/wire/rekey.ts';
 import type { Budget } from '../budget/budget.ts';
 import type { Lane } from '../ports.ts';
 import { Admission, addressGroup } from './admission.ts';

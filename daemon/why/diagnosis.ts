@@ -2,9 +2,9 @@
 // about, and since when; what only follows from another cause is left out. Words are made of it in words.ts; network.ts puts the
 // diagnoses of several replicas together.
 
+import type { Height, Millis, ReplicaId, View } from '../../protocol/base/types.ts';
+import { asMillis, plus } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../protocol/core.ts';
-import type { Height, Millis, ReplicaId, View } from '../../protocol/types.ts';
-import { asMillis, plus } from '../../protocol/types.ts';
 import { type Margin, marginOf, voteless } from './margin.ts';
 
 /** What a replica tells about itself: its explain(), and whether it is shutting down. */

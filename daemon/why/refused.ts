@@ -1,8 +1,8 @@
 // The last verdicts against bundles at this replica: the core forgets what it refuses, and `synod explain` is asked afterwards.
 
+import type { Hash, Millis } from '../../protocol/base/types.ts';
+import { asMillis } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/core.ts';
-import type { Hash, Millis } from '../../protocol/types.ts';
-import { asMillis } from '../../protocol/types.ts';
 import type { ReplicaPort } from '../ports.ts';
 
 /** The newest ones are kept. */

@@ -2,10 +2,11 @@
 // very code that PBFT uses, and leaves to each protocol how a value is chosen for the next slot. Slots are heights (ADR 9).
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
-import { assert, unreachable } from '../assert.ts';
-import type { Block, BlockHeader } from '../block.ts';
-import type { SignedBundle } from '../bundle.ts';
-import { encodeBody } from '../codec.ts';
+import { assert, unreachable } from '../base/assert.ts';
+import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asHeight, asReplicaId, asView, hexOf, plus } from '../base/types.ts';
+import type { Block, BlockHeader } from '../chain/block.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
 import type {
   BundleExplanation,
   Core,
@@ -18,22 +19,21 @@ import type {
   Wait,
 } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
-import type { CertifiedState } from '../deliver.ts';
-import { adoptState, deliver, endEpoch, sweep } from '../deliver.ts';
-import { heedDisks } from '../disk-low.ts';
-import { handOn } from '../forward.ts';
-import type { Extension, Ledger } from '../ledger.ts';
-import type { ReplicaMessage, ReplicaPledge, Verified } from '../messages.ts';
-import { Outbox } from '../outbox.ts';
-import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverLedger } from '../restart.ts';
-import type { SnapshotRefusal } from '../snapshot.ts';
-import { stalledMs } from '../stalls.ts';
-import { loadSnapshot, snapshotOf } from '../state-snapshot.ts';
-import type { Hash, Height, Millis, ReplicaId, View } from '../types.ts';
-import { asHeight, asReplicaId, asView, hexOf, plus } from '../types.ts';
-import { blockClock } from '../wall-clock.ts';
+import type { CertifiedState } from '../engine/deliver.ts';
+import { adoptState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
+import { heedDisks } from '../engine/disk-low.ts';
+import { handOn } from '../engine/forward.ts';
+import type { Extension, Ledger } from '../engine/ledger.ts';
+import { Outbox } from '../engine/outbox.ts';
+import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverLedger } from '../engine/recover.ts';
+import { stalledMs } from '../engine/stalls.ts';
+import { blockClock } from '../engine/wall-clock.ts';
+import type { SnapshotRefusal } from '../recording/snapshot.ts';
+import { loadSnapshot, snapshotOf } from '../recording/state-snapshot.ts';
+import { encodeBody } from '../wire/codec.ts';
+import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { explainBundle, explainHeight, explainOf } from './explain.ts';
-import { beginHandOver, handOver, type Lead } from './hand-over.ts';
+import { beginHandOver, handOver, type Lead } from './leadership-transfer.ts';
 import { with_ } from './narrow.ts';
 import type { Reading } from './reads.ts';
 import type { CrashState, Peer } from './state.ts';

@@ -1,8 +1,8 @@
 // Who leads, as one replica hears it, and when it may run itself: the same for every protocol with a leader. Time is given in; nothing is random,
 // for a core is a function of its inputs (GEN-2).
 
-import type { Millis, ReplicaId, View } from '../types.ts';
-import { asMillis, asView } from '../types.ts';
+import type { Millis, ReplicaId, View } from '../base/types.ts';
+import { asMillis, asView } from '../base/types.ts';
 import type { CrashState } from './state.ts';
 
 export class Election {

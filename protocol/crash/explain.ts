@@ -2,13 +2,13 @@
 // 'commit', for each is what stands between the members and the next block. [WHY-1] Nothing here changes anything.
 
 import { equalBytes } from '../../crypto/bytes.ts';
+import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asHeight, hexOf, plus } from '../base/types.ts';
 import type { BundleExplanation, Candidate, Explanation, HeightExplanation, Wait } from '../core.ts';
-import { explainDisks } from '../disk-low.ts';
-import { findTransaction } from '../search.ts';
-import { explainStalls } from '../stalls.ts';
-import type { Hash, Height, Millis, ReplicaId, View } from '../types.ts';
-import { asHeight, hexOf, plus } from '../types.ts';
-import { explainClock } from '../wall-clock.ts';
+import { explainDisks } from '../engine/disk-low.ts';
+import { findTransaction } from '../engine/search.ts';
+import { explainStalls } from '../engine/stalls.ts';
+import { explainClock } from '../engine/wall-clock.ts';
 import { leaderless } from './election.ts';
 import type { CrashState } from './state.ts';
 

@@ -1,7 +1,7 @@
 // A signed message with its type narrowed to one of its kinds.
 
-import { assert } from '../assert.ts';
-import type { ReplicaMessage, Verified } from '../messages.ts';
+import { assert } from '../base/assert.ts';
+import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 
 /** The same signed message with its type narrowed: TypeScript does not narrow a type parameter by a field of it. */
 export function with_<M extends ReplicaMessage>(signed: Verified<ReplicaMessage>, message: M): Verified<M> {

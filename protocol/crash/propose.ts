@@ -1,10 +1,10 @@
 // What the next slot is to carry: the same for whoever proposes, in every protocol of the family.
 
-import type { Block } from '../block.ts';
-import { PROPOSED_INTERVALS } from '../bounds.ts';
-import type { SignedBundle } from '../bundle.ts';
-import type { Height } from '../types.ts';
-import { asHeight } from '../types.ts';
+import { PROPOSED_INTERVALS } from '../base/bounds.ts';
+import type { Height } from '../base/types.ts';
+import { asHeight } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
 import type { CrashState } from './state.ts';
 import { chained } from './value.ts';
 

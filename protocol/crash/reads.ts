@@ -5,11 +5,11 @@
 // Reads that come while a question is under way wait for the next one: an answer must have been given after the read was asked. A question is named by when it was asked, so that
 // nobody takes the answer to an earlier one for it, nor one that an earlier life of this replica was given.
 
-import type { Parameters } from '../genesis.ts';
-import type { ReadMessage, ReadQuery, ReadReply } from '../messages.ts';
-import { countedMs } from '../paxos/lease.ts';
-import type { Height, Millis, ReplicaId, View } from '../types.ts';
-import { asReplicaId, plus } from '../types.ts';
+import type { Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asReplicaId, plus } from '../base/types.ts';
+import type { Parameters } from '../chain/genesis.ts';
+import type { ReadMessage, ReadQuery, ReadReply } from '../wire/replica-messages.ts';
+import { countedMs } from './lease.ts';
 import type { CrashState } from './state.ts';
 
 /** Of users here; the other replicas have one question each under way. */

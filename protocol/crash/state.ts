@@ -1,24 +1,24 @@
 // What every crash-fault replica knows, whichever protocol it runs: the decided part and what serves it. What is undecided, and who leads, is
 // the protocol's own. Nothing here is durable by itself.
 
-import { assert } from '../assert.ts';
-import type { Block, Sha256 } from '../block.ts';
-import { horizonAbove } from '../bounds.ts';
-import { Checkpoints } from '../checkpoints.ts';
+import { assert } from '../base/assert.ts';
+import { horizonAbove } from '../base/bounds.ts';
+import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
+import type { Quorums } from '../base/quorum.ts';
+import type { Epoch, Hash, Height, Hex, Millis, ReplicaId } from '../base/types.ts';
+import { asHeight } from '../base/types.ts';
+import type { Block, Sha256 } from '../chain/block.ts';
+import type { Genesis, Parameters } from '../chain/genesis.ts';
 import type { CoreOptions } from '../cores.ts';
-import type { Genesis, Parameters } from '../genesis.ts';
-import { type Extension, Ledger } from '../ledger.ts';
-import type { ReplicaMessage, ReplicaPledge, Status, Verified } from '../messages.ts';
-import { checkpointQuorum, quorumsOf } from '../modes.ts';
-import { Outbox } from '../outbox.ts';
-import { Pool } from '../pool.ts';
-import type { Quorums } from '../quorum.ts';
-import { Stalls } from '../stalls.ts';
-import { CatchUp } from '../transfer.ts';
-import type { Epoch, Hash, Height, Hex, Millis, ReplicaId } from '../types.ts';
-import { asHeight } from '../types.ts';
-import { ownWall } from '../wall-clock.ts';
-import type { HandOver } from './hand-over.ts';
+import { CatchUp } from '../engine/catch-up.ts';
+import { Checkpoints } from '../engine/checkpoints.ts';
+import { type Extension, Ledger } from '../engine/ledger.ts';
+import { Outbox } from '../engine/outbox.ts';
+import { Pool } from '../engine/pool.ts';
+import { Stalls } from '../engine/stalls.ts';
+import { ownWall } from '../engine/wall-clock.ts';
+import type { ReplicaMessage, ReplicaPledge, Status, Verified } from '../wire/replica-messages.ts';
+import type { HandOver } from './leadership-transfer.ts';
 import { Reads } from './reads.ts';
 
 export interface Peer {
@@ -42,7 +42,7 @@ export interface CrashState {
 
   // ---- time and the outbox of the running step
   now: Millis;
-  /** How far the wall clock is ahead of `now` (wall-clock.ts). */
+  /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
   wallAheadMs: number;
   /** What held this replica up. */
   readonly stalls: Stalls;

@@ -3,13 +3,13 @@
 // the same function that builds a Byzantine block makes the chained one of it, after the same filter (blueprint: one log for all).
 // So a value has a block's bytes, bounds and hash on the wire and in the log, and nothing that knows blocks needs to know values.
 
-import type { Block, BlockHeader, Sha256 } from '../block.ts';
-import { blockHash, encodeHeader } from '../block.ts';
-import type { SignedBundle } from '../bundle.ts';
-import type { Extension, Ledger } from '../ledger.ts';
-import { bodyMarks } from '../transaction-tree.ts';
-import type { Epoch, Height, ReplicaId, WallTime } from '../types.ts';
-import { asHash } from '../types.ts';
+import type { Epoch, Height, ReplicaId, WallTime } from '../base/types.ts';
+import { asHash } from '../base/types.ts';
+import type { Block, BlockHeader, Sha256 } from '../chain/block.ts';
+import { blockHash, encodeHeader } from '../chain/block.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
+import { bodyMarks } from '../chain/transaction-tree.ts';
+import type { Extension, Ledger } from '../engine/ledger.ts';
 
 export interface ValueContext {
   readonly sha256: Sha256;

@@ -1,6 +1,6 @@
 // Where a member is dialled: each epoch may name an address for it, and whoever dials may have been given another one.
 
-import type { EpochChain } from './chain.ts';
+import type { EpochChain } from '../verify/epoch-chain.ts';
 
 export interface GivenAddress {
   readonly url: string;

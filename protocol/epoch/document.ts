@@ -4,9 +4,14 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { concat } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import type { Sha256 } from '../block.ts';
-import { memberSetHash } from '../block.ts';
+import { assert } from '../base/assert.ts';
+import { domainTag } from '../base/layout.ts';
+import { type Protocol, protocols, quorumsOf } from '../base/modes.ts';
+import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
+import type { Epoch, Hash, Height, Member, Policy } from '../base/types.ts';
+import { asEpoch, asHash, asHeight, asReplicaId } from '../base/types.ts';
+import type { Sha256 } from '../chain/block.ts';
+import { memberSetHash } from '../chain/block.ts';
 import {
   ADDRESS_PATTERN,
   type Genesis,
@@ -15,13 +20,8 @@ import {
   type Parameters,
   parameterDefaults,
   parameterNames,
-} from '../genesis.ts';
-import { genesisBlock } from '../genesis-block.ts';
-import { domainTag } from '../layout.ts';
-import { type Protocol, protocols, quorumsOf } from '../modes.ts';
-import { decodeMsgpack, encodeMsgpack } from '../msgpack.ts';
-import type { Epoch, Hash, Height, Member, Policy } from '../types.ts';
-import { asEpoch, asHash, asHeight, asReplicaId } from '../types.ts';
+} from '../chain/genesis.ts';
+import { genesisBlock } from '../chain/genesis-block.ts';
 import { Fields, MEMBERS_MAX, Problem } from '../wire/fields.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
 
@@ -106,7 +106,7 @@ function parameterValues(parameters: Parameters): number[] {
   return parameterNames.slice(0, count).map((name) => parameters[name]);
 }
 
-/** The document in these bytes. Well formed, nothing more: what makes it an epoch of a chain is the link that leads to it (chain.ts). */
+/** The document in these bytes. Well formed, nothing more: what makes it an epoch of a chain is the link that leads to it (verify/epoch-chain.ts). */
 export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireRefusal {
   const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 32 + 5 * MEMBERS_MAX };
   const decoded = decodeMsgpack(bytes, limits);

@@ -3,12 +3,12 @@
 // same answer everywhere.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
-import { unreachable } from '../assert.ts';
-import { decodeHeader, type Sha256 } from '../block.ts';
-import { parameterProblem } from '../genesis.ts';
-import { bearsLies, isProtocol, membersMin, quorumsOf } from '../modes.ts';
-import type { Hash, Height, Member } from '../types.ts';
-import { asEpoch, asReplicaId } from '../types.ts';
+import { unreachable } from '../base/assert.ts';
+import { bearsLies, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
+import type { Hash, Height, Member } from '../base/types.ts';
+import { asEpoch, asReplicaId } from '../base/types.ts';
+import { decodeHeader, type Sha256 } from '../chain/block.ts';
+import { parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
 import { type Change, type Control, recoveryIn } from './control.ts';
 import { type EpochDocument, epochDocument, signaturesNeeded } from './document.ts';
@@ -43,7 +43,7 @@ export interface ControlRefusal {
   readonly problem: string;
 }
 
-/** What a new member, or a new key, may be behind: votes for checkpoints are kept for that many intervals (checkpoints.ts). */
+/** What a new member, or a new key, may be behind: votes for checkpoints are kept for that many intervals (engine/checkpoints.ts). */
 export const JOIN_INTERVALS_MAX = 16;
 
 /** The next epoch but for the place at which it starts. */

@@ -2,14 +2,21 @@
 // looks at anything else. One promise holds for all slots (section 3), so that a leader needs phase 1 only once.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import type { Block } from '../block.ts';
-import { encodeBody } from '../codec.ts';
-import type { LogRecord } from '../log.ts';
-import type { Accepted, FastAccepted, PaxosPledge, PaxosPromise, Verified, WorkingSet } from '../messages.ts';
-import type { Epoch, Hash, Height, ReplicaId, View } from '../types.ts';
-import { asHeight, asView } from '../types.ts';
+import { assert } from '../base/assert.ts';
+import type { Epoch, Hash, Height, ReplicaId, View } from '../base/types.ts';
+import { asHeight, asView } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
+import type { LogRecord } from '../chain/log-records.ts';
+import { encodeBody } from '../wire/codec.ts';
 import { ACCEPTED_SLOTS_MAX, PROMISED_SLOTS_MAX } from '../wire/paxos-payloads.ts';
+import type {
+  Accepted,
+  FastAccepted,
+  PaxosPledge,
+  PaxosPromise,
+  Verified,
+  WorkingSet,
+} from '../wire/replica-messages.ts';
 import type { HardState } from './hard-state.ts';
 import { encodeHardState } from './hard-state.ts';
 

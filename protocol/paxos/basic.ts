@@ -3,8 +3,11 @@
 //
 // The reference that the others of this folder are read against: who proposes and when stands here, the deciding in acceptor.ts, proposer.ts, learner.ts.
 
-import { assert } from '../assert.ts';
-import { PROPOSED_INTERVALS } from '../bounds.ts';
+import { assert } from '../base/assert.ts';
+import { PROPOSED_INTERVALS } from '../base/bounds.ts';
+import { LayoutWriter } from '../base/layout.ts';
+import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asHeight, asView, plus } from '../base/types.ts';
 import type { Wait } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
 import { CrashCore } from '../crash/core.ts';
@@ -12,10 +15,14 @@ import { waitOf } from '../crash/explain.ts';
 import { with_ } from '../crash/narrow.ts';
 import type { Reading } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';
-import { LayoutWriter } from '../layout.ts';
-import type { Accept, Accepted, PaxosPromise, ReplicaMessage, ReplicaPledge, Verified } from '../messages.ts';
-import type { Hash, Height, Millis, ReplicaId, View } from '../types.ts';
-import { asHeight, asView, plus } from '../types.ts';
+import type {
+  Accept,
+  Accepted,
+  PaxosPromise,
+  ReplicaMessage,
+  ReplicaPledge,
+  Verified,
+} from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';

@@ -2,16 +2,16 @@
 // and then forget. A short difference from Multi-Paxos: who counts. The mains that choose together are the working set. While it is in force, all of it must accept, and nobody else is told;
 // a leader that misses one of them takes a new ballot, completes what is open with any majority, auxiliaries included, and has a working set noted that has no failed main.
 
+import { mainsOf } from '../base/modes.ts';
+import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asHeight, plus } from '../base/types.ts';
 import type { Audience, Explanation, Input, Ready, Wait } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
 import { nextOf, waitOf } from '../crash/explain.ts';
-import { isWell } from '../crash/hand-over.ts';
+import { isWell } from '../crash/leadership-transfer.ts';
 import type { Reading } from '../crash/reads.ts';
-import type { Configure, ReplicaMessage, ReplicaPledge, Verified, WorkingSet } from '../messages.ts';
-import { mainsOf } from '../modes.ts';
-import type { Hash, Height, Millis, ReplicaId, View } from '../types.ts';
-import { asHeight, plus } from '../types.ts';
 import { PROMISED_SLOTS_MAX } from '../wire/paxos-payloads.ts';
+import type { Configure, ReplicaMessage, ReplicaPledge, Verified, WorkingSet } from '../wire/replica-messages.ts';
 import { waitForAcceptance } from './explain.ts';
 import type { Cast } from './learner.ts';
 import { MultiPaxos } from './multi.ts';

@@ -3,7 +3,10 @@
 // recovery, section 3.2). Where they meet too often, or too few answer, it takes a new ballot, orders all by itself, and opens one again later.
 
 import { toHex } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
+import { assert } from '../base/assert.ts';
+import { fastQuorum } from '../base/quorum.ts';
+import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asHeight, asView, plus } from '../base/types.ts';
 import type { Wait } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
 import { openSince } from '../crash/explain.ts';
@@ -11,10 +14,14 @@ import { with_ } from '../crash/narrow.ts';
 import { bundlesFor } from '../crash/propose.ts';
 import type { Reading } from '../crash/reads.ts';
 import { chained, isValue } from '../crash/value.ts';
-import type { FastAccept, FastAccepted, OpenRound, ReplicaMessage, ReplicaPledge, Verified } from '../messages.ts';
-import { fastQuorum } from '../quorum.ts';
-import type { Hash, Height, Millis, ReplicaId, View } from '../types.ts';
-import { asHeight, asView, plus } from '../types.ts';
+import type {
+  FastAccept,
+  FastAccepted,
+  OpenRound,
+  ReplicaMessage,
+  ReplicaPledge,
+  Verified,
+} from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance } from './explain.ts';
 import type { Cast } from './learner.ts';

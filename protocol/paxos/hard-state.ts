@@ -1,10 +1,10 @@
 // What an acceptor must remember beside the values that it has accepted, which are in the log's `accepted` records: Paxos Made Simple, 2.5.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { LayoutReader, LayoutWriter } from '../layout.ts';
-import type { WorkingSet } from '../messages.ts';
-import type { Epoch, View } from '../types.ts';
-import { asEpoch, asHeight, asReplicaId, asView } from '../types.ts';
+import { LayoutReader, LayoutWriter } from '../base/layout.ts';
+import type { Epoch, View } from '../base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../base/types.ts';
+import type { WorkingSet } from '../wire/replica-messages.ts';
 
 export interface HardState {
   /** The epoch that the rest is of. */

@@ -1,10 +1,10 @@
 // The learner: Lamport, Paxos Made Simple (2001), section 2.3. Acceptors tell every learner what they accept, so a value is learned one message
-// delay after it was accepted; where messages are lost, catch-up brings the block (transfer.ts).
+// delay after it was accepted; where messages are lost, catch-up brings the block (engine/catch-up.ts).
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import type { Hash, Height, ReplicaId, View } from '../types.ts';
-import { Tally } from '../votes.ts';
+import { assert } from '../base/assert.ts';
+import type { Hash, Height, ReplicaId, View } from '../base/types.ts';
+import { Tally } from '../engine/votes.ts';
 
 export interface Cast {
   readonly ballot: View;

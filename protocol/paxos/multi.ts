@@ -3,13 +3,16 @@
 //
 // Read beside acceptor.ts, proposer.ts and learner.ts, which do the deciding; what stands here is who proposes, and when.
 
-import { assert } from '../assert.ts';
-import type { Block } from '../block.ts';
+import { assert } from '../base/assert.ts';
+import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asHeight, asView, plus } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
 import type { Wait } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isLeaderless } from '../crash/election.ts';
-import type { Lead } from '../crash/hand-over.ts';
+import type { Lead } from '../crash/leadership-transfer.ts';
+import { Lease } from '../crash/lease.ts';
 import { with_ } from '../crash/narrow.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
 import type { Reading } from '../crash/reads.ts';
@@ -22,15 +25,12 @@ import type {
   ReplicaMessage,
   ReplicaPledge,
   Verified,
-} from '../messages.ts';
-import type { Hash, Height, Millis, ReplicaId, View } from '../types.ts';
-import { asHeight, asView, plus } from '../types.ts';
+} from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance, waitsOf } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import type { Cast, IsQuorum } from './learner.ts';
 import { Learner } from './learner.ts';
-import { Lease } from './lease.ts';
 import type { Bound, Promises, Report } from './proposer.ts';
 import { highest, Proposer } from './proposer.ts';
 

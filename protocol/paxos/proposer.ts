@@ -1,10 +1,10 @@
 // The proposer: Lamport, Paxos Made Simple (2001), section 2.2. It gets promises from a majority, learns from them which values it must propose,
 // and proposes those; then whatever it likes. It keeps nothing on disk: after a restart it takes a new number (section 2.5).
 
-import type { Block } from '../block.ts';
-import type { AcceptedPlace, PaxosPromise } from '../messages.ts';
-import type { Hash, Height, ReplicaId, View } from '../types.ts';
-import { asHeight, asView } from '../types.ts';
+import type { Hash, Height, ReplicaId, View } from '../base/types.ts';
+import { asHeight, asView } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
+import type { AcceptedPlace, PaxosPromise } from '../wire/replica-messages.ts';
 
 /** What a slot must carry: the value of the highest-numbered proposal among the promises, and who holds it. */
 export interface Bound {

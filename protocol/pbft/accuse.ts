@@ -1,15 +1,15 @@
-// Evidence: where one key is seen to have signed two things that an honest replica never signs both (conflict.ts), both go to the
+// Evidence: where one key is seen to have signed two things that an honest replica never signs both (verify/conflict.ts), both go to the
 // outbox as they were signed. What a replica holds of others is looked at when something new comes beside it; nothing is kept for this
 // alone.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import type { Certificate, VotePhase } from '../certificate.ts';
-import { encodePayload } from '../codec.ts';
-import { denies } from '../conflict.ts';
-import type { NewView, PbftMessage, PrePrepare, Verified, ViewChange, Vote } from '../messages.ts';
-import { asVerified } from '../messages.ts';
-import type { Height, ReplicaId } from '../types.ts';
+import { assert } from '../base/assert.ts';
+import type { Certificate, VotePhase } from '../base/certificate.ts';
+import type { Height, ReplicaId } from '../base/types.ts';
+import { denies } from '../verify/conflict.ts';
+import { encodePayload } from '../wire/codec.ts';
+import type { NewView, PbftMessage, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+import { asVerified } from '../wire/replica-messages.ts';
 import type { State } from './state.ts';
 
 /** [ACC-1] Both signed by the same replica, and in conflict. */

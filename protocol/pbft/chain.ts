@@ -1,15 +1,15 @@
 // The chain of accepted blocks above the decided head, and the one way from there into history. Used by every rule of this folder.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import type { Block } from '../block.ts';
-import type { Certificate } from '../certificate.ts';
-import { encodeBody } from '../codec.ts';
-import { deliver, endEpoch, hadRoom } from '../deliver.ts';
-import type { Extension } from '../ledger.ts';
-import type { Height } from '../types.ts';
+import { assert } from '../base/assert.ts';
+import type { Certificate } from '../base/certificate.ts';
+import type { Height } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
+import { deliver, endEpoch, hadRoom } from '../engine/deliver.ts';
+import type { Extension } from '../engine/ledger.ts';
+import { encodeBody } from '../wire/codec.ts';
 import { compareVotes } from './accuse.ts';
-import { noticeOwnVote } from './own-words.ts';
+import { noticeOwnVote } from './own-signatures.ts';
 import type { State } from './state.ts';
 import { hexOf } from './state.ts';
 import { noteDecided } from './timeouts.ts';

@@ -1,12 +1,12 @@
 // How far one height, or one bundle, has come at this replica: in data, for `synod explain`. [WHY-1] Nothing here changes anything.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import type { Block } from '../block.ts';
-import type { SignedBundle } from '../bundle.ts';
+import type { Hash, Height, ReplicaId } from '../base/types.ts';
+import { plus } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
 import type { BundleExplanation, Candidate, HeightExplanation } from '../core.ts';
-import { findTransaction } from '../search.ts';
-import type { Hash, Height, ReplicaId } from '../types.ts';
-import { plus } from '../types.ts';
+import { findTransaction } from '../engine/search.ts';
 import type { State } from './state.ts';
 import { acceptedAt, hexOf } from './state.ts';
 

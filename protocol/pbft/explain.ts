@@ -1,13 +1,13 @@
 // What a PBFT replica waits for, on whom, since when: in data. `synod why`, /readyz, the dashboard and the metrics read this.
 // One height and one bundle are explained in explain-place.ts.
 
-import { PROPOSED_INTERVALS } from '../bounds.ts';
+import { PROPOSED_INTERVALS } from '../base/bounds.ts';
+import type { Height, Millis, ReplicaId } from '../base/types.ts';
+import { asHeight, asView, plus } from '../base/types.ts';
 import type { CatchUpView, ClockView, Explanation, PaceView, Wait } from '../core.ts';
-import { explainDisks } from '../disk-low.ts';
-import { explainStalls } from '../stalls.ts';
-import type { Height, Millis, ReplicaId } from '../types.ts';
-import { asHeight, asView, plus } from '../types.ts';
-import { explainClock } from '../wall-clock.ts';
+import { explainDisks } from '../engine/disk-low.ts';
+import { explainStalls } from '../engine/stalls.ts';
+import { explainClock } from '../engine/wall-clock.ts';
 import { timeProblemOf } from './normal-case.ts';
 import { boundOf, type Quarantine } from './quarantine.ts';
 import type { State } from './state.ts';

@@ -2,10 +2,10 @@
 // lives in the guard's file with the marks of the votes (ADR 4); the chain is in the log's `accepted` records.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { encodePayload } from '../codec.ts';
-import { LayoutReader, LayoutWriter } from '../layout.ts';
-import type { Epoch, ReplicaId, View } from '../types.ts';
-import { asEpoch, asReplicaId, asView } from '../types.ts';
+import { LayoutReader, LayoutWriter } from '../base/layout.ts';
+import type { Epoch, ReplicaId, View } from '../base/types.ts';
+import { asEpoch, asReplicaId, asView } from '../base/types.ts';
+import { encodePayload } from '../wire/codec.ts';
 import type { State } from './state.ts';
 
 export interface HardState {

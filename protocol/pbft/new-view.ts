@@ -2,17 +2,17 @@
 // primary chooses nothing.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import type { Block } from '../block.ts';
-import type { Certificate } from '../certificate.ts';
-import { isLater } from '../certificate.ts';
-import type { NewView, Verified } from '../messages.ts';
-import type { Hex } from '../types.ts';
-import { asHeight } from '../types.ts';
+import { assert } from '../base/assert.ts';
+import type { Certificate } from '../base/certificate.ts';
+import { isLater } from '../base/certificate.ts';
+import type { Hex } from '../base/types.ts';
+import { asHeight } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
+import type { NewView, Verified } from '../wire/replica-messages.ts';
 import { compareNewView } from './accuse.ts';
 import { accept, decideFetched, giveUpChain, noteCommitCertificate, noteProposed, remember } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
-import { noticeOwnViewChange, noticeOwnVote } from './own-words.ts';
+import { noticeOwnViewChange, noticeOwnVote } from './own-signatures.ts';
 import type { Base, State } from './state.ts';
 import { hexOf, primaryOf } from './state.ts';
 import { leaveView } from './view-change.ts';

@@ -3,15 +3,15 @@
 // can be called at any time.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import type { Block } from '../block.ts';
-import { ACCEPTED_INTERVALS, ACCEPTED_MAX, PROPOSED_INTERVALS } from '../bounds.ts';
-import { isLater } from '../certificate.ts';
-import type { BlockProblem } from '../ledger.ts';
-import type { PbftMessage, PrePrepare, Verified, Vote } from '../messages.ts';
-import type { Height, View } from '../types.ts';
-import { asHeight, next, plus } from '../types.ts';
-import { blockClock, timeProblem } from '../wall-clock.ts';
+import { assert } from '../base/assert.ts';
+import { ACCEPTED_INTERVALS, ACCEPTED_MAX, PROPOSED_INTERVALS } from '../base/bounds.ts';
+import { isLater } from '../base/certificate.ts';
+import type { Height, View } from '../base/types.ts';
+import { asHeight, next, plus } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
+import type { BlockProblem } from '../engine/ledger.ts';
+import { blockClock, timeProblem } from '../engine/wall-clock.ts';
+import type { PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, countedVote } from './accuse.ts';
 import { accept, decide, noteCommitCertificate } from './chain.ts';
 import type { State } from './state.ts';

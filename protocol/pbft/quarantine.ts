@@ -4,12 +4,12 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import { horizonAbove } from '../bounds.ts';
-import type { RecoveredLog } from '../log.ts';
-import type { FetchStanding, Standing, Verified } from '../messages.ts';
-import type { Epoch, Height, Millis, ReplicaId, View } from '../types.ts';
-import { asHeight, asView, plus } from '../types.ts';
+import { assert } from '../base/assert.ts';
+import { horizonAbove } from '../base/bounds.ts';
+import type { Epoch, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asHeight, asView, plus } from '../base/types.ts';
+import type { RecoveredLog } from '../chain/log-records.ts';
+import type { FetchStanding, Standing, Verified } from '../wire/replica-messages.ts';
 import { decodeHardState } from './hard-state.ts';
 import { pledgeAccepted } from './new-view.ts';
 import type { State } from './state.ts';

@@ -2,19 +2,27 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import type { Sha256 } from '../block.ts';
-import type { Certificate } from '../certificate.ts';
-import type { WireContext } from '../codec.ts';
-import { decodePayload } from '../codec.ts';
+import { assert } from '../base/assert.ts';
+import type { Certificate } from '../base/certificate.ts';
+import type { Epoch, Height, ReplicaId, View } from '../base/types.ts';
+import { next, plus } from '../base/types.ts';
+import type { Sha256 } from '../chain/block.ts';
+import type { Genesis } from '../chain/genesis.ts';
+import type { RecoveredLog } from '../chain/log-records.ts';
+import type { Extension } from '../engine/ledger.ts';
+import {
+  decoded,
+  hardStateIn,
+  type Inheritance,
+  inherit,
+  isOfOtherEpoch,
+  known,
+  recoverLedger,
+} from '../engine/recover.ts';
 import type { EpochDocument } from '../epoch/document.ts';
-import type { Genesis } from '../genesis.ts';
-import type { Extension } from '../ledger.ts';
-import type { RecoveredLog } from '../log.ts';
-import { asVerified } from '../messages.ts';
-import { decoded, hardStateIn, type Inheritance, inherit, isOfOtherEpoch, known, recoverLedger } from '../restart.ts';
-import type { Epoch, Height, ReplicaId, View } from '../types.ts';
-import { next, plus } from '../types.ts';
+import type { WireContext } from '../wire/codec.ts';
+import { decodePayload } from '../wire/codec.ts';
+import { asVerified } from '../wire/replica-messages.ts';
 import { noteCommitCertificate } from './chain.ts';
 import type { HardState } from './hard-state.ts';
 import { decodeHardState } from './hard-state.ts';

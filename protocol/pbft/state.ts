@@ -1,23 +1,32 @@
 // What a PBFT replica knows: one object, changed only by the rules in this folder. Nothing here is durable by itself; what must
 // survive a crash is named in hard-state.ts, in the log's records and in the guard's marks.
 
-import type { Block, Sha256 } from '../block.ts';
-import { horizonAbove } from '../bounds.ts';
-import type { Certificate } from '../certificate.ts';
-import type { Checkpoints } from '../checkpoints.ts';
-import type { Genesis, Parameters } from '../genesis.ts';
-import type { Extension, Ledger } from '../ledger.ts';
-import type { NewView, PbftMessage, PbftPledge, PrePrepare, Status, Verified, ViewChange, Vote } from '../messages.ts';
-import type { Outbox } from '../outbox.ts';
-import type { Pool } from '../pool.ts';
-import type { Quorums } from '../quorum.ts';
-import type { Stalls } from '../stalls.ts';
-import type { CatchUp } from '../transfer.ts';
-import type { Turnout } from '../turnout.ts';
-import type { Epoch, Hash, Height, Hex, Millis, ReplicaId, View } from '../types.ts';
-import { asReplicaId } from '../types.ts';
-import type { Tally, VoteBox } from '../votes.ts';
-import type { OwnWords } from './own-words.ts';
+import { horizonAbove } from '../base/bounds.ts';
+import type { Certificate } from '../base/certificate.ts';
+import type { Quorums } from '../base/quorum.ts';
+import type { Epoch, Hash, Height, Hex, Millis, ReplicaId, View } from '../base/types.ts';
+import { asReplicaId } from '../base/types.ts';
+import type { Block, Sha256 } from '../chain/block.ts';
+import type { Genesis, Parameters } from '../chain/genesis.ts';
+import type { CatchUp } from '../engine/catch-up.ts';
+import type { Checkpoints } from '../engine/checkpoints.ts';
+import type { Extension, Ledger } from '../engine/ledger.ts';
+import type { Outbox } from '../engine/outbox.ts';
+import type { Pool } from '../engine/pool.ts';
+import type { Stalls } from '../engine/stalls.ts';
+import type { Turnout } from '../engine/turnout.ts';
+import type { Tally, VoteBox } from '../engine/votes.ts';
+import type {
+  NewView,
+  PbftMessage,
+  PbftPledge,
+  PrePrepare,
+  Status,
+  Verified,
+  ViewChange,
+  Vote,
+} from '../wire/replica-messages.ts';
+import type { OwnWords } from './own-signatures.ts';
 import type { Pace } from './pace.ts';
 import type { Quarantine } from './quarantine.ts';
 import type { Timing } from './timeouts.ts';
@@ -61,7 +70,7 @@ export interface State {
 
   // ---- time and the outbox of the running step
   now: Millis;
-  /** How far the wall clock is ahead of `now` (wall-clock.ts). */
+  /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
   wallAheadMs: number;
   out: Outbox<PbftMessage, PbftPledge>;
 
@@ -178,7 +187,7 @@ export function peerOf(s: State, replica: ReplicaId): Peer {
 
 export const isPrimary = (s: State): boolean => primaryOf(s, s.view) === s.self;
 
-export { hexOf } from '../types.ts';
+export { hexOf } from '../base/types.ts';
 
 /** The last block this replica accepted in its view, or the decided head: the parent of the next one. */
 export const parentOf = (s: State): Pick<Block, 'header' | 'hash'> => s.chain.at(-1)?.block ?? s.ledger.head;

@@ -1,7 +1,7 @@
 // How long a replica waits for others before it asks for the next view. Castro and Liskov, OSDI 1999, section 4.4, double the timeout with each view that
 // fails. After minutes of trouble one silent primary would then cost minutes. So timeouts come back with the network, and the longest are rare.
 
-import type { Height, Millis, View } from '../types.ts';
+import type { Height, Millis, View } from '../base/types.ts';
 import type { State } from './state.ts';
 import { seesQuorum } from './state.ts';
 

@@ -1,13 +1,13 @@
 // Time: heartbeats, the timers that end a view, retransmission, forwarding. All against `s.now`; nothing here reads a clock.
 
-import type { Block } from '../block.ts';
-import { PROPOSED_INTERVALS } from '../bounds.ts';
+import { PROPOSED_INTERVALS } from '../base/bounds.ts';
+import type { Millis, ReplicaId } from '../base/types.ts';
+import { asView, next, plus } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
 import type { Stall } from '../core.ts';
-import { sweep } from '../deliver.ts';
-import { handOn } from '../forward.ts';
-import type { Millis, ReplicaId } from '../types.ts';
-import { asView, next, plus } from '../types.ts';
-import { ownWall } from '../wall-clock.ts';
+import { sweep } from '../engine/deliver.ts';
+import { handOn } from '../engine/forward.ts';
+import { ownWall } from '../engine/wall-clock.ts';
 import { baseOf } from './new-view.ts';
 import { fetchWithheld } from './normal-case.ts';
 import { onQuarantineTime } from './quarantine.ts';

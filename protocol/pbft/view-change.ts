@@ -1,9 +1,9 @@
 // Leaving a view: Castro and Liskov, OSDI 1999, section 4.4, with one prepared certificate instead of a set of slots (ADR 1).
 
-import { assert } from '../assert.ts';
-import type { NewView, PbftPledge, Verified, ViewChange } from '../messages.ts';
-import type { ReplicaId, View } from '../types.ts';
-import { asView, next } from '../types.ts';
+import { assert } from '../base/assert.ts';
+import type { ReplicaId, View } from '../base/types.ts';
+import { asView, next } from '../base/types.ts';
+import type { NewView, PbftPledge, Verified, ViewChange } from '../wire/replica-messages.ts';
 import { compareViewChange, voteOfProposal } from './accuse.ts';
 import { giveUpChain } from './chain.ts';
 import { persistHardState } from './hard-state.ts';

@@ -1,8 +1,8 @@
 // Which messages are worth their check, and which of them cannot wait for the next step (LOOP-1, LOOP-2). Asked before a signature is looked at.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import type { PrePrepare, Status, Vote } from '../messages.ts';
-import type { ReplicaId } from '../types.ts';
+import type { ReplicaId } from '../base/types.ts';
+import type { PrePrepare, Status, Vote } from '../wire/replica-messages.ts';
 import type { State } from './state.ts';
 import { horizonOf } from './state.ts';
 

@@ -2,9 +2,9 @@
 // "persistent state". And where its log ends, for what lies above in the store was cut off.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { LayoutReader, LayoutWriter } from '../layout.ts';
-import type { Epoch, Height, ReplicaId, View } from '../types.ts';
-import { asEpoch, asHeight, asReplicaId, asView } from '../types.ts';
+import { LayoutReader, LayoutWriter } from '../base/layout.ts';
+import type { Epoch, Height, ReplicaId, View } from '../base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../base/types.ts';
 
 export interface HardState {
   /** The epoch that the rest is of. */

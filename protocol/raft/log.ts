@@ -2,12 +2,12 @@
 // decided never differ: so the log matches there whatever its terms were, and terms are remembered above it alone.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import type { Block } from '../block.ts';
-import { encodeBody } from '../codec.ts';
-import type { LogRecord } from '../log.ts';
-import type { Height, View } from '../types.ts';
-import { asHeight, asView } from '../types.ts';
+import { assert } from '../base/assert.ts';
+import type { Height, View } from '../base/types.ts';
+import { asHeight, asView } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
+import type { LogRecord } from '../chain/log-records.ts';
+import { encodeBody } from '../wire/codec.ts';
 
 export interface Entry {
   readonly term: View;

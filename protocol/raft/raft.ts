@@ -1,15 +1,17 @@
 // Raft: Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm (extended version, 2014), sections 5 and 6; pre-vote and check-quorum as in
 // Ongaro's dissertation, sections 6.2 and 9.6. Where it differs: an entry is decided at a replica by delivering it, so the log above the decided head is all
-// there is of it (log.ts), snapshots are the checkpoints of every protocol here, and who is far behind takes blocks from anyone (transfer.ts).
+// there is of it (log.ts), snapshots are the checkpoints of every protocol here, and who is far behind takes blocks from anyone (engine/catch-up.ts).
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import type { Block, BlockHeader } from '../block.ts';
+import { assert } from '../base/assert.ts';
+import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import { asHeight, asView, next, plus } from '../base/types.ts';
+import type { Block, BlockHeader } from '../chain/block.ts';
 import type { Wait } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isLeaderless } from '../crash/election.ts';
-import type { Lead } from '../crash/hand-over.ts';
+import type { Lead } from '../crash/leadership-transfer.ts';
 import { with_ } from '../crash/narrow.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
 import type { Reading } from '../crash/reads.ts';
@@ -22,9 +24,7 @@ import type {
   ReplicaPledge,
   RequestVote,
   Verified,
-} from '../messages.ts';
-import type { Hash, Height, Millis, ReplicaId, View } from '../types.ts';
-import { asHeight, asView, next, plus } from '../types.ts';
+} from '../wire/replica-messages.ts';
 import { waitsOf } from './explain.ts';
 import { decodeHardState, encodeHardState } from './hard-state.ts';
 import { EntryLog, isUpToDate } from './log.ts';

@@ -1,9 +1,9 @@
 // Read-index: Ongaro, Consensus: Bridging Theory and Practice (2014), section 6.4; Ongaro and Ousterhout (2014), section 8. What is asked, and when, stands in crash/reads.ts.
 
+import { asHeight, asView } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
 import type { Reading } from '../crash/reads.ts';
 import type { CrashState } from '../crash/state.ts';
-import { asHeight, asView } from '../types.ts';
 import type { RaftState } from './state.ts';
 
 /**

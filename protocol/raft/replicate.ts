@@ -1,10 +1,10 @@
 // How a leader's log reaches its followers: section 5.3 of the paper. What each of them lacks is sent without waiting for answers (progress.ts).
 
+import type { Height, ReplicaId } from '../base/types.ts';
+import { asHeight, plus } from '../base/types.ts';
 import type { Audience } from '../core.ts';
 import type { CrashState } from '../crash/state.ts';
-import type { AppendEntries } from '../messages.ts';
-import type { Height, ReplicaId } from '../types.ts';
-import { asHeight, plus } from '../types.ts';
+import type { AppendEntries } from '../wire/replica-messages.ts';
 import type { EntryLog } from './log.ts';
 import type { Progress } from './progress.ts';
 import type { RaftState } from './state.ts';

@@ -1,13 +1,13 @@
 // Certificates and checkpoint places, inside payloads and in the store (docs/wire.md, "Certificates").
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { Certificate, ProofPhase, SignatureOf } from '../certificate.ts';
-import type { CheckpointCertificate, CheckpointPlace } from '../messages.ts';
-import { decodeMsgpack, encodeMsgpack, type WireValue } from '../msgpack.ts';
-import type { ReplicaId } from '../types.ts';
+import type { Certificate, ProofPhase, SignatureOf } from '../base/certificate.ts';
+import { decodeMsgpack, encodeMsgpack, type WireValue } from '../base/msgpack.ts';
+import type { ReplicaId } from '../base/types.ts';
 import { arrayBytes, binBytes, Scribe, uintBytes } from './cursor.ts';
 import { Fields, MEMBERS_MAX, Problem } from './fields.ts';
 import { refuse, type StoredKind, type WireRefusal } from './refusal.ts';
+import type { CheckpointCertificate, CheckpointPlace } from './replica-messages.ts';
 
 const numberOfPhase: Record<ProofPhase, number> = { prepare: 1, commit: 2, decided: 3 };
 const phases: readonly ProofPhase[] = ['prepare', 'commit', 'decided'];

@@ -1,11 +1,11 @@
 // Reads and writes the MessagePack subset directly, for the hot paths: the frame, the bundle, the body of a block.
-// Accepts exactly what the scan of msgpack.ts accepts (WIRE-6; a property test compares the two).
+// Accepts exactly what the scan of base/msgpack.ts accepts (WIRE-6; a property test compares the two).
 //
 // Measured (Node 20.20, 2 cores; docs/wire.md, "Figures"): see the figures there before touching it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';
-import { assert } from '../assert.ts';
+import { assert } from '../base/assert.ts';
 
 /** After a failure every further read fails too; the caller looks once, at the end. */
 export class Cursor {

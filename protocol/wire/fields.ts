@@ -4,7 +4,7 @@
 // decoder reads like the table in docs/wire.md, and no bytes make it throw.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { WireValue } from '../msgpack.ts';
+import type { WireValue } from '../base/msgpack.ts';
 import {
   asEpoch,
   asHash,
@@ -16,11 +16,11 @@ import {
   type Height,
   type ReplicaId,
   type View,
-} from '../types.ts';
+} from '../base/types.ts';
 import { own } from './bytes.ts';
 import type { WireCode } from './refusal.ts';
 
-/** The largest member list (genesis.ts). */
+/** The largest member list (chain/genesis.ts). */
 export const MEMBERS_MAX = 128;
 
 /** The first thing that was wrong, shared by all readers of one message. */

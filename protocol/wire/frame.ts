@@ -1,10 +1,10 @@
 // The frame: [version, kind, payload, sender, signature], one per WebSocket message (docs/wire.md, "Frame"; blueprint, section 9).
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { assert } from '../assert.ts';
-import { FRAME_BYTES_MAX } from '../genesis.ts';
-import { domainTag, LayoutWriter } from '../layout.ts';
-import type { Hash } from '../types.ts';
+import { assert } from '../base/assert.ts';
+import { domainTag, LayoutWriter } from '../base/layout.ts';
+import type { Hash } from '../base/types.ts';
+import { FRAME_BYTES_MAX } from '../chain/genesis.ts';
 import { plain } from './bytes.ts';
 import { binBytes, Cursor, Scribe, uintBytes } from './cursor.ts';
 import { type Kind, kindNumbers, kindOf } from './kinds.ts';

@@ -1,9 +1,9 @@
 // The kinds of frames and their numbers (docs/wire.md, "Kinds"). A number is never used again for another kind.
 
-import type { ClientMessage, DoorMessage } from '../door.ts';
-import type { ReplicaMessage } from '../messages.ts';
-import type { Protocol } from '../modes.ts';
-import { bearsLies } from '../modes.ts';
+import type { Protocol } from '../base/modes.ts';
+import { bearsLies } from '../base/modes.ts';
+import type { ClientMessage, DoorMessage } from './client-messages.ts';
+import type { ReplicaMessage } from './replica-messages.ts';
 
 /** Both sides say hello, with a fresh nonce each; see handshake.ts. */
 export const kindNumbers = {

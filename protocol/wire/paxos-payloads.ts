@@ -2,14 +2,14 @@
 // reads it, like every block.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { HORIZON_MAX, WINDOW_MAX } from '../bounds.ts';
-import type { Accept, AcceptedPlace, FastAccept, PaxosMessage, SharedMessage, WorkingSet } from '../messages.ts';
-import { encodeMsgpack, type ScanLimits, type WireValue } from '../msgpack.ts';
-import type { ReplicaId } from '../types.ts';
-import { asReplicaId } from '../types.ts';
-import { blockBytesOnWire, writeBlock } from './block.ts';
+import { HORIZON_MAX, WINDOW_MAX } from '../base/bounds.ts';
+import { encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
+import type { ReplicaId } from '../base/types.ts';
+import { asReplicaId } from '../base/types.ts';
 import { Scribe, uintBytes } from './cursor.ts';
+import { blockBytesOnWire, writeBlock } from './encode-block.ts';
 import type { Fields } from './fields.ts';
+import type { Accept, AcceptedPlace, FastAccept, PaxosMessage, SharedMessage, WorkingSet } from './replica-messages.ts';
 
 /** Slots above the decided ones that a promise may tell of. */
 export const PROMISED_SLOTS_MAX = HORIZON_MAX;

@@ -1,15 +1,15 @@
 // Every message to bytes and back: the dispatch over the two halves of the wire and the handshake.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { ClientMessage, DoorMessage } from '../door.ts';
-import type { HandshakeMessage } from '../handshake.ts';
-import { decodeHandshakePayload, encodeHandshakePayload } from '../handshake.ts';
-import type { ReplicaMessage } from '../messages.ts';
-import type { WireContext } from './bundle.ts';
-import { decodeDoorPayload, decodeSubmit, encodeDoorPayload } from './door-payloads.ts';
+import type { ClientMessage, DoorMessage } from './client-messages.ts';
+import { decodeDoorPayload, decodeSubmit, encodeDoorPayload } from './client-payloads.ts';
+import type { WireContext } from './encode-bundle.ts';
 import type { Frame } from './frame.ts';
+import type { HandshakeMessage } from './handshake.ts';
+import { decodeHandshakePayload, encodeHandshakePayload } from './handshake.ts';
 import { isReplicaKind, type Kind } from './kinds.ts';
 import type { WireRefusal } from './refusal.ts';
+import type { ReplicaMessage } from './replica-messages.ts';
 import { decodeReplicaPayload, encodeReplicaPayload } from './replica-payloads.ts';
 
 /** Everything that can be the payload of a frame. */

@@ -1,11 +1,11 @@
 // The payloads of Raft, field by field as in docs/wire.md, "Kinds". The value of an entry is a block on the wire: replica-payloads.ts reads it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { AppendEntries, RaftMessage, SharedMessage } from '../messages.ts';
-import { encodeMsgpack } from '../msgpack.ts';
-import { blockBytesOnWire, writeBlock } from './block.ts';
+import { encodeMsgpack } from '../base/msgpack.ts';
 import { Scribe, uintBytes } from './cursor.ts';
+import { blockBytesOnWire, writeBlock } from './encode-block.ts';
 import type { Fields } from './fields.ts';
+import type { AppendEntries, RaftMessage, SharedMessage } from './replica-messages.ts';
 
 type OwnMessage = Exclude<RaftMessage, SharedMessage>;
 type OwnKind = OwnMessage['kind'];

@@ -1,9 +1,9 @@
 // The payloads of reads where members are trusted, field by field as in docs/wire.md, "Kinds".
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { ReadMessage } from '../messages.ts';
-import { encodeMsgpack } from '../msgpack.ts';
+import { encodeMsgpack } from '../base/msgpack.ts';
 import type { Fields } from './fields.ts';
+import type { ReadMessage } from './replica-messages.ts';
 
 export function encodeReadPayload(message: ReadMessage): Bytes {
   const { kind, epoch, ballot, round } = message;

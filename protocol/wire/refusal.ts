@@ -1,6 +1,6 @@
 // Refusals of bytes: a stable code, and the kind and the field as data (WIRE-4). Sentences are made from them at the edge.
 
-import type { MsgpackRefusal } from '../msgpack.ts';
+import type { MsgpackRefusal } from '../base/msgpack.ts';
 import type { Kind } from './kinds.ts';
 
 export type WireCode =

@@ -1,24 +1,13 @@
 // The payloads of what replicas say to each other, field by field as in docs/wire.md, "Between replicas".
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { HEADER_BYTES } from '../block.ts';
-import { ACCEPTED_MAX } from '../bounds.ts';
-import type { SignedBundle } from '../bundle.ts';
-import { FORWARD_BUNDLES_MAX } from '../forward.ts';
-import { blockTransactionsMax, type Parameters } from '../genesis.ts';
-import type { Blocks, CertifiedBlock, ReplicaMessage, Signed, Standing, ViewChange, Vote } from '../messages.ts';
-import { decodeMsgpack, encodeMsgpack, type ScanLimits, type WireValue } from '../msgpack.ts';
-import { asEpoch, asHash, asHeight, asView, asWallTime } from '../types.ts';
-import {
-  blockBytesOnWire,
-  blockOf,
-  bodyBytes,
-  readBlockParts,
-  readBundleItems,
-  writeBlock,
-  writeBody,
-} from './block.ts';
-import { decodeBundle, type WireContext } from './bundle.ts';
+import { ACCEPTED_MAX } from '../base/bounds.ts';
+import { decodeMsgpack, encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
+import { asEpoch, asHash, asHeight, asView, asWallTime } from '../base/types.ts';
+import { HEADER_BYTES } from '../chain/block.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
+import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
+import { FORWARD_BUNDLES_MAX } from '../engine/forward.ts';
 import { own, plain } from './bytes.ts';
 import {
   CERTIFICATE_FIELDS,
@@ -34,6 +23,16 @@ import {
   readPlace,
 } from './certificate.ts';
 import { binBytes, Cursor, Scribe, uintBytes } from './cursor.ts';
+import {
+  blockBytesOnWire,
+  blockOf,
+  bodyBytes,
+  readBlockParts,
+  readBundleItems,
+  writeBlock,
+  writeBody,
+} from './encode-block.ts';
+import { decodeBundle, type WireContext } from './encode-bundle.ts';
 import { Fields, MEMBERS_MAX, Problem } from './fields.ts';
 import { PAYLOAD_BYTES_MAX } from './frame.ts';
 import type { ReplicaKind } from './kinds.ts';
@@ -41,6 +40,7 @@ import { encodePaxosPayload, paxosLimits, readPaxos } from './paxos-payloads.ts'
 import { encodeRaftPayload, readAppendHead, readRaft } from './raft-payloads.ts';
 import { encodeReadPayload, readRead } from './read-payloads.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
+import type { Blocks, CertifiedBlock, ReplicaMessage, Signed, Standing, ViewChange, Vote } from './replica-messages.ts';
 
 /** Headers above a block up to the one that is certified. */
 export const LINKS_MAX = ACCEPTED_MAX;

@@ -2,7 +2,7 @@
 // half a megabyte that would be most of what a signature costs. They are hashed anyway, once, so their hashes are signed.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { LayoutWriter } from '../layout.ts';
+import { LayoutWriter } from '../base/layout.ts';
 import type { Message } from './payload.ts';
 
 /** [WIRE-18] The payload itself; where it holds bundles, a layout of all that it holds, in which digests and hashes stand for what they are of. */

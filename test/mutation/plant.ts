@@ -4,7 +4,7 @@
 import { type AnyNode, type BinaryExpression, type Comment, type Expression, type Node, parse } from 'acorn';
 
 export interface Mutant {
-  /** Unique, and the same as long as the line is: `protocol/quorum.ts quorumOf: a < b => a <= b`. */
+  /** Unique, and the same as long as the line is: `protocol/base/quorum.ts quorumOf: a < b => a <= b`. */
   readonly name: string;
   readonly path: string;
   /** Index in the compiled file. */

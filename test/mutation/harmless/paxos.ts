@@ -17,7 +17,7 @@ export const paxos: Readonly<Record<string, readonly string[]>> = {
     'protocol/paxos/basic.ts constructor: this.#begunAt = now; => nothing',
     'protocol/paxos/cheap.ts constructor: this.#askedAt = now; => nothing',
     'protocol/paxos/cheap.ts constructor: this.#openSince = now; => nothing',
-    'protocol/paxos/lease.ts constructor: this.#until = now; => nothing',
+    'protocol/crash/lease.ts constructor: this.#until = now; => nothing',
   ],
   'In Basic Paxos only `explainOf` is given `leads`, and does not read it.': [
     "protocol/paxos/basic.ts leads: this.#proposer.phase === 'proposing' => true",

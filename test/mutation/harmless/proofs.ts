@@ -2,14 +2,14 @@
 
 export const proofs: Readonly<Record<string, readonly string[]>> = {
   'The memory of valid signatures only saves work.': [
-    'protocol/epoch/chain.ts constructor: this.#seen = seen; => nothing',
+    'protocol/verify/epoch-chain.ts constructor: this.#seen = seen; => nothing',
   ],
   'If the control transaction is refused, the recovery is null already.': [
-    "protocol/epoch/chain.ts recoveryOf: 'refused' in control => false #2",
+    "protocol/verify/epoch-chain.ts recoveryOf: 'refused' in control => false #2",
   ],
   'Documents and spans grow together, so each check implies the other.': [
-    'protocol/epoch/chain.ts signersOf: document === undefined => false',
-    'protocol/epoch/chain.ts signersOf: span === undefined => false',
+    'protocol/verify/epoch-chain.ts signersOf: document === undefined => false',
+    'protocol/verify/epoch-chain.ts signersOf: span === undefined => false',
   ],
   'A missing byte is undefined, and so differs from the byte of the tag.': [
     'protocol/epoch/control.ts isControl: transaction.length < controlTag.length => false',
@@ -25,36 +25,36 @@ export const proofs: Readonly<Record<string, readonly string[]>> = {
     'protocol/epoch/successor.ts unauthorised: own === null => false',
   ],
   'The line before notes the problem, and the piece is refused whatever kind stands here.': [
-    'protocol/wire/evidence.ts readStatement: isStatementKind(kind) => true',
+    'protocol/verify/evidence.ts readStatement: isStatementKind(kind) => true',
   ],
   'Without a first header there are no links, and so no conflict.': [
-    'protocol/wire/evidence.ts verifyAfterEnd: header === undefined => false',
+    'protocol/verify/evidence.ts verifyAfterEnd: header === undefined => false',
   ],
   'Without a control transaction only the end comes to this line.': [
-    'protocol/wire/verify-chain.ts endEpoch: control === null => false',
+    'protocol/verify/verify-chain.ts endEpoch: control === null => false',
   ],
   'Callers take their signers from the same chain of epochs, so entering the same epoch again changes nothing.': [
-    'protocol/wire/verify-chain.ts enterEpochOf: epoch === this.#signers.epoch => false',
+    'protocol/verify/verify-chain.ts enterEpochOf: epoch === this.#signers.epoch => false',
   ],
   'The hash of a decoded block is the hash of its header: using it only saves work.': [
-    "protocol/wire/verify-chain.ts feed: 'block' in block => false #2",
+    "protocol/verify/verify-chain.ts feed: 'block' in block => false #2",
   ],
   'An absent place is undefined, and becomes null either way.': [
-    "protocol/wire/verify-chain.ts feed: 'place' in block => true",
+    "protocol/verify/verify-chain.ts feed: 'place' in block => true",
   ],
   'Height and hash are absent only with the epoch. An absent epoch has no end, so nothing is ruled out.': [
-    'protocol/wire/verify-chain.ts forked: epoch === undefined => false',
-    'protocol/wire/verify-chain.ts forked: epoch === undefined || height === undefined || hash === undefined => false',
-    'protocol/wire/verify-chain.ts forked: hash === undefined => false',
-    'protocol/wire/verify-chain.ts forked: height === undefined => false',
+    'protocol/verify/verify-chain.ts forked: epoch === undefined => false',
+    'protocol/verify/verify-chain.ts forked: epoch === undefined || height === undefined || hash === undefined => false',
+    'protocol/verify/verify-chain.ts forked: hash === undefined => false',
+    'protocol/verify/verify-chain.ts forked: height === undefined => false',
   ],
   'A refusal with two more fields is still the same refusal.': [
-    'protocol/wire/verify-chain.ts open: isRefusal(opened) => false',
+    'protocol/verify/verify-chain.ts open: isRefusal(opened) => false',
   ],
   'Copying a payload of exactly 16,384 bytes only saves memory.': [
-    'protocol/wire/verify-message.ts openFrame: frame.payload.length <= ownedPayloadBytesMax => frame.payload.length < ownedPayloadBytesMax',
+    'protocol/verify/verify-message.ts openFrame: frame.payload.length <= ownedPayloadBytesMax => frame.payload.length < ownedPayloadBytesMax',
   ],
   "The key defaults to the member's, so it is undefined only if the member is.": [
-    'protocol/wire/verify-message.ts verifyMessage: under === undefined => false',
+    'protocol/verify/verify-message.ts verifyMessage: under === undefined => false',
   ],
 };

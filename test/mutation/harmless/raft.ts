@@ -13,7 +13,7 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
   ],
   'The caller and `handOver` both check that a transfer has begun.': [
     'protocol/crash/core.ts module: this.s.handOver !== null => true',
-    'protocol/crash/hand-over.ts handOver: s.handOver === null => false',
+    'protocol/crash/leadership-transfer.ts handOver: s.handOver === null => false',
   ],
   'Only saves work: if nothing waits, there is nothing to ask or answer.': [
     'protocol/crash/core.ts module: this.s.reads.isIdle(this.s.parameters) => false',
@@ -33,11 +33,11 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
   ],
   'A connected peer has a `heardAt`: both are set together.': [
     'protocol/crash/election.ts leaderless: heardAt !== null => true',
-    'protocol/crash/hand-over.ts isWell: heardAt == null => false',
+    'protocol/crash/leadership-transfer.ts isWell: heardAt == null => false',
     'protocol/crash/state.ts heardWithin: heardAt !== null => true',
   ],
   'Place n is the leader itself, which is not among its peers and so is never well.': [
-    'protocol/crash/hand-over.ts beginHandOver: place < n => place <= n',
+    'protocol/crash/leadership-transfer.ts beginHandOver: place < n => place <= n',
   ],
   'Unreachable: only an auxiliary has no `reading`. An auxiliary keeps no reads and has no lease, so `isIdle` holds.': [
     'protocol/crash/reads.ts tick: reading === null => false',

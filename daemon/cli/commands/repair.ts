@@ -1,0 +1,325 @@
+// `synod repair`: what a replica's disk still holds, and the ways back when something of it is lost, or was moved. Nothing is ever deleted: what
+// is damaged is moved aside. The rules are REC-1 to REC-6 of docs/spec.md, the reasons docs/adr/0006-amnesia.md.
+
+import { existsSync, readdirSync } from 'node:fs';
+import { mkdir, rename, rm } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { Command, Option } from 'commander';
+import { equalBytes } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import { GuardError, type GuardErrorCode } from '../../../keys/errors.ts';
+import { assertAtHome, homeFileOf, settleHere } from '../../../keys/home.ts';
+import {
+  createQuarantined,
+  giveUpLog,
+  inspectSignState,
+  type SignStateSummary,
+  undoQuarantine,
+} from '../../../keys/sign-state-file.ts';
+import { bearsLies, type Protocol } from '../../../protocol/base/modes.ts';
+import { asEpoch, type Member } from '../../../protocol/base/types.ts';
+import type { LogPosition } from '../../../protocol/chain/log-records.ts';
+import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
+import { StorageError } from '../../../storage/errors.ts';
+import { syncDirectory } from '../../../storage/files.ts';
+import { loadEpochs } from '../epochs-file.ts';
+import { Complaint, EXIT } from '../errors.ts';
+import { writeLine } from '../output.ts';
+import { type OwnFiles, type OwnKeyFiles, ownFilesOf } from '../own-keys.ts';
+import { votesProblem } from '../votes.ts';
+
+interface Options {
+  readonly log?: true;
+  readonly readmit?: true;
+  readonly moved?: true;
+  readonly undo?: true;
+  readonly force?: true;
+}
+
+export function repairCommand(): Command {
+  return new Command('repair')
+    .description('look at the files of a stopped replica, and bring it back when some of them are lost')
+    .argument('<config>', 'its config.json')
+    .option(
+      '--log',
+      'move the log aside; the replica takes everything from its peers, with proofs, and keeps its marks',
+    )
+    .option(
+      '--readmit',
+      'the sign-state is lost, or may be an old one: make one in quarantine; the replica votes for nothing until what it may have signed is past',
+    )
+    .addOption(
+      new Option(
+        '--moved',
+        'the directory was moved here, and the sign-state in it is the only and newest one: it is at home here from now on',
+      ).conflicts('readmit'),
+    )
+    .addOption(
+      new Option(
+        '--undo',
+        '--readmit was a mistake: put the sign-state back that it has replaced, while the quarantine lasts',
+      ).conflicts(['readmit', 'moved', 'log']),
+    )
+    .option('--force', 'with --readmit: even if too few members would vote, or nobody can be asked')
+    .addHelpText(
+      'after',
+      `
+Without an option it says what is there and what to do, and changes nothing. It never deletes: what it replaces gets a new name
+beside its place. --log and --readmit together: log and sign-state are lost.
+
+--readmit: first make sure that no other process runs with this key, on any host, ever again: a copy that still votes is a
+second voter. Where a key is to follow (nextKey), both are put in quarantine. The quarantine ends by itself; \`synod status\` shows what it waits for.
+The other members are asked first: a quorum of them must have their votes meanwhile. So readmit one member after another.
+
+--undo: for a directory that was found again, or a volume that was not mounted. It works until the quarantine has ended. Put the files back under
+the names that \`--readmit\` gave them, if they are not there.
+
+Where the members are trusted (every protocol but pbft) neither --log nor --readmit is possible: what is lost there is made up for by nothing. Such a replica gets
+another key (\`synod member rotate\`).
+
+--moved: for a directory that was copied to another disk or host after the replica had ended, and whose original has not run since and never
+will. If it has, even once, these marks are old, and the replica would vote twice: then it is --readmit.
+
+Exit code 1 if something is wrong that this call did not mend.
+
+Examples:
+  $ synod repair net/node-3/config.json
+  $ synod repair net/node-3/config.json --log
+  $ synod repair net/node-3/config.json --readmit
+  $ synod repair net/node-3/config.json --undo
+  $ synod repair net/node-3/config.json --moved`,
+    )
+    .action(repair);
+}
+
+async function repair(configFile: string, options: Options): Promise<void> {
+  const files = await ownFilesOf(configFile);
+  const isLost = new GuardError('guard-memory-lost', { member: files.config.member });
+  const isTrusted = !bearsLies(protocolOf(files));
+  // [CFT-R-1]
+  if (isTrusted && (options.readmit === true || options.log === true)) throw isLost;
+  if (options.readmit === true) await readmit(files, options.force === true);
+  if (options.undo === true) await undo(files);
+  if (options.moved === true) for (const key of files.keys) await settle(key);
+  if (options.log === true) await replaceLog(files);
+  const { advice, questions, start } = await diagnose(files);
+  if (advice.length === 0) return writeLine(`nothing to repair; next: synod start ${configFile}${start}`);
+  if (isTrusted) throw isLost;
+  for (const question of questions) await writeLine(`first: ${question}`);
+  await writeLine(`next: synod repair ${configFile} ${advice.join(' ')}`);
+  process.exitCode = EXIT.failure;
+}
+
+/** Of the latest epoch that is known here. Where that is not the one of the log, the start says what is the matter. */
+function protocolOf({ config: { epochsFile }, genesis }: OwnFiles): Protocol {
+  return loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined).last.protocol;
+}
+
+interface Diagnosis {
+  /** The options that would mend it. */
+  readonly advice: readonly string[];
+  /** What the operator should look at before: nothing may be lost at all. */
+  readonly questions: readonly string[];
+  /** What `synod start` wants besides the config. */
+  readonly start: string;
+}
+
+/** Prints what is there. */
+async function diagnose(files: OwnFiles): Promise<Diagnosis> {
+  const advice = new Set<string>();
+  const questions = new Set<string>();
+  let floor: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
+  for (const { signState, owner, label } of files.keys) {
+    const name = label === '' ? 'sign-state' : `sign-state of ${label}`;
+    try {
+      const found = await inspectSignState(signState, owner);
+      if (found === undefined) throw new GuardError('guard-missing', { path: signState });
+      // As a start takes it: that of the key that has signed last.
+      if (found.floor.sequence > floor.sequence) floor = found.floor;
+      if (existsSync(homeFileOf(signState))) await assertAtHome(signState);
+      await writeLine(`${name}: ${signStateInWords(found)}`);
+    } catch (error) {
+      const words = error instanceof GuardError ? lossInWords[error.code] : undefined;
+      if (!(error instanceof GuardError) || words === undefined) throw error;
+      await writeLine(`${name}: ${words} [${error.code}]`);
+      advice.add('--readmit');
+      const question = questionsFor[error.code]?.(dirname(signState));
+      if (question !== undefined) questions.add(question);
+    }
+  }
+  let start = '';
+  try {
+    const { words, members } = await lookAtLog(files, floor);
+    await writeLine(`log: ${words}`);
+    const self = members.find(({ name }) => name === files.config.member);
+    // It comes to the epoch in which it is one as whoever observes does.
+    if (!files.keys.some(({ owner }) => self !== undefined && equalBytes(owner.publicKey, self.publicKey)))
+      start = ' --observe';
+  } catch (error) {
+    if (!(error instanceof StorageError) || (error.code !== 'storage-damaged' && error.code !== 'storage-lost-writes'))
+      throw error;
+    await writeLine(
+      `log: ${error.code === 'storage-damaged' ? 'damaged' : 'older than what was signed'} [${error.code}]`,
+    );
+    advice.add('--log');
+  }
+  return { advice: [...advice], questions: [...questions], start };
+}
+
+const lossInWords: Partial<Record<GuardErrorCode, string>> = {
+  'guard-missing': 'missing',
+  'guard-damaged': 'damaged',
+  'guard-copied': 'a copy, or put back from a backup',
+};
+
+const questionsFor: Partial<Record<GuardErrorCode, (directory: string) => string>> = {
+  'guard-missing': (directory) =>
+    `is the volume of ${directory} mounted? Was the directory moved? If its files are somewhere, put them back: then nothing is lost`,
+  'guard-copied': (directory) =>
+    `was ${directory} moved here, and has the replica not run at the old place since? Then say --moved instead`,
+};
+
+function signStateInWords({ quarantined, sealed, hasSigned, view, epoch }: SignStateSummary): string {
+  if (sealed) return 'sealed: votes no more in its epoch, until a recovery is accepted (`synod recover accept`)';
+  if (quarantined) return 'in quarantine: votes for nothing until it is readmitted';
+  if (!hasSigned) return 'sound, has signed nothing yet';
+  return `sound, has signed up to view ${view}${epoch === 0 ? '' : ` of epoch ${epoch}`}`;
+}
+
+/** Opens the log as a start does, with all its checks; and the members of the epoch that it ends in. @throws StorageError */
+async function lookAtLog(
+  { config: { logDir, retainBlocks }, genesis }: OwnFiles,
+  floor: LogPosition,
+): Promise<{ readonly words: string; readonly members: readonly Member[] }> {
+  if (!existsSync(logDir)) {
+    if (floor.sequence > 0) throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: 0 });
+    return { words: 'none yet', members: genesis.members };
+  }
+  // Loaded only here: the other commands do not need the database.
+  const [{ openStore }, { openLogStore }] = await Promise.all([
+    import('../../../storage/open.ts'),
+    import('../../../storage/log-store.ts'),
+  ]);
+  const { sha256 } = native;
+  const kv = await openStore(logDir);
+  try {
+    const { log, recovered } = await openLogStore(kv, {
+      sha256,
+      chainId: genesis.chainId,
+      floor: floor.sequence === 0 ? null : floor,
+      retainBlocks,
+    });
+    const { epoch, members } = epochOf(sha256, genesis, recovered);
+    const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
+    await log.close();
+    return { words: `sound, ${blocks}${epoch === 0 ? '' : `, in epoch ${epoch}`}`, members };
+  } catch (error) {
+    await kv.close();
+    throw error;
+  }
+}
+
+/** [REC-6] The floors of all its keys: the log that goes is one for all. */
+async function replaceLog({ config: { logDir }, keys }: OwnFiles): Promise<void> {
+  const places = keys.map(({ signState, owner }) => ({ path: signState, owner }));
+  await giveUpLog(places, async () => {
+    if (existsSync(logDir)) await moveAside(logDir);
+  });
+  await writeLine('the replica begins with an empty log, and takes everything from its peers');
+}
+
+/** [REC-8] A file that is missing, damaged or somebody else's is at home nowhere, and one that a process holds is not touched. */
+async function settle({ signState, owner }: OwnKeyFiles): Promise<void> {
+  if ((await inspectSignState(signState, owner)) === undefined)
+    throw new GuardError('guard-missing', { path: signState });
+  await settleHere(signState);
+  await writeLine(`${signState}: at home here`);
+}
+
+/**
+ * [REC-1] [REC-10] Files in quarantine in the place of whatever was there, for all keys: whoever has lost one cannot say that the others are the newest. The epoch
+ * in a file that has signed nothing says nothing, and the one that the log names is written at the start.
+ */
+async function readmit(files: OwnFiles, isForced: boolean): Promise<void> {
+  const { config, keys } = files;
+  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
+  // None of them, unless all can be had: a file that a process holds is not touched.
+  const found = new Map<OwnKeyFiles, SignStateSummary | null>();
+  for (const key of keys) found.set(key, await soundMemoryAt(key));
+  // [REC-11]
+  const isLosing = [...found.values()].some((each) => each?.quarantined !== true);
+  const problem = isLosing && !isForced ? await votesProblem(files) : null;
+  if (problem !== null) throw problem;
+  for (const [{ signState, owner }, before] of found) {
+    // A quarantine that was copied is one all the same, and at home wherever it is found.
+    if (before?.quarantined === true) {
+      await rm(homeFileOf(signState), { force: true });
+      continue;
+    }
+    // [REC-12] Of a copy nobody knows whether it was the newest.
+    const replaced = before !== null && (await isAtHome(signState)) ? before.digest : null;
+    if (existsSync(signState)) await moveAside(signState, homeFileOf);
+    // A crash may have left the note of a file that is aside.
+    await rm(homeFileOf(signState), { force: true });
+    await createQuarantined(signState, owner, asEpoch(0), replaced);
+    await writeLine(`${signState}: made in quarantine`);
+  }
+}
+
+/** [REC-12] Each key has a memory of its own, and some of them may have been lost before. */
+async function undo({ keys }: OwnFiles): Promise<void> {
+  let isUndone = false;
+  for (const { signState, owner } of keys) {
+    if (!(await undoQuarantine({ path: signState, owner }, asideOf(signState)))) continue;
+    await writeLine(`${signState}: as it was before --readmit; it votes again from the next view on`);
+    isUndone = true;
+  }
+  if (isUndone) return;
+  throw new Complaint({
+    code: 'nothing-to-undo',
+    sentence: 'no quarantine lasts here whose earlier sign-state is at hand',
+    remedy:
+      'Once a quarantine has ended, the earlier sign-state is old for ever. While it lasts, the file that `--readmit` moved aside must lie beside it, as it was.',
+  });
+}
+
+/** Null: there is none, or it is damaged. A file that a process holds is not touched. @throws GuardError guard-locked, guard-lock-unavailable, guard-wrong-owner */
+async function soundMemoryAt({ signState, owner }: OwnKeyFiles): Promise<SignStateSummary | null> {
+  try {
+    return (await inspectSignState(signState, owner)) ?? null;
+  } catch (error) {
+    if (error instanceof GuardError && error.code === 'guard-damaged') return null;
+    throw error;
+  }
+}
+
+async function isAtHome(path: string): Promise<boolean> {
+  try {
+    await assertAtHome(path);
+    return true;
+  } catch (error) {
+    if (error instanceof GuardError && error.code === 'guard-copied') return false;
+    throw error;
+  }
+}
+
+const ASIDE = '.aside-';
+
+/** `noteOf`: names the note that belongs to a file. It goes second: a file aside without its note is never put back (REC-12). */
+async function moveAside(path: string, noteOf?: (path: string) => string): Promise<void> {
+  const stamp = new Date().toISOString().replace(/[-:.]/g, '');
+  let aside = `${path}${ASIDE}${stamp}`;
+  for (let again = 2; existsSync(aside); again++) aside = `${path}${ASIDE}${stamp}-${again}`;
+  await rename(path, aside);
+  if (noteOf !== undefined && existsSync(noteOf(path))) await rename(noteOf(path), noteOf(aside));
+  await syncDirectory(dirname(path));
+  await writeLine(`${path}: moved to ${basename(aside)}`);
+}
+
+function asideOf(path: string): string[] {
+  const directory = dirname(path);
+  if (!existsSync(directory)) return [];
+  const names = readdirSync(directory).filter((name) => name.startsWith(`${basename(path)}${ASIDE}`));
+  const files = names.map((name) => join(directory, name));
+  return files.filter((file) => !files.some((other) => homeFileOf(other) === file));
+}

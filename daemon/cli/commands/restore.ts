@@ -1,0 +1,196 @@
+// `synod restore`: puts a backup in its place. It takes only what can never vote twice: a directory of its own, with a sign-state in quarantine for each key.
+
+import {
+  chmodSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { isIP } from 'node:net';
+import { networkInterfaces } from 'node:os';
+import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path';
+import { Command } from 'commander';
+import { equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import { readPassphrase } from '../../../keys/passphrase.ts';
+import { inspectSignState } from '../../../keys/sign-state-file.ts';
+import type { NodeConfig } from '../../config.ts';
+import { loadEpochs } from '../epochs-file.ts';
+import { Complaint, EXIT } from '../errors.ts';
+import { inspectKeyFile, writeKeyFile } from '../key-files.ts';
+import { CONFIG_FILE, createSignState, refuseToOverwrite } from '../network-files.ts';
+import { writeLine } from '../output.ts';
+import { type OwnFiles, ownFilesOf } from '../own-keys.ts';
+import { needPassphrase } from '../passphrase.ts';
+import { votesProblem } from '../votes.ts';
+
+/** Where a sign-state was at home: a copy is at home where it starts first. */
+const HOME_SUFFIX = '.home';
+
+interface Options {
+  readonly to: string;
+  readonly passphraseFile?: string;
+  readonly newKey?: true;
+  readonly force?: true;
+}
+
+/** Beside the one that it takes the place of. */
+const NEW_KEY_FILE = 'new.key';
+
+export function restoreCommand(): Command {
+  return new Command('restore')
+    .description('put a backup in its place, and nothing that could vote twice')
+    .argument('<backup>', 'a directory that `synod backup` wrote')
+    .requiredOption('--to <dir>', 'where the replica is to be: a new or empty directory')
+    .option('--passphrase-file <file>', 'what `passphraseFile` is to be; default: as it was, if that file is here')
+    .option(
+      '--new-key',
+      'give the replica another key, which has signed nothing: for a network that has lost too many memories (`synod recover`), or for `synod member rotate`',
+    )
+    .option('--force', 'restore even if too few members would vote, or nobody can be asked')
+    .addHelpText(
+      'after',
+      `
+First end the old process for good, on whatever host it runs: a second one with this key is a second voter. Then restore, and start. The
+replica votes for nothing until what its key may have signed since the backup is past; the quarantine ends by itself, and \`synod why\` says
+what it waits for.
+
+The other members are asked first: while the replica has no vote, a quorum of them must have theirs. So restore one member, wait until its
+quarantine has ended, then restore the next one.
+
+Any other copy of a replica is refused, for its sign-state may be older than what the key has signed: leave data/sign-state out of it, put it
+in its place, and say \`synod repair CONFIG --readmit\`. The backup itself stays as it is. Where the members are trusted (every protocol but
+pbft) a backup is there to be read: whoever has lost its marks there votes no more under its key.
+
+Examples:
+  $ synod restore backup/node-3 --to net/node-3
+  $ synod start net/node-3/config.json`,
+    )
+    .action(restore);
+}
+
+/** [REC-7] [REC-11] */
+async function restore(backup: string, { to, passphraseFile: given, newKey, force }: Options): Promise<void> {
+  const from = resolve(backup);
+  const files = await ownFilesOf(join(from, CONFIG_FILE));
+  const { config, genesis, keys } = files;
+  for (const path of [config.genesis, config.key, config.nextKey ?? config.key, config.dataDir])
+    if (!isInside(from, path)) throw refused(`it names ${path}, which is not in it`);
+  for (const { signState, owner } of keys) {
+    const found = isInside(from, signState) ? await inspectSignState(signState, owner) : undefined;
+    if (found === undefined) throw refused(`${signState} is missing`);
+    if (!found.quarantined) throw refused(`${signState} is no backup's: it may be older than what the key has signed`);
+  }
+  refuseLinksIn(from);
+  if (given !== undefined) await readPassphrase({ from: 'file', path: given });
+  const named = given === undefined ? config.passphraseFile : resolve(given);
+  const passphraseFile = named !== null && existsSync(named) ? named : null;
+  const directory = resolve(to);
+  refuseToOverwrite(directory);
+  const problem = force === true || newKey === true ? null : await votesProblem(files);
+  if (problem !== null) throw problem;
+  const isSealed = newKey === true && inspectKeyFile(config.key).sealed;
+  const passphrase = isSealed
+    ? await needPassphrase({ file: passphraseFile ?? undefined, purpose: 'the new key', isNew: true })
+    : null;
+  const secret = newKey === true ? SecretKey.generate() : null;
+  // Beside its place, on the same file system, so that it appears there in one step.
+  const draft = join(dirname(directory), `.${basename(directory)}.${process.pid}.partial`);
+  try {
+    mkdirSync(draft, { recursive: true, mode: 0o700 });
+    const filter = (path: string) => !path.endsWith(HOME_SUFFIX);
+    cpSync(realpathSync(from), draft, { recursive: true, preserveTimestamps: true, filter });
+    makePrivate(draft);
+    const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
+    writeFileSync(join(draft, CONFIG_FILE), configOf(from, { ...config, key, passphraseFile }));
+    if (secret !== null) {
+      await writeKeyFile(join(draft, NEW_KEY_FILE), secret, passphrase);
+      await createSignState(join(draft, `${NEW_KEY_FILE}.sign-state`), secret, genesis);
+    }
+    renameSync(draft, directory);
+  } catch (error) {
+    rmSync(draft, { recursive: true, force: true });
+    throw error;
+  }
+  const file = join(to, CONFIG_FILE);
+  const remote = [config.listen, ...(config.http === null ? [] : [config.http])].find(({ host }) => !isHere(host));
+  if (remote !== undefined)
+    await writeLine(
+      `first: change ${remote.host} in ${file}, which this host has not, and see \`synod member address\``,
+    );
+  if (process.getuid?.() === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
+  if (secret !== null) {
+    await writeLine(`${to}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
+    return writeLine(
+      `next: \`synod recover draft\` or \`synod member rotate\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}`,
+    );
+  }
+  await writeLine(`${to}: ${config.member}, in quarantine`);
+  const needsPassphrase = passphraseFile === null && keys.some(({ path }) => inspectKeyFile(path).sealed);
+  const start = `${needsPassphrase ? 'SYNOD_PASSPHRASE=... ' : ''}synod start ${file}${isMember(files) ? '' : ' --observe'}`;
+  await writeLine(`next: ${start}, once no other process with this key runs, anywhere`);
+}
+
+/** A backup holds files and directories only. A link could lead to any file of this host. */
+function refuseLinksIn(directory: string): void {
+  for (const entry of readdirSync(directory, { withFileTypes: true })) {
+    const path = join(directory, entry.name);
+    if (entry.isDirectory()) refuseLinksIn(path);
+    else if (!entry.isFile()) throw refused(`${path} is a link, or another thing than a file`);
+  }
+}
+
+/** The fields as they stand in the backup. No path leads back into the backup, and none to a file that is not here. */
+function configOf(from: string, { file, genesis, key, nextKey, dataDir, passphraseFile }: NodeConfig): string {
+  const document: unknown = JSON.parse(readFileSync(file, 'utf8'));
+  const here = (path: string | null) => (path === null ? undefined : relative(from, path));
+  const own = { genesis: here(genesis), key: here(key), nextKey: here(nextKey), dataDir: here(dataDir) };
+  const isOwn = passphraseFile !== null && isInside(from, passphraseFile);
+  const passphrase = { passphraseFile: isOwn ? here(passphraseFile) : (passphraseFile ?? undefined) };
+  // An object: the config schema has taken it. What is undefined is left out.
+  return `${JSON.stringify({ ...(document as object), ...own, ...passphrase }, null, 2)}\n`;
+}
+
+/** A key that others may read is refused at the start, and a medium or an archive may have changed the modes. */
+function makePrivate(directory: string): void {
+  for (const name of ['.', ...readdirSync(directory, { recursive: true, encoding: 'utf8' })]) {
+    const path = join(directory, name);
+    chmodSync(path, statSync(path).isDirectory() ? 0o700 : 0o600);
+  }
+}
+
+/** In the last epoch that the backup knows. */
+function isMember({ config, genesis, keys }: OwnFiles): boolean {
+  const { last } = loadEpochs(genesis, existsSync(config.epochsFile) ? config.epochsFile : undefined);
+  const self = last.members.find(({ name }) => name === config.member);
+  return self !== undefined && keys.some(({ owner }) => equalBytes(owner.publicKey, self.publicKey));
+}
+
+/** False: an IP address that no interface of this host has. */
+function isHere(host: string): boolean {
+  if (isIP(host) === 0 || ['0.0.0.0', '::'].includes(host) || host.startsWith('127.')) return true;
+  return Object.values(networkInterfaces()).some((each) => each?.some(({ address }) => address === host));
+}
+
+/** Whether the path is there, and in the directory: also where it is a link. */
+function isInside(directory: string, path: string): boolean {
+  if (!existsSync(path)) return false;
+  const way = relative(realpathSync(directory), realpathSync(path));
+  return !isAbsolute(way) && way.split(sep)[0] !== '..';
+}
+
+const refused = (problem: string): Complaint =>
+  new Complaint({
+    code: 'not-a-backup',
+    sentence: `this is not what \`synod backup\` wrote: ${problem}`,
+    remedy:
+      'Restore what `synod backup` wrote; or leave data/sign-state out, put the rest in its place and say `synod repair CONFIG --readmit`.',
+    exit: EXIT.usage,
+  });

@@ -1,0 +1,30 @@
+// The blocks that a log has accepted and not decided, as a chain. A recovery may end its epoch at one of them (docs/adr/0013-recovery.md).
+
+import { equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import type { Block } from '../../protocol/chain/block.ts';
+import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
+import type { EpochEnd } from '../../protocol/verify/place.ts';
+import { decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
+import type { LogStore } from '../../storage/log-store.ts';
+
+/** The accepted blocks that lead from the decided head to this one, rising; null: one of them is not here. */
+export function blocksUpTo(
+  end: Pick<EpochEnd, 'height' | 'hash'>,
+  { log, recovered }: { readonly log: Pick<LogStore, 'head'>; readonly recovered: Pick<RecoveredLog, 'accepted'> },
+  genesis: Genesis,
+): Block[] | null {
+  const context = { sha256: native.sha256, parameters: storedParameters(genesis.parameters) };
+  const blocks: Block[] = [];
+  let wanted = { height: end.height as number, hash: end.hash };
+  while (wanted.height > log.head) {
+    const accepted = recovered.accepted.find(({ hash }) => equalBytes(hash, wanted.hash));
+    if (accepted === undefined) return null;
+    const block = decodeStoredBlock(accepted.bytes, context);
+    if (isRefusal(block)) return null;
+    blocks.unshift(block);
+    wanted = { height: wanted.height - 1, hash: block.header.parent };
+  }
+  return blocks;
+}

@@ -1,0 +1,179 @@
+// What a replica does that hears too few others: they may have gone on to epochs in which it knows nobody. It asks at every address that it knows,
+// whoever answers there, for the links of later epochs; they prove themselves.
+
+import { mkdir } from 'node:fs/promises';
+import { type Learnt, learnEpochs } from '../../client/epochs.ts';
+import { openWebSocket } from '../../client/socket.ts';
+import { native } from '../../crypto/native.ts';
+import { clientSigner } from '../../keys/client-key.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import type { Hash, Height } from '../../protocol/base/types.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import type { NodeConfig } from '../config.ts';
+import type { Logger } from '../replica/replica.ts';
+import { readEpochs, writeEpochs } from './epochs.ts';
+
+/** For each step of one conversation. */
+const answerMsMax = 3_000;
+const pauseMsMin = 1_000;
+const pauseMsMax = 15_000;
+/** Between two questions while enough others are connected: old members may be all of them. */
+const compareEveryMs = 30_000;
+/** So long may a replica take to leave an epoch whose end is known, if enough others are connected. */
+const leaveMsMax = 60_000;
+
+export interface ScoutParts {
+  /** The epoch that this replica is in. */
+  readonly own: EpochDocument;
+  /** What is learnt is added. */
+  readonly epochs: EpochChain;
+  /** From the config, and of the members of every epoch that is known. */
+  readonly addresses: () => readonly string[];
+  /** Fewer others are connected than it takes to have an honest one among them. */
+  readonly isLonely: () => boolean;
+  /** The last decided block; at height 0 that of the genesis document. */
+  readonly head: () => { readonly height: Height; readonly hash: Hash };
+  /** More epochs are known. */
+  readonly learnt: () => Promise<void>;
+  /** [EPO-19] The epoch has ended, by proof, and nobody brings this replica out of it. Called once. */
+  readonly behind: () => void;
+  /** [EPO-32] This replica has decided a block that is not in the history that ended the epoch. Called once. */
+  readonly forked: (height: Height) => void;
+  readonly logger: Logger;
+}
+
+export class EpochScout {
+  readonly #parts: ScoutParts;
+  #timer: NodeJS.Timeout | undefined;
+  #pauseMs = pauseMsMin;
+  #next = 0;
+  /** Where it stood when it was found to be behind for the first time; null: it is not, or has moved since. */
+  #stuckAt: number | null = null;
+  #closed = false;
+  #compareAt = 0;
+  /** When the end of the epoch was first known while enough others were connected. */
+  #overSince: number | null = null;
+
+  constructor(parts: ScoutParts) {
+    this.#parts = parts;
+    this.#schedule(Math.max(pauseMsMin, 2 * parts.own.parameters.viewTimeoutMs));
+  }
+
+  close(): void {
+    this.#closed = true;
+    clearTimeout(this.#timer);
+  }
+
+  #schedule(ms: number): void {
+    if (this.#closed) return;
+    this.#timer = setTimeout(() => void this.#look(), ms);
+    this.#timer.unref();
+  }
+
+  async #look(): Promise<void> {
+    const { isLonely, own, epochs, head, behind, forked, logger } = this.#parts;
+    const { height, hash } = head();
+    if (epochs.rulesOut({ epoch: own.epoch, height, hash })) return forked(height);
+    if (!isLonely()) {
+      this.#pauseMs = pauseMsMin;
+      this.#stuckAt = null;
+      return this.#compare();
+    }
+    this.#overSince = null;
+    if (epochs.last.epoch === own.epoch) await this.#ask();
+    if (this.#closed) return;
+    if (epochs.last.epoch > own.epoch) {
+      // Somebody may still be answering what it asked for.
+      if (this.#stuckAt === head().height) {
+        logger.warn(
+          { epoch: own.epoch, latest: epochs.last.epoch },
+          'this epoch has ended, and nobody in reach leads out of it',
+        );
+        return behind();
+      }
+      this.#stuckAt = head().height;
+      return this.#schedule(pauseMsMin);
+    }
+    this.#pauseMs = Math.min(2 * this.#pauseMs, pauseMsMax);
+    this.#schedule(this.#pauseMs * (0.5 + Math.random() / 2));
+  }
+
+  /** [EPO-32] Members of an epoch that has ended can keep a replica in it, and sign what they like there. */
+  async #compare(): Promise<void> {
+    const { own, epochs, behind, logger } = this.#parts;
+    const now = performance.now();
+    if (epochs.last.epoch > own.epoch) {
+      this.#overSince ??= now;
+      if (now - this.#overSince > leaveMsMax) {
+        logger.warn(
+          { epoch: own.epoch, latest: epochs.last.epoch },
+          'this epoch has ended, and its members do not lead out of it',
+        );
+        return behind();
+      }
+    } else if (now >= this.#compareAt) {
+      this.#compareAt = now + compareEveryMs;
+      await this.#ask();
+    }
+    this.#schedule(pauseMsMin);
+  }
+
+  /** One address each time. */
+  async #ask(): Promise<void> {
+    const { addresses, epochs, learnt, logger } = this.#parts;
+    const all = addresses();
+    const url = all[this.#next++ % Math.max(1, all.length)];
+    if (url === undefined) return;
+    const answer = await askAt(url, epochs);
+    if (answer.fork !== null) logger.error({ url, code: answer.code }, 'this node tells another end of an epoch');
+    sayUnknownRecovery(url, answer, logger);
+    if (answer.epochs === 0) return logger.debug({ url, code: answer.code }, 'asked for later epochs');
+    logger.info({ url, latest: epochs.last.epoch }, 'later epochs are known');
+    await learnt();
+  }
+}
+
+function askAt(url: string, epochs: EpochChain): Promise<Learnt> {
+  const { chainId } = epochs.last;
+  // Of nobody: what is asked for is public.
+  const signer = clientSigner(SecretKey.generate(), chainId);
+  return learnEpochs({
+    url,
+    chainId,
+    epochs,
+    crypto: native,
+    signer,
+    openSocket: openWebSocket,
+    timeoutMs: answerMsMax,
+  });
+}
+
+/** [REC-23] The others have gone on, and this one does not follow before its own operator says so. */
+function sayUnknownRecovery(url: string, { code }: Learnt, logger: Logger): void {
+  if (code === 'recovery-unknown')
+    logger.error(
+      { url, code },
+      'operators have recovered this network: `synod recover accept`, or this replica stays behind',
+    );
+}
+
+/** [EPO-32] Asks every address that is known here, before this replica believes its peers. What is learnt is in the file of epochs then. */
+export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logger: Logger): Promise<void> {
+  const epochs = (await readEpochs(config.epochsFile, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
+  const before = epochs.last.epoch;
+  const ask = async (url: string) => sayUnknownRecovery(url, await askAt(url, epochs), logger);
+  await Promise.all(knownAddresses(epochs, config.peers.values()).map(ask));
+  if (epochs.last.epoch === before) return;
+  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
+  await writeEpochs(config.epochsFile, epochs, genesis);
+}
+
+/** The operator's own word first, then every epoch's. */
+export function knownAddresses(epochs: EpochChain, peers: Iterable<string>): string[] {
+  const addresses = new Set(peers);
+  for (const { members } of epochs.documents)
+    for (const { address } of members) if (address !== undefined) addresses.add(address);
+  return [...addresses];
+}

@@ -1,0 +1,455 @@
+// A node that is no member, or that has fallen behind its epoch: it follows the blocks of those who are members, or of others that follow, checks them as any
+// client does, writes them to its own log, and serves them. Where a change of the epoch makes it a member, it starts as every member does, from that log.
+
+import { mkdir } from 'node:fs/promises';
+import { fetchCheckpoint } from '../../client/checkpoint.ts';
+import { learnEpochs } from '../../client/epochs.ts';
+import { type Client, ClientError, connect, type ReplicaAddress } from '../../client/index.ts';
+import { openWebSocket } from '../../client/socket.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import type { Epoch } from '../../protocol/base/types.ts';
+import type { Block } from '../../protocol/chain/block.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { LogRecord } from '../../protocol/chain/log-records.ts';
+import { Observer } from '../../protocol/engine/observer.ts';
+import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { bulkBytesMin } from '../../storage/bulk.ts';
+import { openStore } from '../../storage/open.ts';
+import { DiskWatch } from '../budget/disk.ts';
+import { socketLimits } from '../budget/sockets.ts';
+import { loadGenesis, type NodeConfig } from '../config.ts';
+import { Gateway } from '../gateway/gateway.ts';
+import { HttpDoor } from '../http/http-api.ts';
+import type { Logger } from '../replica/replica.ts';
+import { Metrics } from '../telemetry/metrics.ts';
+import { SpentBytes } from '../transport/minor-gc.ts';
+import { Transport } from '../transport/peers.ts';
+import { version } from '../version.ts';
+import { keepEpochs, writeEpochs } from './epochs.ts';
+import { forkedHistory, unknownHistory } from './history-error.ts';
+import { hasGuard, type OwnKey } from './node-keys.ts';
+import { monotonicNow, ObserverPort } from './observer-port.ts';
+import { openOwnLog } from './own-log.ts';
+
+/** Between two lines of the log that say how far it has come. */
+const progressMs = 2_000;
+/** Records that wait for a disk that does not keep up. */
+const HELD_RECORDS_MAX = 1_024;
+/** Payload bytes of the blocks among them. */
+const HELD_BYTES_MAX = 16 << 20;
+/** Of these, what is written at once while more comes than the disk takes one by one: each step of a write waits for its turn on a busy thread. */
+const BULK_BYTES = 4 * bulkBytesMin;
+const BULK_RECORDS = HELD_RECORDS_MAX / 2;
+/** Before it tries again where nobody can be reached, or nothing can be taken. */
+const pauseMs = 1_000;
+/** For each step of a conversation about epochs. */
+const learnMsMax = 3_000;
+/** Between two comparisons of the epochs while it follows: those who would contradict may not have been in reach before. */
+const compareEveryMs = 60_000;
+/** For each step of a conversation about a checkpoint. */
+const answerMsMax = 10_000;
+
+export interface ObserveOptions {
+  readonly config: NodeConfig;
+  readonly keys: readonly OwnKey[];
+  /** `member`: until a change of the epoch makes it one. `latest`: until it is in the last epoch that is known, whoever its members are; an epoch: the same, and in that one at least. */
+  readonly until: 'member' | 'latest' | Epoch;
+  readonly logger: Logger;
+  /** Ends it early. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * [EPO-17] [EPO-19] Resolves to true when it has come so far, and to false when it was ended before. [EPO-32] Also to false if it is to become a member again,
+ * and those in reach have nothing that leads on.
+ */
+export async function observe(options: ObserveOptions): Promise<boolean> {
+  const { config, keys, until, logger, signal } = options;
+  const loaded = loadGenesis(native, config.genesis);
+  if ('refused' in loaded) throw new Error(`${loaded.file}: ${loaded.field}: ${loaded.problem}`);
+  const { genesis, document: genesisDocument } = loaded;
+  const { sha256 } = native;
+  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
+  // Of the key that it will have, where one is to follow another.
+  const key = keys.at(-1)!; // there is one
+  if (until === 'member' && !(await hasGuard(config, key, genesis.chainId)))
+    logger.warn({ key: key.path }, 'this key has no sign-state: it can observe, but never be the key of a member');
+  const kv = await openStore(config.logDir);
+  const opened: (() => Promise<unknown>)[] = [() => kv.close()];
+  try {
+    const { log, recovered } = await openOwnLog(kv, { config, genesis, floor: null, logger });
+    opened.pop(); // the log closes its store
+    opened.push(() => log.close());
+    const observer = new Observer({ sha256, genesis }, recovered);
+    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: observer.document, logger });
+    const publicKeys = keys.map(({ secret }) => toHex(secret.publicKey));
+    const isMember = ({ members }: EpochDocument) =>
+      members.some((member) => member.name === config.member && publicKeys.includes(toHex(member.publicKey)));
+    const isThere = () =>
+      observer.document.epoch >= Math.max(epochs.last.epoch, typeof until === 'number' ? until : 0) &&
+      (until !== 'member' || isMember(observer.document));
+    if (isThere()) return true;
+    const port = new ObserverPort({ observer, genesis, log, now: monotonicNow });
+    const { secret } = key;
+    opened.push(await openDoors({ config, genesis, genesisDocument, port, epochs, secret, logger }));
+    const following: Following = {
+      observer,
+      port,
+      write: (records) => {
+        log.retainAtLeast(observer.document.parameters.retainBlocksMin);
+        return log.write(records);
+      },
+      learnt: () => writeEpochs(config.epochsFile, epochs, genesis),
+      isThere,
+      givesUp: until !== 'member',
+      config,
+      genesis,
+      epochs,
+      signer: clientSigner(SecretKey.generate(), genesis.chainId),
+      logger,
+      signal,
+    };
+    while (!signal.aborted && !isThere()) {
+      const { height } = observer;
+      const isIdle = await follow(following);
+      if (isIdle && observer.height === height) return false;
+    }
+    return !signal.aborted;
+  } finally {
+    for (const close of opened.reverse()) await close();
+  }
+}
+
+interface Doors {
+  readonly config: NodeConfig;
+  readonly genesis: Genesis;
+  readonly genesisDocument: Uint8Array;
+  readonly port: ObserverPort;
+  readonly epochs: EpochChain;
+  readonly secret: SecretKey;
+  readonly logger: Logger;
+}
+
+/** [EPO-21] Both doors of a member, for those who read. Returns what closes them. */
+async function openDoors(doors: Doors): Promise<() => Promise<void>> {
+  const { config, genesis, genesisDocument, port, epochs, secret, logger } = doors;
+  const { chainId } = genesis;
+  const metrics = new Metrics();
+  metrics.watch(port);
+  const disk = await DiskWatch.open({ config, log: port.log, recorder: null, meter: metrics, logger });
+  port.subscribe({ decided: (blocks) => disk.decided(blocks) });
+  // It signs no vote, so nothing guards this key here (GRD-11 holds all the same).
+  const { signStatement } = clientSigner(secret, chainId);
+  const limits = socketLimits(config, port.genesis.members.length, logger);
+  const gateway = new Gateway({
+    replica: port,
+    meter: metrics,
+    publicKey: () => secret.publicKey,
+    signStatement,
+    epochs,
+    named: new Set(Object.values(config.clients)),
+    limits: limits.gateway,
+  });
+  const transport = await Transport.open({
+    self: null,
+    credentials: {
+      crypto: native,
+      chainId,
+      epoch: () => port.explain().epoch,
+      members: () => port.genesis.members,
+      key: secret.publicKey,
+      signStatement,
+    },
+    listen: config.listen,
+    peers: new Map(),
+    events: { frame: () => {}, connected: () => {}, disconnected: () => {} },
+    onClient: (socket) => gateway.accept(socket),
+    budget: gateway.budget,
+    options: limits.transport,
+    overloaded: () => false,
+    meter: metrics,
+    log: logger,
+  });
+  let http: HttpDoor | null = null;
+  const close = async () => {
+    gateway.drain();
+    http?.drain();
+    gateway.close();
+    await http?.close();
+    await transport.close();
+    await disk.close();
+    metrics.close();
+  };
+  try {
+    if (config.http !== null)
+      http = await HttpDoor.listen({
+        listen: config.http,
+        limits: limits.http,
+        replica: port,
+        gateway,
+        meter: metrics,
+        metrics,
+        genesisDocument,
+        epochs,
+        node: { version: version(), startedAt: Date.now(), observer: config.member },
+        signer: null,
+        onError: (error, route) => logger.error({ route, error: String(error) }, 'the HTTP door failed to answer'),
+      });
+  } catch (error) {
+    await close();
+    throw error;
+  }
+  const { height, epoch } = port.explain();
+  logger.info({ listen: `ws://${config.listen.host}:${transport.port}`, epoch, height }, 'observing');
+  return close;
+}
+
+interface Following {
+  readonly observer: Observer;
+  readonly port: ObserverPort;
+  readonly write: (records: readonly LogRecord[]) => Promise<unknown>;
+  /** More epochs are known. */
+  readonly learnt: () => Promise<void>;
+  /** Nothing more is wanted. */
+  readonly isThere: () => boolean;
+  /** [EPO-32] It is left if nothing comes. */
+  readonly givesUp: boolean;
+  readonly config: NodeConfig;
+  readonly genesis: Genesis;
+  readonly epochs: EpochChain;
+  readonly signer: ClientSigner;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+/** [EPO-25] Of the last epoch that is known; and whoever was a member before, as far as the operator says where. */
+export function addressesOf(
+  { peers, member: own }: Pick<NodeConfig, 'peers' | 'member'>,
+  epochs: EpochChain,
+): ReplicaAddress[] {
+  const { documents, last } = epochs;
+  const names = new Set(documents.flatMap(({ members }) => members.map(({ name }) => name)));
+  return [...names].flatMap((name) => {
+    const member = last.members.find((each) => each.name === name);
+    const url = addressOf(member?.address, givenByConfig(epochs, name, peers.get(name)));
+    return url === undefined || name === own ? [] : [{ name, url }];
+  });
+}
+
+/**
+ * To the members, and to sources beside them. Where no f+1 members can be reached at the operator's addresses: at those that the epoch names, and then to
+ * sources alone.
+ */
+async function reach({ config, genesis, epochs, logger }: Following): Promise<Client | null> {
+  const sources = [...config.sources].map(([name, url]) => ({ name, url }));
+  const given = addressesOf(config, epochs);
+  const named = addressesOf({ peers: new Map(), member: config.member }, epochs);
+  const choices = [given];
+  if (!named.every(({ url }) => given.some((each) => each.url === url))) choices.push(named);
+  if (sources.length > 0) choices.push([]);
+  for (const replicas of choices) {
+    if (replicas.length + sources.length === 0) continue;
+    try {
+      return await connect({ genesis, epochs, replicas, sources });
+    } catch (error) {
+      logger.warn({ error: String(error) }, 'too few members can be reached');
+    }
+  }
+  return null;
+}
+
+const warnOfFork = (logger: Logger, source: string): void =>
+  logger.error(
+    { source, code: 'epoch-fork' },
+    'two ends of one epoch are signed: more than f of its members are faulty',
+  );
+
+/**
+ * [EPO-30] Asks everybody for the epochs before anything is believed: keys of an epoch that has ended can sign any history of it. Throws if another end is told
+ * than the one known here, and nothing says which is right: nothing is kept here yet, or [EPO-31] of the nodes that the operator has named no fewer tell the other one.
+ */
+async function learnAll({ observer, learnt, config, genesis, epochs, signer, logger }: Following): Promise<void> {
+  const asked = new Set<string>();
+  const before = epochs.last.epoch;
+  const named = new Set([...config.peers.values(), ...config.sources.values()]);
+  let [same, other] = [0, 0];
+  for (;;) {
+    const known = [...addressesOf(config, epochs).map(({ url }) => url), ...config.sources.values()];
+    const urls = [...new Set(known)].filter((url) => !asked.has(url));
+    if (urls.length === 0) break;
+    const ask = async (url: string) => {
+      asked.add(url);
+      const talk = { url, chainId: genesis.chainId, epochs, crypto: native, signer, openSocket: openWebSocket };
+      const { code, fork } = await learnEpochs({ ...talk, timeoutMs: learnMsMax });
+      if (fork !== null) warnOfFork(logger, url);
+      if (named.has(url) && fork !== null) other += 1;
+      if (named.has(url) && code === null) same += 1;
+      return fork;
+    };
+    const forks = await Promise.all(urls.map(ask));
+    if (forks.some((fork) => fork !== null) && observer.height === 0 && before === 0)
+      throw unknownHistory(config.epochsFile);
+  }
+  if (other > 0 && other >= same) throw unknownHistory(config.epochsFile);
+  if (epochs.last.epoch > before) await learnt();
+}
+
+/**
+ * Through every epoch, as far as it goes: the client finds the members of the next one by itself. Returns true if it may be left because nobody can be
+ * reached, or nothing came for a minute.
+ */
+async function follow(following: Following): Promise<boolean> {
+  const { observer, port, write, learnt, isThere, givesUp, config, epochs, logger, signal } = following;
+  await learnAll(following);
+  const client = await reach(following);
+  if (client === null) {
+    await later(pauseMs, signal);
+    return givesUp;
+  }
+  client.on('suspected', ({ replica, code }) => {
+    if (code === 'epoch-fork') warnOfFork(logger, replica);
+  });
+  const end = () => void client.close();
+  signal.addEventListener('abort', end);
+  let doubt: unknown = null;
+  let reached = -1;
+  let isIdle = false;
+  const comparing = setInterval(() => {
+    isIdle = givesUp && observer.height === reached;
+    reached = observer.height;
+    if (isIdle) return end();
+    learnAll(following).catch((error: unknown) => {
+      doubt = error;
+      end();
+    });
+  }, compareEveryMs);
+  const held: LogRecord[] = [];
+  /** Of the blocks that are held or being written. */
+  let bytes = 0;
+  const spent = new SpentBytes();
+  let writing: Promise<unknown> | null = null;
+  const start = () => {
+    port.writes(true);
+    const taken = bytes;
+    writing = write(held.splice(0)).finally(() => {
+      bytes -= taken;
+      writing = null;
+      port.writes(false);
+      pump();
+    });
+  };
+  // What comes while a write is under way shares the next one. Far behind, where more comes at once, it waits for what is worth files of its own.
+  const pump = () => {
+    if (writing !== null || held.length === 0) return;
+    const isBehind = client.head().height > observer.height + observer.document.parameters.window;
+    if (!isBehind || bytes >= BULK_BYTES || held.length > BULK_RECORDS) start();
+  };
+  const flush = async () => {
+    for (;;) {
+      if (writing === null && held.length > 0) start();
+      if (writing === null) return;
+      await writing;
+    }
+  };
+  const isFull = () => held.length > HELD_RECORDS_MAX || bytes > HELD_BYTES_MAX;
+  let saidAt = performance.now();
+  /** It is where it was to come. */
+  let leaving: NodeJS.Timeout | null = null;
+  try {
+    port.saw(client.head().height);
+    const least = observer.document.parameters.retainBlocksMin;
+    const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
+    // Blocks that it would forget again at once.
+    if (client.head().height - observer.height > retain) await takeCheckpoint(following, client);
+    for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({
+      from: observer.height + 1,
+      after: observer.head,
+    })) {
+      if (bundles === null) throw new Error('a stream of whole blocks has bodies');
+      const block: Block = { header, headerBytes, hash, bundles };
+      const { epoch } = observer.document;
+      held.push(...observer.take(block, certificate, epochs.recoveredAt(epoch, { height: header.height, hash })));
+      bytes += header.payloadBytes;
+      // The frame lay in pieces before it was one.
+      spent.add(header.payloadBytes);
+      port.saw(client.head().height);
+      port.took({ block, certificate });
+      pump();
+      // What is written has its place in memory until it is: the stream waits, no longer than until there is room, so that the disk and the processor
+      // work at the same time.
+      while (writing !== null && isFull()) await writing;
+      if (performance.now() - saidAt > progressMs) {
+        saidAt = performance.now();
+        logger.info({ height: observer.height, known: client.head().height }, 'following');
+      }
+      if (observer.document.epoch === epoch) {
+        if (leaving !== null) break;
+        continue;
+      }
+      logger.info({ epoch: observer.document.epoch, height: observer.height }, 'the epoch has ended');
+      await flush();
+      await learnt();
+      // [EPO-24] The others begin the epoch before they meet anybody; if they cannot without this one, it comes all the same.
+      clearTimeout(leaving ?? undefined);
+      leaving = isThere() ? setTimeout(end, observer.document.parameters.viewTimeoutMs) : null;
+    }
+    await flush();
+  } catch (error) {
+    await flush();
+    if (doubt !== null) throw doubt;
+    if (signal.aborted || isThere() || isIdle) return isIdle;
+    if (!(error instanceof ClientError)) throw error;
+    if (error.code === 'history-fork') throw forkedHistory(observer.head.epoch ?? 0, observer.height);
+    logger.warn({ height: observer.height, code: error.code }, 'cannot follow from here');
+    if (error.code !== 'pruned' || !(await takeCheckpoint(following, client))) await later(pauseMs, signal);
+  } finally {
+    clearInterval(comparing);
+    clearTimeout(leaving ?? undefined);
+    signal.removeEventListener('abort', end);
+    await client.close();
+  }
+  return isIdle;
+}
+
+/** [EPO-20] From whoever has one above the head. False: nobody has. */
+async function takeCheckpoint(following: Following, client: Client): Promise<boolean> {
+  const { observer, port, write, learnt, genesis, epochs, signer, logger } = following;
+  for (const { name, url } of client.status()) {
+    const state = await fetchCheckpoint({
+      url,
+      above: observer.height,
+      chainId: genesis.chainId,
+      epochs,
+      crypto: native,
+      signer,
+      openSocket: openWebSocket,
+      timeoutMs: answerMsMax,
+    });
+    if ('refused' in state) {
+      logger.debug({ name, code: state.refused }, 'no checkpoint from this node');
+      continue;
+    }
+    // The links of the epochs before it are in no block that will be here.
+    await learnt();
+    const { height, epoch } = state.certificate;
+    await write(observer.install(state));
+    port.installed(height);
+    logger.info({ name, height, epoch }, 'a certified checkpoint was taken');
+    return true;
+  }
+  return false;
+}
+
+const later = (ms: number, signal: AbortSignal): Promise<void> =>
+  new Promise((resolve) => {
+    const timer = setTimeout(resolve, ms);
+    signal.addEventListener('abort', () => {
+      clearTimeout(timer);
+      resolve();
+    });
+  });

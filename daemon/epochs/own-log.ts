@@ -1,0 +1,74 @@
+// The log that a node starts from. If a recovery has ended its epoch (docs/adr/0013-recovery.md), this is where the log goes on in the next one: no core takes part in that.
+
+import { native } from '../../crypto/native.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { LogPosition, RecoveredLog } from '../../protocol/chain/log-records.ts';
+import { epochOf } from '../../protocol/engine/begin-epoch.ts';
+import { Observer } from '../../protocol/engine/observer.ts';
+import { decodeEpochLink } from '../../protocol/verify/epoch-chain.ts';
+import { isRefusal } from '../../protocol/wire/codec.ts';
+import type { KeyValueStore } from '../../storage/kv.ts';
+import { type LogStore, openLogStore } from '../../storage/log-store.ts';
+import type { NodeConfig } from '../config.ts';
+import type { Logger } from '../replica/replica.ts';
+import { blocksUpTo } from './accepted-chain.ts';
+import { readEpochs } from './epochs.ts';
+import { forkedHistory } from './history-error.ts';
+
+/** Decided blocks that the log keeps in memory for whoever is a little behind. */
+const RECENT_BYTES_MAX = 16 << 20;
+
+export interface OwnLogOptions {
+  readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks'>;
+  readonly genesis: Genesis;
+  /** Where the log must be at least; sequence 0, or null: anywhere. */
+  readonly floor: LogPosition | null;
+  readonly logger: Logger;
+}
+
+export interface OwnLog {
+  readonly log: LogStore;
+  readonly recovered: RecoveredLog;
+}
+
+/** @throws StorageError; HistoryError history-fork: a recovery has left out what is decided here */
+export async function openOwnLog(
+  kv: KeyValueStore,
+  { config, genesis, floor, logger }: OwnLogOptions,
+): Promise<OwnLog> {
+  const opened = await openLogStore(kv, {
+    sha256: native.sha256,
+    chainId: genesis.chainId,
+    floor: floor?.sequence === 0 ? null : floor,
+    retainBlocks: config.retainBlocks,
+    recentBytesMax: RECENT_BYTES_MAX,
+  });
+  return recoverEpoch(opened, { config, genesis, logger });
+}
+
+/**
+ * [REC-24] If a recovery that is accepted here has ended the epoch of this log, decides the blocks up to the end and writes the state of the next epoch. Whoever
+ * lacks one of the blocks goes on as it is, and takes them from the others (EPO-19). A crash on the way costs nothing, since the next start comes here again.
+ */
+async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLogOptions, 'floor'>): Promise<OwnLog> {
+  const { log, recovered } = own;
+  const { sha256 } = native;
+  const { epoch } = epochOf(sha256, genesis, recovered);
+  const epochs = await readEpochs(config.epochsFile, genesis, logger);
+  const end = epochs?.endOf(epoch);
+  if (epochs === null || end?.recovery === undefined) return own;
+  const observer = new Observer({ sha256, genesis }, recovered);
+  const { height, hash } = observer;
+  if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);
+  const blocks = blocksUpTo(end, own, genesis);
+  const link = decodeEpochLink(epochs.links[epoch]!); // it has led to the end
+  if (blocks === null || isRefusal(link)) return own;
+  for (const block of blocks) {
+    const next = epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash });
+    await log.write(observer.take(block, next === null ? null : link.certificate, next));
+  }
+  const next = epochs.recoveredAt(epoch, { height, hash });
+  if (next !== null) await log.write(observer.recover(next));
+  logger.warn({ epoch: observer.document.epoch, height: end.height }, 'a recovery has ended the epoch of this log');
+  return { log, recovered: await log.recover() };
+}

@@ -1,0 +1,70 @@
+// Bundles that waited when an epoch ended, on their way into the pool of the next one (EPO-15). A change from crash-fault mode to PBFT has to check all
+// their signatures (CFT-W-2). For a full pool that takes a second, so it is done in turns, and the next epoch's replica works in between.
+
+import { LOOP_LIMITS } from '../../loop/limits.ts';
+import type { Protocol } from '../../protocol/base/modes.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import { type Passage as Epochs, goesOn } from '../../protocol/engine/begin-epoch.ts';
+import type { ReplicaEvents } from '../ports.ts';
+
+type Refuse = NonNullable<ReplicaEvents['admission']>;
+
+/** The next epoch and its replica. */
+export interface Destination extends Pick<Epochs, 'to' | 'crypto'> {
+  /** Returns false if it has no room. */
+  readonly submit: (bundle: SignedBundle) => boolean;
+}
+
+export class Passage {
+  /** Tells those who wait for a bundle that it is given up. */
+  readonly #refuse: Refuse;
+  /** `from`: the protocol under which it was taken in. */
+  #waiting: { readonly bundle: SignedBundle; readonly from: Protocol }[] = [];
+  #bytes = 0;
+  #turn: NodeJS.Immediate | null = null;
+
+  constructor(refuse: Refuse) {
+    this.#refuse = refuse;
+  }
+
+  /** The first turn is taken at once. What still waits from an earlier epoch goes to the new destination, too. */
+  begin(bundles: readonly SignedBundle[], from: Protocol, destination: Destination): void {
+    for (const bundle of bundles) this.#push(bundle, from);
+    if (this.#turn !== null) clearImmediate(this.#turn);
+    this.#take(destination);
+  }
+
+  /** Whether a client's new bundle has to wait behind these, because it may follow one of them in its session. */
+  get isOpen(): boolean {
+    return this.#waiting.length > 0;
+  }
+
+  /** Puts a client's new bundle behind the others; returns false if there is no room. `from`: the protocol of this epoch. */
+  follow(bundle: SignedBundle, from: Protocol): boolean {
+    if (this.#waiting.length >= LOOP_LIMITS.bundlesMax || this.#bytes >= LOOP_LIMITS.bundleBytesMax) return false;
+    this.#push(bundle, from);
+    return true;
+  }
+
+  #push(bundle: SignedBundle, from: Protocol): void {
+    this.#waiting.push({ bundle, from });
+    this.#bytes += bundle.payload.length;
+  }
+
+  #take(destination: Destination): void {
+    const began = performance.now();
+    let [taken, submitted] = [0, 0];
+    for (const { bundle, from } of this.#waiting) {
+      if (taken > 0 && performance.now() - began > LOOP_LIMITS.turnMsMax) break;
+      if (!goesOn(bundle, { from, ...destination })) this.#refuse(bundle.digest, 'bundle-invalid');
+      else if (destination.submit(bundle)) submitted += 1;
+      // The replica makes room in its own turn. If it has made none, it is ending.
+      else if (submitted > 0) break;
+      else this.#refuse(bundle.digest, 'pool-full');
+      taken += 1;
+      this.#bytes -= bundle.payload.length;
+    }
+    this.#waiting.splice(0, taken);
+    this.#turn = this.isOpen ? setImmediate(() => this.#take(destination)) : null;
+  }
+}

@@ -1,0 +1,51 @@
+// What peers send, as bytes: decoded, opened under their keys, and checked, for the inbox of the loop (loop/inbox.ts).
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { type Arrived, type InboxParts, type Opener, PeerInbox } from '../../loop/inbox.ts';
+import type { ReplicaId } from '../../protocol/base/types.ts';
+import { epochOfFrame, openFrame, type VerifyContext, verifyMessage } from '../../protocol/verify/verify.ts';
+import { decodeFrame, isRefusal, kindInFrame } from '../../protocol/wire/codec.ts';
+import type { Meter } from '../ports.ts';
+
+export type FrameInbox = PeerInbox<Bytes>;
+export type ArrivedFrame = Arrived<Bytes>;
+
+export interface FrameInboxParts extends Pick<InboxParts<Bytes>, 'core' | 'refused' | 'requested'> {
+  readonly verify: VerifyContext;
+  readonly meter: Meter;
+}
+
+export function frameInbox({ core, verify, meter, refused, requested }: FrameInboxParts): FrameInbox {
+  const opener: Opener<Bytes> = {
+    epoch: verify.epoch,
+    sizeOf: (frame) => frame.length,
+    kindOf: kindInFrame,
+    open: ({ from, frame: bytes, key }) => {
+      const context = key === undefined ? verify : underKey(verify, from, key);
+      const frame = decodeFrame(bytes);
+      if (isRefusal(frame)) return { refused: frame.refused, kind: 'frame' };
+      const signed = openFrame(frame, context);
+      if (!isRefusal(signed)) return signed;
+      const epoch = epochOfFrame(frame, context);
+      if (epoch === undefined || epoch === verify.epoch) return { refused: signed.refused, kind: frame.kind };
+      return { ofEpoch: epoch };
+    },
+    check: (signed, { from, key }) => {
+      const { kind } = signed.message;
+      const started = performance.now();
+      const checked = verifyMessage(signed, verify, key);
+      meter.observe('synod_verify_ms', performance.now() - started, { kind });
+      if (!isRefusal(checked)) return checked;
+      refused(from, checked.refused, kind);
+      return null;
+    },
+  };
+  const dropped = () => meter.count('synod_queue_dropped_total', { queue: 'frames' });
+  return new PeerInbox({ core, opener, now: () => performance.now(), refused, requested, dropped });
+}
+
+/** As if the peer had this key already: to open what it says. What that holds is checked as everybody's. */
+const underKey = (verify: VerifyContext, from: ReplicaId, publicKey: Bytes): VerifyContext => ({
+  ...verify,
+  members: verify.members.map((member) => (member.id === from ? { ...member, publicKey } : member)),
+});

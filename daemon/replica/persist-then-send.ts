@@ -1,0 +1,204 @@
+// The mouth of the daemon: it drives the persister of the loop (loop/persister.ts) with the real log, guard, timers and sockets.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { GuardRefusal } from '../../keys/errors.ts';
+import type { Guard } from '../../keys/guard.ts';
+import { laneOf } from '../../loop/kinds.ts';
+import { LAZY_WRITE_MS_MAX } from '../../loop/pending.ts';
+import { type EncodedPledge, Persister, type StoredIn, sizeOf, type Voice } from '../../loop/persister.ts';
+import type { ReplicaId } from '../../protocol/base/types.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { Audience, Input, Ready } from '../../protocol/core.ts';
+import { encodeFrame, encodePayload, signedPart } from '../../protocol/wire/codec.ts';
+import type {
+  PrePrepare,
+  ReplicaMessage,
+  ReplicaPledge,
+  Signed,
+  Verified,
+} from '../../protocol/wire/replica-messages.ts';
+import { asVerified } from '../../protocol/wire/replica-messages.ts';
+import type { LogStore } from '../../storage/log-store.ts';
+import type { Meter, PeerTransport } from '../ports.ts';
+import type { Logger } from './replica.ts';
+
+export interface SpeakerParts {
+  readonly genesis: Genesis;
+  readonly self: ReplicaId;
+  readonly log: LogStore;
+  readonly guard: Guard;
+  readonly meter: Meter;
+  readonly logger: Logger;
+  /** This replica's pledges, durable and signed: inputs of the next turn. */
+  readonly back: (inputs: readonly Input<ReplicaMessage, ReplicaPledge>[]) => void;
+  /** A write failed: nothing is signed or sent from here on. */
+  readonly failed: (error: unknown) => void;
+}
+
+export class Speaker implements Voice {
+  readonly #parts: SpeakerParts;
+  readonly #publicKeys: readonly Bytes[];
+  #transport: PeerTransport | null = null;
+  readonly #persister: Persister;
+  #writing: Promise<void> | null = null;
+  #lazy: NodeJS.Timeout | null = null;
+  /** A write begins before the loop goes on. */
+  #persisting = false;
+  #stopped = false;
+
+  constructor(parts: SpeakerParts) {
+    this.#parts = parts;
+    const { genesis, log, guard, back } = parts;
+    this.#publicKeys = genesis.members.map((member) => member.publicKey);
+    const { viewTimeoutMs } = genesis.parameters;
+    this.#persister = new Persister({ viewTimeoutMs, now: () => performance.now(), log, guard, voice: this, back });
+  }
+
+  start(transport: PeerTransport): void {
+    this.#transport = transport;
+  }
+
+  /** What waits to be written. */
+  get waiting(): Persister['waiting'] {
+    return this.#persister.waiting;
+  }
+
+  /** How long the write under way has taken; 0: none is. */
+  get writingMs(): number {
+    return this.#persister.writingMs;
+  }
+
+  /** [STALL-1] Whole milliseconds that writes have held this replica up, since the last call. */
+  takeStallMs(): number {
+    return this.#persister.takeStallMs();
+  }
+
+  speak(ready: Ready<ReplicaMessage, ReplicaPledge>): void {
+    this.#persister.take(ready);
+    this.#persistSoon();
+  }
+
+  /** Writes what waits, however little it is; resolves when nothing is left. */
+  async flush(): Promise<void> {
+    while (!this.#stopped && (this.#writing !== null || !this.#persister.isEmpty)) {
+      if (this.#writing === null) this.#persist();
+      await this.#writing;
+    }
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    if (this.#lazy !== null) clearTimeout(this.#lazy);
+  }
+
+  // ---- persist, then send -----------------------------------------------------------------------------------------
+
+  #persistSoon(): void {
+    if (this.#writing !== null || this.#stopped) return;
+    const { due } = this.#persister;
+    if (due === 'now') {
+      // After the sockets have been flushed (transport/flusher.ts): the others check a proposal while its primary writes it down.
+      if (!this.#persisting) process.nextTick(() => this.#persist());
+      this.#persisting = true;
+    }
+    if (due === 'soon') this.#lazy ??= setTimeout(() => this.#persist(), LAZY_WRITE_MS_MAX);
+  }
+
+  #persist(): void {
+    if (this.#lazy !== null) clearTimeout(this.#lazy);
+    this.#lazy = null;
+    this.#persisting = false;
+    if (this.#writing !== null || this.#stopped || this.#persister.isEmpty) return;
+    this.#writing = this.#write()
+      .catch((error: unknown) => this.#parts.failed(error))
+      .finally(() => {
+        this.#writing = null;
+        this.#persistSoon();
+      });
+  }
+
+  async #write(): Promise<void> {
+    const { log, guard, meter } = this.#parts;
+    const write = this.#persister.begin();
+    const writes: Promise<void>[] = [];
+    if (write.records.length > 0) {
+      meter.observe('synod_log_write_bytes', sizeOf(write.records));
+      writes.push(this.#stores('log', this.#timed('synod_log_write_ms', log.write(write.records))));
+    }
+    if (write.guard) writes.push(this.#stores('guard', this.#timed('synod_guard_write_ms', guard.settle())));
+    await Promise.all(writes);
+  }
+
+  async #stores(file: StoredIn, work: Promise<void>): Promise<void> {
+    await work;
+    if (!this.#stopped) this.#persister.stored(file);
+  }
+
+  async #timed(name: string, work: Promise<unknown>): Promise<void> {
+    const started = performance.now();
+    await work;
+    this.#parts.meter.observe(name, performance.now() - started);
+  }
+
+  /** Null: the guard does not hold exactly this promise. */
+  sign({ pledge, payload }: EncodedPledge): Verified<ReplicaPledge> | null {
+    try {
+      const signature = this.#parts.guard.sign(pledge, payload);
+      return asVerified({ sender: this.#parts.self, message: pledge, payload, signature }); // signed here
+    } catch (error) {
+      if (!(error instanceof GuardRefusal)) throw error;
+      this.refused(pledge.kind, error);
+      return null;
+    }
+  }
+
+  refused(kind: string, { code }: GuardRefusal): void {
+    this.#parts.meter.count('synod_guard_refusals_total', { code });
+    this.#parts.logger.warn({ code, kind }, 'the guard refused to sign');
+  }
+
+  // ---- sending ----------------------------------------------------------------------------------------------------
+
+  /** Signs and sends what binds nobody, at once. A proposal's signature is this replica's prepare, which the guard allows it to give ahead of its mark. */
+  state(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void {
+    const { guard, self } = this.#parts;
+    const payload = encodePayload(message);
+    let signature: Bytes;
+    if (message.kind === 'pre-prepare') {
+      const proposed = this.#signProposal(message);
+      if (proposed === null) return;
+      signature = proposed;
+    } else {
+      signature = guard.signStatement(message.kind, signedPart(message, payload));
+    }
+    this.#sendFrame(to, { kind: message.kind, payload, sender: this.#publicKeys[self]!, signature });
+  }
+
+  /**
+   * Null where it would contradict what was signed before, and in a view that is burned for that (GRD-17): the prepare beside it is refused
+   * as well, and the core hears of that. Any other refusal is a bug.
+   */
+  #signProposal({ view, block }: PrePrepare): Bytes | null {
+    const { epoch, height } = block.header;
+    try {
+      return this.#parts.guard.signProposal({ epoch, view, height, hash: block.hash });
+    } catch (error) {
+      const isContradiction =
+        error instanceof GuardRefusal && (error.code === 'guard-conflict' || error.code === 'guard-view-burned');
+      if (!isContradiction) throw error;
+      this.refused('pre-prepare', error);
+      return null;
+    }
+  }
+
+  send(to: Audience, { message, payload, sender, signature }: Signed<ReplicaMessage>): void {
+    this.#sendFrame(to, { kind: message.kind, payload, sender: this.#publicKeys[sender]!, signature });
+  }
+
+  #sendFrame(to: Audience, frame: Parameters<typeof encodeFrame>[0] & { readonly kind: ReplicaMessage['kind'] }): void {
+    const bytes = encodeFrame(frame);
+    const lane = laneOf(frame.kind);
+    if (to === 'all') this.#transport?.broadcast(bytes, lane);
+    else for (const one of typeof to === 'number' ? [to] : to) this.#transport?.send(one, bytes, lane);
+  }
+}

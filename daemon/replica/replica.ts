@@ -1,0 +1,433 @@
+// What drives the loop around a core (loop/loop.ts) in production, with real sockets, timers and files, and the only caller of a core there: turns are
+// taken when something has come or the core wants one, and what it decides goes out to the doors. One transaction's way is told in docs/architecture.md.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import type { Guard } from '../../keys/guard.ts';
+import { proposedIn, type Request } from '../../loop/kinds.ts';
+import { LOOP_LIMITS } from '../../loop/limits.ts';
+import { type Left, Loop } from '../../loop/loop.ts';
+import { Server } from '../../loop/server.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
+import { asMillis } from '../../protocol/base/types.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import type {
+  Admission,
+  BundleExplanation,
+  Core,
+  Decided,
+  EpochEnd,
+  Explanation,
+  HeightExplanation,
+  Input,
+  Ready,
+  Stall,
+} from '../../protocol/core.ts';
+import type { Witness } from '../../protocol/engine/crash-proof.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import type { VerifyContext } from '../../protocol/verify/verify.ts';
+import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
+import type { LogStore } from '../../storage/log-store.ts';
+import type { EvidenceBook } from '../evidence/evidence.ts';
+import type { Meter, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
+import type { StepRecorder } from '../recorder/recorder.ts';
+import type { Clock } from './clock.ts';
+import { type FrameInbox, frameInbox } from './frames.ts';
+import { LoopLag } from './loop-lag.ts';
+import { Speaker } from './persist-then-send.ts';
+import { PhaseMeter } from './phases.ts';
+import { ReadDesk, type ReadPoint } from './read-tracker.ts';
+
+export interface Logger {
+  debug(fields: object, message: string): void;
+  info(fields: object, message: string): void;
+  warn(fields: object, message: string): void;
+  error(fields: object, message: string): void;
+}
+
+export interface ReplicaParts {
+  readonly core: Core<ReplicaMessage, ReplicaPledge>;
+  readonly genesis: Genesis;
+  readonly self: ReplicaId;
+  readonly crypto: Crypto;
+  readonly verify: VerifyContext;
+  readonly log: LogStore;
+  readonly guard: Guard;
+  readonly clock: Clock;
+  readonly isDiskLow?: () => boolean;
+  readonly meter: Meter;
+  readonly logger: Logger;
+  readonly evidence: Pick<EvidenceBook, 'found' | 'entered'>;
+  /** Null: the operator wants none. */
+  readonly recorder: StepRecorder | null;
+  /** [CFT-PR-1] Given where the members are trusted: the proof of a block is this replica's word. */
+  readonly witness?: Witness | undefined;
+  /** The head that was recovered. */
+  readonly head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
+}
+
+export class Replica implements ReplicaPort, PeerEvents {
+  readonly #parts: ReplicaParts;
+  readonly #server: Server;
+  readonly #speaker: Speaker;
+  #transport: PeerTransport | null = null;
+
+  readonly #inbox: FrameInbox;
+  readonly #loop: Loop<Bytes>;
+  #turn: NodeJS.Immediate | null = null;
+  #alarm: NodeJS.Timeout | null = null;
+  #alarmAt: Millis = asMillis(0);
+  #stopped = false;
+  #draining = false;
+  /** It led as it was to end, and gives its place away. */
+  #handsOver = false;
+  #fatal: Error | null = null;
+  readonly #requests = new Map<ReplicaId, number>();
+  readonly #subscribers = new Set<ReplicaEvents>();
+  #head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
+  readonly #phases: PhaseMeter;
+  readonly #loopLag: LoopLag;
+  readonly #reads = new ReadDesk();
+
+  constructor(parts: ReplicaParts) {
+    this.#parts = parts;
+    this.#head = parts.head;
+    this.#speaker = new Speaker({
+      ...parts,
+      back: (inputs) => this.#loop.back(inputs),
+      failed: (error) => this.#die(error),
+    });
+    const { core, verify, meter, self, log, witness, clock } = parts;
+    this.#inbox = frameInbox({
+      core,
+      verify,
+      meter,
+      refused: (from, code, kind) => this.#refused(from, code, kind, 'frame'),
+      requested: (from, request) => this.#serve(from, request),
+    });
+    this.#loop = new Loop({
+      self,
+      inbox: this.#inbox,
+      log,
+      witness,
+      isDiskLow: parts.isDiskLow,
+      wallAheadMs: () => clock.wallAheadMs(),
+      stalls: (lateMs) => this.#stalls(lateMs),
+      step: (inputs, now) => this.#step(inputs, now),
+      deliver: (blocks) => this.#deliver(blocks),
+      speak: (ready) => this.#speaker.speak(ready),
+      wake: () => this.#wake(),
+    });
+    this.#phases = new PhaseMeter(meter);
+    this.#loopLag = new LoopLag(parts.genesis.parameters.heartbeatMs);
+    const { sha256 } = parts.crypto;
+    this.#server = new Server({
+      log: parts.log,
+      sha256,
+      wire: { sha256, parameters: storedParameters(parts.genesis.parameters) },
+    });
+  }
+
+  /** Begins to take turns. Frames and connections may come from now on. */
+  start(transport: PeerTransport): void {
+    this.#transport = transport;
+    this.#speaker.start(transport);
+    this.#wake();
+  }
+
+  // ---- what comes in ----------------------------------------------------------------------------------------------
+
+  frame(from: ReplicaId, bytes: Bytes, key?: Bytes): void {
+    if (!this.#stopped) this.#loop.frame({ from, frame: bytes, key });
+  }
+
+  connected(peer: ReplicaId): void {
+    this.#input({ type: 'connected', peer });
+  }
+
+  disconnected(peer: ReplicaId): void {
+    this.#input({ type: 'disconnected', peer });
+  }
+
+  submit(bundle: SignedBundle): boolean {
+    return !this.#draining && !this.#stopped && this.#loop.submit(bundle);
+  }
+
+  readPoint(): Promise<ReadPoint> {
+    return this.#reads.ask((id) => this.#input({ type: 'read', id }));
+  }
+
+  /** While true, the transport leaves bulk data in the kernel's buffers and so pushes back on the sender. */
+  overloaded(): boolean {
+    const { framesMax, frameBytesMax, unwrittenBytesMax } = LOOP_LIMITS;
+    return (
+      this.#inbox.size >= framesMax / 2 ||
+      this.#inbox.bytes >= frameBytesMax / 2 ||
+      this.#speaker.waiting.bytes >= unwrittenBytesMax
+    );
+  }
+
+  #input(input: Input<ReplicaMessage, ReplicaPledge>): void {
+    if (!this.#stopped) this.#loop.input(input);
+  }
+
+  // ---- a turn -----------------------------------------------------------------------------------------------------
+
+  /** After the sockets were read and before the loop sleeps: one turn over all that has arrived. */
+  #wake(): void {
+    if (this.#turn !== null || this.#stopped || this.#loop.hasEnded || this.#transport === null) return;
+    this.#turn = setImmediate(() => {
+      this.#turn = null;
+      this.#takeTurn();
+    });
+  }
+
+  #takeTurn(): void {
+    if (this.#stopped) return;
+    try {
+      const ready = this.#loop.turn(this.#parts.clock.now());
+      if (ready !== null) this.#tell(ready);
+      if (this.#inbox.size > 0) this.#wake();
+    } catch (error) {
+      this.#die(error);
+    }
+  }
+
+  #step(inputs: readonly Input<ReplicaMessage, ReplicaPledge>[], now: Millis): Ready<ReplicaMessage, ReplicaPledge> {
+    const { core, meter, recorder } = this.#parts;
+    for (const input of inputs) if (input.type === 'message') this.#sawProposed(input.signed.message);
+    recorder?.before(core, inputs, now);
+    const started = performance.now();
+    const ready = this.#stepped(inputs, now);
+    // What the core itself wants done: it is what a replay comes to again, without a key.
+    recorder?.after(ready);
+    meter.observe('synod_step_ms', performance.now() - started);
+    meter.observe('synod_step_inputs', inputs.length);
+    for (const { message } of ready.send) this.#sawProposed(message);
+    return ready;
+  }
+
+  #sawProposed(message: ReplicaMessage): void {
+    const proposed = proposedIn(message);
+    if (proposed !== null) this.#phases.saw(proposed);
+  }
+
+  /** What proves that somebody else is guilty may be the very thing that stops this replica (REC-9, PBFT-C-3): it is kept all the same. */
+  #stepped(inputs: readonly Input<ReplicaMessage, ReplicaPledge>[], now: Millis): Ready<ReplicaMessage, ReplicaPledge> {
+    const { core, evidence, recorder } = this.#parts;
+    try {
+      return core.step(inputs, now);
+    } catch (error) {
+      recorder?.threw(error);
+      for (const piece of core.found) evidence.found(piece);
+      throw error;
+    }
+  }
+
+  /** [STALL-1] */
+  #stalls(lateMs: number): Stall[] {
+    const stalls: Stall[] = [
+      { type: 'stalled', what: 'loop', ms: this.#loopLag.take(lateMs, this.#inbox.oldestAt) },
+      { type: 'stalled', what: 'disk', ms: this.#speaker.takeStallMs() },
+    ];
+    const told = stalls.filter(({ ms }) => ms > 0);
+    for (const { what, ms } of told) this.#parts.meter.count('synod_stalled_seconds_total', { what }, ms / 1_000);
+    return told;
+  }
+
+  #refused(from: ReplicaId, code: string, kind: string, what: 'frame' | 'message'): void {
+    this.#parts.meter.count('synod_refusals_total', { code, kind });
+    this.#parts.logger.warn({ peer: this.#nameOf(from), code, kind }, `refused a ${what}`);
+    this.#transport?.punish(from, code, what === 'message');
+  }
+
+  /** To all who want to know. */
+  #tell(ready: Ready<ReplicaMessage, ReplicaPledge>): void {
+    for (const admission of ready.admissions) this.#admitted(admission);
+    this.#reads.answered(ready.reads);
+    // Every one of these codes says that an honest replica would not have sent it.
+    for (const { from, code, kind } of ready.refusals) this.#refused(from, code, kind, 'message');
+    for (const evidence of ready.evidence) this.#parts.evidence.found(evidence);
+    this.#parts.evidence.entered(ready.records);
+    for (const event of ready.events) {
+      this.#parts.meter.count('synod_events_total', { type: event.type });
+      if (event.type === 'handing-over') this.#handsOver = true;
+      if (event.type === 'prepared') this.#phases.prepared(event.height);
+      else this.#parts.logger.info({ ...event }, event.type);
+      for (const subscriber of this.#subscribers) subscriber.event?.(event);
+    }
+    if (ready.ended !== null) return this.#end(ready.ended);
+    this.#setAlarm();
+  }
+
+  /** Takes no further turn. Whoever runs this replica makes the next epoch ready meanwhile, and begins it when all of this one is on disk. */
+  #end(end: EpochEnd): void {
+    this.#reads.close();
+    this.#parts.logger.info({ epoch: end.next.epoch - 1, height: end.next.start.height }, 'the epoch has ended');
+    const written = this.#speaker.flush().then(() => !this.#stopped); // stopped: a write failed
+    for (const subscriber of this.#subscribers) subscriber.ended?.(end, written);
+  }
+
+  /** Every step names a new time, nearly always a later one: an alarm that is set for an earlier one is let ring, and then set again. */
+  #setAlarm(): void {
+    if (this.#alarm !== null) {
+      if (this.#alarmAt <= this.#loop.wakeAt) return;
+      clearTimeout(this.#alarm);
+    }
+    this.#alarmAt = this.#loop.wakeAt;
+    this.#alarm = setTimeout(
+      () => {
+        this.#alarm = null;
+        if (this.#parts.clock.now() >= this.#loop.wakeAt) this.#wake();
+        else this.#setAlarm();
+      },
+      Math.max(1, this.#loop.wakeAt - this.#parts.clock.now()),
+    );
+  }
+
+  // ---- requests of peers that are behind ---------------------------------------------------------------------------
+
+  #serve(from: ReplicaId, request: Request): void {
+    const open = this.#requests.get(from) ?? 0;
+    if (open >= LOOP_LIMITS.requestsPerPeerMax) return;
+    this.#requests.set(from, open + 1);
+    Promise.resolve(this.#server.answer(request))
+      .then((answer) => {
+        if (answer !== null && !this.#stopped) this.#speaker.state(from, answer);
+      })
+      .catch((error: unknown) => {
+        // Asked before the end, answered after it: the log is closed by then.
+        if (!this.#stopped) this.#die(error);
+      })
+      .finally(() => this.#requests.set(from, (this.#requests.get(from) ?? 1) - 1));
+  }
+
+  // ---- what goes out to the doors ---------------------------------------------------------------------------------
+
+  #deliver(blocks: readonly Decided[]): void {
+    const { meter } = this.#parts;
+    const last = blocks.at(-1)!; // never empty
+    const certificate =
+      blocks.findLast((decided) => decided.certificate !== null)?.certificate ?? this.#head.certificate;
+    this.#head = { height: last.block.header.height, hash: last.block.hash, certificate };
+    for (const { block } of blocks) {
+      meter.count('synod_blocks_decided_total');
+      meter.count('synod_transactions_decided_total', {}, block.header.transactionCount);
+      meter.count('synod_bundles_decided_total', {}, block.header.bundleCount);
+      meter.count('synod_payload_decided_bytes_total', {}, block.header.payloadBytes);
+      this.#phases.decided(block.header.height);
+    }
+    for (const subscriber of this.#subscribers) subscriber.decided?.(blocks);
+  }
+
+  #admitted({ digest, code }: Admission): void {
+    this.#parts.meter.count('synod_admissions_total', { code });
+    for (const subscriber of this.#subscribers) subscriber.admission?.(digest, code);
+  }
+
+  get genesis(): Genesis {
+    return this.#parts.genesis;
+  }
+  get document(): EpochDocument {
+    return this.#parts.verify.document;
+  }
+  get self(): ReplicaId {
+    return this.#parts.self;
+  }
+  get crypto(): Crypto {
+    return this.#parts.crypto;
+  }
+  get log(): LogStore {
+    return this.#parts.log;
+  }
+
+  explain(): Explanation {
+    return this.#parts.core.explain();
+  }
+
+  explainHeight(height: Height): HeightExplanation {
+    return this.#parts.core.explainHeight(height);
+  }
+
+  explainBundle(digest: Hash): BundleExplanation {
+    return this.#parts.core.explainBundle(digest);
+  }
+
+  writingMs(): number {
+    return this.#speaker.writingMs;
+  }
+
+  head(): { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null } {
+    return this.#head;
+  }
+
+  subscribe(events: ReplicaEvents): () => void {
+    this.#subscribers.add(events);
+    return () => this.#subscribers.delete(events);
+  }
+
+  queueDepths(): { frames: number; frameBytes: number; inputs: number; records: number } {
+    return {
+      frames: this.#inbox.size,
+      frameBytes: this.#inbox.bytes,
+      inputs: this.#loop.waiting,
+      records: this.#speaker.waiting.records,
+    };
+  }
+
+  // ---- the end ----------------------------------------------------------------------------------------------------
+
+  /** [CFT-H-1] [STALL-6] A leader hands over first, so that nobody waits until its silence is noticed. */
+  async drain(): Promise<void> {
+    this.#draining = true;
+    this.#input({ type: 'hand-over' });
+    const { viewTimeoutMs } = this.genesis.parameters;
+    const since = performance.now();
+    const isBusy = (): boolean => {
+      const { inFlight, phase, primary } = this.explain();
+      const timeouts = (performance.now() - since) / viewTimeoutMs;
+      const isLed = phase !== 'view-change' && primary !== this.self;
+      return (inFlight > 0 && timeouts < 2) || (this.#handsOver && !isLed && timeouts < 1);
+    };
+    do await later(10);
+    while (!this.#stopped && isBusy());
+    await this.#speaker.flush();
+    this.stop();
+  }
+
+  /** [EPO-12] After the end of the epoch: stops, and gives away what has come since. */
+  leave(): Left<Bytes> {
+    this.stop();
+    return this.#loop.leave();
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    if (this.#turn !== null) clearImmediate(this.#turn);
+    if (this.#alarm !== null) clearTimeout(this.#alarm);
+    this.#reads.close();
+    this.#speaker.stop();
+  }
+
+  get fatal(): Error | null {
+    return this.#fatal;
+  }
+
+  /** A write failed, or an invariant broke: nothing is sent any more, and the process must end. */
+  #die(cause: unknown): void {
+    if (this.#fatal !== null) return;
+    const error = cause instanceof Error ? cause : new Error(String(cause));
+    this.#fatal = error;
+    this.stop();
+    this.#parts.logger.error({ error: error.message, name: error.name, stack: error.stack }, 'this replica must stop');
+    for (const subscriber of this.#subscribers) subscriber.fatal?.(error);
+  }
+
+  #nameOf(replica: ReplicaId): string {
+    return this.#parts.genesis.members[replica]?.name ?? String(replica);
+  }
+}
+
+const later = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));

@@ -1,0 +1,38 @@
+// Structured logs: one JSON object a line on standard output, or the same for human eyes. Writing never blocks the replica: a
+// reader that stands still costs log lines, not votes.
+
+import pino, { type Logger } from 'pino';
+import { prettyFactory } from 'pino-pretty';
+import type { LogFormat, LogLevel } from '../config.ts';
+import { LogOutput } from './log-output.ts';
+
+export type { Logger } from 'pino';
+
+export interface LogOptions {
+  readonly level: LogLevel;
+  readonly format: LogFormat;
+  /** Stands in every line. */
+  readonly member: string;
+}
+
+export interface Logs {
+  readonly logger: Logger;
+  /** Writes what is left, synchronously and not for long: the last thing before the process ends. */
+  flush(): void;
+}
+
+export function createLogs({ level, format, member }: LogOptions): Logs {
+  const output = new LogOutput(1);
+  const options = {
+    level,
+    base: { member },
+    timestamp: pino.stdTimeFunctions.isoTime,
+    formatters: { level: (label: string) => ({ level: label }) },
+    // Belt and braces: no caller logs a secret (blueprint, section 8).
+    redact: { paths: ['passphrase', 'secret', 'privateKey', '*.passphrase', '*.secret', '*.privateKey'] },
+  };
+  const colorize = process.stdout.isTTY === true && !process.env.NO_COLOR;
+  const inWords = prettyFactory({ colorize, ignore: 'pid,hostname', translateTime: 'HH:MM:ss.l' });
+  const write = (line: string) => output.write(format === 'json' ? line : inWords(line));
+  return { logger: pino(options, { write }), flush: () => output.flush() };
+}

@@ -1,0 +1,37 @@
+// [PBFT-B-2] How far replicas go ahead of what is decided: the only place that says so. The genesis document, the cores, the vote guard, the wire
+// format and the simulator take their numbers from here.
+
+import type { Parameters } from '../chain/genesis.ts';
+import { asHeight, type Height } from './types.ts';
+
+/** The widest window that a genesis document permits. */
+export const WINDOW_MAX = 64;
+
+/**
+ * Blocks that a backup accepts above its decided one: as many as any primary proposes. So one commit certificate decides no more blocks than the
+ * headers of a proof can link (LINKS_MAX).
+ */
+export const ACCEPTED_MAX = WINDOW_MAX;
+
+/** Heights that the vote guard remembers: it hears of a decision only when that is on disk, so twice as many as are voted for at a time. */
+export const GUARDED_HEIGHTS_MAX = 2 * ACCEPTED_MAX;
+
+/** Windows above the decided block in which votes and proposals are looked at. A replica may be behind the others by a few. */
+const HORIZON_WINDOWS = 4;
+/** Heights that a replica knows votes or values for, at most. */
+export const HORIZON_MAX = HORIZON_WINDOWS * WINDOW_MAX;
+
+/** [REC-3] The highest height that a replica looks at when this one is decided. No honest replica votes for anything above. */
+export const horizonAbove = (height: Height, { window }: Pick<Parameters, 'window'>): Height =>
+  asHeight(height + HORIZON_WINDOWS * window);
+
+/** [PBFT-PP-7] Checkpoint intervals above the last stable checkpoint in which a primary proposes; a backup may know of it a little later. */
+export const PROPOSED_INTERVALS = 4;
+export const ACCEPTED_INTERVALS = PROPOSED_INTERVALS + 1;
+
+/** Blocks that a replica holds above its decided one, at most: those that lead to the base of its view, and what it has accepted since. */
+export const undecidedMax = ({
+  checkpointInterval,
+  window,
+}: Pick<Parameters, 'checkpointInterval' | 'window'>): number =>
+  ACCEPTED_INTERVALS * checkpointInterval + HORIZON_WINDOWS * window;

@@ -1,0 +1,239 @@
+// Client sessions: what makes execution exactly-once and keeps a client's order. Deduplication is replicated state, not a cache
+// (blueprint, section 4): the same on every replica at the same height, part of every checkpoint's digest.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { compareBytes, concat, toHex } from '../../crypto/bytes.ts';
+import { assert } from '../base/assert.ts';
+import { LayoutReader, LayoutWriter } from '../base/layout.ts';
+import type { Height } from '../base/types.ts';
+import { asHeight } from '../base/types.ts';
+import type { Sha256 } from '../chain/block.ts';
+import type { Bundle } from '../chain/bundle.ts';
+import type { Parameters } from '../chain/genesis.ts';
+
+export interface Session {
+  readonly client: Bytes;
+  readonly session: number;
+  /** Sequence of the last bundle in a block; the next one has this plus one. */
+  readonly lastSequence: number;
+  /** The highest valid-until of its bundles so far; beyond it the session is forgotten (SES-3). */
+  readonly expires: Height;
+  /** The stored reply: where the last bundle stands. */
+  readonly height: Height;
+  readonly firstTransaction: number;
+  readonly transactionCount: number;
+}
+
+/** A session's name as a map key. */
+export type SessionKey = string;
+export const sessionKey = (bundle: Pick<Bundle, 'client' | 'session'>): SessionKey =>
+  `${toHex(bundle.client)}:${bundle.session}`;
+
+/** The table is cut into this many buckets, each a chunk of the state in a checkpoint. */
+export const SESSION_BUCKETS = 256;
+/** [SES-5] Live sessions per bucket: bounds the table, and a chunk to 288 KiB. */
+export const BUCKET_SESSIONS_MAX = 4096;
+/** Of one session in a chunk of the state. */
+export const SESSION_BYTES = 32 + 8 + 8 + 8 + 8 + 4 + 4;
+
+/** [SES-7] Sessions that one block may open. */
+export const BLOCK_OPENINGS_MAX = 64;
+/** So the first bundles that are in date can fill a quarter of the table at most: 4,096 blocks. */
+const FIRST_VALID_BLOCKS = (SESSION_BUCKETS * BUCKET_SESSIONS_MAX) / 4 / BLOCK_OPENINGS_MAX;
+/** So many bundles of a session earn it that time once more. */
+const EARNING_BUNDLES = 64;
+
+/** [SES-2] Returns how far above its block the valid-until height of a bundle may lie. Long validity is earned by use. */
+export const validBlocksMax = (
+  sequence: number,
+  { validUntilHorizon }: Pick<Parameters, 'validUntilHorizon'>,
+): number => Math.min(validUntilHorizon, FIRST_VALID_BLOCKS * Math.ceil(sequence / EARNING_BUNDLES));
+
+/** [SES-7] True if a block with these bundles may open no further session. */
+export const opensMost = (bundles: readonly Pick<Bundle, 'sequence'>[]): boolean =>
+  bundles.filter(({ sequence }) => sequence === 1).length >= BLOCK_OPENINGS_MAX;
+
+/** Returns the bucket that a new session tries first: hashed, so that a client's many sessions spread. */
+export function bucketOf(sha256: Sha256, bundle: Pick<Bundle, 'client' | 'session'>): number {
+  return sha256(concat(bundle.client, new LayoutWriter(8).u64(bundle.session).done()))[0]!;
+}
+
+/** A session, and the bucket that holds it until it is forgotten. */
+export interface Placed {
+  readonly bucket: number;
+  readonly session: Session;
+}
+
+/** A session's name in a chunk: key and number. Chunks are sorted by these bytes, on every replica alike. */
+const NAME_BYTES = 32 + 8;
+/** Sessions that expire within so many heights are looked at together. */
+const EXPIRY_SPAN = 64;
+const NO_BYTES = new Uint8Array(0);
+
+/** The sessions after the last decided block. A checkpoint encodes only those that have changed, and copies the bytes of their neighbours. */
+export class SessionTable {
+  readonly #all = new Map<SessionKey, Placed>();
+  readonly #buckets: Map<SessionKey, Session>[] = Array.from({ length: SESSION_BUCKETS }, () => new Map());
+  /** Each bucket as it was last encoded. */
+  readonly #chunks: Bytes[] = Array.from({ length: SESSION_BUCKETS }, () => NO_BYTES);
+  /** By bucket: the sessions that were set or forgotten since. */
+  readonly #dirty = new Map<number, Map<SessionKey, Session>>();
+  /** By the first height of a span: sessions that expire in that span or later. */
+  readonly #expiring = new Map<number, Set<SessionKey>>();
+
+  get size(): number {
+    return this.#all.size;
+  }
+
+  get(key: SessionKey): Placed | undefined {
+    return this.#all.get(key);
+  }
+
+  set(key: SessionKey, placed: Placed): void {
+    const old = this.#all.get(key);
+    if (old === undefined) this.#watch(key, placed.session);
+    else if (old.bucket !== placed.bucket) this.#remove(key, old);
+    this.#all.set(key, placed);
+    this.#buckets[placed.bucket]!.set(key, placed.session);
+    this.#changed(key, placed);
+  }
+
+  #remove(key: SessionKey, placed: Placed): void {
+    this.#buckets[placed.bucket]!.delete(key);
+    this.#all.delete(key);
+    this.#changed(key, placed);
+  }
+
+  #changed(key: SessionKey, { bucket, session }: Placed): void {
+    this.#dirty.set(bucket, (this.#dirty.get(bucket) ?? new Map()).set(key, session));
+  }
+
+  #watch(key: SessionKey, { expires }: Session): void {
+    const span = expires - (expires % EXPIRY_SPAN);
+    this.#expiring.set(span, (this.#expiring.get(span) ?? new Set<SessionKey>()).add(key));
+  }
+
+  /** Returns the size of each bucket, without the sessions that a checkpoint at `height` would forget. */
+  sizesAt(height: Height): number[] {
+    const sizes = this.#buckets.map((_, bucket) => this.sizeOf(bucket));
+    // After a restore, two spans may name one session.
+    const due = new Set([...this.#expiring].flatMap(([span, keys]) => (span < height ? [...keys] : [])));
+    for (const key of due) {
+      const placed = this.#all.get(key);
+      if (placed !== undefined && placed.session.expires < height) sizes[placed.bucket]! -= 1;
+    }
+    return sizes;
+  }
+
+  get isFull(): boolean {
+    return this.#buckets.every((_, bucket) => this.sizeOf(bucket) >= BUCKET_SESSIONS_MAX);
+  }
+
+  sizeOf(bucket: number): number {
+    return this.#buckets[bucket]!.size;
+  }
+
+  /** [SES-3] Forgets what has expired below `height`. Called at checkpoint heights only, so that all replicas do it alike. */
+  forget(height: Height): void {
+    const due = [...this.#expiring].filter(([span]) => span < height);
+    for (const [span] of due) this.#expiring.delete(span);
+    for (const key of due.flatMap(([, keys]) => [...keys])) {
+      const placed = this.#all.get(key);
+      if (placed === undefined) continue;
+      if (placed.session.expires >= height) {
+        this.#watch(key, placed.session);
+        continue;
+      }
+      this.#remove(key, placed);
+    }
+  }
+
+  /** The buckets that changed since the last call, encoded. */
+  takeChanged(): { bucket: number; bytes: Bytes }[] {
+    const changed = [...this.#dirty.keys()]
+      .sort((a, b) => a - b)
+      .map((bucket) => ({ bucket, bytes: this.#encode(bucket) }));
+    for (const { bucket, bytes } of changed) this.#chunks[bucket] = bytes;
+    this.#dirty.clear();
+    return changed;
+  }
+
+  /** Merges the changes of a bucket into its last encoding. */
+  #encode(bucket: number): Bytes {
+    const old = this.#chunks[bucket]!;
+    const changes = [...(this.#dirty.get(bucket) ?? [])].map(([key, session]) => ({ key, row: rowOf(session) }));
+    if (changes.length === 0) return old;
+    const parts: Bytes[] = [];
+    let from = 0;
+    for (const { key, row } of changes.sort((a, b) => compareBytes(a.row, b.row))) {
+      const { start, end } = findRow(old, row.subarray(0, NAME_BYTES));
+      parts.push(old.subarray(from, start), this.#buckets[bucket]!.has(key) ? row : NO_BYTES);
+      from = end;
+    }
+    return concat(...parts, old.subarray(from));
+  }
+
+  /** Fills a bucket from a chunk whose bytes a quorum has signed for, or that this replica wrote itself. */
+  restore(bucket: number, bytes: Bytes): void {
+    assert(bytes.length % SESSION_BYTES === 0, 'a certified session chunk is whole');
+    const into = this.#buckets[bucket]!;
+    // A chunk that was restored just before may hold a newer session of the same name.
+    for (const key of into.keys()) if (this.#all.get(key)?.bucket === bucket) this.#all.delete(key);
+    into.clear();
+    this.#dirty.delete(bucket);
+    // A copy: a view would keep all of its frame in memory.
+    this.#chunks[bucket] = bytes.length === 0 ? NO_BYTES : new Uint8Array(bytes);
+    const reader = new LayoutReader(bytes);
+    for (let at = 0; at < bytes.length; at += SESSION_BYTES) {
+      const session: Session = {
+        client: Uint8Array.from(reader.bytes(32)),
+        session: reader.u64(),
+        lastSequence: reader.u64(),
+        expires: asHeight(reader.u64()),
+        height: asHeight(reader.u64()),
+        firstTransaction: reader.u32(),
+        transactionCount: reader.u32(),
+      };
+      const key = sessionKey(session);
+      into.set(key, session);
+      this.#watch(key, session);
+      this.#all.set(key, { bucket, session });
+    }
+  }
+
+  /** Buckets as a checkpoint writes them: the order in which sessions came says nothing. */
+  dump() {
+    const buckets: [bucket: number, bytes: Bytes][] = [];
+    for (const [index, bucket] of this.#buckets.entries())
+      if (bucket.size > 0) buckets.push([index, this.#encode(index)]);
+    return { buckets, dirty: [...this.#dirty.keys()].sort((a, b) => a - b) };
+  }
+
+  load({ buckets, dirty }: ReturnType<SessionTable['dump']>): void {
+    for (const bucket of this.#buckets) bucket.clear();
+    this.#all.clear();
+    this.#chunks.fill(NO_BYTES);
+    for (const [index, bytes] of buckets) this.restore(index, bytes);
+    this.#dirty.clear();
+    for (const index of dirty) this.#dirty.set(index, new Map());
+  }
+}
+
+function rowOf(s: Session): Bytes {
+  const layout = new LayoutWriter(SESSION_BYTES).bytes(s.client, 32).u64(s.session);
+  return layout.u64(s.lastSequence).u64(s.expires).u64(s.height).u32(s.firstTransaction).u32(s.transactionCount).done();
+}
+
+/** Returns where the row of this name lies in a chunk. If there is none, the empty range where it would lie. */
+function findRow(chunk: Bytes, name: Bytes): { readonly start: number; readonly end: number } {
+  let [low, high] = [0, chunk.length / SESSION_BYTES];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    const start = middle * SESSION_BYTES;
+    const order = compareBytes(chunk.subarray(start, start + NAME_BYTES), name);
+    if (order === 0) return { start, end: start + SESSION_BYTES };
+    if (order < 0) low = middle + 1;
+    else high = middle;
+  }
+  return { start: low * SESSION_BYTES, end: low * SESSION_BYTES };
+}

@@ -1,0 +1,74 @@
+// A Ready in the making: what the rules of one step want done, in the order in which they said so.
+
+import type { Certificate } from '../base/certificate.ts';
+import type { Height, Millis, ReplicaId, View } from '../base/types.ts';
+import type { LogRecord } from '../chain/log-records.ts';
+import type {
+  Admission,
+  Audience,
+  CoreEvent,
+  Decided,
+  EpochEnd,
+  Evidence,
+  Outgoing,
+  Pledged,
+  ReadAnswer,
+  Ready,
+  Refusal,
+} from '../core.ts';
+import type { Verified } from '../wire/replica-messages.ts';
+
+export class Outbox<Message, Pledge> {
+  readonly records: LogRecord[] = [];
+  readonly pledges: Pledged<Pledge>[] = [];
+  readonly send: Outgoing<Exclude<Message, Pledge>>[] = [];
+  readonly resend: { to: Audience; signed: Verified<Message> }[] = [];
+  readonly deliver: Decided[] = [];
+  readonly admissions: Admission[] = [];
+  readonly reads: ReadAnswer[] = [];
+  readonly refusals: Refusal[] = [];
+  readonly evidence: Evidence<Message>[] = [];
+  readonly events: CoreEvent[] = [];
+  lock: Certificate | null = null;
+  lead: View | null = null;
+  ended: EpochEnd | null = null;
+  readmit: { readonly view: View; readonly height: Height; readonly prepared: Certificate } | null = null;
+  /** [REC-1] In quarantine the rules run as ever, and what they would pledge is not said. */
+  muted = false;
+
+  pledge(pledge: Pledge, { broadcast = true, to }: { broadcast?: boolean; to?: ReplicaId } = {}): void {
+    if (this.muted) return;
+    this.pledges.push(to === undefined ? { pledge, broadcast } : { pledge, broadcast, to });
+  }
+
+  say(to: Audience, message: Exclude<Message, Pledge>): void {
+    this.send.push({ to, message });
+  }
+
+  refuse(from: ReplicaId, kind: string, code: string): void {
+    this.refusals.push({ from, kind, code });
+  }
+
+  ready(wakeAt: Millis): Ready<Message, Pledge> {
+    // Field by field: a spread of an instance cost a fortieth of a simulated life (measured).
+    const { records, pledges, send, resend, deliver, admissions, reads, refusals, evidence, events } = this;
+    const { lock, lead, readmit, ended } = this;
+    return {
+      records,
+      pledges,
+      lock,
+      lead,
+      readmit,
+      send,
+      resend,
+      deliver,
+      admissions,
+      reads,
+      refusals,
+      evidence,
+      events,
+      ended,
+      wakeAt,
+    };
+  }
+}

@@ -1,0 +1,26 @@
+// Finds a transaction by its SHA-256 among bundles that no index covers. A stranger may ask for it, so the search is bounded.
+
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Hash } from '../base/types.ts';
+import type { Sha256 } from '../chain/block.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
+import { costOf } from './pool-limits.ts';
+
+/** Of the bundles that are hashed, by `costOf`: 2,700 hashes of small transactions, which take a few milliseconds. */
+export const SEARCHED_COST_MAX = 1 << 20;
+
+/** [WHY-1] The first bundle that holds the transaction, and the transaction's index in it. Undefined: none of those that were searched does. */
+export function findTransaction(
+  sha256: Sha256,
+  bundles: Iterable<SignedBundle>,
+  digest: Hash,
+): { readonly bundle: SignedBundle; readonly transaction: number } | undefined {
+  let cost = 0;
+  for (const bundle of bundles) {
+    cost += costOf(bundle);
+    if (cost > SEARCHED_COST_MAX) return undefined;
+    const transaction = bundle.transactions.findIndex((each: Bytes) => equalBytes(sha256(each), digest));
+    if (transaction >= 0) return { bundle, transaction };
+  }
+  return undefined;
+}

@@ -1,0 +1,287 @@
+// Evidence: what one key has signed and an honest replica never signs, in one piece that anybody with the genesis document checks offline
+// (docs/wire.md, "Evidence"). It is two statements, or one vote and the end of the epoch that its block stands on.
+
+import { type Bytes, compareBytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Crypto, Sha256 } from '../../crypto/provider.ts';
+import { assert } from '../base/assert.ts';
+import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
+import { asEpoch, type Epoch, type Hash, type Member } from '../base/types.ts';
+import { blockHash, decodeHeader, HEADER_BYTES } from '../chain/block.ts';
+import type { Genesis } from '../chain/genesis.ts';
+import { CONTROL_BYTES_MAX } from '../epoch/control.ts';
+import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
+import { own } from '../wire/bytes.ts';
+import { binBytes } from '../wire/cursor.ts';
+import { Fields, Problem } from '../wire/fields.ts';
+import { PAYLOAD_BYTES_MAX } from '../wire/frame.ts';
+import { kindNumbers, kindOf } from '../wire/kinds.ts';
+import { isRefusal, refuse, type WireRefusal } from '../wire/refusal.ts';
+import type { PbftPledge, ReplicaMessage, Signed } from '../wire/replica-messages.ts';
+import { decodeReplicaPayload, encodeReplicaPayload, LINKS_MAX } from '../wire/replica-payloads.ts';
+import { afterEndOf, type Conflict, conflictOf, type Link, splitOf } from './conflict.ts';
+import { type EpochChain, type EpochLink, epochAfter } from './epoch-chain.ts';
+import { refuseVerify, type VerifyRefusal, verifyMarks } from './verify-certificate.ts';
+import { signingBytes } from './verify-message.ts';
+
+/** What binds a replica. A proposal stands as the prepare that its signature is. */
+export type StatementKind = PbftPledge['kind'];
+
+/** As the replica signed it: the payload of a frame of this kind, and the frame's signature. */
+export interface Statement {
+  readonly kind: StatementKind;
+  readonly payload: Bytes;
+  /** 64 bytes. */
+  readonly signature: Bytes;
+}
+
+export interface EvidencePiece {
+  readonly chainId: Hash;
+  readonly epoch: Epoch;
+  /** The key that signed it: 32 bytes. */
+  readonly key: Bytes;
+  /** Two statements rise by the number of the kind, then by payload: one pair has one encoding. */
+  readonly first: Statement;
+  /** Or the control transaction of the block that ended the epoch, if `first` is a vote for a block above that one. */
+  readonly second: Statement | Bytes;
+  /**
+   * Rising. Of votes for two chains: the headers above the lower vote's height up to the higher vote's block. Of a vote after the end of its epoch: the
+   * headers from the block that ended it up to the vote's. Else none.
+   */
+  readonly links: readonly Bytes[];
+}
+
+/** A piece that holds: this member signed what is in it. */
+export interface ProvenEvidence {
+  readonly culprit: Member;
+  readonly conflict: Conflict;
+  readonly first: Signed<PbftPledge>;
+  /** Null if the first statement is enough. */
+  readonly second: Signed<PbftPledge> | null;
+}
+
+export interface EvidenceContext {
+  readonly genesis: Genesis;
+  readonly crypto: Crypto;
+  /** The epochs that are known beside the first. */
+  readonly epochs?: EpochChain | undefined;
+}
+
+const PIECE_FIELDS = 6;
+const STATEMENT_FIELDS = 3;
+/** The first certificate above the end of an epoch is at most LINKS_MAX + 1 blocks above it (WIRE-23). The end itself is one more. */
+export const EVIDENCE_HEADERS_MAX = LINKS_MAX + 2;
+/** Two new-views of the largest cluster are the largest piece there is. */
+export const EVIDENCE_BYTES_MAX =
+  2 * (PAYLOAD_BYTES_MAX + 5 + 66 + 3) + EVIDENCE_HEADERS_MAX * binBytes(HEADER_BYTES) + 195;
+
+const isStatementKind = (kind: string | undefined): kind is StatementKind =>
+  kind === 'prepare' || kind === 'commit' || kind === 'checkpoint' || kind === 'view-change' || kind === 'new-view';
+
+/** [EVD-1] The same pair gives the same bytes, whichever of the two came first. */
+export function encodeEvidence({ chainId, epoch, key, first, second, links }: EvidencePiece): Bytes {
+  assert(links.length <= EVIDENCE_HEADERS_MAX, 'no more headers than a piece holds');
+  const other = second instanceof Uint8Array ? second : fieldsOf(second);
+  const bytes = encodeMsgpack([chainId, epoch, key, fieldsOf(first), other, links]);
+  assert(bytes.length <= EVIDENCE_BYTES_MAX, 'two statements fit into a piece of evidence');
+  return bytes;
+}
+
+const fieldsOf = ({ kind, payload, signature }: Statement) => [kindNumbers[kind], payload, signature];
+
+/** [EVD-1] Well formed, nothing more: see verifyEvidence. */
+export function decodeEvidence(bytes: Bytes): EvidencePiece | WireRefusal {
+  const decoded = decodeMsgpack(bytes, {
+    bytesMax: EVIDENCE_BYTES_MAX,
+    depthMax: 2,
+    valuesMax: 13 + EVIDENCE_HEADERS_MAX,
+  });
+  if ('refused' in decoded) return refuse('payload-malformed', 'evidence', '', decoded.refused);
+  const problem = new Problem();
+  const fields = Fields.of(decoded.value, PIECE_FIELDS, '', problem);
+  const piece = {
+    chainId: fields.hash('chainId'),
+    epoch: fields.epoch('epoch'),
+    key: fields.owned('key', 32),
+    first: readStatement(fields, 'first'),
+    second: fields.isBytes() ? own(fields.bytes('second', 1, CONTROL_BYTES_MAX)) : readStatement(fields, 'second'),
+    links: fields.values('links', { max: EVIDENCE_HEADERS_MAX }, (item) => item.owned('links', HEADER_BYTES)),
+  };
+  return problem.found === undefined ? piece : refuse(problem.found.code, 'evidence', problem.found.field);
+}
+
+function readStatement(fields: Fields, name: string): Statement {
+  const item = fields.tuple(name, STATEMENT_FIELDS);
+  const kind = kindOf(item.uint('kind', 255));
+  if (!isStatementKind(kind)) item.problem.note('field-out-of-range', `${name}.kind`);
+  return {
+    kind: isStatementKind(kind) ? kind : 'prepare',
+    payload: own(item.bytes('payload', 1, PAYLOAD_BYTES_MAX)),
+    signature: item.owned('signature', 64),
+  };
+}
+
+/** What a core has reported, as a piece. Both are signed by the same member; that they conflict is for verifyEvidence to say. */
+export function evidenceOf(
+  { chainId, members }: Pick<Genesis, 'chainId' | 'members'>,
+  a: Signed<ReplicaMessage>,
+  b: Signed<ReplicaMessage>,
+  links: readonly Bytes[] = [],
+): EvidencePiece {
+  assert(a.sender === b.sender, 'evidence is against one key');
+  const member = members[a.sender];
+  assert(member !== undefined, 'evidence is against a member');
+  const [one, other] = [asPledge(a), asPledge(b)];
+  assert(one !== null && other !== null, 'evidence is of pledges and proposals');
+  const [first, second] = [statementOf(one), statementOf(other)].sort(compareStatements);
+  assert(first !== undefined && second !== undefined, 'two statements');
+  return { chainId, epoch: one.message.epoch, key: member.publicKey, first, second, links };
+}
+
+/** [EVD-6] A vote for a block above the one that ended its epoch, as a piece. `headers` lead from the end of the epoch up to the vote's block, rising. */
+export function evidenceAfterEnd(
+  { chainId, members }: Pick<Genesis, 'chainId' | 'members'>,
+  vote: Signed<PbftPledge>,
+  { control, headers }: Pick<EpochLink, 'control'> & { readonly headers: readonly Bytes[] },
+): EvidencePiece {
+  const member = members[vote.sender];
+  assert(member !== undefined, 'evidence is against a member');
+  const { epoch } = vote.message;
+  return { chainId, epoch, key: member.publicKey, first: statementOf(vote), second: control, links: headers };
+}
+
+/** [PBFT-PP-5] The pledge that a message is; null: it binds nobody. The signature of a proposal is its primary's prepare. */
+export function asPledge(signed: Signed<ReplicaMessage>): Signed<PbftPledge> | null {
+  const { sender, message, payload, signature } = signed;
+  if (message.kind === 'pre-prepare') {
+    const { epoch, view, block } = message;
+    const vote = { kind: 'prepare', epoch, view, height: block.header.height, hash: block.hash } as const;
+    return { sender, message: vote, payload: encodeReplicaPayload(vote), signature };
+  }
+  switch (message.kind) {
+    case 'prepare':
+    case 'commit':
+    case 'checkpoint':
+    case 'view-change':
+    case 'new-view':
+      return { sender, message, payload, signature };
+    default:
+      return null;
+  }
+}
+
+const statementOf = ({ message, payload, signature }: Signed<PbftPledge>): Statement => ({
+  kind: message.kind,
+  payload,
+  signature,
+});
+
+function compareStatements(a: Statement, b: Statement): number {
+  return kindNumbers[a.kind] - kindNumbers[b.kind] || compareBytes(a.payload, b.payload);
+}
+
+/** Up to the first that is no header: then they are too few. */
+function linksOf(sha256: Sha256, headers: readonly Bytes[]): Link[] {
+  const links: Link[] = [];
+  for (const bytes of headers) {
+    const header = decodeHeader(bytes);
+    if (header === undefined) break;
+    links.push({ height: header.height, hash: blockHash(sha256, bytes), parent: header.parent });
+  }
+  return links;
+}
+
+/**
+ * [EVD-2] Who is proved guilty of what by these bytes, or why they prove nothing. Needs the genesis document alone; never throws on any
+ * bytes. The dear checks come last.
+ */
+export function verifyEvidence(bytes: Bytes, context: EvidenceContext): ProvenEvidence | VerifyRefusal {
+  const piece = decodeEvidence(bytes);
+  return isRefusal(piece) ? piece : verifyPiece(piece, context);
+}
+
+/** Undefined: the epoch is not known. The members of epochs above 0 are not in the genesis document. */
+export function documentOf({ genesis, crypto, epochs }: EvidenceContext, epoch: Epoch): EpochDocument | undefined {
+  return epochs?.at(epoch) ?? (epoch === asEpoch(0) ? genesisEpoch(crypto.sha256, genesis) : undefined);
+}
+
+function verifyPiece(piece: EvidencePiece, context: EvidenceContext): ProvenEvidence | VerifyRefusal {
+  const { genesis, crypto } = context;
+  if (!equalBytes(piece.chainId, genesis.chainId)) return refuseVerify('chain-mismatch', 'evidence', 'chainId');
+  const document = documentOf(context, piece.epoch);
+  if (document === undefined) return refuseVerify('evidence-epoch', 'evidence', 'epoch');
+  const culprit = document.members.find(({ publicKey }) => equalBytes(publicKey, piece.key));
+  if (culprit === undefined) return refuseVerify('sender-unknown', 'evidence', 'key');
+  return piece.second instanceof Uint8Array
+    ? verifyAfterEnd(piece, { control: piece.second, culprit, document, crypto })
+    : verifyPair(piece, { other: piece.second, culprit, document, crypto });
+}
+
+/** Whom a piece accuses, and the epoch that it is about. */
+interface Accused {
+  readonly culprit: Member;
+  readonly document: EpochDocument;
+  readonly crypto: Crypto;
+}
+
+function verifyPair(
+  piece: EvidencePiece,
+  { other, ...accused }: Accused & { readonly other: Statement },
+): ProvenEvidence | VerifyRefusal {
+  if (compareStatements(piece.first, other) >= 0) return refuseVerify('evidence-order', 'evidence', 'second');
+  const first = openStatement(piece.first, 'first', accused);
+  if (isRefusal(first)) return first;
+  const second = openStatement(other, 'second', accused);
+  if (isRefusal(second)) return second;
+  // Links show one thing only; a pair that needs none has none, so that it has one encoding.
+  const links = linksOf(accused.crypto.sha256, piece.links);
+  const conflict = (piece.links.length === 0 ? conflictOf(first, second) : null) ?? splitOf(first, second, links);
+  if (conflict === null || links.length < piece.links.length) return refuseVerify('evidence-no-conflict', 'evidence');
+  const forged = signatureProblem(first, 'first', accused) ?? signatureProblem(second, 'second', accused);
+  return forged ?? { culprit: accused.culprit, conflict, first, second };
+}
+
+/** [EVD-6] */
+function verifyAfterEnd(
+  piece: EvidencePiece,
+  { control, ...accused }: Accused & { readonly control: Bytes },
+): ProvenEvidence | VerifyRefusal {
+  const { culprit, document, crypto } = accused;
+  const vote = openStatement(piece.first, 'first', accused);
+  if (isRefusal(vote)) return vote;
+  const links = linksOf(crypto.sha256, piece.links);
+  const conflict = afterEndOf(vote, links);
+  const header = piece.links[0] === undefined ? undefined : decodeHeader(piece.links[0]);
+  if (conflict === null || header === undefined || links.length < piece.links.length)
+    return refuseVerify('evidence-no-conflict', 'evidence');
+  const { chainId, epoch, hash: memberSetHash } = document;
+  const foreign = verifyMarks(header, { chainId, epoch, memberSetHash }, 'evidence', 'links');
+  if (foreign !== null) return foreign;
+  const forged = signatureProblem(vote, 'first', accused);
+  if (forged !== null) return forged;
+  const next = epochAfter(crypto, document, { header, hash: links[0]!.hash, control }); // a header was there
+  return isRefusal(next) ? next : { culprit, conflict, first: vote, second: null };
+}
+
+/** The statement as it was signed, its signature not yet checked. */
+function openStatement(
+  { kind, payload, signature }: Statement,
+  name: 'first' | 'second',
+  { culprit, document, crypto }: Accused,
+): Signed<PbftPledge> | VerifyRefusal {
+  const { epoch, parameters } = document;
+  const message = decodeReplicaPayload(kind, payload, { sha256: crypto.sha256, parameters });
+  if (isRefusal(message)) return { ...message, kind: 'evidence', field: `${name}.payload.${message.field}` };
+  // The cast: the kind is a pledge's, so the decoder gave one.
+  const pledge = message as PbftPledge;
+  if (pledge.epoch !== epoch) return refuseVerify('evidence-epoch', 'evidence', `${name}.payload.epoch`);
+  return { sender: culprit.id, message: pledge, payload, signature };
+}
+
+function signatureProblem(
+  { message, payload, signature }: Signed<PbftPledge>,
+  name: 'first' | 'second',
+  { culprit, document, crypto }: Accused,
+): VerifyRefusal | null {
+  const isValid = crypto.verify(culprit.publicKey, signingBytes(document.chainId, message, payload), signature);
+  return isValid ? null : refuseVerify('signature-invalid', 'evidence', `${name}.signature`);
+}

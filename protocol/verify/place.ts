@@ -1,0 +1,43 @@
+// Proof that a block lies below the end of its epoch. A certificate alone proves nothing in an epoch that has ended: old keys may have been
+// stolen since. The last header of an epoch holds the log root over all blocks, so each earlier block has a proof of inclusion in it.
+//
+// A log leaf does not name the hash of its own block, because the header holds the root over that leaf. The leaf of the next block does:
+// it names its parent. So the proof shows the next block's leaf.
+
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
+import type { Hash, Height } from '../base/types.ts';
+import { LOG_LEAF_BYTES, parentInLogLeaf, type Sha256 } from '../chain/block.ts';
+
+/** Where a block stands in an epoch that has ended. */
+export interface Place {
+  /** The data of the next block's leaf in the log tree: LOG_LEAF_BYTES bytes (logLeafData). */
+  readonly nextLeaf: Bytes;
+  /** RFC 6962 inclusion proof of that leaf under the log root of the epoch's last header, from the leaf up; at most 53 hashes. */
+  readonly path: readonly Hash[];
+}
+
+/** The block that ended an epoch. */
+export interface EpochEnd {
+  readonly height: Height;
+  readonly hash: Hash;
+  /** Of its header: over one leaf for each block from height 1 to `height`. */
+  readonly logRoot: Hash;
+  /** [REC-22] The hash of the recovery that ended the epoch here. Absent: its members ended it. */
+  readonly recovery?: Hash | undefined;
+}
+
+/** [EPO-28] Whether the block is the one that ended the epoch, or its ancestor. Bytes from outside: never throws. */
+export function isPlaced(
+  sha256: Sha256,
+  { height, hash }: { readonly height: Height; readonly hash: Hash },
+  place: Place | null,
+  end: EpochEnd,
+): boolean {
+  if (height >= end.height) return height === end.height && equalBytes(hash, end.hash);
+  if (place === null || place.nextLeaf.length !== LOG_LEAF_BYTES) return false;
+  if (!equalBytes(parentInLogLeaf(place.nextLeaf), hash)) return false;
+  // Block h + 1 is the leaf with index h.
+  const claim = { leaf: leafHash(sha256, place.nextLeaf), index: height, size: end.height };
+  return verifyInclusion({ sha256, ...claim, proof: place.path, root: end.logRoot });
+}

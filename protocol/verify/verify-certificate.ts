@@ -1,0 +1,222 @@
+// Is this a quorum of valid signatures by members? (docs/wire.md, "Checking a certificate".)
+
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import { type Certificate, type SignatureOf, voteSigningBytes } from '../base/certificate.ts';
+import type { Protocol } from '../base/modes.ts';
+import { bearsLies, checkpointQuorum, proofOf } from '../base/modes.ts';
+import { asHeight, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
+import { type BlockHeader, memberSetHash } from '../chain/block.ts';
+import { checkpointSigningBytes } from '../wire/checkpoint-note.ts';
+import type { Kind } from '../wire/kinds.ts';
+import type { StoredKind, WireCode } from '../wire/refusal.ts';
+import type { CheckpointCertificate } from '../wire/replica-messages.ts';
+import { type EpochEnd, isPlaced, type Place } from './place.ts';
+import { type Seen, verifyOnce } from './seen.ts';
+
+/** [EPO-29] The heights at which the signatures of an epoch count: above `start`, and not above `end`. */
+export interface Span {
+  /** The height of the block that the epoch starts from. */
+  readonly start: Height;
+  /** The block that ended the epoch. Null: no end is known, as in every core, which runs the epoch at hand. */
+  readonly end: EpochEnd | null;
+}
+
+/** Of epoch 0, as long as no end of it is known. */
+export const firstSpan: Span = { start: asHeight(0), end: null };
+
+/** Whose signatures count, where, and how many of them make a quorum. */
+export interface SignerSet {
+  readonly crypto: Crypto;
+  readonly chainId: Hash;
+  /** The epoch whose members these are; a certificate of another epoch is for another set. */
+  readonly epoch: Epoch;
+  readonly span: Span;
+  /** `members[i].id` is i. */
+  readonly members: readonly Member[];
+  /** From base/quorum.ts, never computed anywhere else. */
+  readonly quorum: number;
+  /** Which proofs hold here (CFT-PR-1). Default: pbft. */
+  readonly protocol?: Protocol | undefined;
+  /** What the headers of the epoch name: its document's hash (EPO-1). Absent for epoch 0, where the members' keys give it. */
+  readonly memberSetHash?: Hash | undefined;
+  readonly seen?: Seen | undefined;
+}
+
+export type VerifyCode =
+  | WireCode
+  | 'kind-not-allowed'
+  | 'sender-unknown'
+  | 'signature-invalid'
+  | 'chain-mismatch'
+  | 'certificate-malformed'
+  | 'certificate-epoch'
+  | 'certificate-phase'
+  | 'certificate-place'
+  | 'certificate-span'
+  | 'certificate-order'
+  | 'certificate-signer-unknown'
+  | 'certificate-below-quorum'
+  | 'certificate-above-quorum'
+  | 'certificate-signature'
+  | 'bundle-signature'
+  | 'view-change-place'
+  | 'view-change-twice'
+  | 'view-change-signature'
+  | 'new-view-below-quorum'
+  | 'checkpoint-header'
+  | 'chain-broken'
+  | 'chain-uncertified'
+  | 'receipt-malformed'
+  | 'receipt-range'
+  | 'receipt-trust'
+  | 'evidence-epoch'
+  | 'evidence-order'
+  | 'evidence-no-conflict'
+  | 'epoch-control'
+  | 'epoch-fork'
+  | 'recovery-unknown'
+  | 'place-unproven'
+  | 'history-fork';
+
+export interface VerifyRefusal {
+  readonly refused: VerifyCode;
+  readonly kind: Kind | StoredKind | 'receipt' | 'chain' | null;
+  readonly field: string;
+}
+
+export function refuseVerify(refused: VerifyCode, kind: VerifyRefusal['kind'], field = ''): VerifyRefusal {
+  return { refused, kind, field };
+}
+
+/** [WIRE-17] [EPO-28] Null: the certificate holds, and proves its block. Below a known end of the epoch it needs the block's place for that. */
+export function verifyCertificate(
+  certificate: Certificate,
+  signers: SignerSet,
+  place: Place | null = null,
+): VerifyRefusal | null {
+  return verifyVotes(certificate, signers) ?? verifyPlace(certificate, place, signers);
+}
+
+/**
+ * [CFT-PR-1] Whether a certificate of this phase can show that its block is decided. [REC-22] The block at which a recovery ended the epoch may have been
+ * prepared and no more.
+ */
+export function canDecide(
+  { phase, height }: Certificate,
+  { protocol, span }: Pick<SignerSet, 'protocol' | 'span'>,
+): boolean {
+  if (phase === proofOf({ protocol }).phase) return true;
+  return phase === 'prepare' && span.end?.recovery !== undefined && height === span.end.height;
+}
+
+/** A block, as far as its place in the chain goes. */
+type Placed = Pick<Certificate, 'height' | 'hash'>;
+
+/** [EPO-29] Null: signatures of this epoch may count for this block. */
+function verifySpan({ height, hash }: Placed, { span: { start, end } }: Pick<SignerSet, 'span'>): VerifyRefusal | null {
+  if (height <= start || (end !== null && height > end.height))
+    return refuseVerify('certificate-span', 'certificate', 'height');
+  const isRival = height === end?.height && !equalBytes(hash, end.hash);
+  return isRival ? refuseVerify('epoch-fork', 'certificate', 'hash') : null;
+}
+
+/** [EPO-28] Null: no end of the epoch is known, or this block is proven to be the end or its ancestor. */
+export function verifyPlace(
+  block: Placed,
+  place: Place | null,
+  { crypto, span }: Pick<SignerSet, 'crypto' | 'span'>,
+): VerifyRefusal | null {
+  const problem = verifySpan(block, { span });
+  if (problem !== null || span.end === null || isPlaced(crypto.sha256, block, place, span.end)) return problem;
+  return refuseVerify('place-unproven', 'certificate', 'place');
+}
+
+/**
+ * [WIRE-17] Null: distinct, strictly rising, known replicas; exactly a quorum of them; every signature valid. If the epoch has ended, that alone
+ * proves no block: the caller checks a place as well.
+ */
+export function verifyVotes(certificate: Certificate, signers: SignerSet): VerifyRefusal | null {
+  const { epoch, view, height, hash } = certificate;
+  if (!areCounts(epoch, view, height) || hash.length !== 32)
+    return refuseVerify('certificate-malformed', 'certificate');
+  if (epoch !== signers.epoch) return refuseVerify('certificate-epoch', 'certificate', 'epoch');
+  // [CFT-PR-1] A vote means nothing where members are trusted, and nobody's word is enough where they are not.
+  const isWord = certificate.phase === 'decided';
+  if (isWord === bearsLies(signers.protocol)) return refuseVerify('certificate-phase', 'certificate', 'phase');
+  if (isWord && view !== 0) return refuseVerify('certificate-malformed', 'certificate', 'view');
+  const misplaced = verifySpan(certificate, signers);
+  if (misplaced !== null) return misplaced;
+  const needed = isWord ? { ...signers, quorum: 1 } : signers;
+  return verifySignatures(certificate.signatures, voteSigningBytes(signers.chainId, certificate), needed);
+}
+
+/**
+ * [WIRE-17] [EPO-30] Null: valid. The same for a stable checkpoint. The members of an epoch sign the block that it starts from, too. No header holds a state
+ * digest, so no place can prove one: if the end of the epoch is known, the signatures prove nothing.
+ */
+export function verifyCheckpoint(checkpoint: CheckpointCertificate, signers: SignerSet): VerifyRefusal | null {
+  const { epoch, height, hash, logRoot, memberSetHash, stateDigest } = checkpoint;
+  if (!areCounts(epoch, height) || [hash, logRoot, memberSetHash, stateDigest].some(({ length }) => length !== 32))
+    return refuseVerify('certificate-malformed', 'checkpoint-certificate');
+  if (epoch !== signers.epoch) return refuseVerify('certificate-epoch', 'checkpoint-certificate', 'epoch');
+  if (height < Math.max(1, signers.span.start) || signers.span.end !== null)
+    return refuseVerify('certificate-span', 'checkpoint-certificate', 'height');
+  const needed = { ...signers, quorum: checkpointQuorum(signers, signers.quorum) };
+  return verifySignatures(checkpoint.signatures, checkpointSigningBytes(signers.chainId, checkpoint), needed);
+}
+
+/** What all headers that these signers may decide have in common. */
+export type HeaderMarks = Pick<BlockHeader, 'chainId' | 'epoch' | 'memberSetHash'>;
+
+/** May cost a hash of the member list: once for a chain or a message, not for each header. */
+export function headerMarks({
+  crypto,
+  chainId,
+  epoch,
+  members,
+  ...given
+}: Omit<SignerSet, 'quorum' | 'span'>): HeaderMarks {
+  return { chainId, epoch, memberSetHash: given.memberSetHash ?? memberSetHash(crypto.sha256, epoch, members) };
+}
+
+/** [WIRE-27] Null: the header is of this chain, and of the epoch and the member set whose signatures count. */
+export function verifyMarks(
+  header: BlockHeader,
+  marks: HeaderMarks,
+  kind: VerifyRefusal['kind'],
+  field = 'header',
+): VerifyRefusal | null {
+  if (!equalBytes(header.chainId, marks.chainId)) return refuseVerify('chain-mismatch', kind, `${field}.chainId`);
+  if (header.epoch !== marks.epoch) return refuseVerify('certificate-epoch', kind, `${field}.epoch`);
+  if (!equalBytes(header.memberSetHash, marks.memberSetHash))
+    return refuseVerify('certificate-epoch', kind, `${field}.memberSetHash`);
+  return null;
+}
+
+/** The decoders give nothing else; a ledger may come here with values of its own making. */
+function areCounts(...numbers: readonly number[]): boolean {
+  return numbers.every((number) => Number.isSafeInteger(number) && number >= 0);
+}
+
+function verifySignatures(
+  signatures: readonly SignatureOf[],
+  message: Bytes,
+  { crypto, members, quorum, seen }: SignerSet,
+): VerifyRefusal | null {
+  let last = -1;
+  for (const { replica } of signatures) {
+    if (!(replica > last)) return refuseVerify('certificate-order', 'certificate', 'signatures.replica');
+    if (members[replica] === undefined)
+      return refuseVerify('certificate-signer-unknown', 'certificate', 'signatures.replica');
+    last = replica;
+  }
+  if (signatures.length < quorum) return refuseVerify('certificate-below-quorum', 'certificate', 'signatures');
+  // [PBFT-B-1] Whoever shows it to others must find room for it.
+  if (signatures.length > quorum) return refuseVerify('certificate-above-quorum', 'certificate', 'signatures');
+  for (const { replica, signature } of signatures) {
+    if (!verifyOnce(crypto, seen, members[replica]!.publicKey, message, signature))
+      return refuseVerify('certificate-signature', 'certificate', `signatures.${replica}`);
+  }
+  return null;
+}

@@ -1,0 +1,245 @@
+// What a follower runs: blocks in, proven blocks out. One certificate covers its block and, through the parent hashes, every block
+// below it (BLK-7), so blocks without one wait here until one comes (docs/wire.md, "Following"). If the end of the epoch is known, a
+// certificate is not enough, and blocks wait for a place or for the end itself (EPO-28).
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { equalBytes } from '../../crypto/bytes.ts';
+import { assert } from '../base/assert.ts';
+import type { Certificate } from '../base/certificate.ts';
+import { asEpoch, type Epoch, type Hash, type Height } from '../base/types.ts';
+import { type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
+import type { Parameters } from '../chain/genesis.ts';
+import type { EpochDocument } from '../epoch/document.ts';
+import { own } from '../wire/bytes.ts';
+import type { FollowedBlock } from '../wire/client-messages.ts';
+import { blockOf } from '../wire/encode-block.ts';
+import { isRefusal } from '../wire/refusal.ts';
+import type { CertifiedBlock } from '../wire/replica-messages.ts';
+import { controlIn, type EpochChain, encodeEpochLink } from './epoch-chain.ts';
+import type { Place } from './place.ts';
+import {
+  canDecide,
+  type HeaderMarks,
+  headerMarks,
+  refuseVerify,
+  type SignerSet,
+  type VerifyRefusal,
+  verifyMarks,
+  verifyPlace,
+  verifyVotes,
+} from './verify-certificate.ts';
+
+/** What is believed already: the genesis block, or the head of an earlier run. */
+export interface TrustedHead {
+  readonly height: Height;
+  readonly hash: Hash;
+  /** The epoch of the block. Absent: unknown to the caller. */
+  readonly epoch?: Epoch | undefined;
+}
+
+/** A block that a quorum has decided. */
+export interface ProvenBlock {
+  readonly header: BlockHeader;
+  readonly headerBytes: Bytes;
+  readonly hash: Hash;
+  /** Null where only the header was given. */
+  readonly bundles: readonly SignedBundle[] | null;
+  /** Its own; null where a later block's covers it. */
+  readonly certificate: Certificate | null;
+  /** Its place in an epoch that has ended, if it came with one. Checked if the end was known here. */
+  readonly place: Place | null;
+}
+
+/** A block before its body was looked into. */
+type Head = Omit<ProvenBlock, 'bundles'>;
+
+/** `unplaced`: proven by a certificate of an epoch that has ended, for callers with `placesLater`. */
+type Standing = 'proven' | 'unplaced' | 'waits';
+
+export interface ChainOptions extends SignerSet {
+  readonly parameters: Parameters;
+  /** Null: nothing yet. Then the first block may have any height, and its certificate is the anchor. */
+  readonly trusted: TrustedHead | null;
+  /** Blocks that may wait for a proof: 64 (LINKS_MAX) for a follower (WIRE-23). */
+  readonly pendingMax: number;
+  /**
+   * The epochs that are known; those that the blocks themselves prove are added to it. Absent: the one epoch of these signers is all that is
+   * followed.
+   */
+  readonly epochs?: EpochChain | undefined;
+  /**
+   * [WIRE-41] True: a certificate alone yields blocks of an epoch that has ended, and `unplaced` says whether a place for them is still to come. Only for
+   * callers that report nothing before they have seen the last block.
+   */
+  readonly placesLater?: boolean | undefined;
+  /** True: blocks that extend the end of their epoch are taken, too. Only for audits, which look for whoever signed them. */
+  readonly goesPastEnd?: boolean | undefined;
+}
+
+/** Feeds in order; after a refusal it has changed nothing, so the same blocks may come again from another replica. */
+export class ChainVerifier {
+  readonly #options: ChainOptions;
+  /** Of the epoch of the next block. */
+  #signers: SignerSet & Pick<ChainOptions, 'parameters'>;
+  #marks: HeaderMarks;
+  #head: TrustedHead | null;
+  #pending: ProvenBlock[] = [];
+  /** Blocks since the last one with a certificate. */
+  #uncertified = 0;
+  #unplaced = false;
+
+  constructor(options: ChainOptions) {
+    this.#options = options;
+    this.#signers = options;
+    this.#marks = headerMarks(options);
+    this.#head = options.trusted;
+  }
+
+  /** The last proven block; null before the first where nothing was trusted. */
+  get head(): TrustedHead | null {
+    return this.#head;
+  }
+
+  /** Blocks taken in and not proven yet. */
+  get pending(): number {
+    return this.#pending.length;
+  }
+
+  /** Blocks are certified, and lack the proof that they belong to their epoch, which has ended. */
+  get lacksPlace(): boolean {
+    return this.#pending.some(({ certificate }) => certificate !== null);
+  }
+
+  /** With `placesLater`: the last blocks that were yielded are of an epoch that has ended, and nothing has shown yet that they belong to it. */
+  get unplaced(): boolean {
+    return this.#unplaced;
+  }
+
+  /** Forgets what is not proven: the next block must follow the head again. */
+  dropPending(): void {
+    this.#pending = [];
+    this.#uncertified = 0;
+  }
+
+  /** [WIRE-23] The blocks that this one proves, rising, itself last; none if their proof is still to come. */
+  feed(block: FollowedBlock | CertifiedBlock): readonly ProvenBlock[] | VerifyRefusal {
+    const headerBytes = 'block' in block ? block.block.headerBytes : block.headerBytes;
+    const header = decodeHeader(headerBytes);
+    if (header === undefined) return refuseVerify('payload-malformed', 'chain', 'header');
+    this.#enterEpochOf(header);
+    const hash = 'block' in block ? block.block.hash : blockHash(this.#options.crypto.sha256, headerBytes);
+    const place = ('place' in block ? block.place : null) ?? null;
+    const head: Head = { header, headerBytes, hash, certificate: block.certificate, place };
+    const refused = this.#misfit(head);
+    if (refused !== null) return refused;
+    const standing = this.#standingOf(head);
+    if (typeof standing !== 'string') return { ...standing, kind: 'chain' };
+    const opened = this.#open(block, head);
+    if (isRefusal(opened)) return opened;
+    const next = this.#endEpoch(opened);
+    if (next !== null && isRefusal(next)) return { ...next, kind: 'chain' };
+
+    this.#uncertified = head.certificate === null ? this.#uncertified + 1 : 0;
+    this.#pending.push(opened);
+    if (standing === 'waits') return [];
+    this.#unplaced = standing === 'unplaced';
+    const out = this.#pending;
+    this.#pending = [];
+    this.#head = { height: header.height, hash, epoch: header.epoch };
+    if (next !== null) this.#enter(next);
+    return out;
+  }
+
+  /** Null: the block follows the one before it, and its certificate is for this block. */
+  #misfit({ header, hash, certificate }: Head): VerifyRefusal | null {
+    const foreign = this.#forked ?? verifyMarks(header, this.#marks, 'chain');
+    if (foreign !== null) return foreign;
+    const last = this.#pending.at(-1);
+    const tip = last === undefined ? this.#head : { height: last.header.height, hash: last.hash };
+    if (tip !== null && header.height !== tip.height + 1) return refuseVerify('chain-broken', 'chain', 'header.height');
+    // If the epoch has ended, a place will show which of the two is wrong, the block or what was believed before.
+    const canTell = last === undefined && this.#signers.span.end !== null && !this.#options.placesLater;
+    if (tip !== null && !equalBytes(header.parent, tip.hash) && !canTell)
+      return refuseVerify('chain-broken', 'chain', 'header.parent');
+    if (certificate === null)
+      return this.#uncertified < this.#options.pendingMax
+        ? null
+        : refuseVerify('chain-uncertified', 'chain', 'certificate');
+    if (!canDecide(certificate, this.#signers)) return refuseVerify('certificate-phase', 'chain', 'certificate.phase');
+    if (certificate.height !== header.height || !equalBytes(certificate.hash, hash))
+      return refuseVerify('certificate-place', 'chain', 'certificate');
+    return null;
+  }
+
+  /** [EPO-30] The end of its epoch has come to be known, and the head is not in the chain that leads there. */
+  get #forked(): VerifyRefusal | null {
+    const { epoch, height, hash } = this.#head ?? {};
+    if (epoch === undefined || height === undefined || hash === undefined) return null;
+    const isForked = this.#options.epochs?.rulesOut({ epoch, height, hash }) === true;
+    return isForked ? refuseVerify('history-fork', 'chain', 'header.parent') : null;
+  }
+
+  /** [EPO-28] What this block proves, of itself and of all that wait. */
+  #standingOf({ header, hash, certificate, place }: Head): Standing | VerifyRefusal {
+    const { pendingMax, placesLater } = this.#options;
+    const misplaced = verifyPlace({ height: header.height, hash }, place, this.#signers);
+    if (misplaced !== null && misplaced.refused !== 'place-unproven') return misplaced;
+    const problem = certificate === null ? null : verifyVotes(certificate, this.#signers);
+    if (problem !== null) return problem;
+    if (misplaced !== null) {
+      if (placesLater === true && certificate !== null) return 'unplaced';
+      return this.#pending.length < pendingMax ? 'waits' : misplaced;
+    }
+    if (this.#signers.span.end === null) return certificate === null ? 'waits' : 'proven';
+    const { parent } = this.#pending[0]?.header ?? header;
+    const isContinued = this.#head === null || equalBytes(parent, this.#head.hash);
+    return isContinued ? 'proven' : refuseVerify('history-fork', 'chain', 'header.parent');
+  }
+
+  /** [EPO-11] A block with a control transaction is a link of the chain of epochs: the members that it names take over. Null: the epoch goes on. */
+  #endEpoch({ header, headerBytes, hash, bundles, certificate }: ProvenBlock): EpochDocument | VerifyRefusal | null {
+    const { epochs, goesPastEnd } = this.#options;
+    if (goesPastEnd === true) return null;
+    const { start, end } = this.#signers.span;
+    const isEnd = header.height === end?.height;
+    const control = bundles === null ? null : controlIn(bundles);
+    if (control === null && !isEnd) return null;
+    // [EPO-9] Nothing extends the block that ends an epoch, so its certificate is its own.
+    if (certificate === null) return refuseVerify('chain-uncertified', 'chain', 'certificate');
+    if (epochs !== undefined)
+      return control === null || isEnd
+        ? (epochs.at(asEpoch(header.epoch + 1)) ?? null)
+        : epochs.add(encodeEpochLink({ headerBytes, certificate, control }));
+    // The one epoch that is followed is over.
+    const { height, logRoot } = header;
+    this.#signers = { ...this.#signers, span: { start, end: { height, hash, logRoot } } };
+    return null;
+  }
+
+  /** Where the blocks have no bodies, or none is believed yet, the epoch of the next one has come to be known otherwise. */
+  #enterEpochOf({ epoch }: BlockHeader): void {
+    if (epoch === this.#signers.epoch || this.#pending.length > 0) return;
+    const document = this.#options.epochs?.at(epoch);
+    if (document === undefined) return;
+    const { start } = document;
+    const head = this.#head;
+    if (head === null || (head.height === start.height && equalBytes(head.hash, start.hash))) this.#enter(document);
+  }
+
+  #enter({ epoch, parameters }: EpochDocument): void {
+    const signers = this.#options.epochs?.signersOf(epoch);
+    assert(signers !== undefined, 'the document came out of this chain of epochs');
+    this.#signers = { ...signers, parameters };
+    this.#marks = headerMarks(signers);
+  }
+
+  /** With the body looked into, which the header commits to. */
+  #open(block: FollowedBlock | CertifiedBlock, head: Head): ProvenBlock | VerifyRefusal {
+    if ('block' in block) return { ...head, bundles: block.block.bundles };
+    if (block.bundles === null) return { ...head, headerBytes: own(head.headerBytes), bundles: null };
+    const { crypto, parameters } = this.#signers;
+    const opened = blockOf(head.headerBytes, block.bundles, { sha256: crypto.sha256, parameters }, 'follow-blocks');
+    return isRefusal(opened) ? opened : { ...opened, certificate: head.certificate, place: head.place };
+  }
+}

@@ -1,0 +1,442 @@
+// Receipts: proof that transactions stand in the decided log, checked offline from the genesis document alone (docs/wire.md,
+// "Receipts"). A bundle's receipt is what a replica answers; a transaction's is a JSON file that stands for itself.
+
+import { z } from 'zod';
+import { fromBase64, toBase64 } from '../../crypto/base64.ts';
+import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { leafHash, verifyInclusion, verifyRange } from '../../crypto/merkle.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import type { Certificate } from '../base/certificate.ts';
+import type { OfProtocol, Trust } from '../base/modes.ts';
+import { proofOf, quorumsOf } from '../base/modes.ts';
+import {
+  asEpoch,
+  asHash,
+  asHeight,
+  asReplicaId,
+  asView,
+  type Epoch,
+  type Hash,
+  type Height,
+  type WallTime,
+} from '../base/types.ts';
+import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES, LOG_LEAF_BYTES } from '../chain/block.ts';
+import type { Genesis } from '../chain/genesis.ts';
+import { isControl } from '../epoch/control.ts';
+import type { BundleReceipt } from '../wire/client-messages.ts';
+import { MEMBERS_MAX } from '../wire/fields.ts';
+import { LINKS_MAX, PROOF_HASHES_MAX } from '../wire/replica-payloads.ts';
+import type { EpochChain } from './epoch-chain.ts';
+import { inclusionFromRange } from './inclusion.ts';
+import type { Place } from './place.ts';
+import type { Seen } from './seen.ts';
+import {
+  canDecide,
+  firstSpan,
+  headerMarks,
+  refuseVerify,
+  type SignerSet,
+  type VerifyRefusal,
+  verifyMarks,
+  verifyPlace,
+  verifyVotes,
+} from './verify-certificate.ts';
+
+export interface ReceiptContext {
+  readonly genesis: Pick<Genesis, 'chainId' | 'members'> & OfProtocol;
+  readonly crypto: Crypto;
+  readonly seen?: Seen | undefined;
+  /**
+   * The epochs that are known, with their ends; what a receipt proves may lie in any of them. Absent: the first epoch alone, and no end of it. Only for
+   * callers that cannot know more.
+   */
+  readonly epochs?: EpochChain | undefined;
+}
+
+/** Where proven transactions stand. */
+export interface ProvenRange {
+  readonly header: BlockHeader;
+  readonly hash: Hash;
+  readonly height: Height;
+  readonly time: WallTime;
+  /** Index in the block of the first of them. */
+  readonly firstTransaction: number;
+}
+
+/**
+ * [WIRE-24] Proves these transactions, in this order, whole: give those of the bundle one sent. The receipt's digest is a name to find
+ * it by and is not proven; the transactions are.
+ */
+export function verifyReceipt(
+  receipt: BundleReceipt,
+  context: ReceiptContext,
+  transactions: readonly Bytes[],
+): ProvenRange | VerifyRefusal {
+  const decided = verifyDecided(receipt, context);
+  if ('refused' in decided) return decided;
+  const { header, hash } = decided;
+  const { firstTransaction } = receipt;
+  const problem = verifyTransactions(receipt, header, transactions, context);
+  return problem ?? { header, hash, height: header.height, time: header.time, firstTransaction };
+}
+
+/** Null: these transactions, in this order, stand in the block of this header where the receipt says. */
+function verifyTransactions(
+  { transactionCount, firstTransaction: start, proof, links }: BundleReceipt,
+  header: BlockHeader,
+  transactions: readonly Bytes[],
+  { crypto: { sha256 } }: Pick<ReceiptContext, 'crypto'>,
+): VerifyRefusal | null {
+  if (transactions.length !== transactionCount) return refuseVerify('receipt-range', 'receipt', 'transactionCount');
+  const leaves = transactions.map((transaction) => leafHash(sha256, transaction));
+  const { transactionCount: size, transactionRoot: root } = header;
+  if (!verifyRange({ sha256, leaves, start, size, proof, root }))
+    return refuseVerify('receipt-range', 'receipt', 'proof');
+  return endFlaw(transactions, header, links);
+}
+
+/** [EPO-8] [EPO-9] Null, unless these transactions of the block end its epoch: then the block holds nothing else, and nothing extends it. */
+function endFlaw(
+  transactions: readonly Bytes[],
+  { transactionCount }: BlockHeader,
+  links: readonly unknown[],
+): VerifyRefusal | null {
+  if (!transactions.some(isControl) || (transactionCount === 1 && links.length === 0)) return null;
+  return refuseVerify('epoch-control', 'receipt', links.length === 0 ? 'header' : 'links');
+}
+
+/** A header, the headers from it to a certified one, and that one's certificate. */
+export interface DecidedHeader {
+  readonly headerBytes: Bytes;
+  readonly links: readonly Bytes[];
+  readonly certificate: Certificate;
+  /** Of the block, or of the one that the certificate is for. */
+  readonly place?: Place | null | undefined;
+}
+
+/**
+ * [WIRE-25] [EPO-28] The header, if a quorum of its epoch's members has decided it or a block above it; and, if the end of that epoch is known, if it is proven
+ * to be the end or below it.
+ */
+export function verifyDecided(
+  { headerBytes, links, certificate, place = null }: DecidedHeader,
+  { genesis, crypto, seen, epochs }: ReceiptContext,
+): { readonly header: BlockHeader; readonly hash: Hash } | VerifyRefusal {
+  const header = decodeHeader(headerBytes);
+  if (header === undefined) return refuseVerify('receipt-malformed', 'receipt', 'header');
+  // Whatever links a block to its certificate is of its own epoch: the last block of an epoch has one itself.
+  const signers = epochs?.signersOf(header.epoch) ?? genesisSigners({ genesis, crypto, seen });
+  const marks = headerMarks(signers);
+  const foreign = verifyMarks(header, marks, 'receipt');
+  if (foreign !== null) return foreign;
+  if (links.length > LINKS_MAX) return refuseVerify('receipt-malformed', 'receipt', 'links');
+  const hash = blockHash(crypto.sha256, headerBytes);
+  let tip = { height: header.height, hash };
+  for (const bytes of links) {
+    const link = decodeHeader(bytes);
+    if (link === undefined) return refuseVerify('receipt-malformed', 'receipt', 'links');
+    const foreignLink = verifyMarks(link, marks, 'receipt', 'links');
+    if (foreignLink !== null) return foreignLink;
+    if (link.height !== tip.height + 1 || !equalBytes(link.parent, tip.hash))
+      return refuseVerify('chain-broken', 'receipt', 'links');
+    tip = { height: link.height, hash: blockHash(crypto.sha256, bytes) };
+  }
+  if (!canDecide(certificate, signers)) return refuseVerify('certificate-phase', 'receipt', 'certificate.phase');
+  if (certificate.height !== tip.height || !equalBytes(certificate.hash, tip.hash))
+    return refuseVerify('certificate-place', 'receipt', 'certificate');
+  // The place may be that of either block: the upper one proves the lower one.
+  const misplaced = verifyPlace({ height: header.height, hash }, place, signers);
+  if (misplaced !== null && (misplaced.refused !== 'place-unproven' || verifyPlace(tip, place, signers) !== null))
+    return { ...misplaced, kind: 'receipt' };
+  const problem = verifyVotes(certificate, signers);
+  return problem === null ? { header, hash } : { ...problem, kind: 'receipt' };
+}
+
+/** [CFT-PR-1] What one must believe of the members for what this epoch decides. */
+function trustOf({ genesis, epochs }: ReceiptContext, epoch: Epoch): Trust {
+  return epochs === undefined ? proofOf(genesis).trust : epochs.trustUpTo(epoch);
+}
+
+/** The signers of epoch 0. */
+export function genesisSigners({ genesis, crypto, seen }: ReceiptContext): SignerSet {
+  const { chainId, members, protocol } = genesis;
+  const { quorum } = quorumsOf(genesis);
+  return { crypto, chainId, members, protocol, epoch: asEpoch(0), span: firstSpan, quorum, seen };
+}
+
+/** A transaction's receipt as it is kept in a file: all of it text. */
+export interface TransactionReceipt {
+  readonly synod: 'transaction-receipt';
+  readonly version: 2;
+  /** Hex, like everything binary here but the transaction. */
+  readonly chainId: string;
+  /**
+   * What one must believe of the members for this to prove anything (CFT-PR-1). Absent: that at most f of n are faulty, in whatever way,
+   * and a quorum has signed. 'crash-fault': that none of them lies; one of them says that a majority has decided.
+   */
+  readonly trust?: 'crash-fault' | undefined;
+  readonly header: string;
+  readonly links: readonly string[];
+  readonly certificate: {
+    readonly epoch: number;
+    readonly view: number;
+    readonly height: number;
+    readonly hash: string;
+    /** [REC-22] Absent: the phase follows from the epoch. */
+    readonly phase?: 'prepare' | undefined;
+    readonly signatures: readonly { readonly replica: number; readonly signature: string }[];
+  };
+  /** Of the transaction in its block. */
+  readonly index: number;
+  /** RFC 6962 inclusion proof under the header's transaction root, from the leaf up. */
+  readonly proof: readonly string[];
+  /** Base64. */
+  readonly transaction: string;
+  /** The links of the chain of epochs, from the genesis document to the block's epoch; absent for epoch 0. With a prepared certificate one more. */
+  readonly epochs?: readonly string[] | undefined;
+  /** [REC-23] The hashes of the recoveries among those links: the proof rests on the word of operators, too. Absent: there is none. */
+  readonly recoveries?: readonly string[] | undefined;
+  /**
+   * [WIRE-40] Proof that the block, or the one that the certificate is for, belongs to its epoch, which has ended since. Absent: the receipt was made before that,
+   * or the block is the end itself.
+   */
+  readonly place?: { readonly nextLeaf: string; readonly path: readonly string[] } | undefined;
+}
+
+/** The epoch that must be known for this certificate: its own, or [REC-22] the one that a recovery has started from its block. */
+const epochNeeded = ({ epoch, phase }: { readonly epoch: number; readonly phase?: string | undefined }): Epoch =>
+  asEpoch(phase === 'prepare' ? epoch + 1 : epoch);
+
+/** [WIRE-26] As it stands in a receipt's file. */
+export const certificateForm = ({
+  epoch,
+  phase,
+  view,
+  height,
+  hash,
+  signatures,
+}: Certificate): TransactionReceipt['certificate'] => ({
+  epoch,
+  view,
+  height,
+  hash: toHex(hash),
+  ...(phase === 'prepare' ? { phase } : {}),
+  signatures: signatures.map(({ replica, signature }) => ({ replica, signature: toHex(signature) })),
+});
+
+/** The certificate in a receipt's file, of an epoch with this protocol. */
+export function certificateOf({ certificate }: TransactionReceipt, protocol: OfProtocol): Certificate {
+  const { epoch, phase, view, height, hash, signatures } = certificate;
+  return {
+    phase: phase ?? proofOf(protocol).phase,
+    epoch: asEpoch(epoch),
+    view: asView(view),
+    height: asHeight(height),
+    hash: asHash(bytesOf(hash)),
+    signatures: signatures.map((each) => ({
+      replica: asReplicaId(each.replica),
+      signature: bytesOf(each.signature),
+    })),
+  };
+}
+
+/** [WIRE-40] As it stands in a receipt's file. */
+export const placeForm = ({ nextLeaf, path }: Place): NonNullable<TransactionReceipt['place']> => ({
+  nextLeaf: toHex(nextLeaf),
+  path: path.map(toHex),
+});
+
+/**
+ * Cuts one transaction's receipt out of a bundle's. `receipt` has been verified: of all that is in it, only the transactions are held against it again. `index`
+ * counts inside the bundle.
+ */
+export function transactionReceipt(
+  receipt: BundleReceipt,
+  context: ReceiptContext,
+  transactions: readonly Bytes[],
+  index: number,
+): TransactionReceipt | VerifyRefusal {
+  const header = decodeHeader(receipt.headerBytes);
+  if (header === undefined) return refuseVerify('receipt-malformed', 'receipt', 'header');
+  const problem = verifyTransactions(receipt, header, transactions, context);
+  if (problem !== null) return problem;
+  const transaction = transactions[index];
+  if (transaction === undefined) return refuseVerify('receipt-range', 'receipt', 'index');
+  const { sha256 } = context.crypto;
+  const { certificate, firstTransaction, proof, place } = receipt;
+  const path = inclusionFromRange({
+    sha256,
+    leaves: transactions.map((each) => leafHash(sha256, each)),
+    start: firstTransaction,
+    size: header.transactionCount,
+    proof,
+    index: firstTransaction + index,
+  });
+  const { epoch } = certificate;
+  const trust = trustOf(context, epoch);
+  const last = epochNeeded(certificate);
+  const recoveries = context.epochs?.recoveriesUpTo(last) ?? [];
+  return {
+    synod: 'transaction-receipt',
+    version: 2,
+    chainId: toHex(context.genesis.chainId),
+    ...(trust === 'byzantine' ? {} : { trust }),
+    header: toHex(receipt.headerBytes),
+    links: receipt.links.map(toHex),
+    certificate: certificateForm(certificate),
+    index: firstTransaction + index,
+    proof: path.map(toHex),
+    transaction: toBase64(transaction),
+    ...(last === 0 ? {} : { epochs: (context.epochs?.links ?? []).slice(0, last).map(toHex) }),
+    ...(recoveries.length === 0 ? {} : { recoveries: recoveries.map(toHex) }),
+    ...(place ? { place: placeForm(place) } : {}),
+  };
+}
+
+const hexOf = (bytes: number) => z.string().regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`));
+const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
+/** Base64 of the largest transaction that any genesis allows. */
+const transactionCharsMax = Math.ceil(524_288 / 3) * 4;
+
+const receiptSchema = z.strictObject({
+  synod: z.literal('transaction-receipt'),
+  version: z.literal(2),
+  chainId: hexOf(32),
+  trust: z.literal('crash-fault').optional(),
+  header: hexOf(HEADER_BYTES),
+  links: z.array(hexOf(HEADER_BYTES)).max(LINKS_MAX),
+  certificate: z.strictObject({
+    epoch: count,
+    view: count,
+    height: count,
+    hash: hexOf(32),
+    phase: z.literal('prepare').optional(),
+    signatures: z
+      .array(
+        z.strictObject({
+          replica: z
+            .int()
+            .min(0)
+            .max(MEMBERS_MAX - 1),
+          signature: hexOf(64),
+        }),
+      )
+      .max(MEMBERS_MAX),
+  }),
+  index: count,
+  proof: z.array(hexOf(32)).max(PROOF_HASHES_MAX),
+  transaction: z.string().max(transactionCharsMax),
+  epochs: z
+    .array(z.string().regex(/^(?:[0-9a-f]{2})+$/))
+    .min(1)
+    .optional(),
+  recoveries: z.array(hexOf(32)).min(1).optional(),
+  place: z.strictObject({ nextLeaf: hexOf(LOG_LEAF_BYTES), path: z.array(hexOf(32)).max(PROOF_HASHES_MAX) }).optional(),
+});
+
+/** More than the largest receipt. */
+export const RECEIPT_CHARS_MAX = 1 << 20;
+
+/** A receipt in this JSON, its form alone checked. */
+export function parseReceipt(text: string): TransactionReceipt | VerifyRefusal {
+  if (text.length > RECEIPT_CHARS_MAX) return refuseVerify('receipt-malformed', 'receipt', '(size)');
+  let json: unknown;
+  try {
+    json = JSON.parse(text);
+  } catch {
+    return refuseVerify('receipt-malformed', 'receipt', '(json)');
+  }
+  const parsed = receiptSchema.safeParse(json);
+  if (parsed.success) return parsed.data;
+  return refuseVerify('receipt-malformed', 'receipt', parsed.error.issues[0]?.path.join('.') ?? '');
+}
+
+/** What a transaction's receipt proves. */
+export interface ProvenTransaction {
+  readonly height: Height;
+  readonly time: WallTime;
+  /** Of the transaction in its block. */
+  readonly index: number;
+  readonly transaction: Bytes;
+  readonly blockHash: Hash;
+  readonly trust: Trust;
+  /** [REC-23] The hashes of the recoveries that the proof rests on. */
+  readonly recoveries: readonly Hash[];
+}
+
+/** [WIRE-26] From the file's text and the genesis alone. */
+export function verifyTransactionReceipt(text: string, context: ReceiptContext): ProvenTransaction | VerifyRefusal {
+  const receipt = parseReceipt(text);
+  if ('refused' in receipt) return receipt;
+  const transaction = fromBase64(receipt.transaction);
+  if (transaction === undefined) return refuseVerify('receipt-malformed', 'receipt', 'transaction');
+  // Not proven by the chain below, but a receipt that names another chain than it proves is not to be passed on.
+  if (receipt.chainId !== toHex(context.genesis.chainId)) return refuseVerify('chain-mismatch', 'receipt', 'chainId');
+  const epoch = asEpoch(receipt.certificate.epoch);
+  const foreign = learnEpochs(receipt, context.epochs);
+  if (foreign !== null) return foreign;
+  // [CFT-PR-1] A receipt says itself what it is worth, and never claims more or less than its chain gives.
+  const trust = trustOf(context, epoch);
+  if ((receipt.trust ?? 'byzantine') !== trust) return refuseVerify('receipt-trust', 'receipt', 'trust');
+  const recoveries = context.epochs?.recoveriesUpTo(epochNeeded(receipt.certificate)) ?? [];
+  if ((receipt.recoveries ?? []).join() !== recoveries.map(toHex).join())
+    return refuseVerify('receipt-trust', 'receipt', 'recoveries');
+  const decided = verifyDecided(
+    {
+      headerBytes: bytesOf(receipt.header),
+      links: receipt.links.map(bytesOf),
+      place: receipt.place === undefined ? null : placeOf(receipt.place),
+      certificate: certificateOf(receipt, context.epochs?.at(epoch) ?? context.genesis),
+    },
+    context,
+  );
+  if ('refused' in decided) return decided;
+  const { sha256 } = context.crypto;
+  const { transactionCount: size, transactionRoot: root } = decided.header;
+  const claim = {
+    leaf: leafHash(sha256, transaction),
+    index: receipt.index,
+    size,
+    proof: receipt.proof.map(bytesOf),
+    root,
+  };
+  if (!verifyInclusion({ sha256, ...claim })) return refuseVerify('receipt-range', 'receipt', 'proof');
+  const { header } = decided;
+  const flaw = endFlaw([transaction], header, receipt.links);
+  if (flaw !== null) return flaw;
+  return {
+    height: header.height,
+    time: header.time,
+    index: receipt.index,
+    transaction,
+    blockHash: decided.hash,
+    trust,
+    recoveries,
+  };
+}
+
+/** [WIRE-40] Null: the receipt has the links that lead to the epoch that it needs, in order, and no other; or none at all, for those who know the epoch otherwise. */
+function learnEpochs(
+  { epochs: links, certificate }: TransactionReceipt,
+  epochs: EpochChain | undefined,
+): VerifyRefusal | null {
+  if (links === undefined) return null;
+  if (links.length !== epochNeeded(certificate)) return refuseVerify('receipt-malformed', 'receipt', 'epochs');
+  if (epochs === undefined) return refuseVerify('certificate-epoch', 'receipt', 'epochs');
+  for (const [before, link] of links.entries()) {
+    const known = epochs.add(bytesOf(link));
+    if ('refused' in known) return { ...known, kind: 'receipt', field: `epochs.${known.field}` };
+    if (known.epoch !== before + 1) return refuseVerify('certificate-epoch', 'receipt', `epochs.${before}`);
+  }
+  return null;
+}
+
+const placeOf = ({ nextLeaf, path }: NonNullable<TransactionReceipt['place']>): Place => ({
+  nextLeaf: bytesOf(nextLeaf),
+  path: path.map((hash) => asHash(bytesOf(hash))),
+});
+
+/** Hex that the schema has checked. */
+function bytesOf(hex: string): Bytes {
+  return fromHex(hex) ?? new Uint8Array(0);
+}

@@ -1,0 +1,109 @@
+// What ledgers, clients, auditors and the daemon run before they believe anything: certificates, messages, chains, receipts
+// (blueprint, section 10). Portable, pure, and without a word to say about the state of the protocol. Each refusal is a value with a
+// stable code; the codes and the rules behind them stand in docs/wire.md.
+
+export { mainMembers, type Trust } from '../base/modes.ts';
+export {
+  type Change,
+  type Control,
+  type ControlBody,
+  type ControlFlaw,
+  controlFlaw,
+  controlSigningBytes,
+  decodeControl,
+  decodeControlBody,
+  encodeControl,
+  encodeControlBody,
+  isControl,
+  type Join,
+  joinSigningBytes,
+  recoveryIn,
+} from '../epoch/control.ts';
+export { type ControlVerdict, controlVerdict, isControlSound } from '../epoch/control-verdict.ts';
+export {
+  decodeEpoch,
+  type EpochDocument,
+  encodeEpoch,
+  genesisEpoch,
+  genesisOf,
+  signaturesNeeded,
+} from '../epoch/document.ts';
+export {
+  type ControlCode,
+  type ControlRefusal,
+  JOIN_INTERVALS_MAX,
+  judgeControl,
+  judgeRecovery,
+  nextEpoch,
+  type Successor,
+} from '../epoch/successor.ts';
+export {
+  checkpointSigningBytes,
+  checkpointSigningText,
+  exportCheckpointNote,
+  importCheckpointNote,
+  memberVerifierKey,
+  type NoteProblem,
+  type NoteSigners,
+} from '../wire/checkpoint-note.ts';
+export {
+  Audit,
+  type AuditReport,
+  type Branch,
+  type Continuation,
+  type Culprit,
+  type Fork,
+  type Need,
+} from './audit.ts';
+export type { Conflict, Offence } from './conflict.ts';
+export { decodeEpochLink, EpochChain, type EpochLink, encodeEpochLink } from './epoch-chain.ts';
+export {
+  decodeEvidence,
+  type EvidenceContext,
+  type EvidencePiece,
+  encodeEvidence,
+  evidenceAfterEnd,
+  evidenceOf,
+  type ProvenEvidence,
+  type Statement,
+  verifyEvidence,
+} from './evidence.ts';
+export { type Seen, SeenSignatures, verifyOnce } from './seen.ts';
+export {
+  firstSpan,
+  type SignerSet,
+  type Span,
+  type VerifyCode,
+  type VerifyRefusal,
+  verifyCertificate,
+  verifyCheckpoint,
+} from './verify-certificate.ts';
+export { type ChainOptions, ChainVerifier, type ProvenBlock, type TrustedHead } from './verify-chain.ts';
+export {
+  epochIn,
+  epochOfFrame,
+  openFrame,
+  signingBytes,
+  type VerifyContext,
+  verifyBundle,
+  verifyCheckpointProof,
+  verifyClientFrame,
+  verifyFrame,
+  verifyMessage,
+} from './verify-message.ts';
+export {
+  certificateForm,
+  certificateOf,
+  type DecidedHeader,
+  genesisSigners,
+  type ProvenRange,
+  type ProvenTransaction,
+  parseReceipt,
+  placeForm,
+  type ReceiptContext,
+  type TransactionReceipt,
+  transactionReceipt,
+  verifyDecided,
+  verifyReceipt,
+  verifyTransactionReceipt,
+} from './verify-receipt.ts';

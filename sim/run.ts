@@ -1,0 +1,322 @@
+// One life of a cluster, from a seed: a safety phase in which everything may fail at once, then a liveness phase in which a quorum is well,
+// up to f replicas stay broken for ever, and the quorum must order everything that was submitted.
+
+import { toHex } from '../crypto/bytes.ts';
+import { bearsLies, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { Changes, SPARE_NODES } from './changes.ts';
+import type { CheckName } from './checks.ts';
+import { CheckFailure, fail } from './checks.ts';
+import type { Habits } from './clients.ts';
+import { PatientClient } from './clients.ts';
+import { Cluster } from './cluster.ts';
+import type { Dawdling } from './dawdler.ts';
+import { Dawdler } from './dawdler.ts';
+import type { Fault } from './faults.ts';
+import { brokenForEver } from './faults.ts';
+import { fillWhileQuiet } from './fillers.ts';
+import { Injector } from './injector.ts';
+import { nodeOf } from './membership.ts';
+import { tryOldKeys } from './old-keys.ts';
+import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type PlanOptions } from './plan.ts';
+import { holdProgress } from './progress.ts';
+import { Dice, seedOf } from './random.ts';
+import { Reader } from './readers.ts';
+import type { SimReplica } from './replica.ts';
+import { keyPair, standInKey } from './signatures.ts';
+import type { Surroundings } from './surroundings.ts';
+import { sampled } from './timeline.ts';
+import { holdTurnout } from './turnout.ts';
+
+export interface LifeOptions extends PlanOptions, Pick<Surroundings, 'diskOf'> {
+  /** Numbers of the faults that happen; null: all that were drawn. */
+  readonly only?: readonly number[] | null;
+  /** Called with each line of a readable trace. */
+  readonly onLine?: (line: string) => void;
+  /** A planted bug. */
+  readonly Replica?: typeof SimReplica;
+}
+
+export interface Failure {
+  readonly check: CheckName;
+  readonly message: string;
+  /** Milliseconds from the start. */
+  readonly atMs: number;
+  /** Where the check was, for a bug of the simulator itself. */
+  readonly stack: string;
+}
+
+export interface Outcome {
+  readonly seed: number;
+  readonly n: number;
+  readonly realSignatures: boolean;
+  /** Null: everything held. */
+  readonly failure: Failure | null;
+  /** Two runs with one digest went the same way. */
+  readonly digest: string;
+  readonly simulatedMs: number;
+  /** From the beginning of the liveness phase until everything was ordered. */
+  readonly recoveryMs: number;
+  readonly events: number;
+  readonly messages: number;
+  readonly blocks: number;
+  readonly acknowledged: number;
+  /** Reads that were answered with a read point. */
+  readonly reads: number;
+  readonly viewChanges: number;
+  readonly crashes: number;
+  /** The last epoch that was reached. */
+  readonly epochs: number;
+  /** Quarantines that ended. */
+  readonly readmissions: number;
+  readonly faults: number;
+}
+
+/** Clients go on for so long in the liveness phase, so that there is something to order. */
+const STILL_BUSY_MS = 1_000;
+/** How long a quorum may take to order everything: a view timeout that has doubled 8 times is 128 s, and f + 1 of them may come. */
+export const LIVENESS_MS_MAX = 900_000;
+/** How long a healed replica may stay in quarantine: as long, for it takes decided blocks. */
+export const READMISSION_MS_MAX = LIVENESS_MS_MAX;
+const HEADS_AGREE_MS_MAX = 60_000;
+/** Before the last trial. */
+const SETTLE_MS = 2_000;
+/** A slow primary leads for so many times the lateness that is held against it before it is given up (two timeouts at first), at most. */
+const PACE_PATIENCES = 2.5;
+const FULL_BLOCKS_MAX = 300;
+/** Clients that always have a small bundle waiting, or soon. */
+const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
+
+export function live(options: LifeOptions): Outcome {
+  return new Life(options).run();
+}
+
+class Life {
+  readonly #options: LifeOptions;
+  readonly #plan: Plan;
+  readonly #faults: readonly Fault[];
+  readonly #cluster: Cluster;
+  #recoveryMs = 0;
+
+  constructor(options: LifeOptions) {
+    const { seed, only, onLine, Replica, protocol = 'pbft' } = options;
+    this.#options = options;
+    this.#plan = drawPlan(options);
+    const { n, parameters, realSignatures, operators, faults } = this.#plan;
+    this.#faults = only == null ? faults : faults.filter((_, number) => only.includes(number));
+    this.#cluster = new Cluster({
+      n,
+      spare: operators ? SPARE_NODES : 0,
+      operators,
+      seed,
+      protocol,
+      parameters,
+      realSignatures,
+      history: false,
+      diskOf: options.diskOf,
+      ...(Replica === undefined ? {} : { Replica }),
+    });
+    if (onLine !== undefined) this.#cluster.trace.sink = onLine;
+  }
+
+  run(): Outcome {
+    let failure: Failure | null = null;
+    try {
+      this.#live();
+    } catch (error) {
+      failure = this.#failureOf(error);
+    }
+    const { trace, timeline, checks, viewChanges, readmissions, nodes, messages } = this.#cluster;
+    return {
+      seed: this.#options.seed,
+      n: this.#plan.n,
+      realSignatures: this.#plan.realSignatures,
+      failure,
+      digest: trace.digest(),
+      simulatedMs: timeline.now - timeline.start,
+      recoveryMs: this.#recoveryMs,
+      events: timeline.happened,
+      messages,
+      blocks: checks.chain.size,
+      acknowledged: checks.acknowledgedCount,
+      reads: checks.history.answered,
+      viewChanges,
+      crashes: nodes.reduce((sum, { crashes }) => sum + crashes, 0),
+      epochs: Math.max(...nodes.map(({ epoch }) => epoch.epoch)),
+      readmissions,
+      faults: this.#faults.length,
+    };
+  }
+
+  #failureOf(error: unknown): Failure {
+    const atMs = this.#cluster.now - this.#cluster.start;
+    const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error;
+    const stack = cause instanceof Error ? (cause.stack ?? '') : '';
+    if (error instanceof CheckFailure) return { check: error.check, message: error.message, atMs, stack };
+    // What throws and is no check is a bug, of the simulator or of what it runs.
+    return {
+      check: 'no-invariant-breaks',
+      message: error instanceof Error ? error.message : String(error),
+      atMs,
+      stack,
+    };
+  }
+
+  #live(): void {
+    const cluster = this.#cluster;
+    const { seed, ms } = this.#options;
+    const { base, retain, noticeMs, n } = this.#plan;
+    cluster.faults = base;
+    for (const { id, disk } of cluster.nodes) disk.retain = retain[id] ?? retain[0]!;
+    const broken = brokenForEver(this.#faults, n);
+    const { realSignatures } = this.#plan;
+    const changes = new Changes(cluster, { broken, realSignatures });
+    const { f, operators } = this.#plan;
+    const forgetfulMax = operators ? Math.min(f, FORGETFUL_WITH_CHANGES_MAX) : f;
+    const injector = new Injector(cluster, { faults: this.#faults, f: forgetfulMax, seed, noticeMs, changes });
+    const clients = this.#clients('client', this.#plan.habits);
+    const readers = this.#readers();
+    const silence = () => {
+      for (const client of [...clients, ...readers]) client.stop();
+    };
+    fillWhileQuiet(cluster, realSignatures ? keyPair : standInKey);
+    cluster.run(ms + this.#plan.troubleMs);
+    injector.heal();
+    cluster.remark('the safety phase is over');
+    const since = cluster.now;
+    cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? MAINS_WELL_MS : 0));
+    const healed = () => changes.mains.filter((id) => !broken.has(id));
+    // A quarantine ends by traffic, and without any by its own (REC-13).
+    if (this.#plan.endsQuietly) silence();
+    const isReadmitted = (id: number) => !cluster.nodes[id]!.guard.quarantined;
+    if (!cluster.until(() => healed().every(isReadmitted), READMISSION_MS_MAX))
+      fail(
+        'readmitted',
+        `in quarantine for ${READMISSION_MS_MAX / 1000} s, ${this.#plan.endsQuietly ? 'on a quiet chain' : 'with traffic'}; ${this.#standing(healed())}`,
+      );
+    silence();
+    const open = () => clients.reduce((sum, client) => sum + client.open, 0);
+    if (!cluster.until(() => open() === 0, LIVENESS_MS_MAX))
+      fail(
+        'everything-is-ordered',
+        `${open()} bundles were not ordered in ${LIVENESS_MS_MAX / 1000} s by a quorum of healed replicas; ${this.#standing(healed())}`,
+      );
+    this.#recoveryMs = cluster.now - since;
+    const head = () => cluster.chain.size;
+    // Who is no member, or is none any more, follows to the head as well.
+    const agree = () =>
+      healed().every((id) => cluster.height(id) === head()) &&
+      cluster.nodes.every(({ id, disk, member }) => broken.has(id) || member !== null || disk.head === head());
+    if (!cluster.until(agree, HEADS_AGREE_MS_MAX))
+      fail('heads-agree', `healed replicas stay apart for ${HEADS_AGREE_MS_MAX / 1000} s; ${this.#standing(healed())}`);
+    for (const id of healed()) cluster.checks.atEnd(cluster.nodes[id]!.id, cluster.height(id));
+    tryOldKeys(cluster, new Dice(seedOf(seed, 203)));
+    if (this.#plan.watchesProgress) {
+      const steady = this.#clients('steady', { ...this.#plan.habits, ...STEADY });
+      holdProgress(cluster, healed());
+      for (const client of steady) client.stop();
+    }
+    const brokenMembers = changes.members.filter((id) => broken.has(id)).length;
+    const { dawdling } = this.#plan;
+    const hasRoom =
+      brokenMembers < Math.min(this.#plan.f, quorumsAmong(this.#options.protocol, changes.members.length).f);
+    if (!hasRoom || !bearsLies(this.#options.protocol ?? 'pbft')) return;
+    if (dawdling !== null) return this.#trySlowPrimary(dawdling, healed());
+    const busy = this.#busyClients();
+    holdTurnout(cluster, healed());
+    for (const client of busy) client.stop();
+  }
+
+  #busyClients(): PatientClient[] {
+    return this.#clients('busy', { ...this.#plan.habits, clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 });
+  }
+
+  /** One more replica breaks, for ever: whoever leads now works just under every timeout, while clients are busy at all replicas. */
+  #trySlowPrimary(dawdling: Dawdling, healed: readonly number[]): void {
+    const cluster = this.#cluster;
+    const slow = cluster.primary;
+    if (!healed.includes(slow)) return;
+    const others = healed.filter((id) => id !== slow);
+    const busy = this.#busyClients();
+    // Until rounds are measured as they are now.
+    cluster.run(SETTLE_MS);
+    const explained = () =>
+      others.flatMap((id) => {
+        const { core, epoch } = cluster.nodes[id]!;
+        if (core === null) return [];
+        const e = core.explain();
+        return [{ ...e, leader: nodeOf(epoch, e.primary) }];
+      });
+    // Who asks for a later view knows of another primary than those who order, and is followed in the middle of the trial.
+    if (!explained().every(({ leader, phase }) => leader === slow && phase !== 'view-change')) return;
+    const patience = explained().map(({ pace, timeoutMs }) => PACE_PATIENCES * (pace?.lateMsMax ?? 0) + 2 * timeoutMs);
+    cluster.remark(`node-${slow} holds bundles back, ${dawdling.how}, for ever`);
+    const dawdler = new Dawdler(cluster, slow, dawdling);
+    // A liar may keep one of them in a view change of its own: those who order without it are enough.
+    const { f, quorum } = quorumsOf(cluster.nodes[slow]!.epoch);
+    const isLeft = sampled(cluster, () => {
+      const now = explained();
+      return (
+        now.every(({ leader }) => leader !== slow) &&
+        now.filter(({ phase }) => phase !== 'view-change').length >= quorum - f
+      );
+    });
+    // [REQ-5] If every block is full, a primary may pass a bundle over for some hundred blocks.
+    if (dawdling.how === 'censor' && cluster.nodes[slow]!.epoch.parameters.blockBundlesMax === 1) {
+      const last = cluster.chain.size + FULL_BLOCKS_MAX;
+      cluster.until(() => isLeft() || cluster.chain.size >= last, HEADS_AGREE_MS_MAX);
+    }
+    if (!cluster.until(isLeft, Math.max(...patience)))
+      fail(
+        'slow-primary-is-replaced',
+        `node-${slow} holds back what it should propose (${dawdling.how}) and leads for ${Math.max(...patience)} ms; ${this.#standing(others)}`,
+      );
+    dawdler.end();
+    for (const client of busy) client.stop();
+  }
+
+  #standing(healed: readonly number[]): string {
+    return healed
+      .map((id) => {
+        const e = this.#cluster.nodes[id]!.core?.explain();
+        return e === undefined ? `node-${id} down` : `node-${id} ${e.phase} at height ${e.height} in view ${e.view}`;
+      })
+      .join(', ');
+  }
+
+  #readers(): Reader[] {
+    const { readEveryMs: everyMs } = this.#plan;
+    if (everyMs === null) return [];
+    const cluster = this.#cluster;
+    const service = {
+      after: (delay: number, run: () => void) => cluster.after(delay, run),
+      live: () => cluster.live(),
+      read: (from: number) => cluster.nodes[from]!.input({ type: 'read', id: cluster.checks.history.begin() }),
+    };
+    return [0, 1].map((i) => new Reader(service, { dice: new Dice(seedOf(this.#options.seed, 202, i)), everyMs }));
+  }
+
+  #clients(prefix: string, habits: Habits): PatientClient[] {
+    const cluster = this.#cluster;
+    const { realSignatures } = this.#plan;
+    const service = {
+      genesis: cluster.genesis,
+      after: (delay: number, run: () => void) => cluster.after(delay, run),
+      live: () => cluster.live(),
+      submit: (to: number, bundle: SignedBundle) => {
+        cluster.checks.history.handedIn(toHex(bundle.digest));
+        cluster.submit(to, bundle);
+      },
+      // A liar's word is no receipt.
+      height: (id: number) => (cluster.byzantine.has(id) ? 0 : cluster.height(id)),
+      placeOf: (digest: string) => cluster.placeOf(digest),
+      acknowledge: (digest: string, height: number) => cluster.checks.acknowledged(digest, height),
+    };
+    return Array.from({ length: habits.clients }, (_, i) => {
+      const name = `${prefix}-${i}`;
+      const dice = new Dice(seedOf(this.#options.seed, prefix === 'client' ? 200 : 201, i));
+      const key = (realSignatures ? keyPair : standInKey)(name);
+      return new PatientClient(service, { name, key, dice, habits });
+    });
+  }
+}
