@@ -29,7 +29,7 @@ import {
   MEMBERS_MAX,
 } from '../protocol/wire/codec.ts';
 import { Handshake, type HandshakeMessage } from '../protocol/wire/handshake.ts';
-import { Session } from '../protocol/wire/rekey.ts';
+import { ConnectionKeys } from '../protocol/wire/rekey.ts';
 import type { Settings } from './options.ts';
 import { randomBytes } from './runtime.ts';
 import type { MessageSocket } from './socket.ts';
@@ -109,7 +109,7 @@ export class Link {
   #state: LinkState = 'closed';
   #socket: MessageSocket | null = null;
   #handshake: Handshake | null = null;
-  #session: Session | null = null;
+  #session: ConnectionKeys | null = null;
   /** [EPO-23] Since when the other end has not proved #key; null: it has. */
   #unprovedSince: number | null = null;
   /** Since the connection, or an epoch, began. */
@@ -393,7 +393,7 @@ export class Link {
     this.#key = step.peer.key;
     const { crypto, chainId, signer, epoch } = this.#options;
     const own = { crypto, chainId, side: 'initiator', key: signer.publicKey, epoch: epoch().epoch } as const;
-    this.#session = new Session(own, step.peer);
+    this.#session = new ConnectionKeys(own, step.peer);
     clearTimeout(this.#timer);
     this.#handshake = null;
     this.#state = 'open';

@@ -13,7 +13,7 @@ import type { Block, BlockHeader } from '../protocol/chain/block.ts';
 import { blockHash, bodyHash, decodeHeader, encodeHeader, HEADER_BYTES, logLeafData } from '../protocol/chain/block.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { GenesisDocument } from '../protocol/chain/genesis.ts';
-import type { Session } from '../protocol/engine/client-sessions.ts';
+import type { ClientSession } from '../protocol/engine/client-sessions.ts';
 import { bucketOf, SESSION_BUCKETS, sessionKey } from '../protocol/engine/client-sessions.ts';
 import type { Extension } from '../protocol/engine/ledger.ts';
 import { Ledger, STATE_CHUNKS } from '../protocol/engine/ledger.ts';
@@ -436,7 +436,11 @@ t.test('SES-4, SES-3: a state restored from its chunks is the same state', async
   const digest = toHex(ledger.checkpoint().stateDigest);
   apply(ledger, [fresh()]);
   t.not(toHex(ledger.checkpoint().stateDigest), digest, 'and another state has another digest');
-  const receipt: Session | undefined = ledger.session([], { ...fresh(), client: new Uint8Array(32) }, asHeight(1));
+  const receipt: ClientSession | undefined = ledger.session(
+    [],
+    { ...fresh(), client: new Uint8Array(32) },
+    asHeight(1),
+  );
   t.equal(receipt, undefined);
 });
 

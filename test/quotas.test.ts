@@ -14,8 +14,8 @@ import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import {
   BUCKET_SESSIONS_MAX,
   bucketOf,
+  type ClientSession,
   SESSION_BYTES,
-  type Session,
   SessionTable,
   sessionKey,
   validBlocksMax,
@@ -88,7 +88,7 @@ t.test('SES-8: operators need no place in the table', async (t) => {
 
 t.test('SES-3, SES-4: a chunk that was changed many times holds the live sessions, in order', async (t) => {
   const dice = new Dice(1);
-  const live = new Map<string, Session>();
+  const live = new Map<string, ClientSession>();
   let table = new SessionTable();
   for (let height = 16; height < 1_000; height += 16) {
     for (let i = 0; i < 12; i++) {
@@ -115,7 +115,7 @@ t.test('SES-3, SES-4: a chunk that was changed many times holds the live session
       const row = new LayoutReader(bytes.subarray(i * SESSION_BYTES));
       return restored.get(sessionKey({ client: row.bytes(32), session: row.u64() }))!.session;
     });
-    const plain = (all: Session[]) =>
+    const plain = (all: ClientSession[]) =>
       all.map((each) => `${sessionKey(each)} ${each.expires} ${each.lastSequence}`).join();
     t.equal(plain(found), plain(wanted));
     if (dice.chance(0.1)) table = restored;

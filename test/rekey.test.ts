@@ -9,7 +9,7 @@ import { asEpoch, asHash, asReplicaId, type Member, type ReplicaId } from '../pr
 import { decodeFrame, type Frame } from '../protocol/wire/frame.ts';
 import { encodeHandshakePayload, Handshake, type HandshakeStep } from '../protocol/wire/handshake.ts';
 import { isClientKind, isDoorKind, isReplicaKind } from '../protocol/wire/kinds.ts';
-import { Session } from '../protocol/wire/rekey.ts';
+import { ConnectionKeys } from '../protocol/wire/rekey.ts';
 import { fc } from './support/property.ts';
 import {
   chainId,
@@ -48,8 +48,8 @@ const sendOf = (step: HandshakeStep) => {
 };
 
 interface Ends {
-  readonly a: Session;
-  readonly b: Session;
+  readonly a: ConnectionKeys;
+  readonly b: ConnectionKeys;
 }
 
 /** A connection after its handshake, as both ends know it. `a` has called. */
@@ -72,16 +72,16 @@ function connection(keyA: Key = memberKey(zero), keyB: Key = memberKey(one), non
   const ofB = sendOf(b.receive(framed(seal(authA, { key: keyA }))));
   const ofA = sendOf(a.receive(framed(seal(ofB.send[0]!, { key: keyB }))));
   return {
-    a: new Session({ ...common, side: 'initiator', key: keyA.publicKey }, ofA.peer!),
-    b: new Session({ ...common, side: 'responder', key: keyB.publicKey }, ofB.peer!),
+    a: new ConnectionKeys({ ...common, side: 'initiator', key: keyA.publicKey }, ofA.peer!),
+    b: new ConnectionKeys({ ...common, side: 'responder', key: keyB.publicKey }, ofB.peer!),
   };
 }
 
 /** What this end says of its next key. */
-const rekey = (end: Session, key: Key, epoch: number): Frame =>
+const rekey = (end: ConnectionKeys, key: Key, epoch: number): Frame =>
   framed(seal(end.renew({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
 
-const code = (end: Session, said: Frame) => end.receive(said)?.refused ?? 'taken';
+const code = (end: ConnectionKeys, said: Frame) => end.receive(said)?.refused ?? 'taken';
 
 const [next, afterNext, fourth, other] = [keyOf('next'), keyOf('after next'), keyOf('fourth'), keyOf('other')];
 
@@ -506,7 +506,7 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
     await b.until('the thief', () => b.seen('connected 0') > connected);
     return { thief, session };
   };
-  const say = (thief: Stranger, session: Session, key: Key, epoch: number) =>
+  const say = (thief: Stranger, session: ConnectionKeys, key: Key, epoch: number) =>
     thief.send(seal(session.renew({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
   const { thief, session } = await steal();
   say(thief, session, other, 7);
@@ -553,9 +553,16 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
 });
 
 /** An honest handshake by hand, and what came of it. */
-async function sessionOf(stranger: Stranger, key: Key, role: 'replica' | 'client' = 'replica'): Promise<Session> {
+async function sessionOf(
+  stranger: Stranger,
+  key: Key,
+  role: 'replica' | 'client' = 'replica',
+): Promise<ConnectionKeys> {
   const peer = await shake(stranger, { key, role });
-  return new Session({ crypto: native, chainId, side: 'initiator', key: key.publicKey, epoch: asEpoch(0) }, peer!);
+  return new ConnectionKeys(
+    { crypto: native, chainId, side: 'initiator', key: key.publicKey, epoch: asEpoch(0) },
+    peer!,
+  );
 }
 
 t.test('[EPO-23] clients hear of the key before anything under it, on the connection that they have', async (t) => {

@@ -7,7 +7,7 @@ import type { Crypto } from '../../crypto/provider.ts';
 import type { Epoch, Hash, Member } from '../../protocol/base/types.ts';
 import { decodeFrame, encodeFrame } from '../../protocol/wire/frame.ts';
 import { encodeHandshakePayload, Handshake, type HandshakeMessage, type Peer } from '../../protocol/wire/handshake.ts';
-import { Session } from '../../protocol/wire/rekey.ts';
+import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import { type Connection, closeCode } from './connection.ts';
 
 /** Who this replica is, and whom it lets in. */
@@ -37,7 +37,7 @@ export interface AuthenticateOptions {
   /** [NET-1] True if the handshake must sign the TLS connection under it. */
   readonly isBound: boolean;
   /** Called once, unless `refused` is. The connection's handlers are the receiver's from now on. */
-  readonly done: (peer: Peer, session: Session) => void;
+  readonly done: (peer: Peer, session: ConnectionKeys) => void;
   /** Called once, unless `done` is; the connection has been closed. */
   readonly refused: (code: string) => void;
 }
@@ -82,13 +82,13 @@ export function authenticate({
     connection.authenticated();
     connection.onFrame = () => {};
     connection.onClose = () => {};
-    done(step.peer, new Session(own, step.peer));
+    done(step.peer, new ConnectionKeys(own, step.peer));
   };
   for (const message of handshake.start()) connection.send(sealed(message, credentials));
 }
 
 /** [EPO-23] What the other end is told before anything under the present key. Null: it knows this key. */
-export function rekeyFrame(session: Session, credentials: Credentials): Bytes | null {
+export function rekeyFrame(session: ConnectionKeys, credentials: Credentials): Bytes | null {
   const message = session.renew({ key: credentials.key, epoch: credentials.epoch() });
   return message === null ? null : sealed(message, credentials);
 }

@@ -11,7 +11,7 @@
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { decodeFrame, kindInFrame } from '../../protocol/wire/frame.ts';
-import type { Session } from '../../protocol/wire/rekey.ts';
+import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import type { Lane } from '../ports.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
 import { Backoff } from './backoff.ts';
@@ -55,7 +55,7 @@ type Standing = 'present' | 'ahead' | 'nobody';
 
 interface Live {
   readonly connection: Connection;
-  readonly session: Session;
+  readonly session: ConnectionKeys;
   readonly dialledBySelf: boolean;
   readonly since: number;
   standing: Standing;
@@ -158,7 +158,7 @@ export class Link {
   }
 
   /** A connection that the peer dialled and proved to be its own, by its present key. */
-  arrived(connection: Connection, session: Session): void {
+  arrived(connection: Connection, session: ConnectionKeys): void {
     const { self, peer } = this.#ends;
     if (this.#closed) {
       connection.close(closeCode.goingAway, 'going-away');
@@ -287,7 +287,7 @@ export class Link {
       const connection = context.connection({ ws, socket, channel: lane });
       attempt.connection = connection;
       attempt.give = () => connection.terminate('abandoned');
-      const done = (_: unknown, session: Session): void => {
+      const done = (_: unknown, session: ConnectionKeys): void => {
         connection.onClose = refused;
         connection.onFrame = (frame) => {
           if (frame.length !== 1 || frame[0] !== WELCOME[0]) {
@@ -323,7 +323,7 @@ export class Link {
     });
   }
 
-  #welcomed(connection: Connection, session: Session): void {
+  #welcomed(connection: Connection, session: ConnectionKeys): void {
     const { self, peer } = this.#ends;
     if (this.#closed || this.#parts.refusedFor() > 0) {
       connection.close(closeCode.goingAway, 'going-away');
@@ -336,7 +336,7 @@ export class Link {
     this.#attach(connection, session, true);
   }
 
-  #attach(connection: Connection, session: Session, dialledBySelf: boolean): void {
+  #attach(connection: Connection, session: ConnectionKeys, dialledBySelf: boolean): void {
     const old = this.#live?.connection;
     // Frames in the old one may be lost: whoever hears of it says again what matters.
     if (old !== undefined) {

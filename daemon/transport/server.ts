@@ -9,7 +9,7 @@ import { type WebSocket, WebSocketServer } from 'ws';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
 import type { Peer } from '../../protocol/wire/handshake.ts';
-import type { Session } from '../../protocol/wire/rekey.ts';
+import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import type { Budget } from '../budget/budget.ts';
 import type { Lane } from '../ports.ts';
 import { Admission, addressGroup } from './admission.ts';
@@ -37,7 +37,7 @@ export interface Arrival {
   readonly lane: Lane;
   readonly connection: Connection;
   /** Under the member's key as of when the handshake began: by now it may be another's, or nobody's. */
-  readonly session: Session;
+  readonly session: ConnectionKeys;
 }
 
 export interface ServerParts {
@@ -259,7 +259,7 @@ export class Server {
     });
   }
 
-  #authenticated(connection: Connection, { role, key }: Peer, session: Session, path: Lane | 'client'): void {
+  #authenticated(connection: Connection, { role, key }: Peer, session: ConnectionKeys, path: Lane | 'client'): void {
     if (role === 'replica' && path !== 'client') {
       this.#parts.onPeer({ lane: path, connection, session });
       return;
@@ -272,7 +272,7 @@ export class Server {
     this.#context.handshakeRefused('role-path', connection.address, 'in');
   }
 
-  #client(connection: Connection, clientKey: Bytes, session: Session): void {
+  #client(connection: Connection, clientKey: Bytes, session: ConnectionKeys): void {
     const { onClient, context, credentials, budget } = this.#parts;
     let events: ClientEvents | undefined;
     const isNamed = budget.isNamed(clientKey);

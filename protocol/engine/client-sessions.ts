@@ -11,7 +11,7 @@ import type { Sha256 } from '../chain/block.ts';
 import type { Bundle } from '../chain/bundle.ts';
 import type { Parameters } from '../chain/genesis.ts';
 
-export interface Session {
+export interface ClientSession {
   readonly client: Bytes;
   readonly session: number;
   /** Sequence of the last bundle in a block; the next one has this plus one. */
@@ -61,7 +61,7 @@ export function bucketOf(sha256: Sha256, bundle: Pick<Bundle, 'client' | 'sessio
 /** A session, and the bucket that holds it until it is forgotten. */
 export interface Placed {
   readonly bucket: number;
-  readonly session: Session;
+  readonly session: ClientSession;
 }
 
 /** A session's name in a chunk: key and number. Chunks are sorted by these bytes, on every replica alike. */
@@ -73,11 +73,11 @@ const NO_BYTES = new Uint8Array(0);
 /** The sessions after the last decided block. A checkpoint encodes only those that have changed, and copies the bytes of their neighbours. */
 export class SessionTable {
   readonly #all = new Map<SessionKey, Placed>();
-  readonly #buckets: Map<SessionKey, Session>[] = Array.from({ length: SESSION_BUCKETS }, () => new Map());
+  readonly #buckets: Map<SessionKey, ClientSession>[] = Array.from({ length: SESSION_BUCKETS }, () => new Map());
   /** Each bucket as it was last encoded. */
   readonly #chunks: Bytes[] = Array.from({ length: SESSION_BUCKETS }, () => NO_BYTES);
   /** By bucket: the sessions that were set or forgotten since. */
-  readonly #dirty = new Map<number, Map<SessionKey, Session>>();
+  readonly #dirty = new Map<number, Map<SessionKey, ClientSession>>();
   /** By the first height of a span: sessions that expire in that span or later. */
   readonly #expiring = new Map<number, Set<SessionKey>>();
 
@@ -108,7 +108,7 @@ export class SessionTable {
     this.#dirty.set(bucket, (this.#dirty.get(bucket) ?? new Map()).set(key, session));
   }
 
-  #watch(key: SessionKey, { expires }: Session): void {
+  #watch(key: SessionKey, { expires }: ClientSession): void {
     const span = expires - (expires % EXPIRY_SPAN);
     this.#expiring.set(span, (this.#expiring.get(span) ?? new Set<SessionKey>()).add(key));
   }
@@ -185,7 +185,7 @@ export class SessionTable {
     this.#chunks[bucket] = bytes.length === 0 ? NO_BYTES : new Uint8Array(bytes);
     const reader = new LayoutReader(bytes);
     for (let at = 0; at < bytes.length; at += SESSION_BYTES) {
-      const session: Session = {
+      const session: ClientSession = {
         client: Uint8Array.from(reader.bytes(32)),
         session: reader.u64(),
         lastSequence: reader.u64(),
@@ -219,7 +219,7 @@ export class SessionTable {
   }
 }
 
-function rowOf(s: Session): Bytes {
+function rowOf(s: ClientSession): Bytes {
   const layout = new LayoutWriter(SESSION_BYTES).bytes(s.client, 32).u64(s.session);
   return layout.u64(s.lastSequence).u64(s.expires).u64(s.height).u32(s.firstTransaction).u32(s.transactionCount).done();
 }

@@ -19,7 +19,7 @@ import { decodeControl, isControl } from '../epoch/control.ts';
 import { decodeEpoch, type EpochDocument, encodeEpoch, genesisEpoch } from '../epoch/document.ts';
 import { type ControlRefusal, judgeControl, nextEpoch, type Successor } from '../epoch/successor.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
-import type { Placed, Session, SessionKey } from './client-sessions.ts';
+import type { ClientSession, Placed, SessionKey } from './client-sessions.ts';
 import {
   BLOCK_OPENINGS_MAX,
   BUCKET_SESSIONS_MAX,
@@ -138,7 +138,7 @@ export class Ledger {
   }
 
   /** The session after `chain`, undecided blocks above the head; undefined where it is new or already expired at `height`. */
-  session(chain: readonly Extension[], bundle: SignedBundle, height: Height): Session | undefined {
+  session(chain: readonly Extension[], bundle: SignedBundle, height: Height): ClientSession | undefined {
     const found = this.#placed(chain, sessionKey(bundle))?.session;
     return found !== undefined && found.expires >= height ? found : undefined;
   }

@@ -59,7 +59,7 @@ export interface SessionEnd {
 /** This side of the handshake, as it was. */
 export type SessionOptions = Pick<HandshakeOptions, 'crypto' | 'chainId' | 'side' | 'key' | 'epoch'>;
 
-export class Session {
+export class ConnectionKeys {
   readonly #options: SessionOptions;
   readonly #id: Hash;
   #own: SessionEnd;
