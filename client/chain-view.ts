@@ -14,7 +14,7 @@ import {
   type View,
 } from '../protocol/base/types.ts';
 import type { Parameters } from '../protocol/chain/genesis.ts';
-import { decodeEpochLink, type EpochChain, type EpochDocument, verifyCertificate } from '../protocol/verify/verify.ts';
+import { decodeEpochProof, type EpochChain, type EpochDocument, verifyCertificate } from '../protocol/verify/verify.ts';
 import type { Head } from '../protocol/wire/client-messages.ts';
 
 export interface CertifiedHead {
@@ -70,7 +70,7 @@ export class ChainView {
   /** [EPO-30] A head of an earlier epoch is worth nothing below the end of that epoch: the end takes its place. */
   #headOfEpoch(): Certificate | null {
     const before = this.#head.certificate;
-    const link = decodeEpochLink(this.#epochs.links.at(-1) ?? new Uint8Array(0));
+    const link = decodeEpochProof(this.#epochs.links.at(-1) ?? new Uint8Array(0));
     if ('refused' in link || before?.epoch === this.epoch) return null; // in epoch 0 there is no link
     const { certificate } = link;
     this.#head = { height: certificate.height, hash: certificate.hash, certificate };

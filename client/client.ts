@@ -14,7 +14,7 @@ import { ChainView } from './chain-view.ts';
 import { BlockTrust } from './committed.ts';
 import { completeReceipt } from './complete.ts';
 import type { ReplicaAddress } from './connect.ts';
-import { EpochLearner, learnLinks, learnTimeoutMs } from './epochs.ts';
+import { EpochLearner, learnProofs, learnTimeoutMs } from './epochs.ts';
 import { ClientError } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
 import { type FollowRequest, FollowStream } from './follow.ts';
@@ -22,7 +22,12 @@ import type { Settings } from './options.ts';
 import { Pipeline } from './pipeline.ts';
 import { Readiness } from './readiness.ts';
 import type { BundleReceipt, Receipt } from './receipt.ts';
-import { Link, type LinkEvents, type LinkOptions, type ReplicaStatus } from './replica-connection.ts';
+import {
+  type ConnectionEvents,
+  type ConnectionOptions,
+  ReplicaConnection,
+  type ReplicaStatus,
+} from './replica-connection.ts';
 import { bundleReceiptOf, CommittedWaiter, receiptOf, type Shape, type Waiter } from './waiter.ts';
 
 /** `accepted`: one replica says that it holds the bundle. A claim and no proof; the client stays with it until it is certain. */
@@ -70,10 +75,10 @@ export class Client {
   readonly #signer: ClientSigner;
   readonly #maySubmit: boolean;
   /** To the members of the present epoch, by number: one list for all who look into it. */
-  readonly #links: Link[] = [];
+  readonly #links: ReplicaConnection[] = [];
   /** To nodes that are no members: for streams alone. */
-  readonly #sources: readonly Link[];
-  readonly #linkEvents: LinkEvents;
+  readonly #sources: readonly ReplicaConnection[];
+  readonly #linkEvents: ConnectionEvents;
   readonly #chain: ChainView;
   readonly #pipeline: Pipeline;
   readonly #streams = new Set<FollowStream>();
@@ -321,8 +326,8 @@ export class Client {
 
   // ---- members, of this epoch and the next ---------------------------------------------------------------------------
 
-  #link(to: Pick<LinkOptions, 'member' | 'name' | 'url'>, events: LinkEvents): Link {
-    return new Link({
+  #link(to: Pick<ConnectionOptions, 'member' | 'name' | 'url'>, events: ConnectionEvents): ReplicaConnection {
+    return new ReplicaConnection({
       ...to,
       chainId: this.#first.chainId,
       epoch: () => this.#chain,
@@ -365,14 +370,14 @@ export class Client {
   }
 
   /** Somebody's block is of an epoch that is not known here; null: of one that is known and not entered yet. */
-  #outdated(link: Link | null): void {
+  #outdated(link: ReplicaConnection | null): void {
     if (link === null) this.#learnt();
     else this.#learner.ask(link.name, link.url);
   }
 
   /** [WIRE-35] Told where the next epoch begins, before anything that its members have signed. */
-  #prove(link: Link, links: readonly Bytes[]): void {
-    const refused = learnLinks(this.epochs, links);
+  #prove(link: ReplicaConnection, links: readonly Bytes[]): void {
+    const refused = learnProofs(this.epochs, links);
     if (refused?.code === 'certificate-epoch') return this.#outdated(link);
     if (refused !== null) return link.suspect(refused.code);
     this.#learnt();
@@ -383,15 +388,15 @@ export class Client {
   }
 
   /** Of nodes that are no members: what they say of their head counts only as far as it is proved. */
-  #sourceEvents(): LinkEvents {
-    const message = (link: Link, said: DoorMessage) => {
+  #sourceEvents(): ConnectionEvents {
+    const message = (link: ReplicaConnection, said: DoorMessage) => {
       this.#overhear(link, said);
       this.#checkReady();
     };
     return { ...this.#linkEvents, message };
   }
 
-  #overhear(link: Link, message: DoorMessage): void {
+  #overhear(link: ReplicaConnection, message: DoorMessage): void {
     if (message.kind === 'epochs') return this.#prove(link, message.links);
     if (message.kind !== 'head') return;
     if (link.member !== null) return this.#hear(link, message);
@@ -403,16 +408,16 @@ export class Client {
 
   // ---- what happens on the connections -------------------------------------------------------------------------------
 
-  #opened(link: Link): void {
+  #opened(link: ReplicaConnection): void {
     this.#emitter.emit('connected', { replica: link.name });
   }
 
-  #ended(link: Link, code: string): void {
+  #ended(link: ReplicaConnection, code: string): void {
     this.#emitter.emit('disconnected', { replica: link.name, code });
     this.#pipeline.retarget();
   }
 
-  #message(link: Link, message: DoorMessage): void {
+  #message(link: ReplicaConnection, message: DoorMessage): void {
     switch (message.kind) {
       case 'admissions':
         for (const admission of message.admissions) this.#pipeline.admission(link, admission);
@@ -433,7 +438,7 @@ export class Client {
     }
   }
 
-  #hear(link: Link, message: Extract<DoorMessage, { kind: 'head' }>): void {
+  #hear(link: ReplicaConnection, message: Extract<DoorMessage, { kind: 'head' }>): void {
     const code = this.#chain.hear(link.id, message);
     if (code !== undefined) return link.suspect(code);
     this.#learnt();

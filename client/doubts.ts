@@ -7,14 +7,14 @@ import { asHeight, type ReplicaId } from '../protocol/base/types.ts';
 import type { QueryAnswer } from '../protocol/wire/client-messages.ts';
 import type { ChainView } from './chain-view.ts';
 import type { Doubt, DoubtCode, InFlight } from './in-flight.ts';
-import type { Link } from './replica-connection.ts';
+import type { ReplicaConnection } from './replica-connection.ts';
 import { randomQuestion } from './runtime.ts';
 
 const codes: readonly DoubtCode[] = ['bundle-invalid', 'expired', 'sequence-passed', 'outcome-unknown'];
 
 export interface DoubtsWorld {
   readonly chain: ChainView;
-  readonly links: readonly Link[];
+  readonly links: readonly ReplicaConnection[];
   /** Between two questions about one bundle to a replica whose answer has shown nothing yet. */
   readonly askAgainMs: () => number;
   /** A question that is open for so long is given up, and another may be asked. */
@@ -41,7 +41,7 @@ export class Doubts {
   }
 
   /** A replica says at this height of its own that the bundle can never be ordered. True: it is the first to say so. */
-  claim(link: Link, bundle: InFlight, { code, height }: Pick<Doubt, 'code' | 'height'>): boolean {
+  claim(link: ReplicaConnection, bundle: InFlight, { code, height }: Pick<Doubt, 'code' | 'height'>): boolean {
     bundle.doubts ??= new Map();
     const before = bundle.doubts.get(link.id);
     if (before === undefined) bundle.doubts.set(link.id, { code, height, askAt: 0, verdict: null });
@@ -71,7 +71,7 @@ export class Doubts {
   }
 
   /** Asks for the stored receipt, unless another question is open on this connection. */
-  ask(link: Link, bundle: InFlight, now: number): void {
+  ask(link: ReplicaConnection, bundle: InFlight, now: number): void {
     const open = this.#questions.get(link.id);
     const waits = open?.connection === link.connection && now - open.askedAt < this.#world.answerMsMax;
     if (!link.open || waits) return;
@@ -83,12 +83,12 @@ export class Doubts {
   }
 
   /** The replica sent a receipt; whether it holds is for others. */
-  answered(link: Link, bundle: InFlight): void {
+  answered(link: ReplicaConnection, bundle: InFlight): void {
     if (this.#questions.get(link.id)?.bundle === bundle) this.#questions.delete(link.id);
   }
 
   /** The replica answered, under its signature, that it knows of no receipt. */
-  denied(link: Link, answer: QueryAnswer): void {
+  denied(link: ReplicaConnection, answer: QueryAnswer): void {
     const open = this.#questions.get(link.id);
     // Somebody may have brought an answer of another day, or one to somebody else: it says nothing of this replica now.
     if (open?.number !== answer.question || !equalBytes(open.bundle.digest, answer.digest)) return;

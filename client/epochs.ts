@@ -4,7 +4,7 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import { asEpoch, type Epoch } from '../protocol/base/types.ts';
 import { decodeHeader } from '../protocol/chain/block.ts';
-import { decodeEpochLink, type EpochChain } from '../protocol/verify/verify.ts';
+import { decodeEpochProof, type EpochChain } from '../protocol/verify/verify.ts';
 import { Conversation, type ConversationRequest } from './conversation.ts';
 import type { Settings } from './options.ts';
 
@@ -41,7 +41,7 @@ export function learnEpochs(request: LearnRequest): Promise<Learnt> {
         // [WIRE-35] Nobody's word is needed for a link.
         if (message.kind !== 'epochs') return talk.end('frame-kind');
         const { epoch } = epochs.last;
-        const refused = learnLinks(epochs, message.links);
+        const refused = learnProofs(epochs, message.links);
         // The histories may have parted earlier. The first link that differs shows that.
         const isUnclear = isFirst && (message.links.length === 0 || refused?.code === 'certificate-epoch');
         isFirst = false;
@@ -58,19 +58,19 @@ export function learnEpochs(request: LearnRequest): Promise<Learnt> {
   });
 }
 
-export interface RefusedLink {
+export interface RefusedProof {
   readonly code: string;
   /** The epoch that the link would lead to. */
   readonly epoch: Epoch | null;
 }
 
 /** In their order; null, or the first that does not hold: those before it are known. At an end of an epoch every replica tells the same. */
-export function learnLinks(epochs: EpochChain, links: readonly Bytes[]): RefusedLink | null {
+export function learnProofs(epochs: EpochChain, links: readonly Bytes[]): RefusedProof | null {
   for (const bytes of links) {
     if (epochs.knows(bytes)) continue;
     const known = epochs.add(bytes);
     if (!('refused' in known)) continue;
-    const link = decodeEpochLink(bytes);
+    const link = decodeEpochProof(bytes);
     const header = 'refused' in link ? undefined : decodeHeader(link.headerBytes);
     return { code: known.refused, epoch: header === undefined ? null : asEpoch(header.epoch + 1) };
   }

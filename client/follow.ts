@@ -11,7 +11,7 @@ import type { ChainView } from './chain-view.ts';
 import { ClientError } from './errors.ts';
 import { FollowChain, type FollowedBlock } from './follow-chain.ts';
 import type { Settings } from './options.ts';
-import type { Link, LinkEvents } from './replica-connection.ts';
+import type { ConnectionEvents, ReplicaConnection } from './replica-connection.ts';
 
 export interface FollowRequest {
   /** `newest`: the highest certified block that is known now, and all after it. `oldest`: the first that is still kept. */
@@ -30,15 +30,15 @@ export interface FollowWorld {
   readonly crypto: Crypto;
   readonly chain: ChainView;
   /** The client's own connections: they tell which replica is worth asking, and their heads are what the stream is held against. */
-  readonly links: readonly Link[];
+  readonly links: readonly ReplicaConnection[];
   /** Of nodes that are no members: good for streams too. */
-  readonly sources: readonly Link[];
+  readonly sources: readonly ReplicaConnection[];
   /** A block of an epoch that is not known here, or that this client is not in yet. */
-  readonly outdated: (link: Link | null) => void;
+  readonly outdated: (link: ReplicaConnection | null) => void;
   /** A connection of the stream's own to the same replica. */
-  readonly dial: (to: Link, events: LinkEvents) => Link;
+  readonly dial: (to: ReplicaConnection, events: ConnectionEvents) => ReplicaConnection;
   /** A message that is not the stream's, and a certificate that it verified. */
-  readonly overheard: (link: Link, message: DoorMessage) => void;
+  readonly overheard: (link: ReplicaConnection, message: DoorMessage) => void;
   readonly certified: () => void;
   readonly ended: (stream: FollowStream) => void;
 }
@@ -58,9 +58,9 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   readonly #buffer: FollowedBlock[] = [];
   readonly #waiting: { readonly resolve: (result: Result) => void; readonly reject: (error: ClientError) => void }[] =
     [];
-  #source: Link | null = null;
+  #source: ReplicaConnection | null = null;
   /** The replica's place of #source in the world's links. */
-  #sourceLink: Link | null = null;
+  #sourceLink: ReplicaConnection | null = null;
   /** The follow was sent on the source's present connection. */
   #asked = false;
   /** Blocks granted to the source that it has not sent. */
@@ -181,7 +181,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       this.#finish(new ClientError('pruned', { height: this.#chain.next, lowest }));
       return;
     }
-    const rank = (link: Link) => (this.#oldest ? (link.claim?.lowest ?? 0) : -(link.claim?.height ?? 0));
+    const rank = (link: ReplicaConnection) => (this.#oldest ? (link.claim?.lowest ?? 0) : -(link.claim?.height ?? 0));
     // Backups first: the primary has enough to do.
     const primary = this.#world.chain.primary;
     fresh.sort(
@@ -334,7 +334,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (this.#chain.next > this.#to) this.#finish('done');
   }
 
-  #sourceEnded(link: Link, { code, lowest }: FollowEnd): void {
+  #sourceEnded(link: ReplicaConnection, { code, lowest }: FollowEnd): void {
     if (!this.#asked) return;
     switch (code) {
       case 'reached':

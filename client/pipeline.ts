@@ -20,7 +20,7 @@ import { type Doubt, type DoubtCode, type InFlight, keyOf, signBundle, signedTra
 import { Latency } from './latency.ts';
 import type { Settings } from './options.ts';
 import { SubmitQueue } from './queue.ts';
-import type { Link } from './replica-connection.ts';
+import type { ReplicaConnection } from './replica-connection.ts';
 import { randomSession, soon } from './runtime.ts';
 
 /** Bundles sent again when nothing moves; the rest follows as soon as something does. */
@@ -42,10 +42,10 @@ export interface PipelineWorld {
   readonly chain: ChainView;
   readonly trust: BlockTrust;
   /** All replicas given, by place in the member list. */
-  readonly links: readonly Link[];
+  readonly links: readonly ReplicaConnection[];
   readonly newSession: (session: number) => void;
   /** A receipt of an epoch that is not known here. */
-  readonly outdated: (link: Link) => void;
+  readonly outdated: (link: ReplicaConnection) => void;
 }
 
 export class Pipeline {
@@ -189,7 +189,7 @@ export class Pipeline {
   }
 
   /** The primary, or while it is away or under suspicion f+1 others, those first who lead next. */
-  #targets(): Link[] {
+  #targets(): ReplicaConnection[] {
     const { chain, links } = this.#world;
     const primary = links.find(({ id }) => id === chain.primary);
     if (primary?.trusted === true) return [primary];
@@ -197,21 +197,21 @@ export class Pipeline {
   }
 
   /** Working connections but the primary's, in the order in which they would lead, the suspected last. */
-  #others(): Link[] {
+  #others(): ReplicaConnection[] {
     const { chain, links } = this.#world;
-    const turn = ({ id }: Link) => (id - chain.primary + chain.quorums.n) % chain.quorums.n;
+    const turn = ({ id }: ReplicaConnection) => (id - chain.primary + chain.quorums.n) % chain.quorums.n;
     return links
       .filter((link) => link.open && link.id !== chain.primary)
       .sort((a, b) => Number(b.trusted) - Number(a.trusted) || turn(a) - turn(b));
   }
 
-  #send(link: Link, bundle: InFlight): void {
+  #send(link: ReplicaConnection, bundle: InFlight): void {
     if (!bundle.sentOn.includes(link.connection)) bundle.sentOn.push(link.connection);
     link.sendFrame(bundle.frame);
   }
 
   /** Everything in flight that these have not got on their present connection, in order. */
-  #catchUp(targets: readonly Link[]): void {
+  #catchUp(targets: readonly ReplicaConnection[]): void {
     for (const link of targets) {
       for (const bundle of this.#flight.values())
         if (!bundle.sentOn.includes(link.connection)) this.#send(link, bundle);
@@ -285,7 +285,7 @@ export class Pipeline {
 
   // ---- what replicas say ---------------------------------------------------------------------------------------------
 
-  admission(link: Link, { digest, code, height }: BundleAdmission): void {
+  admission(link: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
     const bundle = this.#flight.get(keyOf(digest));
     if (bundle === undefined) return;
     switch (code) {
@@ -331,7 +331,7 @@ export class Pipeline {
     }
   }
 
-  #pause(link: Link, bundle: InFlight, crowded: boolean): void {
+  #pause(link: ReplicaConnection, bundle: InFlight, crowded: boolean): void {
     forget(bundle, link.connection);
     // A replica that is only asked in passing does not set the pace.
     if (this.#pauseTimer !== undefined || !this.#targets().includes(link)) return;
@@ -346,7 +346,7 @@ export class Pipeline {
     if (crowded) this.#window = Math.max(1, this.#window / 2);
   }
 
-  receipts(link: Link, { answer, receipts }: Receipts): void {
+  receipts(link: ReplicaConnection, { answer, receipts }: Receipts): void {
     if (answer !== null && receipts.length === 0) {
       this.#doubts.denied(link, answer);
       return;
@@ -398,7 +398,7 @@ export class Pipeline {
 
   // ---- the end of hope -----------------------------------------------------------------------------------------------
 
-  #doubt(link: Link, bundle: InFlight, claim: Pick<Doubt, 'code' | 'height'>): void {
+  #doubt(link: ReplicaConnection, bundle: InFlight, claim: Pick<Doubt, 'code' | 'height'>): void {
     if (!this.#doubts.claim(link, bundle, claim)) return;
     // One voice is none: the others take the bundle, or say the same.
     for (const other of this.#others()) if (!bundle.sentOn.includes(other.connection)) this.#send(other, bundle);

@@ -34,22 +34,22 @@ import type { Settings } from './options.ts';
 import { randomBytes } from './runtime.ts';
 import type { MessageSocket } from './socket.ts';
 
-export type LinkState = 'connecting' | 'handshake' | 'open' | 'waiting' | 'closed';
+export type ConnectionState = 'connecting' | 'handshake' | 'open' | 'waiting' | 'closed';
 
-export interface LinkEvents {
-  opened(link: Link): void;
+export interface ConnectionEvents {
+  opened(link: ReplicaConnection): void;
   /** It was open. */
-  ended(link: Link, code: string): void;
+  ended(link: ReplicaConnection, code: string): void;
   /** It never opened: whoever is there is not the replica, or speaks of another chain. */
-  refused(link: Link, code: string): void;
-  suspected(link: Link, code: string): void;
-  message(link: Link, message: DoorMessage): void;
+  refused(link: ReplicaConnection, code: string): void;
+  suspected(link: ReplicaConnection, code: string): void;
+  message(link: ReplicaConnection, message: DoorMessage): void;
   /** It says that it is in a later epoch, or whoever is there is not the member that is known: there may be epochs to learn of at its address. */
-  outdated(link: Link): void;
+  outdated(link: ReplicaConnection): void;
 }
 
 /** What a link needs to know of the epoch that the client is in; the same for all of its links. */
-export interface LinkEpoch {
+export interface ConnectionEpoch {
   readonly epoch: Epoch;
   readonly parameters: Parameters;
 }
@@ -57,7 +57,7 @@ export interface LinkEpoch {
 export interface ReplicaStatus {
   readonly name: string;
   readonly url: string;
-  readonly state: LinkState;
+  readonly state: ConnectionState;
   readonly suspected: boolean;
   /** What the replica says of itself, on the present connection. */
   readonly claimedHeight: Height | null;
@@ -71,10 +71,10 @@ export interface ReplicaStatus {
   readonly lastCode: string | null;
 }
 
-export interface LinkOptions {
+export interface ConnectionOptions {
   readonly chainId: Hash;
   /** Asked whenever it matters. */
-  readonly epoch: () => LinkEpoch;
+  readonly epoch: () => ConnectionEpoch;
   readonly settings: Settings;
   readonly crypto: Crypto;
   readonly signer: ClientSigner;
@@ -82,7 +82,7 @@ export interface LinkOptions {
   readonly member: Member | null;
   readonly name: string;
   readonly url: string;
-  readonly events: LinkEvents;
+  readonly events: ConnectionEvents;
 }
 
 /** Until the handshake is done; then the answers to query-head take over. */
@@ -98,15 +98,15 @@ const noKey = new Uint8Array(0);
 let connections = 0;
 let strangers = 0;
 
-export class Link {
+export class ReplicaConnection {
   readonly name: string;
   readonly url: string;
-  readonly #options: LinkOptions;
+  readonly #options: ConnectionOptions;
   #member: Member | null;
   /** Whose word counts: the member's, as the epochs say, or the one that a stranger has proved on this connection. */
   #key: Bytes | null;
   readonly #stranger: ReplicaId;
-  #state: LinkState = 'closed';
+  #state: ConnectionState = 'closed';
   #socket: MessageSocket | null = null;
   #handshake: Handshake | null = null;
   #session: ConnectionKeys | null = null;
@@ -125,7 +125,7 @@ export class Link {
   #roundTripMs: number | null = null;
   #lastCode: string | null = null;
 
-  constructor(options: LinkOptions) {
+  constructor(options: ConnectionOptions) {
     this.#options = options;
     this.#member = options.member;
     this.#key = options.member?.publicKey ?? null;
@@ -156,7 +156,7 @@ export class Link {
     return true;
   }
 
-  get state(): LinkState {
+  get state(): ConnectionState {
     return this.#state;
   }
   /** Rises with each connection, and is never the same for two links of one process. */

@@ -24,7 +24,7 @@ import type { SignedBundle } from './chain/bundle.ts';
 import type { LogRecord } from './chain/log-records.ts';
 import type { Ledger } from './engine/ledger.ts';
 import type { EpochDocument } from './epoch/document.ts';
-import type { EpochLink } from './verify/epoch-chain.ts';
+import type { EpochProof } from './verify/epoch-chain.ts';
 import type { Verified } from './wire/replica-messages.ts';
 
 /** `Message`: everything replicas of this protocol say. `Pledge`: the part of it that binds the speaker. */
@@ -150,7 +150,7 @@ export interface Ready<Message, Pledge> {
 export interface EpochEnd {
   readonly next: EpochDocument;
   /** Proves `next` to whoever knows the epoch that has ended; its certificate is null where engine/crash-proof.ts puts it in. */
-  readonly link: Omit<EpochLink, 'certificate'> & Pick<Decided, 'certificate'>;
+  readonly link: Omit<EpochProof, 'certificate'> & Pick<Decided, 'certificate'>;
   /** What waited in the pool, in order: to be given to the next core. */
   readonly waiting: readonly SignedBundle[];
 }

@@ -11,7 +11,7 @@ import type { Block, BlockHeader } from '../protocol/chain/block.ts';
 import type { Decided, Explanation, Ready } from '../protocol/core.ts';
 import { sessionKey } from '../protocol/engine/client-sessions.ts';
 import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
-import { controlIn, type EpochLink } from '../protocol/verify/epoch-chain.ts';
+import { controlIn, type EpochProof } from '../protocol/verify/epoch-chain.ts';
 import type { VerifyContext } from '../protocol/verify/verify.ts';
 import { verifyCertificate, verifyCheckpoint, verifyMessage } from '../protocol/verify/verify.ts';
 import { decodeCheckpointCertificate, isRefusal } from '../protocol/wire/codec.ts';
@@ -67,7 +67,7 @@ export class Checks {
   /** Of that chain, from height 1 on. */
   readonly headers: BlockHeader[] = [];
   /** By epoch: the proof of its end, as an honest replica has decided it. */
-  readonly ends = new Map<number, EpochLink>();
+  readonly ends = new Map<number, EpochProof>();
   readonly #blocks = new Map<number, Bytes>();
   readonly #contextOf: (epoch: number) => VerifyContext | undefined;
   readonly #durable: (replica: ReplicaId) => Durable;

@@ -5,7 +5,7 @@ import { native } from '../crypto/native.ts';
 import { type Certificate, voteSigningBytes } from '../protocol/base/certificate.ts';
 import { asHash, asHeight, asWallTime } from '../protocol/base/types.ts';
 import { type BlockHeader, blockHash, encodeHeader, logLeafData } from '../protocol/chain/block.ts';
-import { EpochChain, encodeEpochLink } from '../protocol/verify/epoch-chain.ts';
+import { EpochChain, encodeEpochProof } from '../protocol/verify/epoch-chain.ts';
 import type { Place } from '../protocol/verify/place.ts';
 import { ChainVerifier, verifyCertificate } from '../protocol/verify/verify.ts';
 import type { Cluster } from './cluster.ts';
@@ -21,7 +21,7 @@ export function tryOldKeys(cluster: Cluster, dice: Dice): void {
   const epochs = new EpochChain({ genesis, crypto: cluster.epochs.contextOf(0)!.crypto }); // every run has epoch 0
   for (let link = checks.ends.get(0); link !== undefined; link = checks.ends.get(epochs.last.epoch)) {
     const { epoch, start } = epochs.last;
-    const next = epochs.add(encodeEpochLink(link));
+    const next = epochs.add(encodeEpochProof(link));
     if ('refused' in next) fail('certificates-verify', `the end of epoch ${epoch} does not verify: ${next.refused}`);
     const end = link.certificate;
     const headers = checks.headers.slice(0, end.height);

@@ -110,7 +110,7 @@ async function findWithin(context: ReaderContext, query: DecidedRangeQuery, head
       const body = headersOnly ? 0 : (found.block?.bytes.body.length ?? found.record?.bodyBytes ?? 0);
       bytes += found.header.length + body + (found.certificate?.length ?? 0);
       if (bytes > query.bytesMax && out.length > 0) return out;
-      checkLink(out.at(-1), found);
+      checkProof(out.at(-1), found);
       out.push(found);
     }
     if (window.length < end - at + 1) return out;
@@ -126,7 +126,7 @@ async function findProof(context: ReaderContext, after: Found): Promise<readonly
   const end = headers.findIndex((found) => found.certificate !== null);
   if (end < 0) return [];
   const proof = headers.slice(0, end + 1);
-  for (const [i, found] of proof.entries()) checkLink(i === 0 ? after : proof[i - 1], found);
+  for (const [i, found] of proof.entries()) checkProof(i === 0 ? after : proof[i - 1], found);
   return proof;
 }
 
@@ -211,7 +211,7 @@ function checkedBody(key: Bytes, record: HeaderRecord, body: Bytes | undefined):
 }
 
 /** [LOG-11] A decided block names the one before it. */
-function checkLink(before: StoredHeader | undefined, after: StoredHeader): void {
+function checkProof(before: StoredHeader | undefined, after: StoredHeader): void {
   if (before === undefined) return;
   const header = decodeHeader(after.header);
   const linked = header !== undefined && header.height === before.height + 1 && equalBytes(header.parent, before.hash);

@@ -23,7 +23,7 @@ import { Pool } from '../protocol/engine/pool.ts';
 import {
   ADMISSIONS_MAX,
   decodePayload,
-  EPOCH_LINKS_BYTES_MAX,
+  EPOCH_PROOFS_BYTES_MAX,
   encodeCertificate,
   encodeFrame,
   encodePayload,
@@ -158,7 +158,7 @@ t.test('[PBFT-B-1] what does not depend on the members fits a frame as well', as
     { kind: 'state-chunk', height, chunk: 0xffff_ffff, ...chunk },
     { kind: 'state-here', height, chunk: 0xffff_ffff, found: chunk },
     { kind: 'admissions', admissions: Array.from({ length: ADMISSIONS_MAX }, () => admission) },
-    { kind: 'epochs', from: epoch, links: [fx.filled(1, EPOCH_LINKS_BYTES_MAX)] },
+    { kind: 'epochs', from: epoch, links: [fx.filled(1, EPOCH_PROOFS_BYTES_MAX)] },
   ];
   for (const message of messages) t.ok(frameOf(message).length <= FRAME_BYTES_MAX, message.kind);
   for (const lane of ['vote', 'bulk'] as const)

@@ -16,7 +16,7 @@ import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { Observer } from '../protocol/engine/observer.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
 import type { Epochs } from '../protocol/wire/client-messages.ts';
-import { EPOCH_LINKS_MAX, encodePayload, frameSigningBytes } from '../protocol/wire/codec.ts';
+import { EPOCH_PROOFS_MAX, encodePayload, frameSigningBytes } from '../protocol/wire/codec.ts';
 import { Handshake } from '../protocol/wire/handshake.ts';
 import { EpochNode } from './support/epoch-nodes.ts';
 import { controlFor, EpochWorld, replicaKey } from './support/epoch-world.ts';
@@ -63,10 +63,10 @@ const chainOf = ({ genesis }: EpochWorld) => new EpochChain({ genesis, crypto: n
 t.test('[EPO-18] [WIRE-35] anybody tells the links, under any key, in as many answers as it takes', async (t) => {
   const world = new EpochWorld();
   world.idle(1);
-  windows(world, EPOCH_LINKS_MAX + 3);
+  windows(world, EPOCH_PROOFS_MAX + 3);
   const node = await nodeOf(t, world);
   const epochs = chainOf(world);
-  t.strictSame(await learn(node, epochs), { epochs: EPOCH_LINKS_MAX + 3, code: null, fork: null });
+  t.strictSame(await learn(node, epochs), { epochs: EPOCH_PROOFS_MAX + 3, code: null, fork: null });
   t.same(epochs.last.hash, world.epoch.hash);
   t.same(epochs.links, world.links);
   t.strictSame(node.heard, ['query-epochs', 'query-epochs', 'query-epochs']);

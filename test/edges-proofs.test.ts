@@ -27,13 +27,13 @@ import {
   controlVerdict,
   decodeControl,
   decodeEpoch,
-  decodeEpochLink,
+  decodeEpochProof,
   EpochChain,
   type EpochDocument,
   type EvidencePiece,
   encodeControl,
   encodeEpoch,
-  encodeEpochLink,
+  encodeEpochProof,
   encodeEvidence,
   isControl,
   isControlSound,
@@ -111,7 +111,7 @@ const pastEnd = altered(5, { epoch: epoch0.epoch, memberSetHash: epoch0.hash });
 const certify = (of: Block) => world.certify(of, epoch0);
 const weakened = (certificate: Certificate) => ({ ...certificate, signatures: certificate.signatures.slice(1) });
 const linkOf = (of: Block, control: Bytes, certificate = certify(of)) =>
-  encodeEpochLink({ headerBytes: of.headerBytes, certificate, control });
+  encodeEpochProof({ headerBytes: of.headerBytes, certificate, control });
 
 const prepared2 = world.prepare(block(2), epoch0);
 const recoveryAt = ({ headerBytes: header }: Block, draft: Partial<Draft> = {}) =>
@@ -122,7 +122,7 @@ const recoveryAt = ({ headerBytes: header }: Block, draft: Partial<Draft> = {}) 
   });
 /** Ends epoch 0 at block 2 instead. */
 const recovery = recoveryAt(block(2));
-const recoveryLink = linkOf(block(2), recovery, prepared2);
+const recoveryProof = linkOf(block(2), recovery, prepared2);
 
 /** A chain that accepts `recovery` and knows these links. */
 function chainOf(...links: Bytes[]): EpochChain {
@@ -360,7 +360,7 @@ t.test('[REC-22] [REC-23] an accepted hash does not replace the signatures of a 
 });
 
 t.test('[REC-24] a chain tells the base of a recovery from other blocks and from an ordinary end', async (t) => {
-  const [recovered, ordinary] = [chainOf(recoveryLink), chainOf(link1)];
+  const [recovered, ordinary] = [chainOf(recoveryProof), chainOf(link1)];
   t.strictSame([recovered.lastRecovered, ordinary.lastRecovered], [1, 0]);
   t.equal(recovered.recoveredAt(epoch0.epoch, headAt(2))?.epoch, 1);
   t.equal(recovered.recoveredAt(epoch0.epoch, { ...headAt(2), hash: other }), null);
@@ -378,13 +378,13 @@ t.test('[EPO-30] an end rules out its rivals and every greater height', async (t
 t.test('[EPO-31] a link is known only if its block is a known end', async (t) => {
   const epochs = chainOf(link1);
   t.ok(epochs.knows(link1));
-  for (const link of [link2, recoveryLink, noMsgpack, linkOf({ ...block(4), headerBytes: noHeader }, ending)])
+  for (const link of [link2, recoveryProof, noMsgpack, linkOf({ ...block(4), headerBytes: noHeader }, ending)])
     t.notOk(epochs.knows(link));
 });
 
 t.test('[EPO-11] a replica appends its own epochs without a gap, and replaces none', async (t) => {
   const epochs = chainOf();
-  const append = (next: EpochDocument, link: Bytes) => epochs.append(next, must(decodeEpochLink(link)));
+  const append = (next: EpochDocument, link: Bytes) => epochs.append(next, must(decodeEpochProof(link)));
   t.notOk(append(epoch2, link2));
   t.ok(append(epoch1, link1));
   t.ok(append(epoch1, link1));
@@ -395,8 +395,8 @@ t.test('[EPO-11] a replica appends its own epochs without a gap, and replaces no
 
 t.test('[CFT-PR-1] proofs rest on trust from the first epoch in crash-fault mode on', async (t) => {
   const epochs = chainOf();
-  epochs.append({ ...epoch1, protocol: 'raft' }, must(decodeEpochLink(link1)));
-  epochs.append(epoch2, must(decodeEpochLink(link2)));
+  epochs.append({ ...epoch1, protocol: 'raft' }, must(decodeEpochProof(link1)));
+  epochs.append(epoch2, must(decodeEpochProof(link2)));
   t.strictSame(
     [0, 1, 2].map((epoch) => epochs.trustUpTo(asEpoch(epoch))),
     ['byzantine', 'crash-fault', 'crash-fault'],
@@ -432,7 +432,7 @@ t.test('[EPO-17] [LOG-15] an observer keeps the frontiers of the log tree', asyn
 t.test('[REC-24] an observer at the base enters the next epoch when it learns of the recovery', async (t) => {
   const observer = new Observer({ sha256, genesis }, null);
   for (const height of [1, 2]) observer.take(block(height), null);
-  t.strictSame(heightsOf(observer.recover(chainOf(recoveryLink).last), 'checkpoint'), [2]);
+  t.strictSame(heightsOf(observer.recover(chainOf(recoveryProof).last), 'checkpoint'), [2]);
   t.equal(observer.document.epoch, 1);
 });
 
@@ -579,8 +579,8 @@ t.test('[REC-22] a prepared certificate proves the base of a recovery, and no or
   const check = (height: number, certificate: Certificate, link: Bytes) =>
     verifyDecided({ ...receiptAt(height), certificate }, knowing(link));
   const refusal = { refused: 'certificate-phase', field: 'certificate.phase' };
-  t.equal(codeOf(check(2, prepared2, recoveryLink)), 'ok');
-  t.has(check(2, { ...prepared2, phase: 'decided' }, recoveryLink), refusal);
+  t.equal(codeOf(check(2, prepared2, recoveryProof)), 'ok');
+  t.has(check(2, { ...prepared2, phase: 'decided' }, recoveryProof), refusal);
   t.has(check(4, world.prepare(block(4), epoch0), link1), refusal);
 });
 
@@ -620,16 +620,16 @@ t.test('[EPO-29] a certificate inside the span proves no header at the start of 
 
 t.test('[WIRE-40] a receipt has exactly the links to its epoch, in order, or none', async (t) => {
   const file = fileAt(8);
-  const withLinks = (...links: Bytes[]) => ({ ...file, epochs: links.map(toHex) });
+  const withProofs = (...links: Bytes[]) => ({ ...file, epochs: links.map(toHex) });
   t.equal(checkFile(file), 'ok');
   t.equal(checkFile({ ...file, epochs: undefined }, link1, link2), 'ok');
-  t.equal(checkFile(withLinks(link1), link1, link2), 'receipt-malformed');
-  t.equal(checkFile(withLinks(link2, link1), link1, link2), 'certificate-epoch');
+  t.equal(checkFile(withProofs(link1), link1, link2), 'receipt-malformed');
+  t.equal(checkFile(withProofs(link2, link1), link1, link2), 'certificate-epoch');
   t.equal(codeOf(verifyTransactionReceipt(JSON.stringify(file), { genesis, crypto: native })), 'certificate-epoch');
 });
 
 t.test('[WIRE-26] [REC-23] a receipt names its chain, its trust, its recoveries and its transaction', async (t) => {
-  const file = fileAt(2, { certificate: prepared2 }, [recoveryLink]);
+  const file = fileAt(2, { certificate: prepared2 }, [recoveryProof]);
   t.equal(checkFile(file), 'ok');
   t.equal(checkFile({ ...file, recoveries: undefined }), 'receipt-trust');
   t.equal(checkFile({ ...file, trust: 'crash-fault' }), 'receipt-trust');

@@ -496,7 +496,7 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
 
   // With the links in it, the genesis document is enough.
   const [link] = world.links;
-  const withLinks = async (name: string, links: readonly Uint8Array[], more: readonly Uint8Array[] = []) => {
+  const withProofs = async (name: string, links: readonly Uint8Array[], more: readonly Uint8Array[] = []) => {
     const writer = await ChainFileWriter.create(at(name), world.genesis);
     for (const each of links) await writer.link(each);
     for (const [index, { block, certificate }] of world.blocks.slice(3).entries()) {
@@ -507,16 +507,16 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
     const run = await verify(at(name));
     return run.code === 0 ? JSON.parse(run.stdout) : /\[([a-z-]+)\]/.exec(run.stderr)?.[1];
   };
-  t.match(await withLinks('proven.chain', [link!]), { valid: true, from: 4, to: 5, epoch: 1 });
-  t.equal(await withLinks('behind.chain', [link!], [link!]), 'chain-file-malformed', 'a link behind a block');
-  t.equal(await withLinks('twice.chain', [link!, link!]), 'certificate-epoch');
-  t.equal(await withLinks('rubbish.chain', [Buffer.from('rubbish')]), 'payload-malformed');
+  t.match(await withProofs('proven.chain', [link!]), { valid: true, from: 4, to: 5, epoch: 1 });
+  t.equal(await withProofs('behind.chain', [link!], [link!]), 'chain-file-malformed', 'a link behind a block');
+  t.equal(await withProofs('twice.chain', [link!, link!]), 'certificate-epoch');
+  t.equal(await withProofs('rubbish.chain', [Buffer.from('rubbish')]), 'payload-malformed');
   const bent = Uint8Array.from(link!);
   bent[bent.length - 100]! ^= 1;
-  t.equal(await withLinks('bent.chain', [bent]), 'epoch-control');
+  t.equal(await withProofs('bent.chain', [bent]), 'epoch-control');
   const rival = new EpochWorld();
   rival.idle(2).end({ changes: [adding('f')], by: abc, joins: { f: 0 } });
-  t.equal(await withLinks('rival.chain', rival.links), 'certificate-epoch', 'of members that its blocks do not name');
+  t.equal(await withProofs('rival.chain', rival.links), 'certificate-epoch', 'of members that its blocks do not name');
   writeFileSync(at('rival.epochs'), encodeEpochsFile(world.genesis.chainId, rival.links));
   const fork = await verify(at('proven.chain'), '--epochs', at('rival.epochs'));
   t.match(fork, { code: 3, stderr: /\[epoch-fork\]/ }, 'whoever knows the next epoch refuses another one');

@@ -26,7 +26,7 @@ import {
   controlFlaw,
   decodeControl,
   decodeEpoch,
-  decodeEpochLink,
+  decodeEpochProof,
   EpochChain,
   type EpochDocument,
   encodeControl,
@@ -538,7 +538,7 @@ t.test('[EPO-11] a link with anything changed in it proves nothing', async (t) =
   const world = new EpochWorld();
   world.idle(1).end({ changes: [adding('e')], by: abc, joins: { e: 1 } });
   const [link] = world.links as [Bytes];
-  const read = decodeEpochLink(link);
+  const read = decodeEpochProof(link);
   t.notOk('refused' in read);
   let refused = 0;
   for (let at = 0; at < link.length; at++) {
@@ -550,7 +550,7 @@ t.test('[EPO-11] a link with anything changed in it proves nothing', async (t) =
   }
   t.equal(refused, link.length);
   for (let length = 0; length < link.length; length += 37)
-    t.equal(codeOf(decodeEpochLink(link.subarray(0, length))), 'payload-malformed');
+    t.equal(codeOf(decodeEpochProof(link.subarray(0, length))), 'payload-malformed');
 });
 
 t.test('[EPO-11] the members of one epoch cannot speak for another; two ends of one epoch are a fork', async (t) => {

@@ -19,7 +19,7 @@ import {
   type Change,
   controlVerdict,
   EpochChain,
-  encodeEpochLink,
+  encodeEpochProof,
   genesisEpoch,
   judgeRecovery,
   transactionReceipt,
@@ -67,7 +67,7 @@ function recover(world: EpochWorld, base: Entry, draft: Partial<Draft> = {}, [c,
   ];
   const body = { validUntil: header.height };
   const control = controlFor(base.epoch, { changes, by: abc, joins: { [c!]: 0, [d!]: 0 }, body, ...draft });
-  return { control, link: encodeEpochLink({ headerBytes, certificate, control }), hash: opened(control).digest };
+  return { control, link: encodeEpochProof({ headerBytes, certificate, control }), hash: opened(control).digest };
 }
 
 const accepting = (genesis: Genesis, ...recoveries: Hash[]): Genesis => ({ ...genesis, recoveries });
@@ -106,7 +106,7 @@ t.test('[REC-21] [REC-22] [REC-23] operators end an epoch at a prepared block, f
   const forged = new EpochWorld().idle(4).blocks[3]!.block;
   const weak = { ...prepared(world, base), signatures: prepared(world, base).signatures.slice(1) };
   const linkWith = (headerBytes: Bytes, certificate: Certificate) =>
-    chainOf(accepting(world.genesis, hash), encodeEpochLink({ headerBytes, certificate, control })).codes[0];
+    chainOf(accepting(world.genesis, hash), encodeEpochProof({ headerBytes, certificate, control })).codes[0];
   t.equal(linkWith(base.block.headerBytes, weak), 'certificate-below-quorum');
   t.equal(linkWith(world.blocks[2]!.block.headerBytes, prepared(world, world.blocks[2]!)), 'epoch-control');
   t.not(linkWith(forged.headerBytes, prepared(world, base)), 'ok');

@@ -10,17 +10,17 @@ import { domainTag } from '../../protocol/base/layout.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
-import { EPOCH_LINK_BYTES_MAX } from '../../protocol/verify/epoch-chain.ts';
+import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/verify/epoch-chain.ts';
 import { ChainVerifier, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
 import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
 import { decodePayload, encodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
-import { LeadingLinks } from '../epochs/file-proofs.ts';
+import { LeadingProofs } from '../epochs/file-proofs.ts';
 
 const tag = domainTag('synod-v1:chain');
 const PREFIX_BYTES = 16 + 32;
 /** What a record is, in the first of the four bytes in front of it; its length in the other three. */
 const SORTS = { block: 0, link: 1 } as const;
-const RECORD_BYTES_MAX = { block: FRAME_BYTES_MAX, link: EPOCH_LINK_BYTES_MAX } as const;
+const RECORD_BYTES_MAX = { block: FRAME_BYTES_MAX, link: EPOCH_PROOF_BYTES_MAX } as const;
 
 /** Does a file with these first bytes claim to be a chain? */
 export const isChainFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
@@ -106,7 +106,7 @@ export async function* readChainFile(
   // Of an epoch that is not known yet: its own limits are the verifier's to keep.
   const parameters = storedParameters(genesis.parameters);
   const context = { sha256: native.sha256, parameters };
-  const links = new LeadingLinks(epochs);
+  const links = new LeadingProofs(epochs);
   let verifier: ReturnType<OpenVerifier> | undefined;
   let height = 0;
   for await (const record of records(path)) {
@@ -150,7 +150,7 @@ export async function* readChainFile(
 }
 
 /** [WIRE-37] No block proves the epoch that the last link leads to. */
-const isRecovered = (epochs: EpochChain, { count }: LeadingLinks): boolean =>
+const isRecovered = (epochs: EpochChain, { count }: LeadingProofs): boolean =>
   epochs.endOf(asEpoch(count - 1))?.recovery !== undefined;
 
 /** From height 1 on the genesis block is the anchor; a file that begins later is anchored by its first certificate, of an epoch that is known. */

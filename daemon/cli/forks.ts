@@ -10,7 +10,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import {
   type Branch,
   type Continuation,
-  decodeEpochLink,
+  decodeEpochProof,
   EpochChain,
   type Fork,
   type Need,
@@ -296,7 +296,7 @@ export function* continuationsIn(sources: readonly Source[], files: readonly Cha
   const ends = new Map<string, Continuation['end'] & Pick<Source, 'epochs'>>();
   for (const { epochs } of sources)
     for (const bytes of epochs.links) {
-      const link = decodeEpochLink(bytes);
+      const link = decodeEpochProof(bytes);
       if (!('refused' in link)) ends.set(toHex(link.certificate.hash), { ...link, epochs });
     }
   for (const { epochs, runs } of files)
@@ -314,7 +314,7 @@ export function* continuationsIn(sources: readonly Source[], files: readonly Cha
 /** The last block of an epoch, as the link says it; null: it is not known how that one ended. */
 function endOf({ file, epochs }: Pick<Source, 'file' | 'epochs'>, epoch: number): Branch | null {
   const bytes = epochs.links[epoch];
-  const link = bytes === undefined ? null : decodeEpochLink(bytes);
+  const link = bytes === undefined ? null : decodeEpochProof(bytes);
   if (link === null || 'refused' in link) return null; // those of a chain do decode
   const { certificate, headerBytes } = link;
   return { sources: [file], hash: certificate.hash, certificates: [certificate], headers: [headerBytes], epochs };

@@ -12,7 +12,7 @@ import {
   type Continuation,
   type EpochChain,
   type EpochDocument,
-  encodeEpochLink,
+  encodeEpochProof,
   type ProvenBlock,
   type TrustedHead,
   type VerifyRefusal,
@@ -48,7 +48,7 @@ export class Testimony {
     const control = controlOf(last);
     if (last === undefined || last.certificate === null || control === null) return proven;
     const { headerBytes, certificate } = last;
-    const next = this.#epochs.add(encodeEpochLink({ headerBytes, certificate, control }));
+    const next = this.#epochs.add(encodeEpochProof({ headerBytes, certificate, control }));
     // A second end of the same epoch is no flaw of the file: it is what an audit looks for.
     return 'refused' in next && next.refused !== 'epoch-fork' ? next : proven;
   }

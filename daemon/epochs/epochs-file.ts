@@ -6,7 +6,7 @@ import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { domainTag, LayoutWriter } from '../../protocol/base/layout.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { EPOCH_LINK_BYTES_MAX } from '../../protocol/verify/epoch-chain.ts';
+import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/verify/epoch-chain.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 
 const tag = domainTag('synod-v1:epochs');
@@ -32,7 +32,7 @@ export function decodeEpochsFile(bytes: Bytes, genesis: Genesis): EpochChain | E
     if (at + 4 > bytes.length) return malformed('it ends in the middle of a record');
     const length = view.getUint32(at);
     at += 4;
-    if (length > EPOCH_LINK_BYTES_MAX || at + length > bytes.length)
+    if (length > EPOCH_PROOF_BYTES_MAX || at + length > bytes.length)
       return malformed('it ends in the middle of a record');
     const known = chain.add(bytes.subarray(at, at + length));
     if ('refused' in known) return { refused: known.refused, problem: `epoch ${chain.last.epoch + 1}: ${known.field}` };

@@ -11,7 +11,7 @@ import { decodeHeader } from '../../protocol/chain/block.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { controlIn, encodeEpochLink } from '../../protocol/verify/epoch-chain.ts';
+import { controlIn, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { syncDirectory } from '../../storage/files.ts';
@@ -105,7 +105,7 @@ async function linkOutOf(log: LogStore, epoch: Epoch, genesis: Genesis): Promise
   const certificate = decodeCertificate(stored.certificate);
   if (isRefusal(block) || isRefusal(certificate)) return null;
   const control = controlIn(block.bundles);
-  return control === null ? null : encodeEpochLink({ headerBytes: block.headerBytes, certificate, control });
+  return control === null ? null : encodeEpochProof({ headerBytes: block.headerBytes, certificate, control });
 }
 
 /** The highest block here that is of no later epoch: epochs rise with the height. */

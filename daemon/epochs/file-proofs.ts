@@ -11,7 +11,7 @@ export const linksTo = (epochs: EpochChain, epoch: Epoch): readonly Bytes[] | nu
   epochs.last.epoch < epoch ? null : epochs.links.slice(0, epoch);
 
 /** Takes the links of one file in, from epoch 1 on without a gap. Each is checked before the next is looked at. */
-export class LeadingLinks {
+export class LeadingProofs {
   readonly #epochs: EpochChain;
   #count = 0;
   #bytes = 0;

@@ -5,7 +5,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { epochOf } from '../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
-import { decodeEpochLink } from '../../protocol/verify/epoch-chain.ts';
+import { decodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
 import { isRefusal } from '../../protocol/wire/codec.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
@@ -61,7 +61,7 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   const { height, hash } = observer;
   if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);
   const blocks = blocksUpTo(end, own, genesis);
-  const link = decodeEpochLink(epochs.links[epoch]!); // it has led to the end
+  const link = decodeEpochProof(epochs.links[epoch]!); // it has led to the end
   if (blocks === null || isRefusal(link)) return own;
   for (const block of blocks) {
     const next = epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash });

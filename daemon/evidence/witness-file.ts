@@ -18,7 +18,7 @@ import {
 } from '../../protocol/verify/verify.ts';
 import { decodeFrame, decodeMessage, isRefusal } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../../protocol/wire/replica-messages.ts';
-import { LeadingLinks } from '../epochs/file-proofs.ts';
+import { LeadingProofs } from '../epochs/file-proofs.ts';
 
 const tag = domainTag('synod-v1:witness');
 const PREFIX_BYTES = 16 + 32;
@@ -128,7 +128,7 @@ export function readWitness(
   if ('refused' in records) return records;
   const pieces: Witness['pieces'][number][] = [];
   const statements: Witness['statements'][number][] = [];
-  const links = new LeadingLinks(epochs);
+  const links = new LeadingProofs(epochs);
   for (const [index, record] of records.entries()) {
     const refuse = ({ refused, field }: { readonly refused: string; readonly field: string }): WitnessProblem => ({
       refused,

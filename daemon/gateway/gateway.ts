@@ -12,7 +12,7 @@ import type {
   QueryState,
   StateHere,
 } from '../../protocol/wire/client-messages.ts';
-import { EPOCH_LINKS_BYTES_MAX, EPOCH_LINKS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
+import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
 import { Budget } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
@@ -217,9 +217,9 @@ export class Gateway {
 function epochsFrom(from: Epoch, known: readonly Bytes[]): Epochs {
   const links: Bytes[] = [];
   let bytes = 0;
-  for (const link of known.slice(from - 1, from - 1 + EPOCH_LINKS_MAX)) {
+  for (const link of known.slice(from - 1, from - 1 + EPOCH_PROOFS_MAX)) {
     bytes += link.length;
-    if (bytes > EPOCH_LINKS_BYTES_MAX) break;
+    if (bytes > EPOCH_PROOFS_BYTES_MAX) break;
     links.push(link);
   }
   return { kind: 'epochs', from, links };

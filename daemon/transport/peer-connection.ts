@@ -30,7 +30,7 @@ export interface LinkEnds {
   readonly peer: ReplicaId;
 }
 
-export interface LinkParts {
+export interface PeerConnectionParts {
   readonly context: Context;
   readonly ends: LinkEnds;
   readonly lane: Lane;
@@ -75,8 +75,8 @@ interface Attempt {
   connection: Connection | undefined;
 }
 
-export class Link {
-  readonly #parts: LinkParts;
+export class PeerConnection {
+  readonly #parts: PeerConnectionParts;
   #ends: LinkEnds;
   readonly #context: Context;
   readonly #queue: FrameQueue;
@@ -91,7 +91,7 @@ export class Link {
   #started = false;
   #closed = false;
 
-  constructor(parts: LinkParts) {
+  constructor(parts: PeerConnectionParts) {
     this.#parts = parts;
     this.#ends = parts.ends;
     this.#key = parts.key;

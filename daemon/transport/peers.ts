@@ -13,7 +13,7 @@ import { Context } from './context.ts';
 import { type DialTls, isProxied } from './dial.ts';
 import { type Log, printable } from './log.ts';
 import { defaultOptions, lanes, type TransportOptions } from './options.ts';
-import { Link, type LinkEnds } from './peer-connection.ts';
+import { type LinkEnds, PeerConnection } from './peer-connection.ts';
 import { Penalty } from './penalties.ts';
 import { type Arrival, type Listen, Server } from './server.ts';
 
@@ -51,7 +51,7 @@ interface Peer {
   key: Bytes;
   readonly name: string;
   readonly url: string | undefined;
-  readonly links: Readonly<Record<Lane, Link>>;
+  readonly links: Readonly<Record<Lane, PeerConnection>>;
   /** Of the key. */
   penalty: Penalty;
 }
@@ -222,7 +222,7 @@ export class Transport implements PeerTransport {
       credentials: () => this.#credentials,
       refusedFor: () => peer.penalty.remaining(this.#context.now()),
     };
-    const vote = new Link({
+    const vote = new PeerConnection({
       ...common,
       lane: 'vote',
       url: url === undefined ? undefined : laneUrl(url, 'vote'),
@@ -242,7 +242,7 @@ export class Transport implements PeerTransport {
         if (this.#peers.get(peer.id) === peer) events.disconnected(peer.id);
       },
     });
-    const bulk = new Link({
+    const bulk = new PeerConnection({
       ...common,
       lane: 'bulk',
       url: url === undefined ? undefined : laneUrl(url, 'bulk'),

@@ -34,7 +34,7 @@ import { encodePayload, LINKS_MAX } from '../wire/codec.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import type { PbftPledge, ReplicaMessage, Signed, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 import { type Conflict, denies, placeName, votesOfOneView } from './conflict.ts';
-import { type EpochChain, type EpochLink, epochAfter } from './epoch-chain.ts';
+import { type EpochChain, type EpochProof, epochAfter } from './epoch-chain.ts';
 import {
   asPledge,
   documentOf,
@@ -72,7 +72,7 @@ export interface Fork {
 /** Blocks that stand on a block with a control transaction, and are of the same epoch. Anybody may have certified them. */
 export interface Continuation {
   /** The block that ended the epoch, if its control transaction may do so: that is checked here. */
-  readonly end: Pick<EpochLink, 'headerBytes' | 'control'>;
+  readonly end: Pick<EpochProof, 'headerBytes' | 'control'>;
   /** From the block directly above it on, rising, each naming the one before as its parent. */
   readonly headers: readonly Bytes[];
 }

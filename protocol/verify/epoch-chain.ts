@@ -48,21 +48,21 @@ import {
  * [WIRE-34] The last block of an epoch: its header, the commit certificate of exactly this block (where its members are trusted, the word of one,
  * CFT-PR-1), and the one transaction in it. [REC-22] If a recovery has ended the epoch, the certificate may be a prepared one, and the transaction is in no block.
  */
-export interface EpochLink {
+export interface EpochProof {
   readonly headerBytes: Bytes;
   readonly certificate: Certificate;
   readonly control: Bytes;
 }
 
-export const EPOCH_LINK_BYTES_MAX = 16 + HEADER_BYTES + certificateBytesMax(MEMBERS_MAX) + CONTROL_BYTES_MAX;
+export const EPOCH_PROOF_BYTES_MAX = 16 + HEADER_BYTES + certificateBytesMax(MEMBERS_MAX) + CONTROL_BYTES_MAX;
 
-export function encodeEpochLink({ headerBytes, certificate, control }: EpochLink): Bytes {
+export function encodeEpochProof({ headerBytes, certificate, control }: EpochProof): Bytes {
   return encodeMsgpack([headerBytes, certificateValue(certificate), control]);
 }
 
 /** [WIRE-34] Well formed, nothing more. Bytes from outside: never throws, and keeps none of them. */
-export function decodeEpochLink(bytes: Bytes): EpochLink | WireRefusal {
-  const limits = { bytesMax: EPOCH_LINK_BYTES_MAX, depthMax: 4, valuesMax: 3 + CERTIFICATE_VALUES_MAX };
+export function decodeEpochProof(bytes: Bytes): EpochProof | WireRefusal {
+  const limits = { bytesMax: EPOCH_PROOF_BYTES_MAX, depthMax: 4, valuesMax: 3 + CERTIFICATE_VALUES_MAX };
   const decoded = decodeMsgpack(bytes, limits);
   if ('refused' in decoded) return refuse('payload-malformed', 'epoch-link', '', decoded.refused);
   const problem = new Problem();
@@ -184,7 +184,7 @@ export class EpochChain {
 
   /** [EPO-11] The epoch that this link proves. One that is known already is checked all the same, and changes nothing. */
   add(bytes: Bytes): EpochDocument | VerifyRefusal {
-    const link = decodeEpochLink(bytes);
+    const link = decodeEpochProof(bytes);
     if ('refused' in link) return link;
     const header = decodeHeader(link.headerBytes);
     if (header === undefined) return refuseVerify('payload-malformed', 'epoch-link', 'header');
@@ -204,7 +204,7 @@ export class EpochChain {
 
   /** Whether it says what is known already: of the same block. Whether it proves that is not looked at. */
   knows(bytes: Bytes): boolean {
-    const link = decodeEpochLink(bytes);
+    const link = decodeEpochProof(bytes);
     if ('refused' in link) return false;
     const header = decodeHeader(link.headerBytes);
     const next = header === undefined ? undefined : this.#documents[header.epoch + 1];
@@ -215,11 +215,11 @@ export class EpochChain {
    * The epoch that this process itself has seen decided: what decided it has checked all that a link proves. False: an earlier one is missing here, or
    * another one is known in its place.
    */
-  append(next: EpochDocument, link: EpochLink): boolean {
+  append(next: EpochDocument, link: EpochProof): boolean {
     const known = this.#documents[next.epoch];
     if (known !== undefined) return equalBytes(known.hash, next.hash);
     if (next.epoch !== this.last.epoch + 1) return false;
-    this.#push(next, encodeEpochLink(link), decodeHeader(link.headerBytes)!); // a core has decided it
+    this.#push(next, encodeEpochProof(link), decodeHeader(link.headerBytes)!); // a core has decided it
     return true;
   }
 
@@ -230,7 +230,7 @@ export class EpochChain {
     this.#spans.push({ start: next.start.height, end: null });
   }
 
-  #verify(epoch: EpochDocument, header: BlockHeader, link: EpochLink): EpochDocument | VerifyRefusal {
+  #verify(epoch: EpochDocument, header: BlockHeader, link: EpochProof): EpochDocument | VerifyRefusal {
     const { sha256 } = this.#crypto;
     const { headerBytes, certificate, control } = link;
     const signers = signersOf(epoch, this.#crypto, this.#seen);

@@ -19,7 +19,7 @@ import { isRefusal, refuse, type WireRefusal } from '../wire/refusal.ts';
 import type { PbftPledge, ReplicaMessage, Signed } from '../wire/replica-messages.ts';
 import { decodeReplicaPayload, encodeReplicaPayload, LINKS_MAX } from '../wire/replica-payloads.ts';
 import { afterEndOf, type Conflict, conflictOf, type Link, splitOf } from './conflict.ts';
-import { type EpochChain, type EpochLink, epochAfter } from './epoch-chain.ts';
+import { type EpochChain, type EpochProof, epochAfter } from './epoch-chain.ts';
 import { refuseVerify, type VerifyRefusal, verifyMarks } from './verify-certificate.ts';
 import { signingBytes } from './verify-message.ts';
 
@@ -141,7 +141,7 @@ export function evidenceOf(
 export function evidenceAfterEnd(
   { chainId, members }: Pick<Genesis, 'chainId' | 'members'>,
   vote: Signed<PbftPledge>,
-  { control, headers }: Pick<EpochLink, 'control'> & { readonly headers: readonly Bytes[] },
+  { control, headers }: Pick<EpochProof, 'control'> & { readonly headers: readonly Bytes[] },
 ): EvidencePiece {
   const member = members[vote.sender];
   assert(member !== undefined, 'evidence is against a member');

@@ -16,7 +16,7 @@ import type { FollowedBlock } from '../wire/client-messages.ts';
 import { blockOf } from '../wire/encode-block.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import type { CertifiedBlock } from '../wire/replica-messages.ts';
-import { controlIn, type EpochChain, encodeEpochLink } from './epoch-chain.ts';
+import { controlIn, type EpochChain, encodeEpochProof } from './epoch-chain.ts';
 import type { Place } from './place.ts';
 import {
   canDecide,
@@ -210,7 +210,7 @@ export class ChainVerifier {
     if (epochs !== undefined)
       return control === null || isEnd
         ? (epochs.at(asEpoch(header.epoch + 1)) ?? null)
-        : epochs.add(encodeEpochLink({ headerBytes, certificate, control }));
+        : epochs.add(encodeEpochProof({ headerBytes, certificate, control }));
     // The one epoch that is followed is over.
     const { height, logRoot } = header;
     this.#signers = { ...this.#signers, span: { start, end: { height, hash, logRoot } } };

@@ -135,8 +135,8 @@ export function verifyDecided(
   for (const bytes of links) {
     const link = decodeHeader(bytes);
     if (link === undefined) return refuseVerify('receipt-malformed', 'receipt', 'links');
-    const foreignLink = verifyMarks(link, marks, 'receipt', 'links');
-    if (foreignLink !== null) return foreignLink;
+    const foreignProof = verifyMarks(link, marks, 'receipt', 'links');
+    if (foreignProof !== null) return foreignProof;
     if (link.height !== tip.height + 1 || !equalBytes(link.parent, tip.hash))
       return refuseVerify('chain-broken', 'receipt', 'links');
     tip = { height: link.height, hash: blockHash(crypto.sha256, bytes) };

@@ -56,7 +56,7 @@ export {
   type Need,
 } from './audit.ts';
 export type { Conflict, Offence } from './conflict.ts';
-export { decodeEpochLink, EpochChain, type EpochLink, encodeEpochLink } from './epoch-chain.ts';
+export { decodeEpochProof, EpochChain, type EpochProof, encodeEpochProof } from './epoch-chain.ts';
 export {
   decodeEvidence,
   type EvidenceContext,

@@ -4,7 +4,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeMsgpack, encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
 import { HEADER_BYTES, LOG_LEAF_BYTES } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
-import { EPOCH_LINK_BYTES_MAX } from '../verify/epoch-chain.ts';
+import { EPOCH_PROOF_BYTES_MAX } from '../verify/epoch-chain.ts';
 import type { Place } from '../verify/place.ts';
 import { own } from './bytes.ts';
 import {
@@ -46,8 +46,8 @@ export const CREDIT_MAX = 4096;
 export const RECEIPTS_MAX = 1024;
 export const ADMISSIONS_MAX = 1024;
 /** Links of one `epochs`, and their bytes together. */
-export const EPOCH_LINKS_MAX = 64;
-export const EPOCH_LINKS_BYTES_MAX = 256 << 10;
+export const EPOCH_PROOFS_MAX = 64;
+export const EPOCH_PROOFS_BYTES_MAX = 256 << 10;
 /** What an `epochs` payload has beside its links. */
 const EPOCHS_OVERHEAD_BYTES_MAX = 512;
 /** Hashes of a range proof: two for each level. */
@@ -192,9 +192,9 @@ function limitsOf(kind: Exclude<DoorKind, 'submit'>): ScanLimits {
       return { bytesMax: STATE_CHUNK_BYTES_MAX + 2048, depthMax: 3, valuesMax: 6 + PROOF_HASHES_MAX };
     case 'epochs':
       return {
-        bytesMax: EPOCH_LINKS_BYTES_MAX + EPOCHS_OVERHEAD_BYTES_MAX,
+        bytesMax: EPOCH_PROOFS_BYTES_MAX + EPOCHS_OVERHEAD_BYTES_MAX,
         depthMax: 2,
-        valuesMax: 3 + EPOCH_LINKS_MAX,
+        valuesMax: 3 + EPOCH_PROOFS_MAX,
       };
     case 'head':
       return { bytesMax: 16_384, depthMax: 4, valuesMax: 7 + CERTIFICATE_VALUES_MAX };
@@ -353,7 +353,7 @@ function readEpochs(f: Fields): Epochs {
   return {
     kind: 'epochs',
     from: f.epoch('from', 1),
-    links: f.values('links', { max: EPOCH_LINKS_MAX }, (item) => own(item.bytes('links', 1, EPOCH_LINK_BYTES_MAX))),
+    links: f.values('links', { max: EPOCH_PROOFS_MAX }, (item) => own(item.bytes('links', 1, EPOCH_PROOF_BYTES_MAX))),
   };
 }
 

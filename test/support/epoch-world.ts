@@ -24,7 +24,7 @@ import {
   type EpochDocument,
   encodeControl,
   encodeControlBody,
-  encodeEpochLink,
+  encodeEpochProof,
   genesisOf,
   joinSigningBytes,
 } from '../../protocol/verify/verify.ts';
@@ -283,7 +283,7 @@ export class EpochWorld {
       const control = block.bundles[0]?.transactions[0];
       const isEnd =
         control !== undefined && Buffer.from(control).subarray(0, 16).toString('latin1') === 'synod-v1:control';
-      return isEnd ? [encodeEpochLink({ headerBytes: block.headerBytes, certificate, control })] : [];
+      return isEnd ? [encodeEpochProof({ headerBytes: block.headerBytes, certificate, control })] : [];
     });
   }
 }

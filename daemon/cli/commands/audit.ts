@@ -13,7 +13,7 @@ import {
   Audit,
   type AuditReport,
   type Branch,
-  decodeEpochLink,
+  decodeEpochProof,
   EpochChain,
   type Fork,
   type Need,
@@ -130,7 +130,7 @@ const longest = (genesis: Genesis, sources: readonly Source[]): EpochChain =>
 /** The commit certificates of the last blocks of all epochs that have ended. */
 function endsOf({ links }: EpochChain): Certificate[] {
   return links.flatMap((bytes) => {
-    const link = decodeEpochLink(bytes);
+    const link = decodeEpochProof(bytes);
     return 'refused' in link ? [] : [link.certificate]; // those of a chain do decode
   });
 }

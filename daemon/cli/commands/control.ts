@@ -11,7 +11,7 @@ import {
   type Change,
   type Control,
   decodeControl,
-  decodeEpochLink,
+  decodeEpochProof,
   type EpochChain,
   type EpochDocument,
   encodeControl,
@@ -262,7 +262,7 @@ function doorsOf({ http, ...options }: SubmitOptions) {
 /** The certified link says which change ended the epoch: another one may have come first. */
 async function reportEnd(epochs: EpochChain, { body, digest }: Control): Promise<void> {
   const { epoch, start, members } = epochs.at(asEpoch(body.epoch + 1))!; // a later one is known
-  const link = decodeEpochLink(epochs.links[body.epoch]!); // which has led there
+  const link = decodeEpochProof(epochs.links[body.epoch]!); // which has led there
   const end = 'refused' in link ? link : decodeControl(native.sha256, link.control);
   assert(!('refused' in end), 'a link that was checked holds');
   if (!equalBytes(end.digest, digest))

@@ -7,7 +7,7 @@ import { native } from '../../../crypto/native.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../../protocol/verify/verify.ts';
 import { loadConfig, loadGenesis } from '../../config.ts';
-import { LeadingLinks } from '../../epochs/file-proofs.ts';
+import { LeadingProofs } from '../../epochs/file-proofs.ts';
 import { collectWitness } from '../../evidence/evidence.ts';
 import { offenceInWords } from '../../evidence/offences.ts';
 import {
@@ -154,7 +154,7 @@ function checked(from: string, { genesis, epochs }: Omit<Source, 'given'>, files
       note(`${from}: left out a file: ${inside.problem} [${inside.refused}]`);
       continue;
     }
-    const links = new LeadingLinks(epochs);
+    const links = new LeadingProofs(epochs);
     for (const record of inside) {
       if (record.sort === 'link') {
         const problem = links.take(record.bytes);

@@ -20,14 +20,14 @@ import {
   type EpochDocument,
   encodeControl,
   encodeControlBody,
-  encodeEpochLink,
+  encodeEpochProof,
   parseReceipt,
   recoveryIn,
 } from '../../../protocol/verify/verify.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../../protocol/wire/codec.ts';
 import { loadGenesis, recoveriesFile } from '../../config.ts';
 import { writeEpochs } from '../../epochs/epochs.ts';
-import { LeadingLinks } from '../../epochs/file-proofs.ts';
+import { LeadingProofs } from '../../epochs/file-proofs.ts';
 import { isChainFile, readChainFile } from '../chain-file.ts';
 import { inOrder, readControlFile, writeControlFile } from '../control-file.ts';
 import { changeInWords, planInWords, planOf } from '../epoch-plan.ts';
@@ -276,7 +276,7 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
 }
 
 function learn(file: string, links: readonly Uint8Array[], epochs: EpochChain): void {
-  const leading = new LeadingLinks(epochs);
+  const leading = new LeadingProofs(epochs);
   for (const link of links) {
     const problem = leading.take(link);
     if (problem !== null) throw notProved(file, problem.refused);
@@ -332,7 +332,7 @@ function linkOf(file: string, control: Control): Uint8Array {
   const certificate = recovery === null ? null : decodeCertificate(recovery.certificate);
   if (recovery === null || certificate === null || isRefusal(certificate))
     throw notSigned(file, 'control-recovery', 'changes.0');
-  return encodeEpochLink({ headerBytes: recovery.header, certificate, control: encodeControl(control) });
+  return encodeEpochProof({ headerBytes: recovery.header, certificate, control: encodeControl(control) });
 }
 
 const notSigned = (file: string, code: string, field: string): Complaint =>
