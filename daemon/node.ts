@@ -22,8 +22,8 @@ import { DiskWatch, dropRecordings } from './budget/disk.ts';
 import { socketLimits } from './budget/sockets.ts';
 import type { NodeConfig } from './config.ts';
 import { loadGenesis } from './config.ts';
-import { Succession } from './epochs/current-replica.ts';
-import { type Between, beginTerm, recorderOf, type Term } from './epochs/epoch-run.ts';
+import { CurrentReplica } from './epochs/current-replica.ts';
+import { type Between, beginEpochRun, type EpochRun, recorderOf } from './epochs/epoch-run.ts';
 import { EpochScout, knownAddresses } from './epochs/epoch-scout.ts';
 import { addEpoch, EpochOver, keepEpochs, writeEpochs } from './epochs/epochs.ts';
 import { forkedHistory } from './epochs/history-error.ts';
@@ -114,7 +114,7 @@ export async function startNode(
     const disk = await DiskWatch.open({ config, log, recorder, meter: metrics, logger });
     opened.push(() => disk.close());
     const surroundings = { config, first, log, clock, disk, metrics, evidence, recorder, logger, between };
-    let term = beginTerm(surroundings, {
+    let term = beginEpochRun(surroundings, {
       own,
       from: { log: recovered },
       guard,
@@ -124,7 +124,7 @@ export async function startNode(
     /** The newest term, which may not have been begun yet. */
     let newest = term;
     opened.push(async () => recorder?.close(newest.core));
-    const replica = new Succession(term.replica, evidence);
+    const replica = new CurrentReplica(term.replica, evidence);
     metrics.watch(replica);
     replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
     const signStatement = (kind: string, payload: Uint8Array) => guard.signStatement(kind, payload);
@@ -245,7 +245,7 @@ export async function startNode(
           recovered === null
             ? { log: null, inherited: { ledger, lowest: log.lowest }, connected: foreseen }
             : { log: recovered, connected: foreseen };
-        newest = beginTerm(surroundings, { own: next, from, guard: coming, marks, self: place.self });
+        newest = beginEpochRun(surroundings, { own: next, from, guard: coming, marks, self: place.self });
         if (!(await isWritten())) return;
         // From here on nothing comes in between.
         if (coming.state.epoch !== next.epoch) coming.beginEpoch(next.epoch);
@@ -274,7 +274,7 @@ export async function startNode(
         keeping.catch(reject);
       };
       /** What is watched for in each epoch. */
-      const settle = ({ own, replica: current }: Term): void => {
+      const settle = ({ own, replica: current }: EpochRun): void => {
         current.subscribe({
           ended: (end, written) => {
             scout?.close();
@@ -334,7 +334,7 @@ export async function startNode(
 }
 
 /** The numbers in an epoch of those whose keys are members' in it as in the term before. */
-function numbersIn({ members }: EpochDocument, { genesis }: Term, peers: readonly ReplicaId[]): ReplicaId[] {
+function numbersIn({ members }: EpochDocument, { genesis }: EpochRun, peers: readonly ReplicaId[]): ReplicaId[] {
   const keys = new Set(peers.map((peer) => toHex(genesis.members[peer]!.publicKey)));
   return members.filter(({ publicKey }) => keys.has(toHex(publicKey))).map(({ id }) => id);
 }

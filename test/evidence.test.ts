@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { Succession } from '../daemon/epochs/current-replica.ts';
+import { CurrentReplica } from '../daemon/epochs/current-replica.ts';
 import { collectWitness, EVIDENCE_LIMITS, EvidenceBook } from '../daemon/evidence/evidence.ts';
 import { decodeWitness, encodeWitness, readWitness } from '../daemon/evidence/witness-file.ts';
 import type { Replica } from '../daemon/replica/replica.ts';
@@ -638,7 +638,7 @@ t.test(
     t.strictSame(again.guiltyAmong(members), [0], '[WHY-9] it is named as long as it is a member');
     // The cast: nothing else of a replica is asked here.
     const restarted = { genesis: cluster.genesis, subscribe() {}, explain: () => ({ proven: [asReplicaId(2)] }) };
-    const { proven } = new Succession(restarted as unknown as Replica, again).explain();
+    const { proven } = new CurrentReplica(restarted as unknown as Replica, again).explain();
     t.strictSame(proven, [0, 2], '[WHY-9] beside those that the core has caught since its start');
     const rekeyed = members.map((member) => ({ ...member, publicKey: new Uint8Array(32) }));
     t.strictSame(again.guiltyAmong(rekeyed), [], '[WHY-9] and has this key');

@@ -5,7 +5,7 @@
 import t, { type Test } from 'tap';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { Succession } from '../daemon/epochs/current-replica.ts';
+import { CurrentReplica } from '../daemon/epochs/current-replica.ts';
 import type { Meter, PeerTransport } from '../daemon/ports.ts';
 import { Clock } from '../daemon/replica/clock.ts';
 import { frameInbox } from '../daemon/replica/frames.ts';
@@ -716,7 +716,7 @@ for (const when of ['in epoch 0', 'where headers name a document'] as const)
 t.test('[EPO-22] [EPO-23] at the switch frames go to whoever has the key under which they came', async (t) => {
   const stage = await Stage.open(t);
   const before = stage.replica(t, new TestCore());
-  const succession = new Succession(before);
+  const succession = new CurrentReplica(before);
   const [newOfOne, newOfTwo] = [simulationKey('1 in the next epoch'), simulationKey('2 in the next epoch')];
   const { genesis } = stage.solo;
   // 0 goes, 1 has another key, 2 and 3 go on; and 2 has said that it would have one.

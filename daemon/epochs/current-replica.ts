@@ -14,7 +14,7 @@ import type { PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../p
 import type { Replica } from '../replica/replica.ts';
 import { Passage } from './passage.ts';
 
-export class Succession implements ReplicaPort, PeerEvents {
+export class CurrentReplica implements ReplicaPort, PeerEvents {
   #now: Replica;
   readonly #subscribers = new Set<ReplicaEvents>();
   /** What may not stand in the next epoch is refused for good, and those who wait for it are told. */

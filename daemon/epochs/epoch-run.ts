@@ -72,7 +72,7 @@ export interface Beginning {
   readonly self: ReplicaId;
 }
 
-export interface Term {
+export interface EpochRun {
   readonly own: EpochDocument;
   readonly genesis: Genesis;
   readonly self: ReplicaId;
@@ -84,7 +84,10 @@ export interface Term {
  * [EPO-12] Waits for nothing, and takes no turn before its replica is started.
  * @throws GuardError guard-memory-lost
  */
-export function beginTerm(surroundings: Surroundings, { own, from, guard, marks: state, self }: Beginning): Term {
+export function beginEpochRun(
+  surroundings: Surroundings,
+  { own, from, guard, marks: state, self }: Beginning,
+): EpochRun {
   const { config, first, log, clock, disk, metrics, evidence, recorder, logger, between } = surroundings;
   const { sha256 } = native;
   const { epoch } = own;
