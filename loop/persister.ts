@@ -20,7 +20,7 @@ export type EncodedPledge = Pledged<ReplicaPledge> & { readonly payload: Bytes }
 /** What signs and sends. */
 export interface Voice {
   /** Signs what binds nobody, and sends it. */
-  state(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void;
+  sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void;
   /** Null: the guard does not sign it. */
   sign(pledge: EncodedPledge): Verified<ReplicaPledge> | null;
   send(to: Audience, signed: Signed<ReplicaMessage>): void;
@@ -87,7 +87,7 @@ export class Persister {
   /** Sends what binds nobody; the rest waits for the next write. */
   take(ready: Ready<ReplicaMessage, ReplicaPledge>): void {
     const { voice } = this.#parts;
-    for (const { to, message } of ready.send) voice.state(to, message);
+    for (const { to, message } of ready.send) voice.sendStatement(to, message);
     for (const { to, signed } of ready.resend) voice.send(to, signed);
     gather(this.#pending, ready);
     this.#pendingBytes += sizeOf(ready.records);

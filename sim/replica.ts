@@ -154,7 +154,7 @@ export class SimReplica {
       log: disk,
       guard: this.guard,
       voice: {
-        state: (to, message) => {
+        sendStatement: (to, message) => {
           // PBFT-PP-5: the signature of a proposal is a vote.
           const bytes = message.kind === 'pre-prepare' ? this.guard.proposalBytes(message) : undefined;
           world.send(this, to, world.sign(this.id, message, undefined, bytes));

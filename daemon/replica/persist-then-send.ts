@@ -160,7 +160,7 @@ export class Speaker implements Voice {
   // ---- sending ----------------------------------------------------------------------------------------------------
 
   /** Signs and sends what binds nobody, at once. A proposal's signature is this replica's prepare, which the guard allows it to give ahead of its mark. */
-  state(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void {
+  sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void {
     const { guard, self } = this.#parts;
     const payload = encodePayload(message);
     let signature: Bytes;

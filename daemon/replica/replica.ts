@@ -295,7 +295,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     this.#requests.set(from, open + 1);
     Promise.resolve(this.#server.answer(request))
       .then((answer) => {
-        if (answer !== null && !this.#stopped) this.#speaker.state(from, answer);
+        if (answer !== null && !this.#stopped) this.#speaker.sendStatement(from, answer);
       })
       .catch((error: unknown) => {
         // Asked before the end, answered after it: the log is closed by then.
