@@ -18,7 +18,7 @@ import { beginEpoch, encodeSignState, firstState, type SignState } from './sign-
 import { openSignState } from './sign-state-file.ts';
 import { SlotFile } from './slot-file.ts';
 import type { FrameSigningBytes } from './statement.ts';
-import { type GivenUp, type GuardState, type PromiseBatch, type ProposalPlace, VoteGuard } from './vote-guard.ts';
+import { type GivenUp, type GuardState, type PledgeBatch, type ProposalPlace, VoteGuard } from './vote-guard.ts';
 
 export interface GuardOptions {
   /** The sign-state file, in an existing directory. */
@@ -43,7 +43,7 @@ export interface Guard {
   /** Where the log must be at the next start: as durable as the marks. */
   readonly floor: LogPosition;
   /** For the loop, which promises first and then waits for `settle`. @throws GuardError guard-poisoned, guard-closed */
-  readonly rules: Pick<VoteGuard, 'promiseAllowed' | 'leadIfAllowed' | 'readmit'>;
+  readonly rules: Pick<VoteGuard, 'rememberAllowed' | 'leadIfAllowed' | 'readmit'>;
   /** Resolves when every change until now is durable. @throws GuardError guard-poisoned */
   settle(): Promise<void>;
   /**
@@ -51,7 +51,7 @@ export interface Guard {
    * before it has resolved; what is waiting then shares the next write.
    * @throws GuardRefusal (nothing has changed), GuardError guard-poisoned or guard-closed
    */
-  promise(batch: PromiseBatch): Promise<void>;
+  remember(batch: PledgeBatch): Promise<void>;
   /**
    * 64 bytes. As often as wanted: the same pledge has the same signature.
    * @throws GuardRefusal guard-not-promised unless exactly this pledge was promised since the start, and is durable
@@ -158,8 +158,8 @@ class FileGuard implements Guard {
     return this.#alive;
   }
 
-  async promise(batch: PromiseBatch): Promise<void> {
-    this.#alive.promise(batch);
+  async remember(batch: PledgeBatch): Promise<void> {
+    this.#alive.remember(batch);
     await this.settle();
   }
 

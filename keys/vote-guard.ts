@@ -34,7 +34,7 @@ export interface PledgePayload {
   readonly payload: Bytes;
 }
 
-export interface PromiseBatch<P extends PledgePayload = PledgePayload> {
+export interface PledgeBatch<P extends PledgePayload = PledgePayload> {
   /** In the order of the core: a commit may stand before the view-change that ends its view, not after it. */
   readonly pledges: readonly P[];
   /** The highest prepared certificate, opaque, at most `lockBytesMax` bytes; null: unchanged. */
@@ -164,7 +164,7 @@ export class VoteGuard {
   // ---- what is promised -------------------------------------------------------------------------------------------
 
   /** [GRD-1] All or nothing. @throws GuardRefusal: nothing has changed */
-  promise({ pledges, lock, log, decided }: PromiseBatch): void {
+  remember({ pledges, lock, log, decided }: PledgeBatch): void {
     this.#assertRemembers();
     const floor = this.#risenFloor(log);
     if (lock !== null && lock.length > lockBytesMax)
@@ -196,21 +196,21 @@ export class VoteGuard {
       floor,
       lock: isLockNew ? new Uint8Array(lock) : this.#state.lock,
     };
-    for (const [key, entry] of promised) this.#remember(key, { ...entry, change: this.#changes });
+    for (const [key, entry] of promised) this.#keepSignable(key, { ...entry, change: this.#changes });
   }
 
   /**
    * Promises each pledge that the rules allow, and returns these. A refused one changes nothing, but it may burn its view (GRD-17). The lock
    * is kept in any case. @throws GuardRefusal guard-lock-too-large
    */
-  promiseAllowed<P extends PledgePayload>(
-    batch: PromiseBatch<P>,
+  rememberAllowed<P extends PledgePayload>(
+    batch: PledgeBatch<P>,
     refused: (pledge: P, why: GuardRefusal) => void,
   ): readonly P[] {
     const { pledges, lock } = batch;
     if (pledges.length === 0 && lock === null) return [];
     try {
-      this.promise(batch);
+      this.remember(batch);
       return pledges;
     } catch (error) {
       if (!(error instanceof GuardRefusal) || pledges.length === 0) throw error;
@@ -219,8 +219,8 @@ export class VoteGuard {
         return [];
       }
     }
-    if (lock !== null) this.promise({ ...batch, pledges: [] });
-    return pledges.filter((one) => this.promiseAllowed({ ...batch, pledges: [one], lock: null }, refused).length > 0);
+    if (lock !== null) this.remember({ ...batch, pledges: [] });
+    return pledges.filter((one) => this.rememberAllowed({ ...batch, pledges: [one], lock: null }, refused).length > 0);
   }
 
   /**
@@ -352,7 +352,7 @@ export class VoteGuard {
     return new MarksDraft(this.#state.marks, { burned: this.#burned, proposals: this.#proposals });
   }
 
-  #remember(key: string, promised: Promised): void {
+  #keepSignable(key: string, promised: Promised): void {
     // Deleted first, so that the order of the map is the order of the promises.
     this.#promised.delete(key);
     this.#promised.set(key, promised);

@@ -39,7 +39,7 @@ export interface PersisterParts {
     moveFloor(floor: LogPosition): void;
   };
   readonly guard: {
-    readonly rules: Pick<VoteGuard, 'promiseAllowed' | 'leadIfAllowed' | 'readmit'>;
+    readonly rules: Pick<VoteGuard, 'rememberAllowed' | 'leadIfAllowed' | 'readmit'>;
     /** As durable as the marks. */
     readonly floor: LogPosition;
   };
@@ -129,16 +129,16 @@ export class Persister {
     const missing = new Set<StoredIn>();
     if (records.length > 0) missing.add('log');
     if (guard) missing.add('guard');
-    const promised = guard ? this.#promise(pending) : { pledges: [], kept: [], led: null };
+    const promised = guard ? this.#remember(pending) : { pledges: [], kept: [], led: null };
     this.#batch = { missing, ...promised, readmit: pending.readmit };
     return { records, guard };
   }
 
-  #promise({ pledges, lock, lead, readmit }: Pending): Pick<Batch, 'pledges' | 'kept' | 'led'> {
+  #remember({ pledges, lock, lead, readmit }: Pending): Pick<Batch, 'pledges' | 'kept' | 'led'> {
     const { log, voice } = this.#parts;
     const { rules } = this.#parts.guard;
     const encoded = pledges.map((each) => ({ ...each, payload: encodePayload(each.pledge) }));
-    const kept = rules.promiseAllowed(
+    const kept = rules.rememberAllowed(
       {
         pledges: encoded,
         lock: lock === null ? null : encodeCertificate(lock),

@@ -428,7 +428,7 @@ function forgetful(cluster: Cluster, id: number, height: number): void {
   const hash = asHash(new Uint8Array(32).fill(7));
   const pledge = { kind: 'prepare', epoch, view: asView(0), height: asHeight(height), hash } as const;
   const durable = { log: cluster.nodes[id]!.disk.position, decided: asHeight(0) };
-  cluster.nodes[id]!.guard.rules.promise({
+  cluster.nodes[id]!.guard.rules.remember({
     pledges: [{ pledge, payload: encodePayload(pledge) }],
     lock: null,
     ...durable,

@@ -391,7 +391,7 @@ t.test('GRD-5: what the log holds as decided is forgotten, and refused, across a
   let guard = await freshGuard(path);
   for (let height = 1; height <= 9; height++) await promise(guard, prepare(1, height, A), commit(1, height, A));
   const decided = asHeight(7);
-  await guard.promise({ pledges: [prepare(1, 10, A)], lock: null, log: start, decided });
+  await guard.remember({ pledges: [prepare(1, 10, A)], lock: null, log: start, decided });
   for (let round = 0; round < 2; round++) {
     t.strictSame(
       guard.state.marks.map(({ height }) => Number(height)),
@@ -401,10 +401,10 @@ t.test('GRD-5: what the log holds as decided is forgotten, and refused, across a
     await t.rejects(promise(guard, commit(1, 2, B)), { code: 'guard-height-passed' });
     await t.rejects(promise(guard, prepare(1, 8, B)), { code: 'guard-conflict' }, 'what is not decided is remembered');
     guard = await reopened(guard, path);
-    await guard.promise({ pledges: [prepare(1, 9, A)], lock: null, log: start, decided: asHeight(3) });
+    await guard.remember({ pledges: [prepare(1, 9, A)], lock: null, log: start, decided: asHeight(3) });
   }
   await t.rejects(
-    guard.promise({ pledges: [prepare(1, 10, A), prepare(1, 9, B)], lock: null, log: start, decided: asHeight(9) }),
+    guard.remember({ pledges: [prepare(1, 10, A), prepare(1, 9, B)], lock: null, log: start, decided: asHeight(9) }),
     { code: 'guard-height-passed' },
   );
   t.equal(guard.state.marks.length, 5, 'a batch is all or nothing, what it forgets too');
@@ -556,7 +556,7 @@ t.test('GRD-9: one payload of a view-change and of a new-view a view', async (t)
 t.test('GRD-10: marks belong to one key, one chain and one epoch', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
-  await guard.promise({ pledges: [prepare(5, 1, A), checkpoint(64, A)], lock: A, log: start });
+  await guard.remember({ pledges: [prepare(5, 1, A), checkpoint(64, A)], lock: A, log: start });
   await guard.lead(asView(5));
   const wrong = { ...prepare(5, 1, A), pledge: { ...prepare(5, 1, A).pledge, epoch: asEpoch(1) } };
   await t.rejects(promise(guard, wrong), { code: 'guard-wrong-epoch' });
@@ -584,7 +584,7 @@ t.test('GRD-10: a guard that goes on in the next epoch is one that was opened th
   let guard = await freshGuard(path);
   await guard.lead(asView(3));
   guard.signProposal(proposal(3, 1, A));
-  await guard.promise({ pledges: [prepare(5, 1, A), checkpoint(64, A)], lock: A, log: start });
+  await guard.remember({ pledges: [prepare(5, 1, A), checkpoint(64, A)], lock: A, log: start });
   t.throws(() => guard.beginEpoch(asEpoch(0)), { code: 'guard-epoch-passed' }, 'the same one');
   guard.beginEpoch(asEpoch(2));
   t.match(guard.state, { epoch: 2, view: 0, led: null, burned: null, lock: null, marks: [] });
@@ -634,7 +634,7 @@ t.test('GRD-10: what a guard will say of itself in a later epoch is known before
   await guard.lead(asView(3));
   guard.signProposal(proposal(3, 3, A));
   const promised = prepare(5, 3, A);
-  await guard.promise({ pledges: [promised, checkpoint(64, A)], lock: A, log: start });
+  await guard.remember({ pledges: [promised, checkpoint(64, A)], lock: A, log: start });
   const { state } = guard;
   t.throws(() => guard.stateIn(asEpoch(0)), { name: 'GuardError', code: 'guard-epoch-passed' }, 'the same one');
   const foreseen = guard.stateIn(asEpoch(2));
@@ -699,22 +699,22 @@ t.test('GRD-13: the lock and the floor of the log are kept with the marks', asyn
   let guard = await freshGuard(path);
   const log = { sequence: 9, hash: filled(9) };
   const lock = new Uint8Array(lockBytesMax).fill(7);
-  await guard.promise({ pledges: [prepare(0, 1, A)], lock, log });
-  await guard.promise({ pledges: [prepare(0, 2, A)], lock: null, log });
+  await guard.remember({ pledges: [prepare(0, 1, A)], lock, log });
+  await guard.remember({ pledges: [prepare(0, 2, A)], lock: null, log });
   for (const wrong of [start, { sequence: 9, hash: filled(8) }, { sequence: 8, hash: filled(9) }]) {
-    await t.rejects(guard.promise({ pledges: [prepare(0, 3, A)], lock: null, log: wrong }), {
+    await t.rejects(guard.remember({ pledges: [prepare(0, 3, A)], lock: null, log: wrong }), {
       code: 'guard-log-behind',
     });
   }
   const tooLong = new Uint8Array(lockBytesMax + 1);
-  await t.rejects(guard.promise({ pledges: [], lock: tooLong, log }), { code: 'guard-lock-too-large' });
-  await t.rejects(guard.promise({ pledges: [], lock: null, log: { sequence: 10, hash: none } }), {
+  await t.rejects(guard.remember({ pledges: [], lock: tooLong, log }), { code: 'guard-lock-too-large' });
+  await t.rejects(guard.remember({ pledges: [], lock: null, log: { sequence: 10, hash: none } }), {
     name: 'InvariantViolation',
   });
   guard = await reopened(guard, path);
   t.strictSame([guard.state.floor.sequence, toHex(guard.state.floor.hash)], [9, toHex(log.hash)]);
   t.ok(equalBytes(guard.state.lock ?? none, lock));
-  await guard.promise({ pledges: [], lock: A, log });
+  await guard.remember({ pledges: [], lock: A, log });
   await guard.resetFloor(start);
   guard = await reopened(guard, path);
   t.ok(equalBytes(guard.state.lock ?? none, A));
@@ -867,7 +867,11 @@ t.test('GRD-15: the content comes back as it was written, at its largest too', a
   const pledges: PledgePayload[] = [viewChange(9, A), newView(9, B)];
   for (let height = 1; height <= heightsMax; height++) pledges.push(prepare(9, height, A), commit(9, height, B));
   for (let i = 1; i <= checkpointsMax; i++) pledges.push(checkpoint(64 * i, A));
-  await guard.promise({ pledges, lock: new Uint8Array(lockBytesMax).fill(1), log: { sequence: 2 ** 53 - 1, hash: A } });
+  await guard.remember({
+    pledges,
+    lock: new Uint8Array(lockBytesMax).fill(1),
+    log: { sequence: 2 ** 53 - 1, hash: A },
+  });
   await guard.lead(asView(9));
   const { state } = guard;
   await guard.close();
@@ -1064,7 +1068,7 @@ t.test(
               const wanted = step.pledges.map((of) => of(view));
               const promised = settled(promise(guard, ...wanted));
               if (step.isImpatient) for (const one of wanted) trySign(one);
-              model.promise(wanted, await promised);
+              model.remember(wanted, await promised);
               for (const one of wanted) trySign(one);
               break;
             }
@@ -1382,7 +1386,7 @@ t.test('GRD-1 and GRD-7: a process killed after its promise, before or after it 
   const path = newPath();
   const voter = guardChild(
     path,
-    `await guard.promise({ pledges: [{ pledge: prepare(4, 7, 0xaa), payload }], lock: null, log });
+    `await guard.remember({ pledges: [{ pledge: prepare(4, 7, 0xaa), payload }], lock: null, log });
      console.log(Buffer.from(guard.sign(prepare(4, 7, 0xaa), payload)).toString('hex'));`,
   );
   const signature = await voter.line();
@@ -1417,7 +1421,7 @@ t.test('GRD-1: a process killed at any moment of a stream of promises is bound b
       path,
       `for (let height = ${next}; ; height++) {
          const pledge = prepare(1, height, height % 251);
-         await guard.promise({ pledges: [{ pledge, payload }], lock: null, log });
+         await guard.remember({ pledges: [{ pledge, payload }], lock: null, log });
          console.log(height + ' ' + Buffer.from(guard.sign(pledge, payload)).toString('hex'));
        }`,
     );

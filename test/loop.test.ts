@@ -14,7 +14,7 @@ import { type Logger, Replica } from '../daemon/replica/replica.ts';
 import { GuardRefusal } from '../keys/errors.ts';
 import type { Guard } from '../keys/guard.ts';
 import { type SimulationKey, simulationKey } from '../keys/simulation-key.ts';
-import type { GuardState, PromiseBatch, ProposalPlace } from '../keys/vote-guard.ts';
+import type { GuardState, PledgeBatch, ProposalPlace } from '../keys/vote-guard.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
 import { LAZY_WRITE_MS_MAX } from '../loop/pending.ts';
 import { InvariantViolation } from '../protocol/base/assert.ts';
@@ -116,7 +116,7 @@ class TestNetwork implements PeerTransport {
 
 /** Promises and signs whatever it is told to, in its own time. */
 class TestGuard implements Guard {
-  readonly batches: PromiseBatch[] = [];
+  readonly batches: PledgeBatch[] = [];
   readonly floor = { sequence: 0, hash: new Uint8Array(32) };
   readonly #stage: Stage;
   /** True: a promise waits for `release`. */
@@ -151,7 +151,7 @@ class TestGuard implements Guard {
   }
 
   readonly rules: Guard['rules'] = {
-    promiseAllowed: (batch, refused) => {
+    rememberAllowed: (batch, refused) => {
       if (batch.pledges.length === 0 && batch.lock === null) return [];
       this.batches.push(batch);
       this.#isWriteDue = true;
@@ -179,7 +179,7 @@ class TestGuard implements Guard {
     this.#stage.trace.push('guard done');
   }
 
-  async promise(): Promise<void> {}
+  async remember(): Promise<void> {}
   async lead(): Promise<void> {}
   async readmit(): Promise<void> {}
 

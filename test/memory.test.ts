@@ -86,7 +86,7 @@ t.test('REC-6: without its log a replica keeps its marks, and votes in no view t
   );
   let guard = await freshGuard(path);
   const log = { sequence: 9, hash: filled(9) };
-  await guard.promise({ pledges: [prepare(3, 8, A), checkpoint(8, A)], lock: A, log });
+  await guard.remember({ pledges: [prepare(3, 8, A), checkpoint(8, A)], lock: A, log });
   await t.rejects(
     giveUpLog([{ path, owner }], async () => void order.push('moved')),
     { code: 'guard-locked' },
@@ -131,7 +131,7 @@ t.test('REC-12: a quarantine is undone while it lasts, with the very memory that
   };
   let guard = await freshGuard(path);
   await promiseAndSign(guard, prepare(3, 8, A));
-  await guard.promise({ pledges: [commit(3, 8, A)], lock: A, log: { sequence: 9, hash: filled(9) } });
+  await guard.remember({ pledges: [commit(3, 8, A)], lock: A, log: { sequence: 9, hash: filled(9) } });
   await guard.close();
   t.notOk(await undoQuarantine(place, [path]), 'there is no quarantine');
 
@@ -183,7 +183,7 @@ t.test('GRD-18: the request for a view is kept until something else is marked th
   await promiseAndSign(guard, prepare(2, 8, A));
   t.equal(guard.state.request, null);
   const log = { sequence: 9, hash: filled(9) };
-  await guard.promise({ pledges: [viewChange(3, payload)], lock: A, log });
+  await guard.remember({ pledges: [viewChange(3, payload)], lock: A, log });
   guard = await reopened(guard, path);
   t.ok(equalBytes(guard.state.request ?? none, payload), 'across a restart');
   t.equal(decodeFile(await readFile(path))?.content[0], 3, 'a layout that an earlier build refuses');
@@ -195,7 +195,7 @@ t.test('GRD-18: the request for a view is kept until something else is marked th
   await t.rejects(promise(guard, viewChange(3, A)), { code: 'guard-conflict' });
   t.ok(equalBytes(guard.state.request ?? none, payload));
   await t.rejects(
-    guard.promise({ pledges: [viewChange(4, new Uint8Array(contentBytesMax))], lock: null, log }),
+    guard.remember({ pledges: [viewChange(4, new Uint8Array(contentBytesMax))], lock: null, log }),
     { code: 'guard-lock-too-large' },
     'more than the certificates of 128 replicas',
   );

@@ -329,7 +329,7 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one word for a height', asy
   });
   const made = (pledges: readonly PaxosPledge[]) =>
     pledges.map((pledge) => ({ pledge, payload: encodePayload(pledge) }));
-  const promise = (...pledges: readonly PaxosPledge[]) => guard.promise({ pledges: made(pledges), lock: null, log });
+  const promise = (...pledges: readonly PaxosPledge[]) => guard.remember({ pledges: made(pledges), lock: null, log });
   let guard = await open(true);
   await promise(accepted(3), { ...promiseOf([]), ballot: asView(7) });
   t.equal(guard.state.view, 7);
@@ -351,7 +351,7 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one word for a height', asy
   // What a ballot has been written for needs no write again, however far the log gets; but the floor follows it.
   await promise(accepted(7));
   const accept = (slot: number) =>
-    guard.promise({
+    guard.remember({
       pledges: made([accepted(7, slot)]),
       lock: null,
       log: { sequence: slot, hash: hash(slot) },

@@ -183,18 +183,18 @@ t.test('[REC-20] a sealed key signs nothing more in its epoch, and anything in t
   const path = newPath();
   let guard = await freshGuard(path);
   const batch = { lock: A, log: start };
-  await guard.promise({ ...batch, pledges: [prepare(2, 5, A), commit(2, 5, A)] });
+  await guard.remember({ ...batch, pledges: [prepare(2, 5, A), commit(2, 5, A)] });
   await t.rejects(sealEpoch({ path, owner }, asEpoch(0)), { code: 'guard-locked' }, 'not while the replica runs');
   await guard.close();
   t.same(await sealEpoch({ path, owner }, asEpoch(0)), A, 'the certificate that it has promised to remember');
   t.same(await sealEpoch({ path, owner }, asEpoch(0)), A, 'as often as wanted');
   guard = await openGuard(optionsFor(path));
   for (const view of [2, 3, 2 ** 40])
-    await t.rejects(guard.promise({ ...batch, pledges: [prepare(view, 6, B)] }), { name: 'GuardRefusal' });
+    await t.rejects(guard.remember({ ...batch, pledges: [prepare(view, 6, B)] }), { name: 'GuardRefusal' });
   await t.rejects(guard.lead(asView(9)), { name: 'GuardRefusal' });
   guard.beginEpoch(asEpoch(1));
   const inNext = prepare(0, 6, B);
-  await guard.promise({
+  await guard.remember({
     ...batch,
     lock: null,
     pledges: [{ ...inNext, pledge: { ...inNext.pledge, epoch: asEpoch(1) } }],

@@ -249,7 +249,7 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
     const { checks, nodes } = cluster;
     // As if it were durable: what is looked at here comes after that.
     const digest = new Uint8Array(32);
-    nodes[0]!.guard.rules.promise({
+    nodes[0]!.guard.rules.remember({
       pledges: [{ pledge: { ...vote, stateDigest: hash }, payload: digest }],
       lock: null,
       log: nodes[0]!.disk.position,

@@ -57,7 +57,7 @@ class Play {
     const view = asView(this.#dice.between(0, 3));
     switch (this.#dice.between(0, 6)) {
       case 0:
-        allowed(() => this.#guard.promise({ pledges: [this.#vote()], lock: null, log: start }));
+        allowed(() => this.#guard.remember({ pledges: [this.#vote()], lock: null, log: start }));
         return null;
       case 1:
         allowed(() => this.#guard.lead(view));
@@ -88,7 +88,7 @@ class Play {
     if (!allowed(() => this.#guard.pledgeBytes(one.pledge, one.payload))) return null;
     const { kind, view, height, hash } = one.pledge as ReturnType<typeof vote>['pledge']; // made above
     const other = vote(kind, view, height, hash === A ? B : A);
-    const forgot = allowed(() => this.#opened().promise({ pledges: [other], lock: null, log: start }));
+    const forgot = allowed(() => this.#opened().remember({ pledges: [other], lock: null, log: start }));
     return forgot ? `a ${kind} for view ${view}, height ${height} was signed, and the file does not know it` : null;
   }
 
@@ -145,7 +145,7 @@ for (const [name, plant] of Object.entries(planted)) {
 t.test('GRD-19: the first floor above 0 is written at once, so that the loss of a young log is noticed', async (t) => {
   const guard = new VoteGuard(layouts, firstState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false));
   const floorAfter = (sequence: number) => {
-    guard.promise({ pledges: [vote('prepare', 0, 1, A)], lock: null, log: { ...start, sequence } });
+    guard.remember({ pledges: [vote('prepare', 0, 1, A)], lock: null, log: { ...start, sequence } });
     if (guard.isWriteDue) guard.beginWrite();
     guard.written();
     return guard.floor.sequence;

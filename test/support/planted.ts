@@ -165,9 +165,9 @@ class CountsWhatIsRefused extends SimReplica {
     const { guard } = this;
     let pledged = 0;
     const rules: PersisterParts['guard']['rules'] = {
-      promiseAllowed: (batch, refused) => {
+      rememberAllowed: (batch, refused) => {
         const pledges = batch.pledges.filter(() => ++pledged % 20 !== 0);
-        return guard.rules.promiseAllowed({ ...batch, pledges }, refused);
+        return guard.rules.rememberAllowed({ ...batch, pledges }, refused);
       },
       leadIfAllowed: (...of) => guard.rules.leadIfAllowed(...of),
       readmit: (terms) => guard.rules.readmit(terms),
@@ -191,7 +191,7 @@ class JoinsTheWrite extends SimReplica {
       if (!persister.isWriting) return take(ready);
       const pledges = ready.pledges.map((each) => ({ ...each, payload: encodePayload(each.pledge) }));
       const batch = { pledges, lock: null, log: log.position, decided: log.head };
-      late.push(...guard.rules.promiseAllowed(batch, () => {}));
+      late.push(...guard.rules.rememberAllowed(batch, () => {}));
       take({ ...ready, pledges: [] });
     };
     persister.stored = (file) => {
@@ -264,7 +264,7 @@ class EquivocationAccepted extends Wrong {
   protected override persisterOf(parts: PersisterParts): Persister {
     const { guard } = this;
     const rules: PersisterParts['guard']['rules'] = {
-      promiseAllowed: ({ pledges }) => pledges,
+      rememberAllowed: ({ pledges }) => pledges,
       leadIfAllowed: (...of) => guard.rules.leadIfAllowed(...of),
       readmit: (terms) => guard.rules.readmit(terms),
     };

@@ -51,7 +51,7 @@ export const guard: Readonly<Record<string, readonly string[]>> = {
     'keys/vote-guard.ts constructor: this.#carriedFloor = state.floor; => nothing',
   ],
   'The batch has only a lock. The second attempt with that lock throws the same refusal.': [
-    'keys/vote-guard.ts promiseAllowed: pledges.length === 0 => false',
+    'keys/vote-guard.ts rememberAllowed: pledges.length === 0 => false',
   ],
   'An epoch ends with a delivered block, so `own` is undefined exactly if `ended` is null.': [
     'protocol/engine/crash-proof.ts attested: ended === null => false #2',
