@@ -86,7 +86,7 @@ export function decide(s: State, extension: Extension, certificate: Certificate 
 export function forgetUndecided(s: State, height: Height): void {
   s.votes.forgetUpTo(height);
   for (const map of [s.proposals, s.proposed]) for (const at of map.keys()) if (at <= height) map.delete(at);
-  for (const at of s.committed) if (at <= height) s.committed.delete(at);
+  for (const at of s.commitPledged) if (at <= height) s.commitPledged.delete(at);
   for (const map of [s.pledged, s.phases]) for (const at of map.keys()) if (at <= height) map.delete(at);
   for (const [key, { block }] of s.known) if (block.header.height <= height) s.known.delete(key);
 }

@@ -145,7 +145,7 @@ function waitsInView(s: State): Wait[] {
     const phases = s.phases.get(height);
     // What lies below the base of the view, or is covered by a commit certificate, is not voted for here.
     if (phases === undefined || height <= (s.headCertificate?.height ?? 0)) continue;
-    const what = s.committed.has(height) ? 'commit' : 'prepare';
+    const what = s.commitPledged.has(height) ? 'commit' : 'prepare';
     const since = (what === 'commit' ? phases.preparedAt : null) ?? phases.acceptedAt;
     const have = s.votes.voters(what, height, block.hash);
     const otherwise = s.votes.votersAgainst(height, block.hash);

@@ -164,7 +164,7 @@ export function fetchWithheld(s: State): void {
 export function prepareAccepted(s: State): void {
   for (const { block } of s.chain) {
     const { height } = block.header;
-    const isPast = s.committed.has(height) || height <= (s.headCertificate?.height ?? 0); // PBFT-CU-4
+    const isPast = s.commitPledged.has(height) || height <= (s.headCertificate?.height ?? 0); // PBFT-CU-4
     if (isPast && s.quarantine === null) continue;
     const certificate = s.votes.certificate('prepare', s.view, height, block.hash);
     if (certificate === undefined) continue;
@@ -173,7 +173,7 @@ export function prepareAccepted(s: State): void {
     const isHighest = s.prepared === null || isLater(certificate, s.prepared);
     if (isHighest) s.prepared = certificate;
     if (s.quarantine !== null) continue; // REC-1: the others' certificate (REC-4); no commit follows, and the guard keeps no lock
-    s.committed.add(height);
+    s.commitPledged.add(height);
     if (isHighest) s.out.lock = certificate;
     s.out.pledge({ kind: 'commit', epoch: s.epoch, view: s.view, height, hash: block.hash });
     s.out.events.push({ type: 'prepared', view: s.view, height });

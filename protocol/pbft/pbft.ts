@@ -421,7 +421,7 @@ function newState(
     proposed: new Map(),
     proposedBefore: [],
     votes: new VoteBox(epoch, quorums),
-    committed: new Set(),
+    commitPledged: new Set(),
     phases: new Map(),
     pledged: new Map(),
     prepared: null,

@@ -110,7 +110,7 @@ export interface State {
   proposedBefore: readonly Verified<Vote>[];
   readonly votes: VoteBox;
   /** Heights of this view for which a commit was pledged. */
-  readonly committed: Set<Height>;
+  readonly commitPledged: Set<Height>;
   /** When the blocks of this view were accepted and prepared here: for explain.ts and pace.ts. */
   readonly phases: Map<Height, { readonly acceptedAt: Millis; preparedAt: Millis | null }>;
   /** This replica's own signed votes of this view, by height, to say again. */

@@ -38,7 +38,7 @@ export function leaveView(s: State): void {
   s.proposals.clear();
   if (s.proposed.size > 0) s.proposedBefore = [...s.proposed.values()].map(voteOfProposal);
   s.proposed.clear();
-  s.committed.clear();
+  s.commitPledged.clear();
   s.phases.clear();
   s.pledged.clear();
   s.leading = false;

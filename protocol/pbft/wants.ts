@@ -26,13 +26,13 @@ type Cast = Pick<Vote, 'kind' | 'height' | 'hash'>;
 /** [WHY-9] True for a member's first prepare if it is for another block than the prepared one: no commit of it is waited for then. */
 function tellsOfAnother(s: State, { kind, height, hash }: Cast, sender: ReplicaId): boolean {
   if (kind !== 'prepare' || height <= s.ledger.height || s.votes.of(kind, height, sender) !== undefined) return false;
-  const prepared = s.committed.has(height) ? s.votes.quorumHash(kind, height) : undefined;
+  const prepared = s.commitPledged.has(height) ? s.votes.quorumHash(kind, height) : undefined;
   return prepared !== undefined && !equalBytes(prepared, hash);
 }
 
 /** True if a quorum of this vote is still of use and not complete with those of `others`. */
 function isShort(s: State, { kind, height, hash }: Cast, others: ReadonlySet<ReplicaId>): boolean {
-  if (height <= s.ledger.height || (kind === 'prepare' && s.committed.has(height))) return false;
+  if (height <= s.ledger.height || (kind === 'prepare' && s.commitPledged.has(height))) return false;
   return s.votes.count(kind, height, hash, others) < s.quorums.quorum;
 }
 

@@ -106,7 +106,7 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
   ],
   'The other votes come here only if their own block has a quorum, so no other block has one.': [
     "protocol/pbft/wants.ts tellsOfAnother: kind !== 'prepare' => false",
-    'protocol/pbft/wants.ts tellsOfAnother: s.committed.has(height) => true',
+    'protocol/pbft/wants.ts tellsOfAnother: s.commitPledged.has(height) => true',
   ],
   '`enterView` has noted the certificate of a decided base, so the check against the head certificate skips that base.':
     ["protocol/pbft/new-view.ts pledgeAccepted: base.kind === 'prepared' => true"],
