@@ -9,7 +9,7 @@ import type { Hash, Height, View } from '../protocol/base/types.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { addressOf, type GivenAddress } from '../protocol/epoch/address.ts';
 import { type EpochChain, genesisOf, mainMembers, type TransactionReceipt } from '../protocol/verify/verify.ts';
-import type { DoorMessage } from '../protocol/wire/client-messages.ts';
+import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
 import { ChainView } from './chain-view.ts';
 import { BlockTrust } from './committed.ts';
 import { completeReceipt } from './complete.ts';
@@ -389,14 +389,14 @@ export class Client {
 
   /** Of nodes that are no members: what they say of their head counts only as far as it is proved. */
   #sourceEvents(): ConnectionEvents {
-    const message = (link: ReplicaConnection, said: DoorMessage) => {
+    const message = (link: ReplicaConnection, said: GatewayMessage) => {
       this.#overhear(link, said);
       this.#checkReady();
     };
     return { ...this.#linkEvents, message };
   }
 
-  #overhear(link: ReplicaConnection, message: DoorMessage): void {
+  #overhear(link: ReplicaConnection, message: GatewayMessage): void {
     if (message.kind === 'epochs') return this.#prove(link, message.links);
     if (message.kind !== 'head') return;
     if (link.member !== null) return this.#hear(link, message);
@@ -417,7 +417,7 @@ export class Client {
     this.#pipeline.retarget();
   }
 
-  #message(link: ReplicaConnection, message: DoorMessage): void {
+  #message(link: ReplicaConnection, message: GatewayMessage): void {
     switch (message.kind) {
       case 'admissions':
         for (const admission of message.admissions) this.#pipeline.admission(link, admission);
@@ -438,7 +438,7 @@ export class Client {
     }
   }
 
-  #hear(link: ReplicaConnection, message: Extract<DoorMessage, { kind: 'head' }>): void {
+  #hear(link: ReplicaConnection, message: Extract<GatewayMessage, { kind: 'head' }>): void {
     const code = this.#chain.hear(link.id, message);
     if (code !== undefined) return link.suspect(code);
     this.#learnt();

@@ -6,13 +6,13 @@ import type { Crypto } from '../crypto/provider.ts';
 import type { ClientSigner } from '../keys/client-key.ts';
 import type { Hash } from '../protocol/base/types.ts';
 import type { EpochChain } from '../protocol/verify/verify.ts';
-import type { DoorMessage, QueryCheckpoint, QueryEpochs, QueryState } from '../protocol/wire/client-messages.ts';
+import type { GatewayMessage, QueryCheckpoint, QueryEpochs, QueryState } from '../protocol/wire/client-messages.ts';
 import {
   decodeFrame,
   decodePayload,
   encodeFrame,
   encodePayload,
-  isDoorKind,
+  isGatewayKind,
   isRefusal,
 } from '../protocol/wire/codec.ts';
 import { Handshake, type HandshakeMessage } from '../protocol/wire/handshake.ts';
@@ -34,7 +34,7 @@ export interface ConversationRequest {
 export interface ConversationEvents {
   /** It may be asked now. */
   ready(): void;
-  message(message: DoorMessage): void;
+  message(message: GatewayMessage): void;
   /** Once, and nothing after it, whoever ended it. The code of whoever asked; else why the node or the connection did. */
   ended(code: string | null): void;
 }
@@ -103,14 +103,14 @@ export class Conversation {
     const { kind, payload } = frame;
     // Under whatever key.
     if (kind === 'rekey') return;
-    if (!isDoorKind(kind)) return this.end('frame-kind');
+    if (!isGatewayKind(kind)) return this.end('frame-kind');
     const { crypto, epochs } = this.#request;
     // What is asked for proves itself, so no signature of the frame is looked at.
     const message = decodePayload(kind, payload, { sha256: crypto.sha256, parameters: epochs.last.parameters });
     if (isRefusal(message)) return this.end(message.refused);
     // A view has changed meanwhile, and every client is told.
     // The cast: of a kind of the door, as just seen.
-    if (kind !== 'head') this.#events.message(message as DoorMessage);
+    if (kind !== 'head') this.#events.message(message as GatewayMessage);
   }
 
   #send(message: HandshakeMessage | QueryEpochs | QueryCheckpoint | QueryState): void {

@@ -6,7 +6,7 @@ import { asHeight, type Height, type ReplicaId } from '../protocol/base/types.ts
 import { decodeHeader } from '../protocol/chain/block.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { EpochChain, TrustedHead } from '../protocol/verify/verify.ts';
-import type { DoorMessage, FollowBlocks, FollowEnd } from '../protocol/wire/client-messages.ts';
+import type { FollowBlocks, FollowEnd, GatewayMessage } from '../protocol/wire/client-messages.ts';
 import type { ChainView } from './chain-view.ts';
 import { ClientError } from './errors.ts';
 import { FollowChain, type FollowedBlock } from './follow-chain.ts';
@@ -38,7 +38,7 @@ export interface FollowWorld {
   /** A connection of the stream's own to the same replica. */
   readonly dial: (to: ReplicaConnection, events: ConnectionEvents) => ReplicaConnection;
   /** A message that is not the stream's, and a certificate that it verified. */
-  readonly overheard: (link: ReplicaConnection, message: DoorMessage) => void;
+  readonly overheard: (link: ReplicaConnection, message: GatewayMessage) => void;
   readonly certified: () => void;
   readonly ended: (stream: FollowStream) => void;
 }
@@ -262,7 +262,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#source.send({ kind: 'credit', blocks: room });
   }
 
-  #message(message: DoorMessage): void {
+  #message(message: GatewayMessage): void {
     const link = this.#sourceLink;
     if (link === null || this.#end !== null) return;
     if (message.kind === 'follow-end') {

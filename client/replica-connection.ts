@@ -16,7 +16,7 @@ import {
   type View,
 } from '../protocol/base/types.ts';
 import { type Parameters, storedParameters } from '../protocol/chain/genesis.ts';
-import { type ClientMessage, type DoorMessage, type Head, provesItself } from '../protocol/wire/client-messages.ts';
+import { type ClientMessage, type GatewayMessage, type Head, provesItself } from '../protocol/wire/client-messages.ts';
 import {
   decodeFrame,
   decodeMessage,
@@ -24,7 +24,7 @@ import {
   encodePayload,
   type Frame,
   frameSigningBytes,
-  isDoorKind,
+  isGatewayKind,
   isRefusal,
   MEMBERS_MAX,
 } from '../protocol/wire/codec.ts';
@@ -43,7 +43,7 @@ export interface ConnectionEvents {
   /** It never opened: whoever is there is not the replica, or speaks of another chain. */
   refused(link: ReplicaConnection, code: string): void;
   suspected(link: ReplicaConnection, code: string): void;
-  message(link: ReplicaConnection, message: DoorMessage): void;
+  message(link: ReplicaConnection, message: GatewayMessage): void;
   /** It says that it is in a later epoch, or whoever is there is not the member that is known: there may be epochs to learn of at its address. */
   outdated(link: ReplicaConnection): void;
 }
@@ -323,7 +323,7 @@ export class ReplicaConnection {
       return;
     }
     // A kind of a later version, or one that is not for clients.
-    if (!isDoorKind(frame.kind)) {
+    if (!isGatewayKind(frame.kind)) {
       this.suspect('frame-kind');
       return;
     }
@@ -333,7 +333,7 @@ export class ReplicaConnection {
       this.suspect(message.refused);
       return;
     }
-    if (!isDoorMessage(message)) {
+    if (!isGatewayMessage(message)) {
       this.suspect('frame-kind');
       return;
     }
@@ -436,7 +436,7 @@ export class ReplicaConnection {
   }
 }
 
-function isDoorMessage(message: { readonly kind: string }): message is DoorMessage {
+function isGatewayMessage(message: { readonly kind: string }): message is GatewayMessage {
   return (
     message.kind === 'admissions' ||
     message.kind === 'receipts' ||

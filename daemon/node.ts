@@ -31,7 +31,7 @@ import { guardOf, type OwnKey, openLatestGuard, openSpare, placeIn } from './epo
 import { openOwnLog } from './epochs/own-log.ts';
 import { EvidenceBook } from './evidence/evidence.ts';
 import { Gateway } from './gateway/gateway.ts';
-import { HttpDoor } from './http/http-api.ts';
+import { HttpApi } from './http/http-api.ts';
 import type { ReplicaPort } from './ports.ts';
 import { Clock } from './replica/clock.ts';
 import { fillWhileQuiet } from './replica/filler.ts';
@@ -170,7 +170,7 @@ export async function startNode(
     const http =
       config.http === null
         ? null
-        : await HttpDoor.listen({
+        : await HttpApi.listen({
             listen: config.http,
             limits: limits.http,
             replica,

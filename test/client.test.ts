@@ -174,7 +174,7 @@ class Door {
     this.replica.hear(this, message as door.ClientMessage);
   }
 
-  send(message: door.DoorMessage | HandshakeMessage): void {
+  send(message: door.GatewayMessage | HandshakeMessage): void {
     if (this.silent) return;
     const payload = encodePayload(message);
     const { key } = this.replica;

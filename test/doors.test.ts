@@ -20,9 +20,9 @@ import {
   bundleOf,
   checkStream,
   context,
-  type DoorClient,
   doorKey,
   Gate,
+  type GatewayClient,
   same,
   turn,
   world,
@@ -237,21 +237,21 @@ t.test('verdicts that end a wait, and a full replica', async (t) => {
     replica.verdict = () => code;
     mine.submit(bundleOf(code));
     t.equal((await mine.admission()).code, code);
-    t.equal(gateway.desk.size, 0, `${code}: nobody waits any more`);
+    t.equal(gateway.tracker.size, 0, `${code}: nobody waits any more`);
   }
   replica.takes = false;
   mine.submit(bundleOf('busy'));
   t.equal((await mine.admission()).code, 'busy');
-  t.equal(gateway.desk.size, 0);
+  t.equal(gateway.tracker.size, 0);
   replica.takes = true;
   replica.verdict = () => undefined;
   mine.submit(bundleOf('waits'));
   await mine.settled();
-  t.equal(gateway.desk.size, 1);
+  t.equal(gateway.tracker.size, 1);
   mine.ws.terminate();
   const other = await client();
   await other.until('the end of the first', () => (gateway.connections === 1 ? true : undefined));
-  t.equal(gateway.desk.size, 0, 'a connection that ends waits for nothing');
+  t.equal(gateway.tracker.size, 0, 'a connection that ends waits for nothing');
 });
 
 t.test('limits: bundles in flight, even shares, and the rate of a key (A14)', async (t) => {
@@ -259,7 +259,7 @@ t.test('limits: bundles in flight, even shares, and the rate of a key (A14)', as
     gateway: { connectionBundlesMax: 6, waitingBundlesMax: 10, rate: { perSecond: 0.001, burst: 12 }, queryTokens: 1 },
   });
   const greedy = await client();
-  const greedyCodes = async (from: DoorClient, count: number, key: TestKey) => {
+  const greedyCodes = async (from: GatewayClient, count: number, key: TestKey) => {
     for (let i = 0; i < count; i++) from.submit(bundleOf('g', { key }));
     const codes = [];
     for (let i = 0; i < count; i++) codes.push((await from.admission()).code);
@@ -276,7 +276,7 @@ t.test('limits: bundles in flight, even shares, and the rate of a key (A14)', as
   const lateKey = keyOf(filled(0x42));
   const late = await client(lateKey);
   t.equal(await greedyCodes(late, 1, lateKey), 'busy', 'all places are taken');
-  t.equal(gateway.desk.size, 10);
+  t.equal(gateway.tracker.size, 10);
   t.equal(await greedyCodes(greedy, 6, fixture.client), 'busy,busy,busy,busy,busy,busy');
   const again = await client();
   again.send({ kind: 'query-bundle', question: 1, digest: fixture.hashOf(3) });
@@ -303,9 +303,9 @@ t.test('questions under overload: each has its answer, or the connection its end
     lookups.now -= 1;
     return find(digest);
   };
-  const ask = (from: DoorClient, question: number) =>
+  const ask = (from: GatewayClient, question: number) =>
     from.send({ kind: 'query-bundle', question, digest: question % 2 === 0 ? bundle.digest : fixture.hashOf(3) });
-  const answers = ({ messages }: DoorClient) => messages.filter(({ kind }) => kind === 'receipts').length;
+  const answers = ({ messages }: GatewayClient) => messages.filter(({ kind }) => kind === 'receipts').length;
 
   const asker = await client();
   const others = await Promise.all(Array.from({ length: 12 }, (_, i) => client(keyOf(filled(0x80 + i)))));

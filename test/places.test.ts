@@ -8,7 +8,7 @@ import { asHash, asHeight } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader, logLeafData } from '../protocol/chain/block.ts';
 import { type EpochEnd, isPlaced, type Place } from '../protocol/verify/place.ts';
 import type { FollowedBlock } from '../protocol/wire/client-messages.ts';
-import { bundleOf, type DoorClient, type FakeReplica, world } from './support/gateway-world.ts';
+import { bundleOf, type FakeReplica, type GatewayClient, world } from './support/gateway-world.ts';
 import { sha256 } from './support/wire-fixtures.ts';
 
 t.setTimeout(0);
@@ -40,7 +40,7 @@ function held(blocks: readonly FollowedBlock[], end: EpochEnd): { readonly most:
   return { most, last: waiting };
 }
 
-async function stream(mine: DoorClient, to: number, headersOnly = false): Promise<readonly FollowedBlock[][]> {
+async function stream(mine: GatewayClient, to: number, headersOnly = false): Promise<readonly FollowedBlock[][]> {
   const before = mine.messages.length;
   mine.send({ kind: 'follow', from: asHeight(1), to: asHeight(to), headersOnly, credit: 4096 });
   await mine.next('follow-end');

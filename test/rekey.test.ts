@@ -8,7 +8,7 @@ import type { TransportEpoch } from '../daemon/transport/peers.ts';
 import { asEpoch, asHash, asReplicaId, type Member, type ReplicaId } from '../protocol/base/types.ts';
 import { decodeFrame, type Frame } from '../protocol/wire/frame.ts';
 import { encodeHandshakePayload, Handshake, type HandshakeStep } from '../protocol/wire/handshake.ts';
-import { isClientKind, isDoorKind, isReplicaKind } from '../protocol/wire/kinds.ts';
+import { isClientKind, isGatewayKind, isReplicaKind } from '../protocol/wire/kinds.ts';
 import { ConnectionKeys } from '../protocol/wire/rekey.ts';
 import { fc } from './support/property.ts';
 import {
@@ -163,7 +163,7 @@ t.test('[WIRE-38] it is no part of a handshake, and nothing that clients or door
   half.start();
   half.receive(framed(seal(handshakeOf({ key: memberKey(zero) }).start()[0]!, { key: memberKey(zero) })));
   t.match(half.receive(said), { refused: 'handshake-order' }, 'in place of the auth');
-  t.notOk(isClientKind('rekey') || isDoorKind('rekey') || isReplicaKind('rekey'));
+  t.notOk(isClientKind('rekey') || isGatewayKind('rekey') || isReplicaKind('rekey'));
 });
 
 t.test('[WIRE-38] whatever the bytes are, nothing throws, and nothing but the proof is taken', async (t) => {

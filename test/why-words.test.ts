@@ -768,7 +768,7 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
   } as unknown as ReplicaPort; // the rest of it is not asked
   return new Why({
     replica,
-    desk: { chain: async () => undefined, find: async () => null },
+    tracker: { chain: async () => undefined, find: async () => null },
     refusals: { of: () => null },
     draining: () => false,
     ...more,
@@ -841,7 +841,7 @@ t.test('/v1/explain: a decided block with its signers, and a decided transaction
       head: () => ({ height: head, hash: blocks[1]!.hash, certificate: null }),
       explainHeight: (height) => ({ height, stage: 'decided', view: asView(0), candidates: [] }),
     },
-    { desk: { chain, find: async () => null } },
+    { tracker: { chain, find: async () => null } },
   );
   const first = blocks[0]!;
   t.match(await explained(why, String(first.header.height)), {

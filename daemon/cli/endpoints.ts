@@ -7,7 +7,7 @@ import { orComplain, usageError } from './errors.ts';
 import { findNetwork, httpOf } from './network.ts';
 import { duration } from './options.ts';
 
-export interface DoorOptions {
+export interface EndpointOptions {
   readonly config?: string;
   readonly network?: string;
   readonly http?: readonly string[];
@@ -15,23 +15,23 @@ export interface DoorOptions {
   readonly json?: true;
 }
 
-export interface Door {
+export interface Endpoint {
   /** Null: asked by its address, so the answer must tell. */
   readonly name: string | null;
   /** Null: its config is not here, or names no door. */
   readonly http: string | null;
 }
 
-export interface Doors {
+export interface Endpoints {
   /** What the files at hand say; null: asked by address. */
   readonly members: readonly string[] | null;
   readonly chainId: string | null;
-  readonly doors: readonly Door[];
+  readonly doors: readonly Endpoint[];
 }
 
 const doorMax = 128;
 
-export function addDoorOptions(command: Command): Command {
+export function addEndpointOptions(command: Command): Command {
   return command
     .option('--config <file>', 'ask the replica of this config.json')
     .addOption(
@@ -53,7 +53,7 @@ function httpUrl(text: string, before: readonly string[] = []): readonly string[
   return [...before, text.replace(/\/+$/, '')];
 }
 
-export function findDoors({ config: file, network, http }: DoorOptions): Doors {
+export function findEndpoints({ config: file, network, http }: EndpointOptions): Endpoints {
   if (file !== undefined) {
     const config = orComplain(loadConfig(file));
     const { genesis } = orComplain(loadGenesis(native, config.genesis));

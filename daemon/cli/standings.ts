@@ -4,7 +4,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Change, EpochChain } from '../../protocol/verify/verify.ts';
-import type { Door } from './endpoints.ts';
+import type { Endpoint } from './endpoints.ts';
 import type { Later, Standing } from './epoch-plan.ts';
 import { note } from './output.ts';
 import { fetchEpochs, fetchStatus } from './replica-http.ts';
@@ -14,7 +14,7 @@ const askMs = 2_000;
 const APART_MS = 1_000;
 
 /** A replica without a door that is known is left out: nobody can say that it is silent. */
-export async function askStandings(doors: readonly Door[], genesis: Genesis): Promise<readonly Standing[]> {
+export async function askStandings(doors: readonly Endpoint[], genesis: Genesis): Promise<readonly Standing[]> {
   const standings = await Promise.all(
     doors.map(async ({ name, http }): Promise<Standing | null> => {
       if (http === null) return null;
@@ -33,7 +33,7 @@ export async function askStandings(doors: readonly Door[], genesis: Genesis): Pr
 
 /** `later`: a second look, where a key is new whose holder answers; null: there is nothing to see. */
 export async function askTwice(
-  doors: readonly Door[],
+  doors: readonly Endpoint[],
   genesis: Genesis,
   changes: readonly Change[],
 ): Promise<{ readonly standings: readonly Standing[]; readonly later: Later | null }> {
@@ -47,5 +47,5 @@ export async function askTwice(
 }
 
 /** What each can prove; null: no answer, or one that does not hold. */
-export const askEpochs = (doors: readonly Door[], genesis: Genesis): Promise<readonly (EpochChain | null)[]> =>
+export const askEpochs = (doors: readonly Endpoint[], genesis: Genesis): Promise<readonly (EpochChain | null)[]> =>
   Promise.all(doors.map(({ http }) => (http === null ? null : fetchEpochs(http, genesis, askMs))));

@@ -24,7 +24,7 @@ import { DiskWatch } from '../budget/disk.ts';
 import { socketLimits } from '../budget/sockets.ts';
 import { loadGenesis, type NodeConfig } from '../config.ts';
 import { Gateway } from '../gateway/gateway.ts';
-import { HttpDoor } from '../http/http-api.ts';
+import { HttpApi } from '../http/http-api.ts';
 import type { Logger } from '../replica/replica.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import { SpentBytes } from '../transport/minor-gc.ts';
@@ -175,7 +175,7 @@ async function openDoors(doors: Doors): Promise<() => Promise<void>> {
     meter: metrics,
     log: logger,
   });
-  let http: HttpDoor | null = null;
+  let http: HttpApi | null = null;
   const close = async () => {
     gateway.drain();
     http?.drain();
@@ -187,7 +187,7 @@ async function openDoors(doors: Doors): Promise<() => Promise<void>> {
   };
   try {
     if (config.http !== null)
-      http = await HttpDoor.listen({
+      http = await HttpApi.listen({
         listen: config.http,
         limits: limits.http,
         replica: port,

@@ -34,17 +34,17 @@ import { FollowStream } from './follow-stream.ts';
 import type { GatewayLimits } from './limits.ts';
 import { Outbox } from './outbox.ts';
 import type { PoolShares } from './pool-shares.ts';
-import type { DeskCode, ReceiptDesk, Waiting } from './receipt-tracker.ts';
+import type { ReceiptTracker, TrackerCode, Waiting } from './receipt-tracker.ts';
 import type { FrameSealer } from './seal-frames.ts';
 import type { TokenBuckets } from './token-bucket.ts';
 
 /** What all connections share. */
-export interface DoorParts {
+export interface GatewayParts {
   readonly replica: ReplicaPort;
   readonly limits: GatewayLimits;
   readonly meter: Meter;
   readonly wire: WireContext;
-  readonly desk: ReceiptDesk;
+  readonly tracker: ReceiptTracker;
   readonly sealer: FrameSealer;
   readonly source: FollowSource;
   readonly budget: Budget;
@@ -85,7 +85,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   /** The bundles of `#waiting`, by signature. */
   readonly #checked = new Map<string, SignedBundle>();
   readonly #socket: ClientSocket;
-  readonly #door: DoorParts;
+  readonly #gateway: GatewayParts;
   readonly #outbox: Outbox;
   #frames: Bytes[] = [];
   #framesBytes = 0;
@@ -100,9 +100,9 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   #sessions = 0;
   #polledAt = Number.NEGATIVE_INFINITY;
 
-  constructor(socket: ClientSocket, door: DoorParts) {
+  constructor(socket: ClientSocket, door: GatewayParts) {
     this.#socket = socket;
-    this.#door = door;
+    this.#gateway = door;
     this.account = door.budget.ofClient(socket.host, socket.clientKey);
     this.#holder = door.budget.isNamed(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
     this.#outbox = new Outbox({ sealer: door.sealer, send: (frame) => this.send(frame) });
@@ -114,13 +114,13 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (!this.#open) return;
     this.#frames.push(bytes);
     this.#framesBytes += bytes.length;
-    this.#door.turns.add(this);
+    this.#gateway.turns.add(this);
     if (this.#isFull()) this.#pause();
   }
 
   drained(): void {
     this.#stream?.wake();
-    if (this.#frames.length > 0) this.#door.turns.add(this);
+    if (this.#frames.length > 0) this.#gateway.turns.add(this);
     else this.#resume();
   }
 
@@ -133,14 +133,14 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.#outbox.clear();
     let held = 0;
     for (const { bundle } of this.#waiting.values()) {
-      this.#door.desk.forget(bundle.digest, this);
+      this.#gateway.tracker.forget(bundle.digest, this);
       held += roomOf(bundle);
     }
-    if (held > 0) setTimeout(() => this.#door.shares.hold(this.#holder, -held), LEFT_BEHIND_MS).unref();
+    if (held > 0) setTimeout(() => this.#gateway.shares.hold(this.#holder, -held), LEFT_BEHIND_MS).unref();
     this.#checked.clear();
     this.#waiting.clear();
-    this.#door.turns.remove(this);
-    this.#door.gone(this);
+    this.#gateway.turns.remove(this);
+    this.#gateway.gone(this);
   }
 
   // ---- in turn ----
@@ -174,13 +174,13 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     const frame = decodeFrame(bytes);
     if (isRefusal(frame)) return this.#end(frame.refused);
     if (!isClientKind(frame.kind)) return this.#end('kind-not-for-replicas');
-    this.#door.meter.count('synod_client_frames_total', { kind: frame.kind });
+    this.#gateway.meter.count('synod_client_frames_total', { kind: frame.kind });
     if (frame.kind === 'submit') return this.#submit(frame);
     // Everything but a bundle speaks for the connection, so it must come from the key that the connection has proved.
     if (!equalBytes(frame.sender, this.#socket.clientKey)) return this.#end('sender-not-the-client');
-    const message = decodePayload(frame.kind, frame.payload, this.#door.wire);
+    const message = decodePayload(frame.kind, frame.payload, this.#gateway.wire);
     if (isRefusal(message)) return this.#end(message.refused);
-    const { crypto, genesis } = this.#door.replica;
+    const { crypto, genesis } = this.#gateway.replica;
     if (!crypto.verify(frame.sender, frameSigningBytes(genesis.chainId, frame.kind, frame.payload), frame.signature))
       return this.#end('frame-signature');
     if (message.kind !== 'query-head' || !this.#isPoll()) this.account.surcharge(prices.frame);
@@ -191,7 +191,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
         this.#stream?.grant(message.blocks);
         return;
       case 'query-head':
-        this.send(this.#door.headFrame());
+        this.send(this.#gateway.headFrame());
         return;
       case 'query-bundle':
         return this.#query(message);
@@ -199,8 +199,9 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       case 'query-state':
         return this.#queryState(message);
       case 'query-epochs':
-        if (!this.#door.buckets.take(this.#socket.clientKey, this.#door.limits.queryTokens)) return this.#end('rate');
-        return this.#sendAsked(this.#door.epochsFrame(message.from));
+        if (!this.#gateway.buckets.take(this.#socket.clientKey, this.#gateway.limits.queryTokens))
+          return this.#end('rate');
+        return this.#sendAsked(this.#gateway.epochsFrame(message.from));
       default:
         // isClientKind leaves only the seven above; the types of the wire cannot say it.
         return this.#end('kind-not-for-replicas');
@@ -210,12 +211,12 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   /** Every client asks for the head now and then. Returns true if this question keeps that pace. */
   #isPoll(): boolean {
     const before = this.#polledAt;
-    this.#polledAt = this.#door.now();
+    this.#polledAt = this.#gateway.now();
     return this.#polledAt - before >= POLL_MS_MIN;
   }
 
   #submit(frame: Frame): void {
-    const { replica, buckets, wire, limits } = this.#door;
+    const { replica, buckets, wire, limits } = this.#gateway;
     const digestOf = () => asHash(replica.crypto.sha256(frame.payload));
     // Before any work is spent on it: a client that floods is told to wait, whatever it sends.
     if (!buckets.take(this.#socket.clientKey)) return this.#answer(digestOf(), 'busy');
@@ -227,7 +228,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       Buffer.compare(again.payload, frame.payload) === 0
     )
       return this.#hand(again, keyOf(again.digest));
-    if (!this.#door.shares.hasRoom(this.#holder)) return this.#answer(digestOf(), 'busy');
+    if (!this.#gateway.shares.hasRoom(this.#holder)) return this.#answer(digestOf(), 'busy');
     const { prices } = this.account;
     if (!equalBytes(frame.sender, this.#socket.clientKey)) this.account.surcharge(prices.key);
     const bundle = decodeBundle(frame, wire);
@@ -243,10 +244,10 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     }
     // What is wrong from here on is this frame, not the bundle: a signed word against its digest could be shown to its client.
     if (!equalBytes(frame.sender, bundle.client)) return this.#end('bundle-sender');
-    if (this.#door.draining()) return this.#answer(bundle.digest, 'busy');
+    if (this.#gateway.draining()) return this.#answer(bundle.digest, 'busy');
     const key = keyOf(bundle.digest);
     const known = this.#waiting.has(key);
-    if (!known && this.#waiting.size >= Math.min(limits.connectionBundlesMax, this.#door.evenShare()))
+    if (!known && this.#waiting.size >= Math.min(limits.connectionBundlesMax, this.#gateway.evenShare()))
       return this.#answer(bundle.digest, 'busy');
     const signed = bundleSigningBytes(replica.genesis.chainId, bundle.digest);
     // Checking it cost us as much as making it would have cost them; an honest client or relay never sends one.
@@ -264,24 +265,24 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (sequence === 1) this.#sessions += 1;
     const opening = sequence === 1 && this.#sessions > SESSIONS_FREE ? prices.session : 0;
     const tiny = Math.max(0, transactions.length - payload.length / TRANSACTION_BYTES_USUAL);
-    this.account.surcharge(this.#door.replica.genesis.members.length * (opening + 2 * tiny * prices.transaction));
+    this.account.surcharge(this.#gateway.replica.genesis.members.length * (opening + 2 * tiny * prices.transaction));
   }
 
   #hand(bundle: SignedBundle, key: string): void {
-    const { replica, desk, now } = this.#door;
-    // First the place at the desk: the verdict may come before submit returns.
-    if (!desk.wait(bundle.digest, this)) return this.#answer(bundle.digest, 'busy');
+    const { replica, tracker, now } = this.#gateway;
+    // First the place at the tracker: the verdict may come before submit returns.
+    if (!tracker.wait(bundle.digest, this)) return this.#answer(bundle.digest, 'busy');
     const before = this.#waiting.get(key);
     if (before === undefined) {
       this.#waiting.set(key, { bundle, since: now() });
       this.#checked.set(keyOf(bundle.signature), bundle);
-      this.#door.shares.hold(this.#holder, roomOf(bundle));
+      this.#gateway.shares.hold(this.#holder, roomOf(bundle));
     }
     if (replica.submit(bundle)) return;
     // The replica takes nothing now. What this connection waited for before, it still waits for.
     if (before === undefined) {
       this.#release(key);
-      desk.forget(bundle.digest, this);
+      tracker.forget(bundle.digest, this);
     }
     this.#answer(bundle.digest, 'busy');
   }
@@ -291,30 +292,30 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (bundle === undefined) return;
     this.#waiting.delete(key);
     this.#checked.delete(keyOf(bundle.signature));
-    this.#door.shares.hold(this.#holder, -roomOf(bundle));
+    this.#gateway.shares.hold(this.#holder, -roomOf(bundle));
   }
 
   #query({ question, digest }: QueryBundle): void {
-    const { limits, buckets, desk } = this.#door;
+    const { limits, buckets, tracker } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     // A question without an answer would hang its asker, and a bucket that is empty says nothing about the bundle.
     if (!buckets.take(this.#socket.clientKey, limits.queryTokens)) return this.#end('rate');
     this.#queriesOpen += 1;
     this.#queries = this.#queries.then(async () => {
-      const looked = this.#open ? await desk.look(digest, this.account).catch(() => null) : null;
+      const looked = this.#open ? await tracker.look(digest, this.account).catch(() => null) : null;
       this.#queriesOpen -= 1;
       if (!this.#open) return;
       // Nobody has looked, and an empty answer would say that somebody has.
       if (looked === null) return this.#end('log-read-failed');
       const { found, lowest, height } = looked;
       this.#outbox.answer({ question, digest, lowest, height }, found?.receipt ?? null);
-      if (found !== null) this.#door.meter.count('synod_receipts_sent_total', { source: 'query' });
+      if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
     });
   }
 
   /** One after the other, and in turn with the questions about bundles: a state is large, and nobody is to have it faster than it is taken. */
   #queryState(question: QueryCheckpoint | QueryState): void {
-    const { limits, buckets, state } = this.#door;
+    const { limits, buckets, state } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     if (!buckets.take(this.#socket.clientKey, limits.stateTokens)) return this.#end('rate');
     this.#queriesOpen += 1;
@@ -339,17 +340,17 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
 
   #follow(request: Follow): void {
     this.#stopStream();
-    if (this.#door.draining()) return this.#streamEnded('draining', this.#door.source.lowest());
-    this.#door.streams(1);
+    if (this.#gateway.draining()) return this.#streamEnded('draining', this.#gateway.source.lowest());
+    this.#gateway.streams(1);
     this.#stream = new FollowStream({
       request,
-      source: this.#door.source,
+      source: this.#gateway.source,
       account: this.account,
       writable: () => this.#writable(),
       send: (frame, blocks) => {
         this.send(frame);
         this.merit += 1;
-        this.#door.meter.count('synod_followed_blocks_total', {}, blocks);
+        this.#gateway.meter.count('synod_followed_blocks_total', {}, blocks);
       },
       ended: (code, lowest) => {
         this.#stopStream();
@@ -366,33 +367,33 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   }
 
   #streamEnded(code: FollowEnd['code'], lowest: Height): void {
-    this.send(this.#door.sealer.seal({ kind: 'follow-end', code, lowest }));
+    this.send(this.#gateway.sealer.seal({ kind: 'follow-end', code, lowest }));
   }
 
   #stopStream(): void {
     if (this.#stream === null) return;
     this.#stream.stop();
     this.#stream = null;
-    this.#door.streams(-1);
+    this.#gateway.streams(-1);
   }
 
-  // ---- from the desk ----
+  // ---- from the tracker ----
 
   delivered(bundles: readonly Delivered[], source: 'live' | 'stored'): void {
-    const now = this.#door.now();
+    const now = this.#gateway.now();
     for (const { bundle } of bundles) {
       const key = keyOf(bundle.digest);
       const entry = this.#waiting.get(key);
       if (entry === undefined) continue;
       this.#release(key);
       this.merit += 1;
-      this.#door.meter.observe('synod_submit_ms', now - entry.since);
+      this.#gateway.meter.observe('synod_submit_ms', now - entry.since);
     }
-    this.#door.meter.count('synod_receipts_sent_total', { source }, bundles.length);
+    this.#gateway.meter.count('synod_receipts_sent_total', { source }, bundles.length);
     this.#outbox.receipts(bundles.map(({ receipt }) => receipt));
   }
 
-  admission(digest: Hash, code: DeskCode, final: boolean): void {
+  admission(digest: Hash, code: TrackerCode, final: boolean): void {
     if (final) this.#release(keyOf(digest));
     this.#answer(digest, code);
   }
@@ -402,7 +403,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   /** A sealed frame. A reader that has stalled beyond the limit is ended instead. */
   send(frame: Bytes): void {
     if (!this.#open) return;
-    if (this.#socket.bufferedBytes > this.#door.limits.bufferedBytesMax) return this.#end('reader-stalled');
+    if (this.#socket.bufferedBytes > this.#gateway.limits.bufferedBytesMax) return this.#end('reader-stalled');
     this.#socket.send(frame);
   }
 
@@ -420,7 +421,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   }
 
   #answer(digest: Hash, code: BundleAdmission['code']): void {
-    const { replica } = this.#door;
+    const { replica } = this.#gateway;
     if (code !== 'pooled') this.account.surcharge(this.account.prices.frame);
     // Not the head that was delivered: a state taken from peers is above it, and may be what passed the bundle.
     const { height } = code === 'expired' || code === 'sequence-passed' ? replica.explain() : replica.head();
@@ -428,7 +429,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   }
 
   #refused(code: string): void {
-    this.#door.meter.count('synod_client_refusals_total', { code });
+    this.#gateway.meter.count('synod_client_refusals_total', { code });
   }
 
   #end(code: string): void {
@@ -441,11 +442,11 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   }
 
   #writable(): boolean {
-    return this.#socket.bufferedBytes <= this.#door.limits.bufferedBytesHigh;
+    return this.#socket.bufferedBytes <= this.#gateway.limits.bufferedBytesHigh;
   }
 
   #isFull(): boolean {
-    const { queuedFramesMax, queuedBytesMax } = this.#door.limits;
+    const { queuedFramesMax, queuedBytesMax } = this.#gateway.limits;
     return this.#frames.length >= queuedFramesMax || this.#framesBytes >= queuedBytesMax;
   }
 

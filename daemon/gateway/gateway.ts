@@ -16,13 +16,13 @@ import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../.
 import { Budget } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
-import { ClientConnection, type DoorParts } from './client-connection.ts';
+import { ClientConnection, type GatewayParts } from './client-connection.ts';
 import { FairTurns } from './fair-turns.ts';
 import { FollowSource } from './follow-source.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
 import { LogReader } from './log-reader.ts';
 import { PoolShares } from './pool-shares.ts';
-import { ReceiptDesk } from './receipt-tracker.ts';
+import { ReceiptTracker } from './receipt-tracker.ts';
 import { type FrameSealer, frameSealer, type SignStatement } from './seal-frames.ts';
 import { TokenBuckets } from './token-bucket.ts';
 
@@ -48,9 +48,9 @@ export class Gateway {
   /** Shared with the transport and the HTTP API. */
   readonly budget: Budget;
   /** Shared with the HTTP door. */
-  readonly desk: ReceiptDesk;
+  readonly tracker: ReceiptTracker;
   readonly reader: LogReader;
-  readonly #door: DoorParts;
+  readonly #parts: GatewayParts;
   readonly #connections = new Set<ClientConnection>();
   readonly #meter: Meter;
   readonly #unsubscribe: () => void;
@@ -81,15 +81,20 @@ export class Gateway {
       wire: stored,
     });
     this.reader = new LogReader({ log: replica.log, wire: stored, epochs: options.epochs });
-    // The desk first: what it hears is older than what the streams send.
-    this.desk = new ReceiptDesk({ replica, reader: this.reader, meter, waitingBundlesMax: limits.waitingBundlesMax });
+    // The tracker first: what it hears is older than what the streams send.
+    this.tracker = new ReceiptTracker({
+      replica,
+      reader: this.reader,
+      meter,
+      waitingBundlesMax: limits.waitingBundlesMax,
+    });
     const source = new FollowSource({
       ...limits,
       reader: this.reader,
       sealer: this.#sealer,
       head: () => replica.head().height,
     });
-    this.#door = {
+    this.#parts = {
       replica,
       limits,
       meter,
@@ -97,7 +102,7 @@ export class Gateway {
       get wire() {
         return { sha256, parameters: replica.genesis.parameters };
       },
-      desk: this.desk,
+      tracker: this.tracker,
       sealer: this.#sealer,
       source,
       budget: this.budget,
@@ -107,7 +112,7 @@ export class Gateway {
       now,
       draining: () => this.#draining,
       evenShare: () =>
-        this.desk.size < limits.waitingBundlesMax / 2
+        this.tracker.size < limits.waitingBundlesMax / 2
           ? limits.waitingBundlesMax
           : Math.max(1, Math.floor(limits.waitingBundlesMax / this.#connections.size)),
       state: async (question) => this.#sealer.seal(await this.#stateAnswer(question)),
@@ -141,9 +146,9 @@ export class Gateway {
 
   /** [EPO-22] Another epoch has begun: everyone should learn of it, and streams begin or go on. */
   enter(epoch: Epoch): void {
-    this.#door.source.enter();
+    this.#parts.source.enter();
     // [WIRE-35] Before anything that its members sign, so that nobody has to ask for it first.
-    const frame = this.#door.epochsFrame(epoch);
+    const frame = this.#parts.epochsFrame(epoch);
     for (const connection of [...this.#connections]) connection.send(frame);
     this.#announceHead();
     for (const connection of this.#connections) connection.wake();
@@ -151,8 +156,8 @@ export class Gateway {
 
   /** Takes over a connection whose client has proved its key; one too many is closed with a code. */
   accept(socket: ClientSocket): ClientEvents {
-    const connection = new ClientConnection(socket, this.#door);
-    if (this.#draining || this.#connections.size >= this.#door.limits.connectionsMax) {
+    const connection = new ClientConnection(socket, this.#parts);
+    if (this.#draining || this.#connections.size >= this.#parts.limits.connectionsMax) {
       connection.close(this.#draining ? 'draining' : 'clients-too-many');
       return connection;
     }
@@ -172,7 +177,7 @@ export class Gateway {
     this.#draining = true;
     this.#unsubscribe();
     for (const connection of [...this.#connections]) connection.close('draining');
-    this.desk.close();
+    this.tracker.close();
   }
 
   /** Everyone should learn where to send next; once for a turn, whatever happened in it. */

@@ -1,4 +1,4 @@
-// Who waits for which bundle, for both doors. The desk hears the replica's verdicts and decided blocks, builds receipts only for
+// Who waits for which bundle, for both doors. The tracker hears the replica's verdicts and decided blocks, builds receipts only for
 // what somebody waits for, and answers a retry of a decided bundle with its stored receipt: exactly once, and told as often as asked.
 
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -9,20 +9,20 @@ import type { Meter, ReplicaPort } from '../ports.ts';
 import { type CertifiedChain, type Delivered, ReceiptMaker } from './block-source.ts';
 import type { LogReader } from './log-reader.ts';
 
-/** Whoever waits for bundles: a connection, or the HTTP door. Called from the desk, never re-entrantly from `wait`. */
+/** Whoever waits for bundles: a connection, or the HTTP door. Called from the tracker, never re-entrantly from `wait`. */
 export interface Waiting {
   /** Pays if a receipt must be made from the log. */
   readonly account?: Account;
   /** Decided; nothing more follows for these digests. */
   delivered(bundles: readonly Delivered[], source: 'live' | 'stored'): void;
   /** `final`: nothing more follows for this digest. */
-  admission(digest: Hash, code: DeskCode, final: boolean): void;
+  admission(digest: Hash, code: TrackerCode, final: boolean): void;
   /** What was delivered leaves at once. */
   hurry?(): void;
 }
 
 /** `busy`: the replica refuses it, and whether it was decided before could not be looked up. */
-export type DeskCode = AdmissionCode | 'busy' | 'bundle-invalid';
+export type TrackerCode = AdmissionCode | 'busy' | 'bundle-invalid';
 
 /** What was found of a bundle, and where: it is in no certified block from `lowest` to `height` but the one that was found. */
 export interface Looked {
@@ -49,7 +49,7 @@ interface Entry {
   readonly waiting: Set<Waiting>;
 }
 
-export class ReceiptDesk {
+export class ReceiptTracker {
   readonly #replica: ReplicaPort;
   readonly #reader: LogReader;
   readonly #meter: Meter;
@@ -253,7 +253,7 @@ export class ReceiptDesk {
     return await this.find(digest, first?.account).catch(() => undefined);
   }
 
-  #refuse(entry: Entry, code: DeskCode): void {
+  #refuse(entry: Entry, code: TrackerCode): void {
     this.#entries.delete(keyOf(entry.digest));
     tell(entry, code, true);
   }
@@ -262,7 +262,7 @@ export class ReceiptDesk {
 const runFor = <Result>(account: Account | undefined, job: () => Promise<Result>): Promise<Result> =>
   account === undefined ? job() : account.run(job);
 
-function tell(entry: Entry, code: DeskCode, final: boolean): void {
+function tell(entry: Entry, code: TrackerCode, final: boolean): void {
   for (const waiting of entry.waiting) waiting.admission(entry.digest, code, final);
 }
 

@@ -2,7 +2,7 @@
 // callers put into one message what one turn of the event loop has produced, and one frame of a stream serves all its readers.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { type DoorMessage, provesItself } from '../../protocol/wire/client-messages.ts';
+import { type GatewayMessage, provesItself } from '../../protocol/wire/client-messages.ts';
 import { followedPayload } from '../../protocol/wire/client-payloads.ts';
 import { encodeFrame, writeFrame } from '../../protocol/wire/frame.ts';
 import { encodePayload } from '../../protocol/wire/payload.ts';
@@ -14,7 +14,7 @@ const unsigned = new Uint8Array(64);
 export type SignStatement = (kind: string, payload: Bytes) => Bytes;
 
 export interface FrameSealer {
-  seal(message: DoorMessage): Bytes;
+  seal(message: GatewayMessage): Bytes;
 }
 
 export function frameSealer(options: {

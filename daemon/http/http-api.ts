@@ -30,7 +30,7 @@ import { Why } from './why.ts';
 
 export interface HttpListen {
   readonly host: string;
-  /** 0: any free one, see HttpDoor.port. */
+  /** 0: any free one, see HttpApi.port. */
   readonly port: number;
   /** Other names that lead here (DOOR-1). */
   readonly names?: readonly string[];
@@ -38,10 +38,10 @@ export interface HttpListen {
   readonly keepAliveSeconds?: number;
 }
 
-export interface HttpDoorOptions {
+export interface HttpApiOptions {
   readonly listen: HttpListen;
   readonly replica: ReplicaPort;
-  /** Its desk and its reader of the log are shared. */
+  /** Its tracker and its reader of the log are shared. */
   readonly gateway: Gateway;
   readonly meter: Meter;
   readonly metrics: MetricsSource;
@@ -58,9 +58,9 @@ export interface HttpDoorOptions {
   readonly onError?: (error: unknown, route: string) => void;
 }
 
-export class HttpDoor {
+export class HttpApi {
   readonly routes: readonly Route[];
-  readonly #options: HttpDoorOptions;
+  readonly #options: HttpApiOptions;
   readonly #limits: HttpLimits;
   readonly #server: Server;
   readonly #names: HostNames;
@@ -79,8 +79,8 @@ export class HttpDoor {
   #closing: Promise<void> | null = null;
 
   /** Resolves when it listens; rejects where the address cannot be had. */
-  static async listen(options: HttpDoorOptions): Promise<HttpDoor> {
-    const door = new HttpDoor(options);
+  static async listen(options: HttpApiOptions): Promise<HttpApi> {
+    const door = new HttpApi(options);
     await new Promise<void>((resolve, reject) => {
       door.#server.once('error', reject);
       door.#server.listen(options.listen.port, options.listen.host, () => {
@@ -92,7 +92,7 @@ export class HttpDoor {
     return door;
   }
 
-  private constructor(options: HttpDoorOptions) {
+  private constructor(options: HttpApiOptions) {
     const { replica, gateway, signer, metrics, node, genesisDocument, epochs } = options;
     const { host, names = [], keepAliveSeconds } = options.listen;
     const keepAlive = keepAliveSeconds === undefined ? {} : { keepAliveMsMax: keepAliveSeconds * 1000 };
@@ -100,16 +100,16 @@ export class HttpDoor {
     this.#names = new HostNames(host, names);
     this.#options = options;
     this.#limits = limits;
-    const { desk, reader } = gateway;
-    this.#submitter = signer === null ? null : new Submitter({ replica, desk, signer });
+    const { tracker, reader } = gateway;
+    this.#submitter = signer === null ? null : new Submitter({ replica, tracker, signer });
     this.#refusals = new RecentRefusals(replica);
     replica.subscribe({ ended: () => this.#submitter?.handOver() });
     const draining = () => this.#draining;
     this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.routes = routesOf({
       replica,
-      reads: new Reads({ replica, reader, desk, epochs }),
-      why: new Why({ replica, desk, refusals: this.#refusals, draining }),
+      reads: new Reads({ replica, reader, tracker, epochs }),
+      why: new Why({ replica, tracker, refusals: this.#refusals, draining }),
       transactions: new Transactions({
         submitter: this.#submitter,
         parameters: () => replica.genesis.parameters,

@@ -7,7 +7,7 @@ import type { ReadRefusal } from '../../protocol/core.ts';
 import { certificateForm, type EpochChain } from '../../protocol/verify/verify.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import { placeField } from '../gateway/places.ts';
-import type { ReceiptDesk } from '../gateway/receipt-tracker.ts';
+import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { type Exchange, integer, isFault, json, type Reply, word } from './exchange.ts';
 import { blockForm, committedForm, headerForm, receiptsFit } from './forms.ts';
@@ -28,19 +28,19 @@ const bulkMax = 8;
 export class Reads {
   readonly #replica: ReplicaPort;
   readonly #reader: LogReader;
-  readonly #desk: ReceiptDesk;
+  readonly #tracker: ReceiptTracker;
   readonly #epochs: EpochChain;
   #bulk = 0;
 
   constructor(options: {
     readonly replica: ReplicaPort;
     readonly reader: LogReader;
-    readonly desk: ReceiptDesk;
+    readonly tracker: ReceiptTracker;
     readonly epochs: EpochChain;
   }) {
     this.#replica = options.replica;
     this.#reader = options.reader;
-    this.#desk = options.desk;
+    this.#tracker = options.tracker;
     this.#epochs = options.epochs;
   }
 
@@ -54,7 +54,7 @@ export class Reads {
         return problem('block-pruned', `the lowest block that is kept is ${this.#reader.lowest()}`, {
           field: 'height',
         });
-      const chain = await this.#desk.chain(asHeight(height), account);
+      const chain = await this.#tracker.chain(asHeight(height), account);
       if (chain !== undefined) {
         const place = await this.#reader.places.of(chain.block.header);
         return json(200, { ...blockForm(chain, encoding), ...placeField(place) });
@@ -106,7 +106,7 @@ export class Reads {
         return problem('path-invalid', 'a digest is 64 characters of hex', { field: 'digest' });
       const receipts = word(query.get('receipts'), { name: 'receipts', words: ['each', 'none'] });
       if (isFault(receipts)) return receipts;
-      const delivered = await this.#desk.find(asHash(digest), account);
+      const delivered = await this.#tracker.find(asHash(digest), account);
       if (delivered === null) return problem('bundle-not-found', 'not decided, or no longer kept', { field: 'digest' });
       const all = delivered.receipt.transactionCount;
       const first = integer(query.get('first'), { name: 'first', min: 0, max: all - 1, fallback: 0 });

@@ -14,7 +14,7 @@ import { isControl, isControlSound } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
-import type { DeskCode, ReceiptDesk, Waiting } from '../gateway/receipt-tracker.ts';
+import type { ReceiptTracker, TrackerCode, Waiting } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { SHARE_FACTOR } from './limits.ts';
 import type { Submission } from './submission.ts';
@@ -92,7 +92,7 @@ interface Landed extends Flight {
 
 export class Submitter implements Waiting {
   readonly #replica: ReplicaPort;
-  readonly #desk: ReceiptDesk;
+  readonly #tracker: ReceiptTracker;
   readonly #signer: ClientSigner;
   readonly #sessions: Session[] = Array.from({ length: sessionsMax }, newSession);
   readonly #byDigest = new Map<string, Session>();
@@ -101,9 +101,13 @@ export class Submitter implements Waiting {
   #scheduled = false;
   #draining = false;
 
-  constructor(options: { readonly replica: ReplicaPort; readonly desk: ReceiptDesk; readonly signer: ClientSigner }) {
+  constructor(options: {
+    readonly replica: ReplicaPort;
+    readonly tracker: ReceiptTracker;
+    readonly signer: ClientSigner;
+  }) {
     this.#replica = options.replica;
-    this.#desk = options.desk;
+    this.#tracker = options.tracker;
     this.#signer = options.signer;
   }
 
@@ -150,7 +154,7 @@ export class Submitter implements Waiting {
     }
   }
 
-  // ---- from the desk ----
+  // ---- from the tracker ----
 
   delivered(bundles: readonly Delivered[]): void {
     for (const delivered of bundles) {
@@ -166,7 +170,7 @@ export class Submitter implements Waiting {
     this.#schedule();
   }
 
-  admission(digest: Hash, code: DeskCode, final: boolean): void {
+  admission(digest: Hash, code: TrackerCode, final: boolean): void {
     const flight = this.#byDigest.get(toHex(digest))?.flight;
     if (flight === undefined || flight === null) return;
     if (!final) {
@@ -201,7 +205,7 @@ export class Submitter implements Waiting {
 
   /** Out of date: refused, if it stands in none of the blocks in which it could. After a state was taken over they may not be here. */
   async #expired(digest: Hash): Promise<void> {
-    const looked = await this.#desk.look(digest).catch(() => null);
+    const looked = await this.#tracker.look(digest).catch(() => null);
     if (looked?.found) return this.delivered([looked.found]);
     const landed = this.#land(digest);
     if (landed === null) return;
@@ -285,8 +289,8 @@ export class Submitter implements Waiting {
     session.validUntil = validUntil;
     session.flight = { digest, jobs, above: height };
     this.#byDigest.set(toHex(digest), session);
-    if (this.#desk.wait(digest, this) && this.#replica.submit(bundle)) return;
-    this.#desk.forget(digest, this);
+    if (this.#tracker.wait(digest, this) && this.#replica.submit(bundle)) return;
+    this.#tracker.forget(digest, this);
     this.#land(digest);
     this.#refuseAll(jobs, 'busy');
   }

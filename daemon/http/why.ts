@@ -9,7 +9,7 @@ import type { Candidate } from '../../protocol/core.ts';
 import { costOf } from '../../protocol/engine/pool-limits.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/engine/search.ts';
 import type { Account } from '../budget/budget.ts';
-import type { ReceiptDesk } from '../gateway/receipt-tracker.ts';
+import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { Diagnosis, Report } from '../why/diagnosis.ts';
 import { diagnose, isBetweenViews } from '../why/diagnosis.ts';
@@ -28,7 +28,7 @@ const blocksSearchedMax = 64;
 
 export interface WhyParts {
   readonly replica: ReplicaPort;
-  readonly desk: Pick<ReceiptDesk, 'chain' | 'find'>;
+  readonly tracker: Pick<ReceiptTracker, 'chain' | 'find'>;
   readonly refusals: Pick<RecentRefusals, 'of'>;
   draining(): boolean;
 }
@@ -104,10 +104,10 @@ export class Why {
   }
 
   async #heightFacts(height: Height, account: Account): Promise<HeightFacts> {
-    const { replica, desk } = this.#parts;
+    const { replica, tracker } = this.#parts;
     const { log, genesis } = replica;
     // The log first: what is decided meanwhile is then decided for the core as well.
-    const chain = await desk.chain(height, account);
+    const chain = await tracker.chain(height, account);
     const explanation = replica.explainHeight(height);
     const isPruned = height < log.lowest && explanation.stage === 'decided';
     return {
@@ -181,7 +181,7 @@ export class Why {
   }
 
   async #bundleFacts(asked: Hash, account: Account): Promise<BundleFacts & { readonly digest: Hash | null }> {
-    const { replica, desk, refusals } = this.#parts;
+    const { replica, tracker, refusals } = this.#parts;
     const explanation = replica.explain();
     const none = {
       digest: asked,
@@ -195,7 +195,7 @@ export class Why {
       primary: isBetweenViews(explanation) ? null : explanation.primary,
       self: replica.self,
     } as const;
-    const delivered = await desk.find(asked, account);
+    const delivered = await tracker.find(asked, account);
     if (delivered !== null) {
       const { header } = delivered.maker.chain.block;
       return { ...none, stage: 'decided', height: header.height, index: delivered.receipt.firstTransaction };
@@ -215,13 +215,13 @@ export class Why {
 
   /** In the newest blocks, as far as it costs a few milliseconds. */
   async #decidedTransaction(asked: Hash, account: Account) {
-    const { replica, desk } = this.#parts;
+    const { replica, tracker } = this.#parts;
     const { sha256 } = replica.crypto;
     const head = replica.head().height;
     const lowest = Math.max(1, replica.log.lowest, head - blocksSearchedMax + 1);
     let cost = 0;
     for (let height: number = head; height >= lowest; height--) {
-      const chain = await desk.chain(asHeight(height), account);
+      const chain = await tracker.chain(asHeight(height), account);
       if (chain === undefined) continue;
       let index = 0;
       for (const bundle of chain.block.bundles) {
@@ -268,7 +268,11 @@ export class Why {
   }
 }
 
-function decidedFacts({ block, links, certificate }: Awaited<ReturnType<ReceiptDesk['chain']>> & object): DecidedFacts {
+function decidedFacts({
+  block,
+  links,
+  certificate,
+}: Awaited<ReturnType<ReceiptTracker['chain']>> & object): DecidedFacts {
   const { header, hash } = block;
   return {
     hash,

@@ -5,7 +5,7 @@ import type { ReadAnswer, ReadRefusal } from '../../protocol/core.ts';
 
 export type ReadPoint = { readonly height: Height } | { readonly refused: ReadRefusal };
 
-export class ReadDesk {
+export class ReadTracker {
   readonly #waiting = new Map<number, (point: ReadPoint) => void>();
   #asked = 0;
   #closed = false;

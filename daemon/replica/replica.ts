@@ -38,7 +38,7 @@ import { type FrameInbox, frameInbox } from './frames.ts';
 import { LoopLag } from './loop-lag.ts';
 import { Speaker } from './persist-then-send.ts';
 import { PhaseMeter } from './phases.ts';
-import { ReadDesk, type ReadPoint } from './read-tracker.ts';
+import { type ReadPoint, ReadTracker } from './read-tracker.ts';
 
 export interface Logger {
   debug(fields: object, message: string): void;
@@ -89,7 +89,7 @@ export class Replica implements ReplicaPort, PeerEvents {
   #head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
   readonly #phases: PhaseMeter;
   readonly #loopLag: LoopLag;
-  readonly #reads = new ReadDesk();
+  readonly #reads = new ReadTracker();
 
   constructor(parts: ReplicaParts) {
     this.#parts = parts;

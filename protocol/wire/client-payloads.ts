@@ -22,10 +22,10 @@ import type {
   BundleReceipt,
   CheckpointHere,
   ClientMessage,
-  DoorMessage,
   Epochs,
   Follow,
   FollowedBlock,
+  GatewayMessage,
   Head,
   QueryAnswer,
   QueryBundle,
@@ -38,7 +38,7 @@ import { bodyBytes, readBundleItem, writeBody } from './encode-block.ts';
 import { type BundleBytes, decodeBundle, type WireContext } from './encode-bundle.ts';
 import { Fields, Problem } from './fields.ts';
 import { PAYLOAD_BYTES_MAX, type UnwrittenPayload } from './frame.ts';
-import type { DoorKind } from './kinds.ts';
+import type { GatewayKind } from './kinds.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
 import { BLOCKS_MAX, LINKS_MAX, PROOF_HASHES_MAX, STATE_CHUNK_BYTES_MAX } from './replica-payloads.ts';
 
@@ -72,7 +72,7 @@ export const admissionCodes = [
 ] as const satisfies readonly BundleAdmission['code'][];
 const endCodes = ['reached', 'pruned', 'draining'] as const;
 
-export function encodeDoorPayload(message: ClientMessage | DoorMessage): Bytes {
+export function encodeGatewayPayload(message: ClientMessage | GatewayMessage): Bytes {
   switch (message.kind) {
     case 'submit':
       // The bundle as it was signed; the frame's sender and signature are the bundle's.
@@ -173,7 +173,7 @@ function encodeFollowed(blocks: readonly FollowedBlock[]): Bytes {
   return scribe.done();
 }
 
-function limitsOf(kind: Exclude<DoorKind, 'submit'>): ScanLimits {
+function limitsOf(kind: Exclude<GatewayKind, 'submit'>): ScanLimits {
   switch (kind) {
     case 'follow':
     case 'credit':
@@ -206,11 +206,11 @@ function limitsOf(kind: Exclude<DoorKind, 'submit'>): ScanLimits {
 }
 
 /** [WIRE-12] As for replicas: every field of a kind, in its bounds, and nothing else. `submit` has a decoder of its own. */
-export function decodeDoorPayload(
-  kind: Exclude<DoorKind, 'submit'>,
+export function decodeGatewayPayload(
+  kind: Exclude<GatewayKind, 'submit'>,
   payload: Bytes,
   { parameters }: WireContext,
-): Exclude<ClientMessage, Submit> | DoorMessage | WireRefusal {
+): Exclude<ClientMessage, Submit> | GatewayMessage | WireRefusal {
   const decoded = decodeMsgpack(payload, limitsOf(kind));
   if ('refused' in decoded) return refuse('payload-malformed', kind, '', decoded.refused);
   const problem = new Problem();
@@ -225,11 +225,11 @@ export function decodeSubmit(bundleBytes: BundleBytes, context: WireContext): Su
 }
 
 function read(
-  kind: Exclude<DoorKind, 'submit'>,
+  kind: Exclude<GatewayKind, 'submit'>,
   value: WireValue,
   problem: Problem,
   parameters: Parameters,
-): Exclude<ClientMessage, Submit> | DoorMessage {
+): Exclude<ClientMessage, Submit> | GatewayMessage {
   const fields = (count: number) => Fields.of(value, count, '', problem);
   switch (kind) {
     case 'follow':

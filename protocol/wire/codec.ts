@@ -48,10 +48,10 @@ export {
   PAYLOAD_BYTES_MAX,
 } from './frame.ts';
 export {
-  type DoorKind,
+  type GatewayKind,
   type HandshakeKind,
   isClientKind,
-  isDoorKind,
+  isGatewayKind,
   isReplicaKind,
   type Kind,
   kindNumbers,

@@ -2,7 +2,7 @@
 
 import type { Protocol } from '../base/modes.ts';
 import { bearsLies } from '../base/modes.ts';
-import type { ClientMessage, DoorMessage } from './client-messages.ts';
+import type { ClientMessage, GatewayMessage } from './client-messages.ts';
 import type { ReplicaMessage } from './replica-messages.ts';
 
 /** Both sides say hello, with a fresh nonce each; see handshake.ts. */
@@ -63,10 +63,10 @@ export const kindNumbers = {
   hello: 128,
   auth: 129,
   rekey: 130,
-} as const satisfies Record<ReplicaKind | DoorKind | HandshakeKind, number>;
+} as const satisfies Record<ReplicaKind | GatewayKind | HandshakeKind, number>;
 
 export type ReplicaKind = ReplicaMessage['kind'];
-export type DoorKind = ClientMessage['kind'] | DoorMessage['kind'];
+export type GatewayKind = ClientMessage['kind'] | GatewayMessage['kind'];
 export type HandshakeKind = 'hello' | 'auth' | 'rekey';
 export type Kind = keyof typeof kindNumbers;
 
@@ -108,6 +108,6 @@ export function isClientKind(kind: Kind): kind is ClientMessage['kind'] {
 }
 
 /** What a replica says to a client. */
-export function isDoorKind(kind: Kind): kind is DoorMessage['kind'] {
+export function isGatewayKind(kind: Kind): kind is GatewayMessage['kind'] {
   return kindNumbers[kind] >= 96 && kindNumbers[kind] < 128;
 }

@@ -1,8 +1,8 @@
 // Every message to bytes and back: the dispatch over the two halves of the wire and the handshake.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { ClientMessage, DoorMessage } from './client-messages.ts';
-import { decodeDoorPayload, decodeSubmit, encodeDoorPayload } from './client-payloads.ts';
+import type { ClientMessage, GatewayMessage } from './client-messages.ts';
+import { decodeGatewayPayload, decodeSubmit, encodeGatewayPayload } from './client-payloads.ts';
 import type { WireContext } from './encode-bundle.ts';
 import type { Frame } from './frame.ts';
 import type { HandshakeMessage } from './handshake.ts';
@@ -13,7 +13,7 @@ import type { ReplicaMessage } from './replica-messages.ts';
 import { decodeReplicaPayload, encodeReplicaPayload } from './replica-payloads.ts';
 
 /** Everything that can be the payload of a frame. */
-export type Message = ReplicaMessage | ClientMessage | DoorMessage | HandshakeMessage;
+export type Message = ReplicaMessage | ClientMessage | GatewayMessage | HandshakeMessage;
 
 /** The bytes that are signed and sent. Throws where a sender made a message that no one would accept. */
 export function encodePayload(message: Message): Bytes {
@@ -38,7 +38,7 @@ export function encodePayload(message: Message): Bytes {
     case 'epochs':
     case 'checkpoint-here':
     case 'state-here':
-      return encodeDoorPayload(message);
+      return encodeGatewayPayload(message);
     default:
       return encodeReplicaPayload(message);
   }
@@ -51,7 +51,9 @@ export function decodePayload(
   context: WireContext,
 ): Message | WireRefusal {
   if (kind === 'hello' || kind === 'auth' || kind === 'rekey') return decodeHandshakePayload(kind, payload);
-  return isReplicaKind(kind) ? decodeReplicaPayload(kind, payload, context) : decodeDoorPayload(kind, payload, context);
+  return isReplicaKind(kind)
+    ? decodeReplicaPayload(kind, payload, context)
+    : decodeGatewayPayload(kind, payload, context);
 }
 
 /** The message of a frame, whatever its kind. Well formed, nothing more: no signature has been checked. */

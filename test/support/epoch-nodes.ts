@@ -273,12 +273,12 @@ class Door {
     }
   }
 
-  send(message: door.DoorMessage | HandshakeMessage): void {
+  send(message: door.GatewayMessage | HandshakeMessage): void {
     this.#sendPayload(message.kind, encodePayload(message), message);
   }
 
   #sendPayload(
-    kind: door.DoorMessage['kind'] | HandshakeMessage['kind'],
+    kind: door.GatewayMessage['kind'] | HandshakeMessage['kind'],
     payload: Bytes,
     message: object = { kind },
   ): void {

@@ -7,7 +7,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { Gateway, type GatewayOptions } from '../../daemon/gateway/gateway.ts';
 import type { GatewayLimits } from '../../daemon/gateway/limits.ts';
-import { HttpDoor, type HttpListen } from '../../daemon/http/http-api.ts';
+import { HttpApi, type HttpListen } from '../../daemon/http/http-api.ts';
 import type { HttpLimits } from '../../daemon/http/limits.ts';
 import type { ReplicaEvents, ReplicaPort } from '../../daemon/ports.ts';
 import type { ReadPoint } from '../../daemon/replica/read-tracker.ts';
@@ -32,8 +32,8 @@ import type {
 import { EpochChain, type EpochDocument, genesisEpoch } from '../../protocol/verify/verify.ts';
 import {
   type BundleAdmission,
-  type DoorMessage,
   type FollowedBlock,
+  type GatewayMessage,
   provesItself,
 } from '../../protocol/wire/client-messages.ts';
 import {
@@ -46,7 +46,7 @@ import {
   encodeStoredBlock,
   type Frame,
   frameSigningBytes,
-  isDoorKind,
+  isGatewayKind,
   type Kind,
   type Message,
 } from '../../protocol/wire/codec.ts';
@@ -262,8 +262,8 @@ export function bundleOf(
 
 // ---- a client of bare frames -------------------------------------------------------------------------------------------
 
-export class DoorClient {
-  readonly messages: DoorMessage[] = [];
+export class GatewayClient {
+  readonly messages: GatewayMessage[] = [];
   readonly key: TestKey;
   readonly ws: WebSocket;
   closedWith: string | null = null;
@@ -271,9 +271,9 @@ export class DoorClient {
   #taken = 0;
   #verdicts: BundleAdmission[] = [];
 
-  static async connect(port: number, key: TestKey = fixture.client): Promise<DoorClient> {
+  static async connect(port: number, key: TestKey = fixture.client): Promise<GatewayClient> {
     const ws = new WebSocket(`ws://127.0.0.1:${port}/client`, { perMessageDeflate: false });
-    const client = new DoorClient(ws, key);
+    const client = new GatewayClient(ws, key);
     const handshake = new Handshake({
       crypto: native,
       chainId,
@@ -330,8 +330,8 @@ export class DoorClient {
   }
 
   /** The next message of this kind; others before it are passed over. */
-  async next<K extends DoorMessage['kind']>(kind: K): Promise<Extract<DoorMessage, { kind: K }>> {
-    const isIt = (message: DoorMessage): message is Extract<DoorMessage, { kind: K }> => message.kind === kind;
+  async next<K extends GatewayMessage['kind']>(kind: K): Promise<Extract<GatewayMessage, { kind: K }>> {
+    const isIt = (message: GatewayMessage): message is Extract<GatewayMessage, { kind: K }> => message.kind === kind;
     return this.#waits.until(`a message ${kind}`, () => {
       while (this.#taken < this.messages.length) {
         const message = this.messages[this.#taken++]!;
@@ -369,9 +369,9 @@ export class DoorClient {
   #took(frame: Frame): void {
     const { kind, payload, sender, signature } = frame;
     const message = decodeMessage(frame, wire);
-    if ('refused' in message || !isDoorKind(kind)) throw new Error(`the door sent ${JSON.stringify(message)}`);
+    if ('refused' in message || !isGatewayKind(kind)) throw new Error(`the door sent ${JSON.stringify(message)}`);
     if (!equalBytes(sender, replicas[1]!.publicKey)) throw new Error('another sender');
-    const said = message as DoorMessage; // the kind was looked at
+    const said = message as GatewayMessage; // the kind was looked at
     // [WIRE-18]
     if (provesItself(said)) {
       if (signature.some((byte) => byte !== 0)) throw new Error('signed for nobody');
@@ -389,12 +389,12 @@ export interface World {
   readonly metrics: Metrics;
   readonly gateway: Gateway;
   readonly transport: Transport;
-  readonly http: HttpDoor;
+  readonly http: HttpApi;
   readonly url: string;
   readonly errors: unknown[];
   /** The door's end of each client connection, in order. */
   readonly sockets: ClientSocket[];
-  client(key?: TestKey): Promise<DoorClient>;
+  client(key?: TestKey): Promise<GatewayClient>;
 }
 
 interface WorldOptions {
@@ -455,7 +455,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     log: silent,
   });
   const errors: unknown[] = [];
-  const http = await HttpDoor.listen({
+  const http = await HttpApi.listen({
     listen: { host: '127.0.0.1', port: 0, ...options.listen },
     replica,
     gateway,
@@ -468,7 +468,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     onError: (error) => errors.push(error),
     ...(options.http && { limits: options.http }),
   });
-  const clients: DoorClient[] = [];
+  const clients: GatewayClient[] = [];
   test.teardown(async () => {
     for (const { ws } of clients) ws.terminate();
     gateway.close();
@@ -487,7 +487,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     errors,
     sockets,
     client: async (key) => {
-      const client = await DoorClient.connect(transport.port, key);
+      const client = await GatewayClient.connect(transport.port, key);
       clients.push(client);
       return client;
     },

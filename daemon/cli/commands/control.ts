@@ -18,7 +18,7 @@ import {
 } from '../../../protocol/verify/verify.ts';
 import { loadGenesis } from '../../config.ts';
 import { combineControls, inOrder, readControlFile, writeControlFile } from '../control-file.ts';
-import { type Door, httpOption } from '../endpoints.ts';
+import { type Endpoint, httpOption } from '../endpoints.ts';
 import { changeInWords, type Later, nextHeight, planInWords, planOf, type Standing } from '../epoch-plan.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';
@@ -69,7 +69,7 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
       'which network?',
       'Give --genesis FILE, and --http URL for each replica that is to be asked, or --network DIR.',
     );
-  const asked: Door[] = http.map((url) => ({ name: null, http: url }));
+  const asked: Endpoint[] = http.map((url) => ({ name: null, http: url }));
   const found = network === undefined ? null : findNetwork({ network });
   const { genesis } = found ?? orComplain(loadGenesis(native, file ?? ''));
   const doors = [...(found?.replicas ?? []), ...asked];

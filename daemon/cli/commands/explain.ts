@@ -4,7 +4,7 @@
 import { Command, InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import { printable } from '../../transport/log.ts';
-import { addDoorOptions, type Door, type DoorOptions, findDoors, problemWords } from '../endpoints.ts';
+import { addEndpointOptions, type Endpoint, type EndpointOptions, findEndpoints, problemWords } from '../endpoints.ts';
 import { Complaint, EXIT } from '../errors.ts';
 import { paletteFor, writeLine } from '../output.ts';
 import { fetchAnswer } from '../replica-http.ts';
@@ -25,7 +25,7 @@ Examples:
   $ echo hello | synod submit --network net        (prints the height and the SHA-256 of the transaction)
   $ synod explain 5891b5b522d5df086d0ff0b110fbd9d21bb4fc7163af34d08286a2e846f6be03 --network net`,
     );
-  return addDoorOptions(command).action(explain);
+  return addEndpointOptions(command).action(explain);
 }
 
 function placeOf(text: string): string {
@@ -58,14 +58,14 @@ const answerSchema = z.looseObject({
 });
 
 interface Told {
-  readonly door: Door;
+  readonly door: Endpoint;
   readonly name: string;
   readonly answer: z.output<typeof answerSchema> | null;
   readonly problem: string | null;
 }
 
-async function explain(place: string, options: DoorOptions): Promise<void> {
-  const { doors } = findDoors(options);
+async function explain(place: string, options: EndpointOptions): Promise<void> {
+  const { doors } = findEndpoints(options);
   const told = await Promise.all(doors.map((door) => ask(door, place, options.timeout)));
   const answered = told.flatMap(({ name, answer }) => (answer === null ? [] : [{ name, answer }]));
   answered.sort((a, b) => stages.indexOf(b.answer.stage) - stages.indexOf(a.answer.stage));
@@ -84,7 +84,7 @@ async function explain(place: string, options: DoorOptions): Promise<void> {
   if (options.json !== true) await print(best, answered, told);
 }
 
-async function ask(door: Door, place: string, timeout: number): Promise<Told> {
+async function ask(door: Endpoint, place: string, timeout: number): Promise<Told> {
   const name = printable(door.name ?? door.http ?? 'replica');
   if (door.http === null) return { door, name, answer: null, problem: 'no-door' };
   const answer = await fetchAnswer(`${door.http}/v1/explain/${place}`, timeout);

@@ -24,7 +24,14 @@ import {
   standingWords,
   waitWords,
 } from '../../why/words.ts';
-import { addDoorOptions, type Door, type DoorOptions, type Doors, findDoors, problemWords } from '../endpoints.ts';
+import {
+  addEndpointOptions,
+  type Endpoint,
+  type EndpointOptions,
+  type Endpoints,
+  findEndpoints,
+  problemWords,
+} from '../endpoints.ts';
 import { EXIT } from '../errors.ts';
 import { paletteFor, writeLine } from '../output.ts';
 import { fetchAnswer } from '../replica-http.ts';
@@ -42,7 +49,7 @@ Examples:
   $ synod why --config /etc/synod/config.json
   $ synod why --http http://10.0.0.1:8000 --http http://10.0.0.2:8000 --json`,
   );
-  return addDoorOptions(command).action(why);
+  return addEndpointOptions(command).action(why);
 }
 
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
@@ -142,7 +149,7 @@ const whySchema = z.object({
 
 /** One door and what came of asking it. */
 interface Reached {
-  readonly door: Door;
+  readonly door: Endpoint;
   readonly chain: { readonly chainId: string; readonly members: readonly string[] } | null;
   readonly self: ReplicaId | null;
   readonly report: Report | null;
@@ -151,8 +158,8 @@ interface Reached {
 }
 
 /** [WHY-10] */
-async function why(options: DoorOptions): Promise<void> {
-  const doors = findDoors(options);
+async function why(options: EndpointOptions): Promise<void> {
+  const doors = findEndpoints(options);
   const reached = await Promise.all(doors.doors.map((door) => ask(door, doors, options.timeout)));
   const members = doors.members ?? reached.find(({ chain }) => chain !== null)?.chain?.members ?? null;
   const isOne = reached.length === 1;
@@ -163,7 +170,7 @@ async function why(options: DoorOptions): Promise<void> {
   if (!healthy) process.exitCode = EXIT.failure;
 }
 
-async function ask(door: Door, { chainId, members }: Doors, timeout: number): Promise<Reached> {
+async function ask(door: Endpoint, { chainId, members }: Endpoints, timeout: number): Promise<Reached> {
   const failed = (problem: string): Reached => ({ door, chain: null, self: null, report: null, problem });
   if (door.http === null) return failed('no-door');
   const answer = await fetchAnswer(`${door.http}/v1/why`, timeout);
@@ -209,7 +216,7 @@ const unreachedWords = (each: Reached): string =>
 
 // ---- one replica --------------------------------------------------------------------------------------------------------
 
-async function tellOne(reached: readonly Reached[], { json }: DoorOptions): Promise<boolean> {
+async function tellOne(reached: readonly Reached[], { json }: EndpointOptions): Promise<boolean> {
   const results = reached.map((each) => ({ each, diagnosis: each.report === null ? null : diagnose(each.report) }));
   for (const { each, diagnosis } of results) {
     if (json === true) await writeLine(JSON.stringify(oneForm(each, diagnosis)));
@@ -292,7 +299,7 @@ const startIt = (each: Reached): string[] =>
 async function tellNetwork(
   reached: readonly Reached[],
   members: readonly string[],
-  { json }: DoorOptions,
+  { json }: EndpointOptions,
 ): Promise<boolean> {
   const asked = reached.flatMap((each): Asked[] => {
     const replica = each.self ?? indexOf(members, each.door.name);
