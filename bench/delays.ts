@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { CONFIG_FILE } from '../daemon/cli/network-files.ts';
-import { bearsLies, mainMembers, type Protocol } from '../protocol/base/modes.ts';
+import { isByzantine, mainMembers, type Protocol } from '../protocol/base/modes.ts';
 import { BenchCluster } from './cluster.ts';
 import { median } from './histogram.ts';
 import { SlowLink } from './slow-links.ts';
@@ -34,7 +34,7 @@ export async function measureDelays(options: {
   readonly recorderMiB: readonly number[];
 }): Promise<DelaysResult> {
   const { protocol, requests, recorderMiB } = options;
-  const n = bearsLies(protocol) ? 7 : 5;
+  const n = isByzantine(protocol) ? 7 : 5;
   const links: SlowLink[] = [];
   const cluster = await BenchCluster.start({
     replicas: n,

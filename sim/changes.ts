@@ -1,7 +1,7 @@
 // Changes of the epoch as they come in a life: members come and go, keys are replaced, limits change, at any moment and sometimes two at once.
 // The operators are careful in one thing: what is broken for ever stays within what the next epoch's members bear.
 
-import { bearsLies, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
+import { isByzantine, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
 import { parameterNames } from '../protocol/chain/genesis.ts';
 import { type Change, signaturesNeeded } from '../protocol/verify/verify.ts';
 import type { Cluster } from './cluster.ts';
@@ -182,7 +182,7 @@ export class Changes {
    */
   #protocol(pick: number): Change | null {
     const { genesis } = this.#cluster;
-    if (bearsLies(genesis.protocol)) return null;
+    if (isByzantine(genesis.protocol)) return null;
     const { members } = this.#operators;
     const broken = members.filter((id) => this.#broken.has(id)).length;
     const others = protocols.filter(

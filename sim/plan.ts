@@ -2,7 +2,7 @@
 
 import { WINDOW_MAX } from '../protocol/base/bounds.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
-import { bearsLies, hasLeader, quorumsAmong } from '../protocol/base/modes.ts';
+import { hasLeader, isByzantine, quorumsAmong } from '../protocol/base/modes.ts';
 import type { GenesisDocument } from '../protocol/chain/genesis.ts';
 import { drawChanges, withChanges } from './changes.ts';
 import type { Habits } from './clients.ts';
@@ -88,7 +88,7 @@ export function drawPlan({
   protocol = 'pbft',
 }: PlanOptions): Plan {
   const dice = new Dice(seedOf(seed, 100));
-  const lies = bearsLies(protocol);
+  const lies = isByzantine(protocol);
   const drawnN = dice.pick(lies ? [4, 4, 4, 5, 6, 7] : [3, 3, 3, 4, 5, 7]);
   const size = n ?? drawnN;
   const f = Math.min(quorumsAmong(protocol, size).f, most ?? size);

@@ -12,7 +12,7 @@ import { Persister, type PersisterParts, type StoredIn } from '../loop/persister
 import { Server } from '../loop/server.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { undecidedMax } from '../protocol/base/bounds.ts';
-import { bearsLies } from '../protocol/base/modes.ts';
+import { isByzantine } from '../protocol/base/modes.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
 import { storedParameters } from '../protocol/chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../protocol/chain/log-records.ts';
@@ -179,7 +179,7 @@ export class SimReplica {
       self,
       inbox,
       log: disk,
-      witness: bearsLies(protocol) ? undefined : { self, epoch, sign: (place) => world.signDecided(this.id, place) },
+      witness: isByzantine(protocol) ? undefined : { self, epoch, sign: (place) => world.signDecided(this.id, place) },
       wallAheadMs: () => clock.wallAheadMs(),
       stalls: () => {
         const ms = persister.takeStallMs();

@@ -2,7 +2,7 @@
 // up to f replicas stay broken for ever, and the quorum must order everything that was submitted.
 
 import { toHex } from '../crypto/bytes.ts';
-import { bearsLies, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
+import { isByzantine, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { Changes, SPARE_NODES } from './changes.ts';
 import type { CheckName } from './checks.ts';
@@ -220,7 +220,7 @@ class Life {
     const { dawdling } = this.#plan;
     const hasRoom =
       brokenMembers < Math.min(this.#plan.f, quorumsAmong(this.#options.protocol, changes.members.length).f);
-    if (!hasRoom || !bearsLies(this.#options.protocol ?? 'pbft')) return;
+    if (!hasRoom || !isByzantine(this.#options.protocol ?? 'pbft')) return;
     if (dawdling !== null) return this.#trySlowPrimary(dawdling, healed());
     const busy = this.#busyClients();
     holdTurnout(cluster, healed());

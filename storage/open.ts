@@ -93,7 +93,7 @@ async function attempt<T>(directory: string, work: () => Promise<T>): Promise<T>
 
 /** Why rocksdb does not run here; undefined where it does. */
 async function rocksMissing(): Promise<string | undefined> {
-  if (!bearsRocks(process.versions.node)) return `rocksdb does not run under Node ${process.versions.node}`;
+  if (!loadsRocks(process.versions.node)) return `rocksdb does not run under Node ${process.versions.node}`;
   try {
     await import('rocksdb');
     return undefined;
@@ -102,7 +102,7 @@ async function rocksMissing(): Promise<string | undefined> {
   }
 }
 
-export function bearsRocks(nodeVersion: string): boolean {
+export function loadsRocks(nodeVersion: string): boolean {
   return Number.parseInt(nodeVersion, 10) < ROCKS_NODE_END;
 }
 

@@ -7,8 +7,8 @@ import { beginEpoch, firstState, fits } from '../keys/sign-state.ts';
 import { GUARDED_HEIGHTS_MAX, HORIZON_MAX, horizonAbove, WINDOW_MAX } from '../protocol/base/bounds.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
 import {
-  bearsLies,
   checkpointQuorum,
+  isByzantine,
   membersMin,
   type Protocol,
   protocols,
@@ -60,7 +60,7 @@ function largestOf(n: number, protocol: Protocol): Message[] {
     const signatures = signedBy(phase === 'decided' ? 1 : quorum);
     return { phase, epoch, view, height, hash, signatures };
   };
-  const commit = certified(bearsLies(protocol) ? 'commit' : 'decided');
+  const commit = certified(isByzantine(protocol) ? 'commit' : 'decided');
   const place = { epoch, height, hash, logRoot: hash, memberSetHash: hash, stateDigest: hash };
   const checkpoint: CheckpointCertificate = { ...place, signatures: signedBy(checkpointQuorum({ protocol }, quorum)) };
   const links = Array.from({ length: LINKS_MAX }, () => headerBytes);
@@ -89,7 +89,7 @@ function largestOf(n: number, protocol: Protocol): Message[] {
     },
     { kind: 'follow-blocks', blocks: [{ headerBytes, bundles: full, certificate: commit }] },
   ];
-  if (!bearsLies(protocol))
+  if (!isByzantine(protocol))
     return [
       ...shared,
       {

@@ -18,7 +18,7 @@ import { openClassic } from '../storage/classic.ts';
 import type { KeyValueStore } from '../storage/kv.ts';
 import { bodyHashIn, keys } from '../storage/layout.ts';
 import { openLogStore } from '../storage/log-store.ts';
-import { type Backend, bearsRocks, openStore } from '../storage/open.ts';
+import { type Backend, loadsRocks, openStore } from '../storage/open.ts';
 import { openRocks } from '../storage/rocks.ts';
 import {
   type BlockRecord,
@@ -36,7 +36,7 @@ import {
 
 t.setTimeout(0);
 
-const backends: readonly Backend[] = bearsRocks(process.versions.node)
+const backends: readonly Backend[] = loadsRocks(process.versions.node)
   ? ['rocksdb', 'classic-level']
   : ['classic-level'];
 const genesis = asHash(new Uint8Array(32));

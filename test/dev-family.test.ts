@@ -4,13 +4,13 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { bearsLies, protocols } from '../protocol/base/modes.ts';
+import { isByzantine, protocols } from '../protocol/base/modes.ts';
 import { Program, synod } from './support/program.ts';
 
 // Real processes, on a machine that has other things to do.
 t.setTimeout(0);
 
-for (const protocol of protocols.filter((name) => !bearsLies(name)))
+for (const protocol of protocols.filter((name) => !isByzantine(name)))
   t.test(`dev --protocol ${protocol}: healthy, and a line is ordered`, async (t) => {
     const cwd = t.testdir();
     const dev = new Program(['dev', '--protocol', protocol, '--dir', 'net'], { cwd });

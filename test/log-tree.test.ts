@@ -18,7 +18,7 @@ import { keys } from '../storage/layout.ts';
 import { type LogStore, openLogStore } from '../storage/log-store.ts';
 import { headersFrom } from '../storage/log-tree.ts';
 import { MemoryDisk } from '../storage/memory.ts';
-import { type Backend, bearsRocks, openStore } from '../storage/open.ts';
+import { type Backend, loadsRocks, openStore } from '../storage/open.ts';
 import { fc } from './support/property.ts';
 import {
   type BlockRecord,
@@ -151,7 +151,7 @@ async function inMemory(): Promise<Reopen> {
   return async () => disk.open();
 }
 
-const backends: readonly Backend[] = bearsRocks(process.versions.node)
+const backends: readonly Backend[] = loadsRocks(process.versions.node)
   ? ['rocksdb', 'classic-level']
   : ['classic-level'];
 const engines: Readonly<Record<string, (t: Test) => Promise<Reopen>>> = {

@@ -18,7 +18,7 @@ import type { KeyValueStore } from '../storage/kv.ts';
 import { bodyHashIn, keys } from '../storage/layout.ts';
 import { type LogStore, openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk, type WriteFate } from '../storage/memory.ts';
-import { type Backend, bearsRocks, openStore } from '../storage/open.ts';
+import { type Backend, loadsRocks, openStore } from '../storage/open.ts';
 import { fc } from './support/property.ts';
 import {
   accepted,
@@ -53,7 +53,7 @@ compliance(t, 'memory', async () => {
   };
 });
 
-const backends: readonly Backend[] = bearsRocks(process.versions.node)
+const backends: readonly Backend[] = loadsRocks(process.versions.node)
   ? ['rocksdb', 'classic-level']
   : ['classic-level'];
 
@@ -231,7 +231,7 @@ t.test('random histories with crashes, against a model', (t) => randomHistories(
 
 t.test('a directory keeps the engine it was made with', async (t) => {
   t.same(
-    ['20.19.0', '20.99.1', '21.7.3', '22.0.0', '24.21.0'].map(bearsRocks),
+    ['20.19.0', '20.99.1', '21.7.3', '22.0.0', '24.21.0'].map(loadsRocks),
     [true, true, true, false, false],
     'rocksdb aborts from Node 22 on',
   );
@@ -264,7 +264,7 @@ t.test('a directory keeps the engine it was made with', async (t) => {
 });
 
 t.test('an engine that this Node cannot load is refused, and nothing is changed', async (t) => {
-  if (bearsRocks(process.versions.node)) {
+  if (loadsRocks(process.versions.node)) {
     t.ok(backends.includes('rocksdb'), 'not under this Node');
     return;
   }

@@ -2,7 +2,7 @@
 // the faults that were injected and no others, and nobody's disk is one of them.
 
 import t from 'tap';
-import { bearsLies, hasLeader, mainsOf, type Protocol, protocols } from '../protocol/base/modes.ts';
+import { hasLeader, isByzantine, mainsOf, type Protocol, protocols } from '../protocol/base/modes.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { settingOf } from '../sim/setting.ts';
 import * as why from './support/why-cluster.ts';
@@ -10,7 +10,7 @@ import { codesOf, give, network, order, own, T } from './support/why-cluster.ts'
 
 t.setTimeout(0);
 
-const family = protocols.filter((protocol) => !bearsLies(protocol));
+const family = protocols.filter((protocol) => !isByzantine(protocol));
 
 /** A cluster that has ordered something, its client, and those whom clients talk to. */
 function begin(protocol: Protocol, { n = 3, seed = 7 } = {}) {

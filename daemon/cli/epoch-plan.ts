@@ -3,7 +3,7 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { bearsLies, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import {
@@ -250,10 +250,10 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
   const { quorum, f: nextF, n } = quorumsOf(successor);
   const warnings: string[] = [];
   if (nextF < f) warnings.push(`afterwards ${nextF} may fail, not ${f} as now`);
-  const lies = bearsLies(successor.protocol);
+  const lies = isByzantine(successor.protocol);
   const least = (lies ? 3 : 2) * nextF + 1;
   if (n !== least) warnings.push(`${n} members bear no more failures than ${least} do`);
-  if (bearsLies(epoch.protocol) && !lies)
+  if (isByzantine(epoch.protocol) && !lies)
     warnings.push(
       'from then on no member may lie: one that does can fork the chain, and receipts say so, also of later epochs',
     );
@@ -319,7 +319,7 @@ export function changeInWords(change: Change): string {
 const list = (names: readonly string[]) => (names.length === 0 ? 'nobody' : names.join(', '));
 const authority = ({ need, operators }: Authority) => `${need} of ${operators}`;
 const sizes = ({ protocol, n, f, quorum, members }: Sizes) =>
-  `${protocol}, ${n} members, quorum ${quorum}, bears ${f} ${bearsLies(protocol) ? 'faulty' : 'silent'}: ${members.join(', ')}`;
+  `${protocol}, ${n} members, quorum ${quorum}, bears ${f} ${isByzantine(protocol) ? 'faulty' : 'silent'}: ${members.join(', ')}`;
 
 const rate = (blocks: number) => (blocks < 10 ? blocks.toFixed(1) : blocks.toFixed(0));
 

@@ -4,7 +4,7 @@
 import { existsSync } from 'node:fs';
 import { ClientError } from '../../client/errors.ts';
 import type { Client } from '../../client/index.ts';
-import { bearsLies, quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { openClient } from './clients.ts';
 import { loadEpochs } from './epochs-file.ts';
 import { Complaint, EXIT } from './errors.ts';
@@ -28,7 +28,7 @@ interface Others {
 export async function votesProblem(files: OwnFiles): Promise<Complaint | null> {
   const { member } = files.config;
   const { last } = epochsOf(files);
-  if (!bearsLies(last.protocol) || !last.members.some(({ name }) => name === member)) return null;
+  if (!isByzantine(last.protocol) || !last.members.some(({ name }) => name === member)) return null;
   const { others, quorum } = await askOthers(files);
   const voting = others.filter(({ quarantined }) => quarantined === false);
   if (voting.length >= quorum) return null;

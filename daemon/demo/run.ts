@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { type Client, connect } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
-import { bearsLies, hasLeader, quorumsOf } from '../../protocol/base/modes.ts';
+import { hasLeader, isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import type { DemoOptions } from '../cli/commands/demo.ts';
 import { deferred } from '../cli/deferred.ts';
 import { Complaint, EXIT } from '../cli/errors.ts';
@@ -107,7 +107,7 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
     });
   const { genesis } = network;
   const { n, f, quorum } = quorumsOf(genesis);
-  const lies = bearsLies(genesis.protocol);
+  const lies = isByzantine(genesis.protocol);
   const { bold } = teller.palette;
   const bytes = block.transactions.reduce((sum, { length }) => sum + length, 0);
   const total = block.transactions.length;

@@ -10,7 +10,7 @@ import { certificateIn, recoveryOf } from '../../keys/recovery.ts';
 import { isSealed } from '../../keys/sign-state.ts';
 import type { GuardState } from '../../keys/vote-guard.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
-import { bearsLies, quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
 import { asEpoch, asHash } from '../../protocol/base/types.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
@@ -95,7 +95,7 @@ export function beginEpochRun(
   const { quarantined, abstained } = state;
   if (isSealed(state)) throw new GuardError('guard-sealed', { member: config.member, epoch });
   // [CFT-R-1] A promise that is forgotten, or what was accepted under one, would be missing in every quorum that this replica is in.
-  if (!bearsLies(own.protocol) && (quarantined || abstained.view !== null))
+  if (!isByzantine(own.protocol) && (quarantined || abstained.view !== null))
     throw new GuardError('guard-memory-lost', { member: config.member, epoch });
   const core = makeCore(
     { genesis, epoch, document: own, self, sha256 },
@@ -142,7 +142,7 @@ export function beginEpochRun(
     logger,
     evidence,
     recorder,
-    witness: bearsLies(own.protocol) ? undefined : { self, epoch, sign: (place) => guard.signDecided(place) },
+    witness: isByzantine(own.protocol) ? undefined : { self, epoch, sign: (place) => guard.signDecided(place) },
     head: headOf(from, first),
   });
   return { own, genesis, self, core, replica };

@@ -2,7 +2,7 @@
 // with stable codes, and in words (daemon/why/).
 
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import { bearsLies, quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
 import { asHash, asHeight, asMillis } from '../../protocol/base/types.ts';
 import type { Candidate } from '../../protocol/core.ts';
@@ -117,7 +117,7 @@ export class Why {
       lowest: log.lowest,
       quorum: quorumsOf(genesis).quorum,
       members: genesis.members.length,
-      trusted: !bearsLies(genesis.protocol),
+      trusted: !isByzantine(genesis.protocol),
       diagnosis: this.#diagnosis(),
     };
   }

@@ -19,7 +19,7 @@ export interface OfProtocol {
 }
 
 /** Which faults a member may have: anything at all, or silence alone. */
-export const bearsLies = (protocol: Protocol = 'pbft'): boolean => protocol === 'pbft';
+export const isByzantine = (protocol: Protocol = 'pbft'): boolean => protocol === 'pbft';
 
 /** Whether one of the members proposes for all: in Basic Paxos anybody does for himself. */
 export const hasLeader = ({ protocol }: OfProtocol): boolean => protocol !== 'basic-paxos';
@@ -31,7 +31,7 @@ export function quorumsOf({ protocol, members }: OfProtocol & { readonly members
 
 /** Of `n` members: as many as the protocol needs at least. */
 export const quorumsAmong = (protocol: Protocol | undefined, n: number): Quorums =>
-  bearsLies(protocol) ? byzantineQuorums(n) : crashQuorums(n);
+  isByzantine(protocol) ? byzantineQuorums(n) : crashQuorums(n);
 
 /** [CHP-1] The members that order and keep the log; in Cheap Paxos the first of them, and the others are auxiliaries. */
 export function mainsOf({ protocol, members }: OfProtocol & { readonly members: readonly Member[] }): ReplicaId[] {
@@ -53,14 +53,14 @@ export const checkpointQuorum = ({ protocol }: OfProtocol, quorum: number): numb
   protocol === 'cheap-paxos' ? 1 : quorum;
 
 /** Replicas that a chain of this protocol needs at least. */
-export const membersMin = (protocol: Protocol): number => (bearsLies(protocol) ? 4 : 3);
+export const membersMin = (protocol: Protocol): number => (isByzantine(protocol) ? 4 : 3);
 
 /**
  * [CFT-PR-1] What decides a block: in Byzantine mode the commits of a quorum; where members are trusted the word of one of them that a
  * majority has decided. Neither is ever taken for the other.
  */
 export function proofOf({ protocol }: OfProtocol): { readonly phase: ProofPhase; readonly trust: Trust } {
-  return bearsLies(protocol) ? { phase: 'commit', trust: 'byzantine' } : { phase: 'decided', trust: 'crash-fault' };
+  return isByzantine(protocol) ? { phase: 'commit', trust: 'byzantine' } : { phase: 'decided', trust: 'crash-fault' };
 }
 
 /** What one must believe of the members: that at most f of them are faulty in any way; or that none of them lies. */

@@ -2,7 +2,7 @@
 // (ADR 10): the log holds the decision, the state and the document of the next epoch from one write on.
 
 import type { Crypto } from '../../crypto/provider.ts';
-import { bearsLies, type Protocol } from '../base/modes.ts';
+import { isByzantine, type Protocol } from '../base/modes.ts';
 import type { Sha256 } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Genesis, Parameters } from '../chain/genesis.ts';
@@ -37,6 +37,8 @@ export interface Passage {
 export function goesOn(bundle: SignedBundle, { from, to, crypto }: Passage): boolean {
   if (!fits(bundle, to.parameters)) return false;
   return (
-    bearsLies(from) || !bearsLies(to.protocol) || verifyBundle(bundle, { crypto, chainId: to.chainId, document: to })
+    isByzantine(from) ||
+    !isByzantine(to.protocol) ||
+    verifyBundle(bundle, { crypto, chainId: to.chainId, document: to })
   );
 }

@@ -6,7 +6,7 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { Frontier, leafHash, merkleRoot } from '../../crypto/merkle.ts';
 import { assert } from '../base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
-import { bearsLies } from '../base/modes.ts';
+import { isByzantine } from '../base/modes.ts';
 import type { Epoch, Hash, Height, ReplicaId, WallTime } from '../base/types.ts';
 import { asHash, asHeight } from '../base/types.ts';
 import type { Block, BlockHeader, BodyMarks, Sha256 } from '../chain/block.ts';
@@ -104,7 +104,7 @@ export class Ledger {
   }: { sha256: Sha256; genesis: Genesis; epoch: Epoch; document?: EpochDocument | undefined }) {
     this.#sha256 = sha256;
     this.#genesis = genesis;
-    this.#mayBeEmpty = !bearsLies(genesis.protocol);
+    this.#mayBeEmpty = !isByzantine(genesis.protocol);
     this.document = document ?? genesisEpoch(sha256, genesis);
     assert(this.document.epoch === epoch, 'the document is that of the epoch');
     this.genesisBlock = genesisBlock({ sha256, genesis, memberSetHash: this.document.hash });

@@ -4,7 +4,7 @@
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { unreachable } from '../base/assert.ts';
-import { bearsLies, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
+import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
 import type { Hash, Height, Member } from '../base/types.ts';
 import { asEpoch, asReplicaId } from '../base/types.ts';
 import { decodeHeader, type Sha256 } from '../chain/block.ts';
@@ -68,7 +68,7 @@ export function judgeControl(
 export function judgeRecovery(epoch: EpochDocument, control: Control): Successor | ControlRefusal {
   const recovery = recoveryIn(control.body);
   const base = recovery === null ? undefined : decodeHeader(recovery.header);
-  if (base === undefined || !bearsLies(epoch.protocol))
+  if (base === undefined || !isByzantine(epoch.protocol))
     return refuse('control-recovery', 'changes.0', 'no recovery of an epoch in Byzantine mode');
   const isOfEpoch = base.epoch === epoch.epoch && equalBytes(base.memberSetHash, epoch.hash);
   if (!isOfEpoch || !equalBytes(base.chainId, epoch.chainId) || base.height <= epoch.start.height)

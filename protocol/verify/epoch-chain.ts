@@ -7,7 +7,7 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
-import { bearsLies, proofOf, quorumsOf, type Trust } from '../base/modes.ts';
+import { isByzantine, proofOf, quorumsOf, type Trust } from '../base/modes.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import { asEpoch, type Epoch, type Hash } from '../base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES, type Sha256 } from '../chain/block.ts';
@@ -139,7 +139,7 @@ export class EpochChain {
    */
   trustUpTo(epoch: Epoch): Trust {
     const known = this.#documents.slice(0, epoch + 1);
-    return known.every(({ protocol }) => bearsLies(protocol)) ? 'byzantine' : 'crash-fault';
+    return known.every(({ protocol }) => isByzantine(protocol)) ? 'byzantine' : 'crash-fault';
   }
 
   /** [REC-23] The hashes of the recoveries that lead to this epoch: what is proved in it rests on the word of their operators, too. */

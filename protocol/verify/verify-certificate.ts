@@ -4,7 +4,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { type Certificate, type SignatureOf, voteSigningBytes } from '../base/certificate.ts';
 import type { Protocol } from '../base/modes.ts';
-import { bearsLies, checkpointQuorum, proofOf } from '../base/modes.ts';
+import { checkpointQuorum, isByzantine, proofOf } from '../base/modes.ts';
 import { asHeight, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
 import { type BlockHeader, memberSetHash } from '../chain/block.ts';
 import { checkpointSigningBytes } from '../wire/checkpoint-note.ts';
@@ -143,7 +143,7 @@ export function verifyVotes(certificate: Certificate, signers: SignerSet): Verif
   if (epoch !== signers.epoch) return refuseVerify('certificate-epoch', 'certificate', 'epoch');
   // [CFT-PR-1] A vote means nothing where members are trusted, and nobody's word is enough where they are not.
   const isWord = certificate.phase === 'decided';
-  if (isWord === bearsLies(signers.protocol)) return refuseVerify('certificate-phase', 'certificate', 'phase');
+  if (isWord === isByzantine(signers.protocol)) return refuseVerify('certificate-phase', 'certificate', 'phase');
   if (isWord && view !== 0) return refuseVerify('certificate-malformed', 'certificate', 'view');
   const misplaced = verifySpan(certificate, signers);
   if (misplaced !== null) return misplaced;

@@ -4,7 +4,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { type Certificate, type ProofPhase, voteSigningBytes } from '../base/certificate.ts';
-import { bearsLies, proofOf } from '../base/modes.ts';
+import { isByzantine, proofOf } from '../base/modes.ts';
 import type { Epoch, Hash, Member, ReplicaId } from '../base/types.ts';
 import { blockHash, decodeHeader } from '../chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../chain/bundle.ts';
@@ -211,7 +211,7 @@ function verifyBundles(
   kind: 'forward' | 'pre-prepare' | 'block-data',
   context: VerifyContext,
 ): VerifyRefusal | null {
-  if (!bearsLies(context.protocol)) return null; // CFT-W-2
+  if (!isByzantine(context.protocol)) return null; // CFT-W-2
   for (const bundle of bundles)
     if (!verifyBundle(bundle, context)) return refuseVerify('bundle-signature', kind, 'bundles.signature');
   return null;

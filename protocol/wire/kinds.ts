@@ -1,7 +1,7 @@
 // The kinds of frames and their numbers (docs/wire.md, "Kinds"). A number is never used again for another kind.
 
 import type { Protocol } from '../base/modes.ts';
-import { bearsLies } from '../base/modes.ts';
+import { isByzantine } from '../base/modes.ts';
 import type { ClientMessage, GatewayMessage } from './client-messages.ts';
 import type { ReplicaMessage } from './replica-messages.ts';
 
@@ -97,7 +97,7 @@ const CRASH_FAULT = 56;
 
 /** [CFT-W-1] Whether replicas of this protocol say this to each other: what is shared (below 16), and their own. */
 export function isKindOf(protocol: Protocol | undefined, kind: ReplicaKind): boolean {
-  if (kindNumbers[kind] >= CRASH_FAULT) return !bearsLies(protocol ?? 'pbft');
+  if (kindNumbers[kind] >= CRASH_FAULT) return !isByzantine(protocol ?? 'pbft');
   const family = kindNumbers[kind] >> 4;
   return family === 0 || family === familyOf[protocol ?? 'pbft'];
 }

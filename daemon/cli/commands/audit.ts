@@ -6,7 +6,7 @@ import { Command } from 'commander';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
-import { bearsLies } from '../../../protocol/base/modes.ts';
+import { isByzantine } from '../../../protocol/base/modes.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import {
@@ -75,7 +75,7 @@ Examples:
 
 async function audit(files: readonly string[], options: Options): Promise<void> {
   const { genesis } = orComplain(loadGenesis(native, options.genesis));
-  if (!bearsLies(genesis.protocol))
+  if (!isByzantine(genesis.protocol))
     throw usageError(
       `${options.genesis}: the members of a ${genesis.protocol} chain are trusted`,
       'There are no votes to hold against anybody: audit is for pbft chains.',

@@ -3,7 +3,7 @@
 import { relative } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../../crypto/bytes.ts';
-import { bearsLies, membersMin, type Protocol, quorumsOf } from '../../../protocol/base/modes.ts';
+import { isByzantine, membersMin, type Protocol, quorumsOf } from '../../../protocol/base/modes.ts';
 import { usageError } from '../errors.ts';
 import { createNetwork, localReplicas, remoteReplicas } from '../network-files.ts';
 import {
@@ -82,7 +82,7 @@ async function init(directory: string, options: Options): Promise<void> {
     logFormat: 'json',
   });
   const { n, f, quorum } = quorumsOf(genesis);
-  const bears = bearsLies(protocol) ? `bears ${f} faulty` : `bears ${f} silent; its members are trusted not to lie`;
+  const bears = isByzantine(protocol) ? `bears ${f} faulty` : `bears ${f} silent; its members are trusted not to lie`;
   await writeLine(
     `chain ${toHex(genesis.chainId)} "${genesis.name}": ${protocol}, ${n} replicas, quorum ${quorum}, ${bears}`,
   );

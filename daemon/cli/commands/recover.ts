@@ -9,7 +9,7 @@ import { native } from '../../../crypto/native.ts';
 import { GuardError } from '../../../keys/errors.ts';
 import { inspectSignState, sealEpoch } from '../../../keys/sign-state-file.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
-import { bearsLies, quorumsOf } from '../../../protocol/base/modes.ts';
+import { isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
 import {
@@ -121,7 +121,7 @@ async function seal(configFile: string, { out }: { readonly out: string }): Prom
   });
   try {
     const document = epochOf(native.sha256, genesis, own.recovered);
-    if (!bearsLies(document.protocol)) throw new GuardError('guard-memory-lost', { member: config.member });
+    if (!isByzantine(document.protocol)) throw new GuardError('guard-memory-lost', { member: config.member });
     const links = epochs.links.slice(0, document.epoch);
     if (links.length < document.epoch)
       throw usageError(

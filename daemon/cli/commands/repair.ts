@@ -16,7 +16,7 @@ import {
   type SignStateSummary,
   undoQuarantine,
 } from '../../../keys/sign-state-file.ts';
-import { bearsLies, type Protocol } from '../../../protocol/base/modes.ts';
+import { isByzantine, type Protocol } from '../../../protocol/base/modes.ts';
 import { asEpoch, type Member } from '../../../protocol/base/types.ts';
 import type { LogPosition } from '../../../protocol/chain/log-records.ts';
 import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
@@ -95,7 +95,7 @@ Examples:
 async function repair(configFile: string, options: Options): Promise<void> {
   const files = await ownFilesOf(configFile);
   const isLost = new GuardError('guard-memory-lost', { member: files.config.member });
-  const isTrusted = !bearsLies(protocolOf(files));
+  const isTrusted = !isByzantine(protocolOf(files));
   // [CFT-R-1]
   if (isTrusted && (options.readmit === true || options.log === true)) throw isLost;
   if (options.readmit === true) await readmit(files, options.force === true);

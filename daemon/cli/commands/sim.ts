@@ -2,7 +2,7 @@
 
 import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { bearsLies, membersMin, type Protocol, protocols, quorumsAmong } from '../../../protocol/base/modes.ts';
+import { isByzantine, membersMin, type Protocol, protocols, quorumsAmong } from '../../../protocol/base/modes.ts';
 import { usageError } from '../errors.ts';
 import { wholeNumber } from '../options.ts';
 import { writeLine } from '../output.ts';
@@ -105,7 +105,7 @@ Examples:
       if (options.trace === true && options.json === true) throw usageError('--trace and --json exclude each other');
       const { n = membersMin(options.protocol), f: wanted = 0 } = options;
       const { f: bears } = quorumsAmong(options.protocol, n);
-      const least = (bearsLies(options.protocol) ? 3 : 2) * wanted + 1;
+      const least = (isByzantine(options.protocol) ? 3 : 2) * wanted + 1;
       if (wanted > bears) throw usageError(`--f ${wanted}: ${n} replicas bear ${bears}; give --n ${least} or more`);
       // Loaded only here: nothing else needs it.
       const { runSim } = await import('../../sim/run.ts');

@@ -12,7 +12,7 @@ import { findNetwork, type Network } from '../../../daemon/cli/network.ts';
 import { CONFIG_FILE, createNetwork, localReplicas } from '../../../daemon/cli/network-files.ts';
 import { freePortRange } from '../../../daemon/cli/ports.ts';
 import { fetchStatus, type ReplicaStatus } from '../../../daemon/cli/replica-http.ts';
-import { bearsLies, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
+import { isByzantine, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
 import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { LieName } from '../../../sim/liars.ts';
@@ -103,7 +103,7 @@ export class ChaosStage {
     });
     for (const file of configs)
       writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), ...config }));
-    const { quorum } = (bearsLies(protocol) ? byzantineQuorums : crashQuorums)(replicas);
+    const { quorum } = (isByzantine(protocol) ? byzantineQuorums : crashQuorums)(replicas);
     return new ChaosStage(directory, findNetwork({ network: directory }), quorum, options);
   }
 
