@@ -13,7 +13,7 @@ import { isPlaced } from '../protocol/verify/place.ts';
 import { type LogStore, openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { SimDisk } from './disk.ts';
-import { type LifeOptions, live, type Outcome } from './run.ts';
+import { type Outcome, type SimulationOptions, simulate } from './run.ts';
 import type { Surroundings } from './surroundings.ts';
 
 const REAL_LOG_ONE_IN = 10;
@@ -30,14 +30,14 @@ interface Step {
 type Note = (what: string, run: Step['run']) => void;
 
 /** Runs a seed as `live` does. If the seed is a multiple of ten, the real log then goes through the history of every disk. */
-export async function liveWithLog(options: LifeOptions, open = openLogStore): Promise<Outcome> {
-  if (options.seed % REAL_LOG_ONE_IN !== 0) return live(options);
+export async function simulateWithLog(options: SimulationOptions, open = openLogStore): Promise<Outcome> {
+  if (options.seed % REAL_LOG_ONE_IN !== 0) return simulate(options);
   const steps: Step[] = [];
   const diskOf: Surroundings['diskOf'] = (id, { genesis, timeline }) =>
     new NotingDisk(new RealLog(genesis.chainId, open), (what, run) =>
       steps.push({ what: `node-${id}, ${what}`, atMs: timeline.now - timeline.start, run }),
     );
-  const outcome = live({ ...options, diskOf });
+  const outcome = simulate({ ...options, diskOf });
   if (outcome.failure !== null) return outcome;
   for (const { what, atMs, run } of steps) {
     try {

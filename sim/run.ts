@@ -28,7 +28,7 @@ import type { Surroundings } from './surroundings.ts';
 import { sampled } from './timeline.ts';
 import { holdTurnout } from './turnout.ts';
 
-export interface LifeOptions extends PlanOptions, Pick<Surroundings, 'diskOf'> {
+export interface SimulationOptions extends PlanOptions, Pick<Surroundings, 'diskOf'> {
   /** Numbers of the faults that happen; null: all that were drawn. */
   readonly only?: readonly number[] | null;
   /** Called with each line of a readable trace. */
@@ -87,18 +87,18 @@ const FULL_BLOCKS_MAX = 300;
 /** Clients that always have a small bundle waiting, or soon. */
 const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
 
-export function live(options: LifeOptions): Outcome {
-  return new Life(options).run();
+export function simulate(options: SimulationOptions): Outcome {
+  return new Simulation(options).run();
 }
 
-class Life {
-  readonly #options: LifeOptions;
+class Simulation {
+  readonly #options: SimulationOptions;
   readonly #plan: Plan;
   readonly #faults: readonly Fault[];
   readonly #cluster: Cluster;
   #recoveryMs = 0;
 
-  constructor(options: LifeOptions) {
+  constructor(options: SimulationOptions) {
     const { seed, only, onLine, Replica, protocol = 'pbft' } = options;
     this.#options = options;
     this.#plan = drawPlan(options);

@@ -2,8 +2,8 @@
 // left out, then ever smaller pieces; what fails in the same way without them did not need them.
 
 import { drawPlan } from './plan.ts';
-import { liveWithLog } from './real-log.ts';
-import type { Failure, LifeOptions, Outcome } from './run.ts';
+import { simulateWithLog } from './real-log.ts';
+import type { Failure, Outcome, SimulationOptions } from './run.ts';
 
 export interface Shrunk {
   /** Numbers of the faults that are left; they are needed, one by one, unless the runs ran out. */
@@ -15,15 +15,15 @@ export interface Shrunk {
 
 export interface ShrinkOptions {
   readonly runsMax: number;
-  readonly run?: (options: LifeOptions) => Outcome | Promise<Outcome>;
+  readonly run?: (options: SimulationOptions) => Outcome | Promise<Outcome>;
   readonly onRun?: (runs: number, faults: number) => void;
 }
 
 /** @param failure of the life with these options; another failure does not count as the same */
 export async function shrink(
-  options: LifeOptions,
+  options: SimulationOptions,
   failure: Failure,
-  { runsMax, run = liveWithLog, onRun }: ShrinkOptions,
+  { runsMax, run = simulateWithLog, onRun }: ShrinkOptions,
 ): Promise<Shrunk> {
   const of = drawPlan(options).faults.length;
   let faults: readonly number[] = options.only ?? Array.from({ length: of }, (_, number) => number);

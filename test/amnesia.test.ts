@@ -311,7 +311,7 @@ interface Life {
 }
 
 /** Faults, a loss of memory in the midst of them, old words that come late, f liars; then calm. */
-function live(seed: number, { n, quarantine }: { n: number; quarantine: boolean }): Life {
+function simulate(seed: number, { n, quarantine }: { n: number; quarantine: boolean }): Life {
   const cluster = new Cluster({ parameters, n, seed });
   const f = Math.floor((n - 1) / 3);
   const liars = Array.from({ length: f }, (_, i) => (seed + i) % n);
@@ -358,7 +358,7 @@ t.test(
   'REC-1 REC-3 REC-4, A19: random faults, f liars and late words: never two words at one place, and it comes back',
   async (t) => {
     for (const seed of seeds(Number(process.env.SEEDS ?? 12))) {
-      const life = live(seed, { n: seed % 3 === 0 ? 7 : 4, quarantine: true });
+      const life = simulate(seed, { n: seed % 3 === 0 ? 7 : 4, quarantine: true });
       t.strictSame(life.doubles, [], `seed ${seed}: says one thing at a place`);
       t.ok(life.readmitted, `seed ${seed}: readmitted, at height ${life.height}`);
     }
@@ -368,7 +368,7 @@ t.test(
 t.test('the witness sees what a wiped replica does without a quarantine', { skip: only !== null }, async (t) => {
   const caught = seeds(24).find((seed) => {
     try {
-      return live(seed, { n: 4, quarantine: false }).doubles.length > 0;
+      return simulate(seed, { n: 4, quarantine: false }).doubles.length > 0;
     } catch {
       return true; // two blocks were decided at one height, or an invariant broke
     }

@@ -11,7 +11,7 @@ import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { fair } from '../sim/network.ts';
 import { SimReplica } from '../sim/replica.ts';
-import { live } from '../sim/run.ts';
+import { simulate } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
 import { livesFromSeeds, plantedBugsAreCaught } from './support/family-runs.ts';
 import { answersWithNoMain, PLANTED_CHEAP } from './support/planted-cheap.ts';
@@ -305,7 +305,7 @@ t.test('CHP-3: a working set is as durable as a promise, and an acceptor says wh
 t.test(
   'CHP-6: an auxiliary that has followed its epoch, being away for the change, begins to vote in it',
   async (t) => {
-    const { failure } = live({
+    const { failure } = simulate({
       seed: 33,
       n: null,
       ms: 30_000,

@@ -13,7 +13,7 @@ import { Cluster, type ClusterOptions, calm } from '../sim/cluster.ts';
 import { SimDisk } from '../sim/disk.ts';
 import { Operators } from '../sim/operators.ts';
 import type { CrashPoint } from '../sim/replica.ts';
-import { live } from '../sim/run.ts';
+import { simulate } from '../sim/run.ts';
 import { VotesAboveEnds } from './support/said.ts';
 import { load, torment } from './support/torment.ts';
 
@@ -461,7 +461,7 @@ t.test('[REC-10] a lost log in a later epoch: no vote until the log is of the ep
 
 t.test('[REC-3] [REC-10] seeds in which the bound left out the block that the epoch starts from', async (t) => {
   for (const seed of [22, 41, 67]) {
-    const { failure, readmissions } = live({ seed, n: null, ms: 15_000, realSignatures: null, changes: true });
+    const { failure, readmissions } = simulate({ seed, n: null, ms: 15_000, realSignatures: null, changes: true });
     t.equal(failure, null, `seed ${seed}`);
     t.ok(readmissions > 0);
   }
@@ -471,7 +471,7 @@ t.test(
   '[EPO-19] the block that ends the epoch is proved by one that lies, and nobody else has counted its votes',
   async (t) => {
     // Three of five have sent their commits and stopped voting there; the liar has the fourth, and the others follow what it proves.
-    const { failure } = live({ seed: 135, n: null, ms: 60_000, realSignatures: null, changes: true });
+    const { failure } = simulate({ seed: 135, n: null, ms: 60_000, realSignatures: null, changes: true });
     t.equal(failure, null);
   },
 );

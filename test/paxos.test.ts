@@ -26,7 +26,7 @@ import { encodeFrame, encodePayload, isRefusal } from '../protocol/wire/codec.ts
 import type { PaxosPledge, PaxosPromise, ReplicaMessage } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster, calm } from '../sim/cluster.ts';
-import { live } from '../sim/run.ts';
+import { simulate } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
 import { livesFromSeeds, plantedBugsAreCaught } from './support/family-runs.ts';
 import { PLANTED_PAXOS } from './support/planted-paxos.ts';
@@ -200,7 +200,7 @@ t.test('PXS-A-4: what was accepted before a restart is said when it is asked for
   t.equal(acceptor.accept(host, asView(5), valueIn(3)), 'again');
   t.same(said(), [[3]]);
   // The one other replica that is well wrote an acceptance down, and ended; its leader waits for it, and has no reason to go.
-  t.equal(live({ seed: 908, protocol: 'multi-paxos', n: null, ms: 10_000, realSignatures: null }).failure, null);
+  t.equal(simulate({ seed: 908, protocol: 'multi-paxos', n: null, ms: 10_000, realSignatures: null }).failure, null);
 });
 
 t.test('PXS-P-2: of the proposals among the promises the highest-numbered one binds', async (t) => {

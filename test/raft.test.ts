@@ -20,7 +20,7 @@ import { asVerified } from '../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../sim/checks.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
-import { live } from '../sim/run.ts';
+import { simulate } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
 import { livesFromSeeds, plantedBugsAreCaught } from './support/family-runs.ts';
 import { anyLogIsUpToDate, everythingMatches, PLANTED_RAFT } from './support/planted-raft.ts';
@@ -403,13 +403,13 @@ t.test('RAFT-E-2: one vote a term, wherever a process ends', async (t) => {
 
 t.test('RAFT-L-5: a leader whose term is over takes what others have decided since, and leads no more', async (t) => {
   // node-0 hangs and is alone while it leads term 4; when it hears that others have gone on, it asks for their blocks before it hears of their term.
-  const { failure } = live({ seed: 9570, protocol: 'raft', n: null, ms: 10_000, realSignatures: null });
+  const { failure } = simulate({ seed: 9570, protocol: 'raft', n: null, ms: 10_000, realSignatures: null });
   t.equal(failure, null);
 });
 
 t.test('RAFT-L-3: the entry that a leader begins with is taken, however many wait below it', async (t) => {
   // A window of one, and as many leaders as entries may wait in it, none of whom has got so far as to commit.
-  const { failure } = live({ seed: 3826, protocol: 'raft', n: null, ms: 10_000, realSignatures: null });
+  const { failure } = simulate({ seed: 3826, protocol: 'raft', n: null, ms: 10_000, realSignatures: null });
   t.equal(failure, null);
 });
 
@@ -425,7 +425,7 @@ t.test('CFT-E-1: who fails waits by its own number, so that two in the same plac
   t.same(dueAt(3), waits(0, 1, 2), 'half of T for each place, twice as much after a failure');
   t.same(dueAt(4), waits(1, 2, 0), 'nobody is always the last');
   // node-0 and node-5, that is member 3 by now, know of different leaders, and node-1 is asked so often that it never runs itself.
-  t.equal(live({ seed: 9311, protocol: 'raft', n: null, ms: 10_000, realSignatures: null }).failure, null);
+  t.equal(simulate({ seed: 9311, protocol: 'raft', n: null, ms: 10_000, realSignatures: null }).failure, null);
 });
 
 t.test('RAFT-L-5: a lagging replica takes blocks, or a checkpoint, and goes on from there', async (t) => {

@@ -3,11 +3,11 @@
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';
-import { askAll, liveAll } from '../daemon/sim/workers.ts';
+import { askAll, simulateAll } from '../daemon/sim/workers.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
-import type { LifeOptions, Outcome } from '../sim/run.ts';
+import type { Outcome, SimulationOptions } from '../sim/run.ts';
 import { Tally } from '../sim/tally.ts';
 import { PLANTED } from './support/planted.ts';
 import type { Caught } from './support/planted-worker.ts';
@@ -45,10 +45,10 @@ t.test(
     const began = performance.now();
     const lives = Array.from(
       { length: count },
-      (_, i): LifeOptions => ({ seed: only ?? i + 1, n: null, ms: SAFETY_MS, realSignatures: null }),
+      (_, i): SimulationOptions => ({ seed: only ?? i + 1, n: null, ms: SAFETY_MS, realSignatures: null }),
     );
     const failed: Outcome[] = [];
-    await liveAll(lives.values(), {
+    await simulateAll(lives.values(), {
       jobs: Math.min(jobs, count),
       done: (outcome) => {
         tally.add(outcome);
@@ -83,10 +83,10 @@ t.test(
     const lives = family.flatMap((protocol) =>
       Array.from(
         { length: FAMILY_SEEDS },
-        (_, i): LifeOptions => ({ seed: i + 1, protocol, n: null, ms: FAMILY_MS, realSignatures: null }),
+        (_, i): SimulationOptions => ({ seed: i + 1, protocol, n: null, ms: FAMILY_MS, realSignatures: null }),
       ),
     );
-    await liveAll(lives.values(), {
+    await simulateAll(lives.values(), {
       jobs: Math.min(jobs, lives.length),
       done: ({ seed, failure, epochs: last }, { protocol = 'pbft' }) => {
         lived.set(protocol, (lived.get(protocol) ?? 0) + 1);

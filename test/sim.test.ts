@@ -24,19 +24,19 @@ import { tryOldKeys } from '../sim/old-keys.ts';
 import { Operators } from '../sim/operators.ts';
 import { drawPlan } from '../sim/plan.ts';
 import { holdProgress } from '../sim/progress.ts';
-import { liveWithLog } from '../sim/real-log.ts';
-import type { LifeOptions } from '../sim/run.ts';
-import { live } from '../sim/run.ts';
+import { simulateWithLog } from '../sim/real-log.ts';
+import type { SimulationOptions } from '../sim/run.ts';
+import { simulate } from '../sim/run.ts';
 import { shrink } from '../sim/shrink.ts';
 import { keyPair, standInCrypto, standInKey } from '../sim/signatures.ts';
 import { openLogStore } from '../storage/log-store.ts';
-import { caughtAt, liveWith, PLANTED, patched } from './support/planted.ts';
+import { caughtAt, PLANTED, patched, simulateWith } from './support/planted.ts';
 import { program, type Run, synod } from './support/program.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);
 
-const life = (seed: number, more: Partial<LifeOptions> = {}): LifeOptions => ({
+const life = (seed: number, more: Partial<SimulationOptions> = {}): SimulationOptions => ({
   seed,
   n: null,
   ms: 5_000,
@@ -50,12 +50,12 @@ const synodSim = (...args: readonly (string | number)[]): Promise<Run> => synod(
 
 t.test('GEN-2: the same seed goes the same way, in this process and in another one', async (t) => {
   for (const seed of [3, 16, 17]) {
-    const first = live(life(seed));
-    t.same(live(life(seed)), first, `seed ${seed}`);
+    const first = simulate(life(seed));
+    t.same(simulate(life(seed)), first, `seed ${seed}`);
     const { stdout, code } = await synodSim('--seed', seed, '--ms', 5_000, '--json');
     t.equal(code, 0);
     t.equal(JSON.parse(stdout).digest, first.digest, `seed ${seed} in another process`);
-    t.not(live(life(seed + 1)).digest, first.digest);
+    t.not(simulate(life(seed + 1)).digest, first.digest);
   }
 });
 
@@ -89,7 +89,7 @@ t.test('real signatures and stand-ins', async (t) => {
     (plan) => plan.realSignatures,
   ).length;
   t.equal(count, 4);
-  t.equal(live(life(5, { realSignatures: true, ms: 2_000 })).failure, null);
+  t.equal(simulate(life(5, { realSignatures: true, ms: 2_000 })).failure, null);
 });
 
 // ---- faults ---------------------------------------------------------------------------------------------------------------
@@ -151,11 +151,11 @@ t.test('a fault less changes no draw of the others', async (t) => {
   const { faults } = drawPlan(options);
   t.ok(faults.length > 3);
   t.same(
-    drawPlan({ ...options, only: [0] } as LifeOptions).faults,
+    drawPlan({ ...options, only: [0] } as SimulationOptions).faults,
     faults,
     'the numbers of faults are those of the whole list',
   );
-  t.not(live({ ...options, only: [] }).digest, live(options).digest, 'and they do something');
+  t.not(simulate({ ...options, only: [] }).digest, simulate(options).digest, 'and they do something');
 });
 
 t.test('links: clogged ones lose nothing, cut ones everything, and order is kept where it is asked for', async (t) => {
@@ -306,7 +306,7 @@ t.test('every check is documented', async (t) => {
 
 t.test('LOG-6: bugs that are planted in the real log are caught', async (t) => {
   const options = life(10, { n: 4, realSignatures: false });
-  t.equal((await liveWithLog(options)).failure, null);
+  t.equal((await simulateWithLog(options)).failure, null);
   for (const forgotten of ['accepted', 'hard-state', 'decided']) {
     const open: typeof openLogStore = async (kv, settings) => {
       const opened = await openLogStore(kv, settings);
@@ -317,7 +317,7 @@ t.test('LOG-6: bugs that are planted in the real log are caught', async (t) => {
     };
     let check: string | undefined;
     for (let seed = 10; seed <= 100 && check === undefined; seed += 10)
-      check = (await liveWithLog({ ...options, seed }, open)).failure?.check;
+      check = (await simulateWithLog({ ...options, seed }, open)).failure?.check;
     t.equal(check, 'real-log-agrees', `it drops records of the type ${forgotten}`);
   }
 });
@@ -354,7 +354,7 @@ t.test('a failure is made small: every fault that is left is needed', async (t) 
   const bug = PLANTED.find(({ name }) => name === 'the base of a new view is not recomputed')!;
   const caught = caughtAt(bug, 20_000)!; // as tested above
   const options = life(caught.seed, { ms: 20_000, realSignatures: false });
-  const run = (more: LifeOptions) => liveWith(bug, more);
+  const run = (more: SimulationOptions) => simulateWith(bug, more);
   const failure = caught.outcome.failure!; // it was caught
   const shrunk = await shrink(options, failure, { runsMax: 150, run });
   t.ok(shrunk.faults.length < shrunk.of, `${shrunk.faults.length} of ${shrunk.of} faults after ${shrunk.runs} runs`);

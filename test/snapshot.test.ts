@@ -24,7 +24,7 @@ import { Cluster } from '../sim/cluster.ts';
 import { Dawdler } from '../sim/dawdler.ts';
 import { Operators } from '../sim/operators.ts';
 import { randomFrom } from '../sim/random.ts';
-import { live } from '../sim/run.ts';
+import { simulate } from '../sim/run.ts';
 import { epoch, heard, Solo, said, text } from './support/solo.ts';
 import { newTally, twinned } from './support/twin.ts';
 
@@ -49,7 +49,7 @@ t.test(
   async (t) => {
     for (let seed = 1; seed <= SEEDS; seed++) {
       const Replica = twinned(tally, { seed, every: 20 });
-      const { failure } = live({ seed, n: null, ms: 15_000, realSignatures: null, Replica });
+      const { failure } = simulate({ seed, n: null, ms: 15_000, realSignatures: null, Replica });
       t.equal(failure, null, `seed ${seed}`);
     }
     t.comment(`${tally.steps} steps, ${tally.snapshots} snapshots, the largest of ${tally.largest} bytes`);
@@ -145,7 +145,7 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
     // Each new draw of the simulator changes which seeds move which field. So more seeds follow while a field is left.
     for (let seed = 1; seed <= SEEDS / 2 || (unseen().length > 0 && seed <= 4 * SEEDS); seed++) {
       const Replica = twinned(own, { seed, every: 20 });
-      const { failure } = live({ seed, protocol, n: null, ms: 15_000, realSignatures: null, Replica });
+      const { failure } = simulate({ seed, protocol, n: null, ms: 15_000, realSignatures: null, Replica });
       t.equal(failure, null, `seed ${seed}`);
     }
     t.comment(`${own.steps} steps, ${own.snapshots} snapshots, the largest of ${own.largest} bytes`);
@@ -319,7 +319,7 @@ t.test('FLR-1: a core restored from less than everything goes another way, and t
     try {
       for (let seed = 1; seed <= 12 && caught === undefined; seed++) {
         const Replica = twinned(newTally(), { seed, every: 10 });
-        const { failure } = live({ seed, n: null, ms: 10_000, realSignatures: false, Replica });
+        const { failure } = simulate({ seed, n: null, ms: 10_000, realSignatures: false, Replica });
         if (failure?.message.includes('restored from its snapshot') === true) caught = `seed ${seed}`;
       }
     } finally {

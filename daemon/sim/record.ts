@@ -10,7 +10,7 @@ import { encodeEpoch } from '../../protocol/epoch/document.ts';
 import { digestOf, encodeStep } from '../../protocol/recording/recording.ts';
 import { drawPlan } from '../../sim/plan.ts';
 import { type Interrupted, SimReplica } from '../../sim/replica.ts';
-import type { LifeOptions } from '../../sim/run.ts';
+import type { SimulationOptions } from '../../sim/run.ts';
 import { settingOf } from '../../sim/setting.ts';
 import { usageError } from '../cli/errors.ts';
 import { type Ending, encodeEnd, encodeHead, encodeState, encodeStepRecord, encodeThrew } from '../recorder/format.ts';
@@ -27,7 +27,7 @@ interface Recorded {
 }
 
 /** Replicas of this life that are recorded. @throws Complaint where there are files already, or a system error */
-export function recordTo(directory: string, life: LifeOptions): Recorded {
+export function recordTo(directory: string, life: SimulationOptions): Recorded {
   mkdirSync(directory, { recursive: true });
   if (readdirSync(directory).length > 0) throw usageError(`--record: ${directory} is not empty`, 'Give a new folder.');
   const { n, parameters, realSignatures, operators } = drawPlan(life);

@@ -6,8 +6,8 @@ import { encodeUtf8 } from '../../crypto/utf8.ts';
 import type { Fault } from '../../sim/faults.ts';
 import { describeFault } from '../../sim/faults.ts';
 import { drawPlan } from '../../sim/plan.ts';
-import { liveWithLog } from '../../sim/real-log.ts';
-import type { Failure, LifeOptions, Outcome } from '../../sim/run.ts';
+import { simulateWithLog } from '../../sim/real-log.ts';
+import type { Failure, Outcome, SimulationOptions } from '../../sim/run.ts';
 import type { Shrunk } from '../../sim/shrink.ts';
 import { shrink } from '../../sim/shrink.ts';
 import type { Totals } from '../../sim/tally.ts';
@@ -17,7 +17,7 @@ import { EXIT, usageError } from '../cli/errors.ts';
 import { note, paletteFor, writeLine } from '../cli/output.ts';
 import { recordTo } from './record.ts';
 import { ResumeFile } from './resume-file.ts';
-import { liveAll } from './workers.ts';
+import { simulateAll } from './workers.ts';
 
 const DEFAULT_SEEDS = { from: 1, to: 100 };
 /** Lives that one failure may cost to be made small, and failures that are: the first ones are enough to begin with. */
@@ -70,8 +70,8 @@ export async function runSim(options: SimOptions): Promise<number> {
   const resumed = tally.totals;
   if (resumed.seeds > 0) note(`${resumed.seeds} seeds are done already`);
   const progress = new Progress(to - from + 1, began);
-  const lives = todo.map((seed): LifeOptions => ({ ...base, seed }));
-  await liveAll(lives.values(), {
+  const lives = todo.map((seed): SimulationOptions => ({ ...base, seed }));
+  await simulateAll(lives.values(), {
     jobs: Math.min(options.jobs, Math.max(1, todo.length)),
     done: (outcome) => {
       file?.add(outcome);
@@ -92,7 +92,7 @@ export async function runSim(options: SimOptions): Promise<number> {
   return found.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
-async function runOne(life: LifeOptions, options: SimOptions): Promise<number> {
+async function runOne(life: SimulationOptions, options: SimOptions): Promise<number> {
   const drawn = drawPlan(life).faults.length;
   const missing = life.only?.find((number) => number >= drawn);
   if (missing !== undefined)
@@ -104,7 +104,7 @@ async function runOne(life: LifeOptions, options: SimOptions): Promise<number> {
   // Straight out: a trace is long, and whoever reads it wants its beginning.
   const onLine = options.trace === true ? (line: string) => void process.stdout.write(`${line}\n`) : undefined;
   const record = options.record === undefined ? null : recordTo(options.record, life);
-  const outcome = await liveWithLog({
+  const outcome = await simulateWithLog({
     ...life,
     ...(onLine === undefined ? {} : { onLine }),
     ...(record === null ? {} : { Replica: record.Replica }),
@@ -145,7 +145,7 @@ interface Finding {
   readonly faults: readonly (Fault & { readonly number: number })[];
 }
 
-async function findingOf(life: LifeOptions, outcome: Outcome, mayShrink: boolean): Promise<Finding> {
+async function findingOf(life: SimulationOptions, outcome: Outcome, mayShrink: boolean): Promise<Finding> {
   const failure = outcome.failure!; // asked for failures only
   let shrunk: Shrunk | null = null;
   if (mayShrink) {
@@ -170,7 +170,7 @@ async function findingOf(life: LifeOptions, outcome: Outcome, mayShrink: boolean
   };
 }
 
-function replayOf({ seed, n, f, ms, realSignatures, changes, only, protocol = 'pbft' }: LifeOptions): string {
+function replayOf({ seed, n, f, ms, realSignatures, changes, only, protocol = 'pbft' }: SimulationOptions): string {
   const parts = ['synod sim --seed', seed, '--ms', ms];
   if (protocol !== 'pbft') parts.push('--protocol', protocol);
   if (n !== null) parts.push('--n', n);

@@ -1,8 +1,8 @@
 // Work in several processes: each gets the next task when it has done its last one.
 
 import { type ChildProcess, fork } from 'node:child_process';
-import { liveWithLog } from '../../sim/real-log.ts';
-import type { LifeOptions, Outcome } from '../../sim/run.ts';
+import { simulateWithLog } from '../../sim/real-log.ts';
+import type { Outcome, SimulationOptions } from '../../sim/run.ts';
 import { Complaint } from '../cli/errors.ts';
 
 /**
@@ -12,13 +12,13 @@ import { Complaint } from '../cli/errors.ts';
 const YOUNG_MEGABYTES = 64;
 
 /** In no particular order; `done` is called once for each. Rejects where a process ends before its answer. */
-export async function liveAll(
-  lives: Iterator<LifeOptions>,
-  { jobs, done }: { readonly jobs: number; readonly done: (outcome: Outcome, life: LifeOptions) => void },
+export async function simulateAll(
+  lives: Iterator<SimulationOptions>,
+  { jobs, done }: { readonly jobs: number; readonly done: (outcome: Outcome, life: SimulationOptions) => void },
 ): Promise<void> {
   if (jobs === 1) {
     for (let next = lives.next(); next.done !== true; next = lives.next()) {
-      done(await liveWithLog(next.value), next.value);
+      done(await simulateWithLog(next.value), next.value);
       // Signals and output in between.
       await new Promise((resolve) => setImmediate(resolve));
     }

@@ -2,18 +2,18 @@
 
 import t from 'tap';
 import type { Protocol } from '../../protocol/base/modes.ts';
-import { live } from '../../sim/run.ts';
+import { simulate } from '../../sim/run.ts';
 import { caughtAt, type PlantedBug } from './planted.ts';
 
 export function livesFromSeeds(...protocols: readonly [Protocol, ...Protocol[]]): void {
   t.test('lives from seeds', async (t) => {
     for (const protocol of protocols)
       for (let seed = 1; seed <= 40; seed++) {
-        const { failure } = live({ seed, n: null, ms: 5_000, realSignatures: null, protocol });
+        const { failure } = simulate({ seed, n: null, ms: 5_000, realSignatures: null, protocol });
         t.equal(failure, null, `${protocol} seed ${seed}: ${failure?.check} ${failure?.message}`);
       }
     const options = { seed: 16, n: null, ms: 5_000, realSignatures: null, protocol: protocols[0] };
-    t.equal(live(options).digest, live(options).digest, 'GEN-2: the same seed goes the same way');
+    t.equal(simulate(options).digest, simulate(options).digest, 'GEN-2: the same seed goes the same way');
   });
 }
 

@@ -26,8 +26,8 @@ import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../../prot
 import { asVerified } from '../../protocol/wire/replica-messages.ts';
 import type { CheckName } from '../../sim/checks.ts';
 import { SimReplica } from '../../sim/replica.ts';
-import type { LifeOptions, Outcome } from '../../sim/run.ts';
-import { live } from '../../sim/run.ts';
+import type { Outcome, SimulationOptions } from '../../sim/run.ts';
+import { simulate } from '../../sim/run.ts';
 
 export interface PlantedBug {
   readonly name: string;
@@ -45,10 +45,10 @@ export interface PlantedBug {
 }
 
 /** A life with the bug in every replica of it. */
-export function liveWith(bug: PlantedBug, options: Omit<LifeOptions, 'Replica'>): Outcome {
+export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, 'Replica'>): Outcome {
   const takeOut = bug.plant?.();
   try {
-    return live({ changes: bug.changes ?? false, ...options, Replica: bug.Replica });
+    return simulate({ changes: bug.changes ?? false, ...options, Replica: bug.Replica });
   } finally {
     takeOut?.();
   }
@@ -713,7 +713,7 @@ export function caughtAt(
 ): { readonly seed: number; readonly outcome: Outcome } | null {
   const all = Array.from({ length: bug.seedsMax }, (_, i) => i + 1);
   for (const seed of bug.seed === undefined ? all : [bug.seed, ...all]) {
-    const outcome = liveWith(bug, { seed, n: null, ms, realSignatures: false, protocol });
+    const outcome = simulateWith(bug, { seed, n: null, ms, realSignatures: false, protocol });
     if (outcome.failure !== null) return { seed, outcome };
   }
   return null;
