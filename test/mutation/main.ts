@@ -37,8 +37,9 @@ Goes on where the last run stopped. Exit code 1: a mistake survived that test/mu
 /** What is changed: what decides, and not what describes. */
 const targets = [
   /^protocol\/(crash|epoch|paxos|pbft|raft)\/(?!explain)/,
-  /^protocol\/(attest|bounds|checkpoints|conflict|ledger|place|quorum|restart|sessions|verify|votes|wall-clock)\.js$/,
-  /^protocol\/wire\/(evidence|verify-.*)\.js$/,
+  /^protocol\/base\/(bounds|quorum)\.js$/,
+  /^protocol\/engine\/(begin-epoch|checkpoints|client-sessions|crash-proof|ledger|observer|recover|votes|wall-clock)\.js$/,
+  /^protocol\/verify\/(conflict|epoch-chain|evidence|place|verify.*)\.js$/,
   /^keys\/(.*guard|marks|pledges|sign-state|slots)\.js$/,
 ];
 /** Units and clusters in virtual time. None starts a process for each case. */
