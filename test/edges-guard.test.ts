@@ -82,7 +82,7 @@ class Bench {
     return this.change(() => this.guard.remember({ pledges: [], lock: null, log: start, ...batch }));
   }
 
-  promise(...pledges: PledgePayload[]): string {
+  remember(...pledges: PledgePayload[]): string {
     return this.batch({ pledges });
   }
 

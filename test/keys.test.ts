@@ -1208,7 +1208,7 @@ class VoteModel {
     same('votes', marks.length, this.#votes.size);
   }
 
-  promise(pledges: readonly PledgePayload[], refusal: GuardRefusal | null): void {
+  remember(pledges: readonly PledgePayload[], refusal: GuardRefusal | null): void {
     // What is refused for another pledge than a vote is no matter of this model.
     if (['checkpoint', 'view-change', 'new-view'].includes(String(refusal?.fields.kind))) return;
     const before = { view: this.#view, votes: new Map(this.#votes), bases: this.bases };

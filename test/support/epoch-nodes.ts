@@ -13,7 +13,7 @@ import { signingBytes } from '../../protocol/verify/verify.ts';
 import type * as door from '../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import { Handshake, type HandshakeMessage, type Peer } from '../../protocol/wire/handshake.ts';
-import { Session } from '../../protocol/wire/rekey.ts';
+import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import { type EpochWorld, sha256 } from './epoch-world.ts';
 
 export class EpochNode {
@@ -109,8 +109,8 @@ class Door {
   readonly #socket: WebSocket;
   readonly #node: EpochNode;
   readonly #handshake: Handshake;
-  readonly #opened: (peer: Peer) => Session;
-  #session: Session | null = null;
+  readonly #opened: (peer: Peer) => ConnectionKeys;
+  #session: ConnectionKeys | null = null;
   #stream: { next: number; to: number; headersOnly: boolean; credit: number } | null = null;
   readonly #waiting = new Set<Bytes>();
 
@@ -125,7 +125,7 @@ class Door {
       side: 'responder',
       key: key.publicKey,
     } as const;
-    this.#opened = (peer) => new Session(own, peer);
+    this.#opened = (peer) => new ConnectionKeys(own, peer);
     this.#handshake = new Handshake({
       ...own,
       members: world.documents[known]!.members,
