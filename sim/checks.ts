@@ -41,6 +41,8 @@ interface Said {
   givenUp: number;
   /** The epoch that the two beside it are of. */
   epoch: number;
+  /** The last epoch in which it has signed anything that binds. */
+  boundIn: number;
   /** The highest height of any vote. */
   votedTo: number;
   /** The highest commit it signed. */
@@ -95,6 +97,7 @@ export class Checks {
     this.#said = Array.from({ length: n }, () => ({
       votes: new Map(),
       epoch: 0,
+      boundIn: 0,
       givenUp: 0,
       votedTo: 0,
       committed: null,
@@ -117,6 +120,12 @@ export class Checks {
     }
     said.statusView = 0;
     said.deliveredTo = height;
+  }
+
+  /** [REC-6] Without its log, a replica knows only the epochs in which its guard has signed. */
+  lostLog(replica: ReplicaId): void {
+    const said = this.#said[replica]!;
+    said.epoch = said.boundIn;
   }
 
   /** The state of a checkpoint was taken: deliveries go on above it. */
@@ -239,7 +248,9 @@ export class Checks {
   }
 
   #mark(replica: ReplicaId, place: string, what: string): void {
-    const { votes } = this.#said[replica]!;
+    const said = this.#said[replica]!;
+    const { votes } = said;
+    said.boundIn = said.epoch;
     const before = votes.get(place);
     if (before !== undefined && before !== what)
       fail('one-vote-per-place', `node-${replica} signed two different things at one place: ${place}`);

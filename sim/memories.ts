@@ -68,6 +68,7 @@ export class Memories {
         );
         disk.become(new SimDisk());
         node.keyring.giveUpLog();
+        cluster.checks.lostLog(node.id);
         return true;
       case 'rollback':
         if (copy === undefined) return false;
