@@ -59,7 +59,6 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
   protected abstract get ballot(): View;
   /** Whether this replica leads, or hears who does. Said in its status. */
   protected abstract get active(): boolean;
-  protected abstract get leads(): boolean;
   /** How this leader gives its place away; null: it is none. */
   protected get lead(): Lead | null {
     return null;
@@ -460,8 +459,8 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
   }
 
   explain(): Explanation {
-    const { ballot, active, leads, elections } = this;
-    return explainOf(this.s, { ballot, primary: this.ownerOf(ballot), active, leads, elections, waits: this.waits() });
+    const { ballot, active, elections } = this;
+    return explainOf(this.s, { ballot, primary: this.ownerOf(ballot), active, elections, waits: this.waits() });
   }
 
   explainHeight(height: Height): HeightExplanation {

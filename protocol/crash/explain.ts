@@ -16,7 +16,6 @@ export interface Standing {
   readonly ballot: View;
   readonly primary: ReplicaId;
   readonly active: boolean;
-  readonly leads: boolean;
   readonly elections: number;
   readonly waits: readonly Wait[];
 }

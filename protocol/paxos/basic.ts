@@ -64,10 +64,6 @@ export class BasicPaxos extends CrashCore {
     return this.heardWithin(2 * this.s.parameters.viewTimeoutMs) >= this.s.quorums.quorum;
   }
 
-  protected get leads(): boolean {
-    return this.#proposer.phase === 'proposing';
-  }
-
   protected get forwardTo(): ReplicaId | null {
     return null;
   }

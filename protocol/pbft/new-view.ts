@@ -10,7 +10,7 @@ import { asHeight } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { NewView, Verified } from '../wire/replica-messages.ts';
 import { compareNewView } from './accuse.ts';
-import { accept, decideFetched, giveUpChain, noteCommitCertificate, noteProposed, remember } from './chain.ts';
+import { accept, decideFetched, noteCommitCertificate, noteProposed, remember } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
 import { noticeOwnViewChange, noticeOwnVote } from './own-signatures.ts';
 import type { Base, State } from './state.ts';
@@ -78,7 +78,6 @@ export function reachBase(s: State): void {
   }
   const path = pathTo(s, certificate);
   if (path === undefined) return;
-  giveUpChain(s);
   for (const [index, block] of path.entries()) {
     const extension = s.ledger.extend(s.chain, block);
     assert(!('refused' in extension), () => `a block that a quorum prepared is valid: ${JSON.stringify(extension)}`);

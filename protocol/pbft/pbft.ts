@@ -194,7 +194,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
         peer.status = message;
         s.turnout.status(sender, message, s.view, { now: s.now, height: s.ledger.height, window: s.parameters.window });
         if (sender === primaryOf(s, s.view) && message.view === s.view && message.active) s.primaryHeardAt = s.now;
-        return showNewView(s, sender);
+        return showNewView(s, sender, message);
       case 'forward':
         for (const bundle of message.bundles) s.pool.admit(bundle, s);
         s.mayPropose = true;

@@ -3,7 +3,7 @@
 import { assert } from '../base/assert.ts';
 import type { ReplicaId, View } from '../base/types.ts';
 import { asView, next } from '../base/types.ts';
-import type { NewView, PbftPledge, Verified, ViewChange } from '../wire/replica-messages.ts';
+import type { NewView, PbftPledge, Status, Verified, ViewChange } from '../wire/replica-messages.ts';
 import { compareViewChange, voteOfProposal } from './accuse.ts';
 import { giveUpChain } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
@@ -116,10 +116,7 @@ export function followViewChanges(s: State): void {
 }
 
 /** [PBFT-NV-5] Shows the new-view of the active view to a peer whose status says that it is not in it; not at every status. */
-export function showNewView(s: State, to: ReplicaId): void {
-  const peer = peerOf(s, to);
-  const { status } = peer;
-  if (s.mode !== 'active' || s.newView === null || status === null) return;
+export function showNewView(s: State, to: ReplicaId, status: Status): void {
   if (status.view > s.view || (status.view === s.view && status.active)) return;
   resendNewView(s, to);
 }

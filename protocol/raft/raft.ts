@@ -127,7 +127,6 @@ export class Raft extends CrashCore {
     this.#election.begin(s);
     this.#term.role = 'candidate';
     this.#term.votedFor = s.self;
-    this.dropChain();
     s.out.events.push({ type: 'view-change-started', view: this.#term.number, reason });
     s.out.pledge({ kind: 'vote', epoch: s.epoch, term: this.#term.number, candidate: s.self }, { broadcast: false });
   }
@@ -360,8 +359,7 @@ export class Raft extends CrashCore {
     const isOver = this.leads || this.#term.matched >= height;
     this.#follow();
     if (isOver) this.#enterTerm(next.view(this.#term.number)); // RAFT-L-6
-    this.#log.cut();
-    this.#r.dirty = true;
+    this.#log.cut(); // `forget` follows, and marks the hard state as changed
   }
 
   /**

@@ -16,17 +16,15 @@ export interface Replicating {
   readonly progress: Progress;
 }
 
-/** The entry that was just appended: one message, encoded and signed once, to all who lack this entry alone; nearly always everyone. */
+/** Sends the entry that was just appended, in one message for all followers. Each of them has been sent all earlier entries. */
 export function replicateLast(leader: Replicating): void {
   const { r, log, progress } = leader;
   const { last } = log;
   const { followers } = progress;
-  const abreast = followers.filter((replica) => nextFor(leader, replica) === last);
-  if (abreast.length > 0) sayAppend(leader, abreast, asHeight(last - 1), log.at(last) ?? null);
-  for (const replica of abreast) progress.send(replica, plus.height(last, 1));
-  for (const replica of followers) replicate(leader, replica);
-  // Whoever takes it learns from it what is decided.
-  if (abreast.length === followers.length) r.term.told = r.committed;
+  if (followers.length > 0) sayAppend(leader, followers, asHeight(last - 1), log.at(last) ?? null);
+  for (const replica of followers) progress.send(replica, plus.height(last, 1));
+  // The message also tells them what is decided.
+  r.term.told = r.committed;
 }
 
 /** Everything that this replica was not sent yet, one entry a message, without waiting for answers. */

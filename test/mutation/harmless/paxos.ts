@@ -19,9 +19,6 @@ export const paxos: Readonly<Record<string, readonly string[]>> = {
     'protocol/paxos/cheap.ts constructor: this.#openSince = now; => nothing',
     'protocol/crash/lease.ts constructor: this.#until = now; => nothing',
   ],
-  'In Basic Paxos only `explainOf` is given `leads`, and does not read it.': [
-    "protocol/paxos/basic.ts leads: this.#proposer.phase === 'proposing' => true",
-  ],
   'Only saves work: nothing asks for the acceptances of a decided slot, and the next decision drops them.': [
     'protocol/paxos/basic.ts learn: slot <= this.s.ledger.height => false',
     'protocol/paxos/basic.ts learn: slot <= this.s.ledger.height => slot < this.s.ledger.height',

@@ -68,7 +68,6 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
   ],
   'The chain is empty while the base is missing.': [
     'protocol/pbft/timers.ts handsOver: s.base !== null => false',
-    'protocol/pbft/new-view.ts reachBase: giveUpChain(s); => nothing',
     'protocol/pbft/pbft.ts advance: s.base === null => true',
   ],
   'A primary forwards nothing, so nothing is owed to it and its account of lateness stays at 0.': [
@@ -90,13 +89,6 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
   '`startViewChange` does nothing in quarantine.': [
     'protocol/pbft/view-change.ts leaveGuiltyPrimary: s.quarantine !== null => false',
   ],
-  'The caller has just stored the status. Between views the new-view is null, and then `resendNewView` sends nothing.':
-    [
-      "protocol/pbft/view-change.ts showNewView: s.mode !== 'active' => false",
-      'protocol/pbft/view-change.ts showNewView: s.newView === null => false',
-      'protocol/pbft/view-change.ts showNewView: status === null => false',
-      "protocol/pbft/view-change.ts showNewView: s.mode !== 'active' || s.newView === null || status === null => false",
-    ],
   'Nothing acts on the base between views, and `enterView` replaces it.': [
     'protocol/pbft/view-change.ts startViewChange: s.base = null; => nothing',
   ],

@@ -70,12 +70,6 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
     'protocol/raft/raft.ts backUp: wrong !== 0 => true',
     'protocol/raft/raft.ts onAppend: prev > this.#log.last => false',
   ],
-  'Only a leader guesses blocks, and `#follow` has dropped them before the next election.': [
-    'protocol/raft/raft.ts campaign: this.dropChain(); => nothing',
-  ],
-  '`forget` follows for the fetched block, and marks the hard state as changed too.': [
-    'protocol/raft/raft.ts fetched: this.#r.dirty = true; => nothing',
-  ],
   'The log has no gaps, so it has an entry at a height between the decided one and its end.': [
     'protocol/raft/raft.ts installing: entry !== undefined => true',
   ],
@@ -88,8 +82,7 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
   'The election is due no sooner than T after the leader was heard: at most one millisecond differs.': [
     'protocol/raft/raft.ts runForLeader: this.#election.hears(this.s) => false',
   ],
-  'Each follower has been sent the whole log before the next entry is appended, so all followers are always abreast.': [
-    'protocol/raft/replicate.ts replicateLast: abreast.length > 0 => abreast.length >= 0',
-    'protocol/raft/replicate.ts replicateLast: nextFor(leader, replica) === last => true',
+  'A message to an empty list of followers goes nowhere.': [
+    'protocol/raft/replicate.ts replicateLast: followers.length > 0 => followers.length >= 0',
   ],
 };
