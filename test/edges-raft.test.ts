@@ -9,6 +9,7 @@ import { decodeHardState } from '../protocol/raft/hard-state.ts';
 import { EntryLog } from '../protocol/raft/log.ts';
 import { Progress } from '../protocol/raft/progress.ts';
 import { genesisOf } from '../protocol/verify/verify.ts';
+import { asVerified } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';
 import { CrashSolo, chainOf, connected, disconnected, heard, type Step, status } from './support/crash-solo.ts';
 import { controlFor, rekey, start } from './support/epoch-world.ts';
@@ -358,7 +359,10 @@ t.test('RAFT-L-3: a leader commits by confirmations of its own term, for an entr
 t.test('RAFT-L-2, GEN-3: an own append of an earlier term does not count for the leader', async (t) => {
   const solo = follower();
   solo.step(append(0, 1, solo.value(1)), append(0, 1, solo.value(2)));
-  const late = { type: 'own', signed: { ...holds(2, 1, 2).signed, message: solo.sent('appended').at(-1)! } } as const;
+  const late = {
+    type: 'own',
+    signed: asVerified({ ...holds(2, 1, 2).signed, message: solo.sent('appended').at(-1)! }),
+  } as const;
   solo.take(append(1, 2, solo.value(1, 1)), timeoutNow(1, 2));
   solo.step(vote(0, 3));
   t.same(solo.step(late, holds(0, 3, 2)), []);

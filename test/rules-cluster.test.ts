@@ -31,7 +31,7 @@ t.test('REQ-1, A5: a primary that leaves out one client is replaced; the others 
   between(cluster, 0, (step, inputs, now) =>
     step(
       inputs.flatMap((input): Input<ReplicaMessage, ReplicaPledge>[] => {
-        if (input.type !== 'message' || input.signed.message.kind !== 'forward') return [input];
+        if (input.type !== 'message' || input.signed.kind !== 'forward') return [input];
         const bundles = input.signed.message.bundles.filter(({ digest }) => !equalBytes(digest, victim.digest));
         return [{ ...input, signed: { ...input.signed, message: { ...input.signed.message, bundles } } }];
       }),

@@ -181,7 +181,7 @@ t.test('A5, PACE-1: only one session of a client, and always late: no better', a
   const released = new Set<string>();
   node.hold = (inputs) =>
     inputs.flatMap((input) => {
-      if (input.type !== 'message' || input.signed.message.kind !== 'forward') return [input];
+      if (input.type !== 'message' || input.signed.kind !== 'forward') return [input];
       const { message } = input.signed;
       const late = message.bundles.filter(({ session, digest }) => session === 2 && !released.has(toHex(digest)));
       for (const bundle of late) {

@@ -34,7 +34,6 @@ import { encodeBody } from '../wire/codec.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { explainBundle, explainHeight, explainOf } from './explain.ts';
 import { beginHandOver, handOver, type Lead } from './leadership-transfer.ts';
-import { with_ } from './narrow.ts';
 import type { Reading } from './reads.ts';
 import type { CrashState, Peer } from './state.ts';
 import { hear, heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
@@ -195,8 +194,7 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
         return this.#onMessage(input.signed);
       case 'own':
         assert(input.signed.sender === s.self, 'an own pledge is signed by this replica');
-        if (input.signed.message.kind === 'checkpoint')
-          return s.checkpoints.onVote(s, with_(input.signed, input.signed.message));
+        if (input.signed.kind === 'checkpoint') return s.checkpoints.onVote(s, input.signed);
         return this.onPledge(input.signed);
       case 'bundle':
         s.out.admissions.push({
@@ -244,15 +242,15 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
 
   #onMessage(signed: Verified<ReplicaMessage>): void {
     const { s } = this;
-    const { sender, message } = signed;
+    const { kind, sender, message } = signed;
     if (sender === s.self) return;
     const peer = hear(s, signed);
     // [EPO-13] Who is ahead or behind is no liar: of what it says only the height in its status counts.
     if ('epoch' in message && message.epoch !== s.epoch) {
-      if (message.kind === 'status') peer.status = { ...message, view: asView(0), active: false, stable: asHeight(0) };
+      if (kind === 'status') peer.status = { ...message, view: asView(0), active: false, stable: asHeight(0) };
       return;
     }
-    switch (message.kind) {
+    switch (kind) {
       case 'status':
         peer.status = message;
         return this.onOwnKind(signed);
@@ -262,15 +260,15 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
         s.mayPropose = true;
         return;
       case 'checkpoint':
-        return s.checkpoints.onVote(s, with_(signed, message));
+        return s.checkpoints.onVote(s, signed);
       case 'blocks':
-        return s.catchUp.onBlocks(s, with_(signed, message));
+        return s.catchUp.onBlocks(s, signed);
       case 'block-data':
-        return s.catchUp.onBlockData(s, with_(signed, message));
+        return s.catchUp.onBlockData(s, signed);
       case 'checkpoint-proof':
-        return s.catchUp.onCheckpointProof(s, with_(signed, message));
+        return s.catchUp.onCheckpointProof(s, signed);
       case 'state-chunk':
-        return s.catchUp.onStateChunk(s, with_(signed, message));
+        return s.catchUp.onStateChunk(s, signed);
       case 'fetch-blocks':
       case 'fetch-block':
       case 'fetch-checkpoint':

@@ -12,17 +12,9 @@ import type { Wait } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
 import { CrashCore } from '../crash/core.ts';
 import { waitOf } from '../crash/explain.ts';
-import { with_ } from '../crash/narrow.ts';
 import type { Reading } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';
-import type {
-  Accept,
-  Accepted,
-  PaxosPromise,
-  ReplicaMessage,
-  ReplicaPledge,
-  Verified,
-} from '../wire/replica-messages.ts';
+import type { Accept, PaxosPromise, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
@@ -171,8 +163,8 @@ export class BasicPaxos extends CrashCore {
   }
 
   protected onOwnKind(signed: Verified<ReplicaMessage>): void {
-    const { message, sender } = signed;
-    switch (message.kind) {
+    const { kind, message, sender } = signed;
+    switch (kind) {
       case 'paxos-prepare': {
         this.#saw(message.ballot);
         if (!this.#acceptor.prepare(this.s, message.ballot, sender)) return this.#reject(sender);
@@ -184,7 +176,7 @@ export class BasicPaxos extends CrashCore {
       case 'promise':
         return this.#onPromise(message, sender);
       case 'accept':
-        return this.#onAccept(with_(signed, message));
+        return this.#onAccept(signed);
       case 'accepted':
         this.#saw(message.ballot);
         for (const { slot, hash } of message.places) this.#learn(slot, message.ballot, hash, sender);
@@ -197,14 +189,14 @@ export class BasicPaxos extends CrashCore {
   }
 
   protected onPledge(signed: Verified<ReplicaPledge>): void {
-    const { message, sender } = signed;
-    switch (message.kind) {
+    const { kind, message, sender } = signed;
+    switch (kind) {
       case 'promise':
         if (this.#proposer.phase !== 'preparing' || message.ballot !== this.#proposer.ballot) return;
         this.s.out.say('all', { kind: 'paxos-prepare', epoch: this.s.epoch, ballot: message.ballot }); // PXS-P-3
         return this.#onPromise(message, sender);
       case 'accepted':
-        this.#acceptor.said(signed as Verified<Accepted>, this.s.ledger.height); // its kind says so
+        this.#acceptor.said(signed, this.s.ledger.height);
         for (const { slot, hash } of message.places) this.#learn(slot, message.ballot, hash, sender);
         return;
       default:

@@ -10,7 +10,6 @@ import { asHeight, asView, plus } from '../base/types.ts';
 import type { Wait } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
 import { openSince } from '../crash/explain.ts';
-import { with_ } from '../crash/narrow.ts';
 import { bundlesFor } from '../crash/propose.ts';
 import type { Reading } from '../crash/reads.ts';
 import { chained, isValue } from '../crash/value.ts';
@@ -295,17 +294,17 @@ export class FastPaxos extends MultiPaxos {
   }
 
   protected override onOwnKind(signed: Verified<ReplicaMessage>): void {
-    const { message, sender } = signed;
-    if (message.kind === 'open-round') return this.#onOpenRound(message, sender);
-    if (message.kind === 'fast-accept') return this.#onFastAccept(with_(signed, message));
-    if (message.kind === 'fast-accepted') return this.#onFastAccepted(message, sender);
+    const { kind, message, sender } = signed;
+    if (kind === 'open-round') return this.#onOpenRound(message, sender);
+    if (kind === 'fast-accept') return this.#onFastAccept(signed);
+    if (kind === 'fast-accepted') return this.#onFastAccepted(message, sender);
     super.onOwnKind(signed);
   }
 
   protected override onPledge(signed: Verified<ReplicaPledge>): void {
-    const { message, sender } = signed;
-    if (message.kind !== 'fast-accepted') return super.onPledge(signed);
-    this.acceptor.said(signed as Verified<FastAccepted>, this.s.ledger.height); // its kind says so
+    const { kind, message, sender } = signed;
+    if (kind !== 'fast-accepted') return super.onPledge(signed);
+    this.acceptor.said(signed, this.s.ledger.height);
     this.#onFastAccepted(message, sender);
   }
 

@@ -13,13 +13,11 @@ import { CrashCore } from '../crash/core.ts';
 import { Election, isLeaderless } from '../crash/election.ts';
 import type { Lead } from '../crash/leadership-transfer.ts';
 import { Lease } from '../crash/lease.ts';
-import { with_ } from '../crash/narrow.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
 import type { Reading } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';
 import type {
   Accept,
-  Accepted,
   PaxosPrepare,
   PaxosPromise,
   ReplicaMessage,
@@ -228,8 +226,8 @@ export class MultiPaxos extends CrashCore {
   }
 
   protected onOwnKind(signed: Verified<ReplicaMessage>): void {
-    const { message, sender } = signed;
-    switch (message.kind) {
+    const { kind, message, sender } = signed;
+    switch (kind) {
       case 'status': {
         const isOwner = this.ownerOf(message.view) === sender;
         if (isOwner && message.active) {
@@ -242,11 +240,11 @@ export class MultiPaxos extends CrashCore {
         return;
       }
       case 'paxos-prepare':
-        return this.#onPrepare(with_(signed, message));
+        return this.#onPrepare(signed);
       case 'promise':
         return this.#onPromise(message, sender);
       case 'accept':
-        return this.#onAccept(with_(signed, message));
+        return this.#onAccept(signed);
       case 'accepted':
         this.sawBallot(message.ballot);
         for (const { slot, hash } of message.places) this.learn(slot, message.ballot, hash, sender);
@@ -261,14 +259,14 @@ export class MultiPaxos extends CrashCore {
   }
 
   protected onPledge(signed: Verified<ReplicaPledge>): void {
-    const { message, sender } = signed;
-    switch (message.kind) {
+    const { kind, message, sender } = signed;
+    switch (kind) {
       case 'promise':
         if (this.proposer.phase !== 'preparing' || message.ballot !== this.proposer.ballot) return;
         this.s.out.say('all', { kind: 'paxos-prepare', epoch: this.s.epoch, ballot: message.ballot });
         return this.#onPromise(message, sender);
       case 'accepted':
-        this.acceptor.said(signed as Verified<Accepted>, this.s.ledger.height); // its kind says so
+        this.acceptor.said(signed, this.s.ledger.height);
         for (const { slot, hash } of message.places) this.learn(slot, message.ballot, hash, sender);
         return;
       default:

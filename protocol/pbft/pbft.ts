@@ -169,25 +169,25 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
 
   #onMessage(signed: Verified<PbftMessage>): void {
     const s = this.#s;
-    const { sender, message } = signed;
+    const { kind, sender, message } = signed;
     if (sender === s.self) return;
     const peer = peerOf(s, sender);
     peer.heardAt = s.now;
-    peer.heard = message.kind;
-    if (message.kind === 'status') peer.wallAheadMs = message.time - s.now;
+    peer.heard = kind;
+    if (kind === 'status') peer.wallAheadMs = message.time - s.now;
     if ('epoch' in message && message.epoch !== s.epoch) return this.#ofOtherEpoch(signed);
-    switch (message.kind) {
+    switch (kind) {
       case 'pre-prepare':
         if (sender === primaryOf(s, s.view)) s.primaryHeardAt = s.now;
-        return onPrePrepare(s, with_(signed, message));
+        return onPrePrepare(s, signed);
       case 'prepare':
       case 'commit':
-        return onVote(s, with_(signed, message));
+        return onVote(s, signed);
       case 'view-change':
-        return onViewChange(s, with_(signed, message));
+        return onViewChange(s, signed);
       case 'new-view': {
         const before = s.view;
-        onNewView(s, with_(signed, message));
+        onNewView(s, signed);
         return s.view !== before || s.newView?.message === message ? this.#replayEarly() : undefined;
       }
       case 'status':
@@ -200,19 +200,19 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
         s.mayPropose = true;
         return;
       case 'checkpoint':
-        return s.checkpoints.onVote(s, with_(signed, message));
+        return s.checkpoints.onVote(s, signed);
       case 'blocks':
-        return s.catchUp.onBlocks(s, with_(signed, message));
+        return s.catchUp.onBlocks(s, signed);
       case 'block-data':
-        return s.catchUp.onBlockData(s, with_(signed, message));
+        return s.catchUp.onBlockData(s, signed);
       case 'checkpoint-proof':
-        return s.catchUp.onCheckpointProof(s, with_(signed, message));
+        return s.catchUp.onCheckpointProof(s, signed);
       case 'state-chunk':
-        return s.catchUp.onStateChunk(s, with_(signed, message));
+        return s.catchUp.onStateChunk(s, signed);
       case 'fetch-standing':
-        return onFetchStanding(s, with_(signed, message));
+        return onFetchStanding(s, signed);
       case 'standing':
-        return onStanding(s, with_(signed, message));
+        return onStanding(s, signed);
       case 'fetch-blocks':
       case 'fetch-block':
       case 'fetch-checkpoint':
@@ -236,27 +236,27 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
   /** This replica's own pledge: durable and signed, so it counts from now on. */
   #onOwn(signed: Verified<PbftPledge>): void {
     const s = this.#s;
-    const { message } = signed;
+    const { kind, message } = signed;
     assert(signed.sender === s.self, 'an own pledge is signed by this replica');
-    switch (message.kind) {
+    switch (kind) {
       case 'prepare':
       case 'commit': {
         if (message.view !== s.view || s.mode !== 'active' || message.height <= s.ledger.height) return;
-        s.pledged.set(message.height, [...(s.pledged.get(message.height) ?? []), with_(signed, message)]);
-        s.votes.add(message.kind, message.height, message.hash, s.self, signed.signature);
+        s.pledged.set(message.height, [...(s.pledged.get(message.height) ?? []), signed]);
+        s.votes.add(kind, message.height, message.hash, s.self, signed.signature);
         return;
       }
       case 'view-change':
         if (message.view !== s.view || s.mode !== 'changing') return;
-        s.ownViewChange = with_(signed, message);
+        s.ownViewChange = signed;
         s.viewChanges.set(s.self, String(message.view), s.ownViewChange);
         return;
       case 'new-view':
         if (message.view !== s.view || s.mode !== 'changing') return;
-        enterView(s, with_(signed, message));
+        enterView(s, signed);
         return this.#replayEarly();
       case 'checkpoint':
-        return s.checkpoints.onVote(s, with_(signed, message));
+        return s.checkpoints.onVote(s, signed);
       default:
         return unreachable(message);
     }
@@ -372,12 +372,6 @@ function advance(s: State): void {
   if (s.ledger.ended !== null) return;
   leaveContradicted(s);
   if (wasFull && s.base === null) acceptProposals(s); // PBFT-B-2: there is room again
-}
-
-/** The same signed message with its type narrowed: TypeScript does not narrow a type parameter by a field of it. */
-function with_<M extends PbftMessage>(signed: Verified<PbftMessage>, message: M): Verified<M> {
-  assert(signed.message === message, 'one message');
-  return signed as Verified<M>; // as just asserted
 }
 
 function newState(

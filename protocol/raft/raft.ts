@@ -12,13 +12,11 @@ import type { CoreOptions, Recovery } from '../cores.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isLeaderless } from '../crash/election.ts';
 import type { Lead } from '../crash/leadership-transfer.ts';
-import { with_ } from '../crash/narrow.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
 import type { Reading } from '../crash/reads.ts';
 import { chained, isValue } from '../crash/value.ts';
 import type {
   AppendEntries,
-  Appended,
   RaftReject,
   ReplicaMessage,
   ReplicaPledge,
@@ -193,8 +191,8 @@ export class Raft extends CrashCore {
   }
 
   protected onOwnKind(signed: Verified<ReplicaMessage>): void {
-    const { message, sender } = signed;
-    switch (message.kind) {
+    const { kind, message, sender } = signed;
+    switch (kind) {
       case 'status': {
         if (message.view === 0 || this.ownerOf(message.view) !== sender) return;
         if (message.active && message.view >= this.#term.number * this.members)
@@ -204,17 +202,17 @@ export class Raft extends CrashCore {
         return;
       }
       case 'request-vote':
-        return this.#onRequestVote(with_(signed, message));
+        return this.#onRequestVote(signed);
       case 'vote':
         return this.#onVote(message.term, message.candidate, sender);
       case 'append-entries':
-        return this.#onAppend(with_(signed, message));
+        return this.#onAppend(signed);
       case 'appended':
         this.#enterTerm(message.term);
         if (this.leads && message.term === this.#term.number) this.#matches(sender, message.match);
         return;
       case 'raft-reject':
-        return this.#onReject(with_(signed, message));
+        return this.#onReject(signed);
       case 'timeout-now':
         return this.#onTimeoutNow(message.term, sender);
       default:
@@ -223,15 +221,15 @@ export class Raft extends CrashCore {
   }
 
   protected onPledge(signed: Verified<ReplicaPledge>): void {
-    const { message } = signed;
-    if (!('term' in message) || message.term !== this.#term.number) return;
-    if (message.kind === 'vote') {
+    const { kind, message } = signed;
+    if ((kind !== 'vote' && kind !== 'appended') || message.term !== this.#term.number) return;
+    if (kind === 'vote') {
       if (this.#term.role !== 'candidate' || message.candidate !== this.s.self) return;
       this.#requestVotes('all');
       return this.#onVote(message.term, message.candidate, this.s.self);
     }
     if (this.leads) this.#matches(this.s.self, message.match);
-    else this.#term.ack = signed as Verified<Appended>; // its kind says so
+    else this.#term.ack = signed;
   }
 
   /** [RAFT-E-2] One vote a term, for a log that is up to date; [RAFT-E-4] none while a leader is heard, which it would only unseat. */

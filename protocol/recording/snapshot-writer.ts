@@ -209,9 +209,11 @@ const isEqual = (bundle: SignedBundle, digest: Bytes, signature: Bytes): boolean
 
 const shapeOf = (...keys: readonly string[]): string => [...keys].sort().join();
 const bundleKeys = ['client', 'session', 'sequence', 'validUntil', 'transactions'] as const satisfies (keyof Bundle)[];
+const signedKeys = ['sender', 'message', 'payload', 'signature'] as const satisfies (keyof Signed<unknown>)[];
 const SPECIAL: ReadonlyMap<string, Shape['sort']> = new Map([
   [shapeOf(...(['header', 'headerBytes', 'hash', 'bundles'] satisfies (keyof Block)[])), 'block'],
-  [shapeOf(...(['sender', 'message', 'payload', 'signature'] satisfies (keyof Signed<unknown>)[])), 'signed'],
+  [shapeOf(...signedKeys), 'signed'],
+  [shapeOf(...signedKeys, 'kind'), 'signed'],
   [
     shapeOf(...bundleKeys, ...(['payload', 'digest', 'signature', 'leaves'] satisfies (keyof SignedBundle)[])),
     'bundle',

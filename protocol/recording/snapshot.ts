@@ -25,7 +25,7 @@ import {
   kindOf,
   type WireContext,
 } from '../wire/codec.ts';
-import type { ReplicaMessage, Signed } from '../wire/replica-messages.ts';
+import { asVerified, type ReplicaMessage, type Signed } from '../wire/replica-messages.ts';
 import { SNAPSHOT_VERSION, SORT } from './snapshot-writer.ts';
 
 export { encodeSnapshot } from './snapshot-writer.ts';
@@ -117,7 +117,7 @@ class SnapshotReader {
         return at(this.#blocks, rest[0]);
       case SORT.signed:
       case SORT.proposal:
-        return this.#signed(sort, rest);
+        return asVerified(this.#signed(sort, rest)); // a core holds only verified messages
       case SORT.frontier: {
         const frontier = Frontier.restore(this.#context.sha256, {
           size: uint(rest[0]),

@@ -425,7 +425,16 @@ export interface Signed<M> {
 }
 
 declare const verified: unique symbol;
-/** Well formed, signed by `sender`, and every certificate inside it valid. Made only by verify/verify.ts and for a replica's own messages. */
-export type Verified<M> = Signed<M> & { readonly [verified]: true };
+/**
+ * Well formed, signed by `sender`, and every certificate inside it valid. Made only by verify/verify.ts and for a replica's own messages.
+ * It repeats the kind of its message, because TypeScript narrows a union only by a direct field.
+ */
+export type Verified<M> = M extends { readonly kind: infer Kind }
+  ? Signed<M> & { readonly kind: Kind; readonly [verified]: true }
+  : never;
 /** The cast that verify/verify.ts and the replica's own outbox use; nobody else. */
-export const asVerified = <M>(signed: Signed<M>): Verified<M> => signed as Verified<M>;
+export function asVerified<M extends ReplicaMessage>(signed: Signed<M>): Verified<M> {
+  const { kind } = signed.message;
+  // No copy if none is needed: the simulator knows a message by its identity.
+  return ('kind' in signed && signed.kind === kind ? signed : { ...signed, kind }) as Verified<M>;
+}

@@ -40,7 +40,7 @@ export interface Options {
   readonly parameters?: GenesisDocument['parameters'];
 }
 
-export const signedBy = <M>(sender: number, message: M) =>
+export const signedBy = <M extends ReplicaMessage>(sender: number, message: M) =>
   asVerified({ sender: asReplicaId(sender), message, payload: new Uint8Array(0), signature: signatureOf(sender) });
 
 /** Saves making the keys again. A genesis never changes. */

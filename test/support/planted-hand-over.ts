@@ -6,6 +6,7 @@ import type { Lead } from '../../protocol/crash/leadership-transfer.ts';
 import { MultiPaxos } from '../../protocol/paxos/multi.ts';
 import { Raft } from '../../protocol/raft/raft.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../../protocol/wire/replica-messages.ts';
+import { asVerified } from '../../protocol/wire/replica-messages.ts';
 import { type PlantedBug, Wrong } from './planted.ts';
 
 /** In the place of how leaders give their place away. The class shows it to its subclasses alone. */
@@ -66,7 +67,7 @@ class TakesItForGranted extends Wrong {
     const others = this.epoch.members.filter(({ id }) => id !== this.member);
     return others.map(({ id }) => ({
       type: 'message',
-      signed: { ...input.signed, sender: id, message: granted.answer },
+      signed: asVerified({ ...input.signed, sender: id, message: granted.answer }),
     }));
   }
 }

@@ -57,7 +57,7 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
   'For the compiler: the next comparison gives the same result for undefined.': [
     'protocol/raft/progress.ts matched: before !== undefined => true',
     'protocol/raft/raft.ts matches: held !== undefined => true',
-    "protocol/raft/raft.ts onPledge: !('term' in message) => false",
+    "protocol/raft/raft.ts onPledge: kind !== 'vote' && kind !== 'appended' => false",
   ],
   'The commit index never lies above the end of the log, so the other half of the condition holds.': [
     'protocol/raft/raft.ts advance: entry === undefined => false',
