@@ -280,7 +280,12 @@ t.test('REQ-5: 256 full blocks may pass a bundle, and no more', async (t) => {
 t.test('PBFT-VC-4: every second view is patient, and each primary gets its share of these views', async (t) => {
   const inT = (n: number, view: number, failed: number) =>
     // `timeoutOf` reads these fields alone.
-    timeoutOf({ view, quorums: { n }, timing: { failed, needed: 0 }, parameters: { viewTimeoutMs: 1 } } as State);
+    timeoutOf({
+      view: { number: view },
+      quorums: { n },
+      timing: { failed, needed: 0 },
+      parameters: { viewTimeoutMs: 1 },
+    } as State);
   for (const n of [4, 5]) {
     const patient = Array.from({ length: 2 * n }, (_, view) => view).filter((view) => inT(n, view, 4) === 16);
     t.strictSame(patient.map((view) => view % n).sort(), [0, 1, 2, 3, 4].slice(0, n));

@@ -120,10 +120,6 @@ export class VoteBox {
     for (const at of this.#slots.keys()) if (at <= height) this.#slots.delete(at);
   }
 
-  clear(): void {
-    this.#slots.clear();
-  }
-
   /** [FLR-1] What it holds, as plain values (recording/snapshot.ts); `load` takes them back. So in every class of the state. */
   dump() {
     return { slots: this.#slots };

@@ -28,10 +28,13 @@ export function countedVote(
   height: Height,
   replica: ReplicaId,
 ): Verified<Vote> | undefined {
-  const cast = s.votes.of(phase, height, replica);
+  const cast = s.view.votes.of(phase, height, replica);
   if (cast === undefined) return undefined;
-  const { epoch, view } = s;
-  return voteAsSigned({ kind: phase, epoch, view, height, hash: cast.hash }, replica, cast.signature);
+  return voteAsSigned(
+    { kind: phase, epoch: s.epoch, view: s.view.number, height, hash: cast.hash },
+    replica,
+    cast.signature,
+  );
 }
 
 // Only of votes whose signatures were checked: one by one, or in a certificate.
@@ -49,11 +52,11 @@ export function voteOfProposal({ message, sender, signature }: Verified<PrePrepa
 /** [ACC-1] The votes in a certificate beside those that are counted here, or beside what was proposed in the view that was left last. */
 export function compareVotes(s: State, certificate: Certificate | null): void {
   if (certificate === null) return;
-  if (certificate.view !== s.view) return compareWithProposed(s, certificate);
+  if (certificate.view !== s.view.number) return compareWithProposed(s, certificate);
   const { phase, epoch, view, height, hash, signatures } = certificate;
   assert(phase !== 'decided', 'a certificate of this protocol is one of votes');
   for (const { replica, signature } of signatures) {
-    const cast = s.votes.of(phase, height, replica);
+    const cast = s.view.votes.of(phase, height, replica);
     if (cast === undefined || equalBytes(cast.hash, hash)) continue;
     const counted = countedVote(s, phase, height, replica);
     if (counted !== undefined)
@@ -77,7 +80,7 @@ export function compareViewChange(s: State, signed: Verified<ViewChange>): void 
   const before = s.viewChanges.get(sender);
   if (before !== undefined && before.message.view === message.view && !equalBytes(before.payload, payload))
     accuse(s, before, signed);
-  for (const height of message.view > s.view ? s.votes.heights() : []) {
+  for (const height of message.view > s.view.number ? s.view.votes.heights() : []) {
     const commit = countedVote(s, 'commit', height, sender);
     if (commit === undefined || !denies(message, commit.message)) continue;
     accuse(s, commit, signed);
@@ -90,13 +93,13 @@ export function compareViewChange(s: State, signed: Verified<ViewChange>): void 
 /** [ACC-1] A new-view: beside the one that opened its view here, and each view-change in it. */
 export function compareNewView(s: State, signed: Verified<NewView>): void {
   for (const each of signed.message.viewChanges) compareViewChange(s, asVerified(each)); // checked with the new-view
-  if (s.newView !== null && isOtherNewView(s, signed.message, signed.sender)) accuse(s, s.newView, signed);
+  if (s.view.newView !== null && isOtherNewView(s, signed.message, signed.sender)) accuse(s, s.view.newView, signed);
 }
 
 /** Of the same primary for the view that this replica is in, and not the one that opened it. */
 export function isOtherNewView(s: State, { view, viewChanges }: NewView, sender: ReplicaId): boolean {
-  if (s.newView === null || s.newView.sender !== sender || s.newView.message.view !== view) return false;
-  const known = s.newView.message.viewChanges;
+  if (s.view.newView === null || s.view.newView.sender !== sender || s.view.newView.message.view !== view) return false;
+  const known = s.view.newView.message.viewChanges;
   return (
     viewChanges.length !== known.length ||
     viewChanges.some((each, i) => {

@@ -21,10 +21,13 @@ export function accept(s: State, extension: Extension, { broadcast }: { broadcas
   remember(s, extension);
   const { height } = extension.block.header;
   s.ownWords.height = Math.max(s.ownWords.height, height);
-  s.phases.set(height, { acceptedAt: s.now, preparedAt: null });
+  s.view.phases.set(height, { acceptedAt: s.now, preparedAt: null });
   noteProposed(s, extension.block);
   if (s.headCertificate !== null && height <= s.headCertificate.height) return;
-  s.out.pledge({ kind: 'prepare', epoch: s.epoch, view: s.view, height, hash: extension.block.hash }, { broadcast });
+  s.out.pledge(
+    { kind: 'prepare', epoch: s.epoch, view: s.view.number, height, hash: extension.block.hash },
+    { broadcast },
+  );
 }
 
 /** [PACE-1] What stands in an accepted block, the primary owes no more. */
@@ -36,7 +39,7 @@ export function noteProposed(s: State, block: Block): void {
 export function remember(s: State, { block }: Extension): void {
   const { height } = block.header;
   store(s, block);
-  s.out.records.push({ type: 'accepted', height, hash: block.hash, view: s.view });
+  s.out.records.push({ type: 'accepted', height, hash: block.hash, view: s.view.number });
 }
 
 function store(s: State, block: Block): void {
@@ -67,7 +70,7 @@ export function noteCommitCertificate(s: State, certificate: Certificate): void 
 export function decide(s: State, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
   const { height } = block.header;
-  const phases = s.phases.get(height);
+  const phases = s.view.phases.get(height);
   if (phases !== undefined) s.pace.measure(s.now - phases.acceptedAt, s.parameters);
   store(s, block);
   deliver(s, extension, certificate);
@@ -84,10 +87,10 @@ export function decide(s: State, extension: Extension, certificate: Certificate 
 }
 
 export function forgetUndecided(s: State, height: Height): void {
-  s.votes.forgetUpTo(height);
-  for (const map of [s.proposals, s.proposed]) for (const at of map.keys()) if (at <= height) map.delete(at);
-  for (const at of s.commitPledged) if (at <= height) s.commitPledged.delete(at);
-  for (const map of [s.pledged, s.phases]) for (const at of map.keys()) if (at <= height) map.delete(at);
+  s.view.votes.forgetUpTo(height);
+  for (const map of [s.view.proposals, s.view.proposed]) for (const at of map.keys()) if (at <= height) map.delete(at);
+  for (const at of s.view.commitPledged) if (at <= height) s.view.commitPledged.delete(at);
+  for (const map of [s.view.pledged, s.view.phases]) for (const at of map.keys()) if (at <= height) map.delete(at);
   for (const [key, { block }] of s.known) if (block.header.height <= height) s.known.delete(key);
 }
 
@@ -100,7 +103,7 @@ export function decideFetched(s: State, block: Block, certificate: Certificate |
     return decide(s, accepted, certificate);
   }
   // What was accepted here, and was not what the others decided, is given up.
-  if (accepted !== undefined && s.quarantine === null) s.contradicted = true; // PBFT-PP-9: in quarantine it has voted for neither
+  if (accepted !== undefined && s.quarantine === null) s.view.contradicted = true; // PBFT-PP-9: in quarantine it has voted for neither
   giveUpChain(s);
   const extension = s.ledger.extend([], block);
   assert(!('refused' in extension), () => `a block with a commit certificate is valid: ${JSON.stringify(extension)}`);

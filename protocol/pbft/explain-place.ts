@@ -12,7 +12,7 @@ import { acceptedAt, hexOf } from './state.ts';
 
 export function explainHeight(s: State, height: Height): HeightExplanation {
   const candidates = height > s.ledger.height ? candidatesAt(s, height) : [];
-  return { height, stage: stageOf(s, height, candidates), view: s.view, candidates };
+  return { height, stage: stageOf(s, height, candidates), view: s.view.number, candidates };
 }
 
 function stageOf(s: State, height: Height, candidates: readonly Candidate[]): HeightExplanation['stage'] {
@@ -28,21 +28,21 @@ function stageOf(s: State, height: Height, candidates: readonly Candidate[]): He
 
 function candidatesAt(s: State, height: Height): Candidate[] {
   const accepted = acceptedAt(s, height)?.block;
-  const proposed = s.proposed.get(height)?.message.block;
+  const proposed = s.view.proposed.get(height)?.message.block;
   const hashes: Hash[] = [];
-  for (const hash of [accepted?.hash, proposed?.hash, ...s.votes.hashes(height)])
+  for (const hash of [accepted?.hash, proposed?.hash, ...s.view.votes.hashes(height)])
     if (hash !== undefined && !hashes.some((other) => equalBytes(other, hash))) hashes.push(hash);
   return hashes.map((hash) => {
     const isAccepted = accepted !== undefined && equalBytes(accepted.hash, hash);
     const isProposed = proposed !== undefined && equalBytes(proposed.hash, hash);
     const block = isAccepted ? accepted : isProposed ? proposed : s.known.get(hexOf(hash))?.block;
-    const phases = isAccepted ? s.phases.get(height) : undefined;
+    const phases = isAccepted ? s.view.phases.get(height) : undefined;
     return {
       hash,
       accepted: isAccepted,
       block: block === undefined ? null : contents(block),
-      prepares: rising(s.votes.voters('prepare', height, hash)),
-      commits: rising(s.votes.voters('commit', height, hash)),
+      prepares: rising(s.view.votes.voters('prepare', height, hash)),
+      commits: rising(s.view.votes.voters('commit', height, hash)),
       acceptedAt: phases?.acceptedAt ?? null,
       preparedAt: phases?.preparedAt ?? null,
     };
@@ -95,7 +95,7 @@ function* undecidedAndWaiting(s: State): Generator<SignedBundle> {
 
 function* blocks(s: State): Generator<Block> {
   for (const { block } of s.chain) yield block;
-  for (const { message } of s.proposals.values()) yield message.block;
+  for (const { message } of s.view.proposals.values()) yield message.block;
 }
 
 function* undecided(s: State): Generator<SignedBundle> {

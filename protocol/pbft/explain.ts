@@ -22,8 +22,8 @@ export function explain(s: State): Explanation {
   return {
     at: s.now,
     epoch: s.epoch,
-    view: s.view,
-    primary: primaryOf(s, s.view),
+    view: s.view.number,
+    primary: primaryOf(s, s.view.number),
     self: s.self,
     phase: phaseOf(s),
     height: s.ledger.height,
@@ -50,7 +50,7 @@ export function explain(s: State): Explanation {
         replica,
         connected: peer.connected,
         height: peer.status?.height ?? asHeight(0),
-        view: peer.status?.view ?? s.view,
+        view: peer.status?.view ?? s.view.number,
         heardAt: peer.heardAt,
         heard: peer.heard,
         votes: s.turnout.of(replica, s.now, s.parameters.viewTimeoutMs),
@@ -61,8 +61,8 @@ export function explain(s: State): Explanation {
 function phaseOf(s: State): Explanation['phase'] {
   if (s.quarantine !== null) return 'quarantine';
   if (s.catchUp.active) return 'catching-up';
-  if (s.mode === 'changing') return 'view-change';
-  return s.chain.length > 0 || s.base !== null || s.pool.bundles > 0 ? 'ordering' : 'idle';
+  if (s.view.mode === 'changing') return 'view-change';
+  return s.chain.length > 0 || s.view.base !== null || s.pool.bundles > 0 ? 'ordering' : 'idle';
 }
 
 function highestSeen(s: State): Height {
@@ -77,14 +77,14 @@ function catchUpOf(s: State): CatchUpView | null {
 
 function clockOf(s: State): ClockView {
   const height = plus.height(tip(s).height, 1);
-  const proposal = s.mode === 'active' && s.base === null ? s.proposals.get(height) : undefined;
+  const proposal = s.view.mode === 'active' && s.view.base === null ? s.view.proposals.get(height) : undefined;
   const offMs = proposal === undefined ? 0 : timeProblemOf(s, proposal.message.block);
   return explainClock(s, parentOf(s).header.time, offMs === 0 ? null : { height, offMs });
 }
 
 function paceOf(s: State): PaceView | null {
   const { pace, parameters } = s;
-  if (s.mode !== 'active' || isPrimary(s)) return null;
+  if (s.view.mode !== 'active' || isPrimary(s)) return null;
   const { percent, lateMs, roundMs, owedSince } = pace;
   return {
     percent,
@@ -98,7 +98,7 @@ function paceOf(s: State): PaceView | null {
 
 function waitsOf(s: State): Wait[] {
   if (s.quarantine !== null) return [waitInQuarantine(s, s.quarantine)];
-  return s.mode === 'changing' ? waitsForView(s) : waitsInView(s);
+  return s.view.mode === 'changing' ? waitsForView(s) : waitsInView(s);
 }
 
 /** [REC-3] [REC-4] It has no votes to wait for: first for answers of others, then for a block above all that it may have voted for, then for a view. */
@@ -118,12 +118,12 @@ function waitsForView(s: State): Wait[] {
   const { quorum } = s.quorums;
   const next = plus.height(tip(s).height, 1);
   const askers = askersOf(s);
-  const primary = primaryOf(s, s.view);
+  const primary = primaryOf(s, s.view.number);
   if (askers.length < quorum)
-    return [wait(s, { what: 'view-change', height: next, have: askers, need: quorum, since: s.viewSince })];
-  const since = s.quorumAskedAt ?? s.viewSince;
+    return [wait(s, { what: 'view-change', height: next, have: askers, need: quorum, since: s.view.since })];
+  const since = s.view.quorumAskedAt ?? s.view.since;
   // Its primary can show only requests for this very view.
-  const asking = s.viewChanges.withKey(String(s.view)).map(([replica]) => replica);
+  const asking = s.viewChanges.withKey(String(s.view.number)).map(([replica]) => replica);
   if (isPrimary(s) && asking.length < quorum)
     return [wait(s, { what: 'view-change', height: next, have: asking, need: quorum, since })];
   return [waitFor(s, { what: 'new-view', height: next, missing: [primary], since })];
@@ -132,7 +132,7 @@ function waitsForView(s: State): Wait[] {
 function waitsInView(s: State): Wait[] {
   const { quorum } = s.quorums;
   const { checkpointInterval, heartbeatMs } = s.parameters;
-  const primary = primaryOf(s, s.view);
+  const primary = primaryOf(s, s.view.number);
   const next = plus.height(tip(s).height, 1);
   const waits: Wait[] = [];
   const silentFor = s.now - s.primaryHeardAt;
@@ -142,13 +142,13 @@ function waitsInView(s: State): Wait[] {
     waits.push(waitFor(s, { what: 'block', height, missing: holders, since }));
   for (const { block } of s.chain) {
     const { height } = block.header;
-    const phases = s.phases.get(height);
+    const phases = s.view.phases.get(height);
     // What lies below the base of the view, or is covered by a commit certificate, is not voted for here.
     if (phases === undefined || height <= (s.headCertificate?.height ?? 0)) continue;
-    const what = s.commitPledged.has(height) ? 'commit' : 'prepare';
+    const what = s.view.commitPledged.has(height) ? 'commit' : 'prepare';
     const since = (what === 'commit' ? phases.preparedAt : null) ?? phases.acceptedAt;
-    const have = s.votes.voters(what, height, block.hash);
-    const otherwise = s.votes.votersAgainst(height, block.hash);
+    const have = s.view.votes.voters(what, height, block.hash);
+    const otherwise = s.view.votes.votersAgainst(height, block.hash);
     const waited = wait(s, { what, height, have, need: quorum, since });
     waits.push(otherwise.length === 0 ? waited : { ...waited, otherwise });
   }
@@ -160,12 +160,12 @@ function waitsInView(s: State): Wait[] {
     waits.push(wait(s, { what: 'checkpoint', height, have: voters, need: quorum, since: s.decidedAt }));
   }
   const { oldestAt } = s.pool;
-  if (s.chain.length > 0 || s.base !== null || oldestAt === null || checkpoint !== null) return waits;
+  if (s.chain.length > 0 || s.view.base !== null || oldestAt === null || checkpoint !== null) return waits;
   if (!isPrimary(s)) {
-    const since = latest(s.decidedAt, s.viewSince, oldestAt);
+    const since = latest(s.decidedAt, s.view.since, oldestAt);
     waits.push(waitFor(s, { what: 'pre-prepare', height: next, missing: [primary], since }));
-  } else if (!s.leading) {
-    waits.push(waitFor(s, { what: 'lead', height: next, missing: [s.self], since: latest(s.viewSince, oldestAt) }));
+  } else if (!s.view.leading) {
+    waits.push(waitFor(s, { what: 'lead', height: next, missing: [s.self], since: latest(s.view.since, oldestAt) }));
   }
   return waits;
 }
@@ -182,12 +182,12 @@ function wait(
   { what, height, have, need, since }: Waited & { readonly have: readonly ReplicaId[]; readonly need: number },
 ): Wait {
   const missing = s.genesis.members.map((member) => member.id).filter((replica) => !have.includes(replica));
-  return { what, height, view: s.view, have: have.length, need, missing, since };
+  return { what, height, view: s.view.number, have: have.length, need, missing, since };
 }
 
 /** For one of these, or the only one. */
 function waitFor(s: State, { missing, ...rest }: Waited & { readonly missing: readonly ReplicaId[] }): Wait {
-  return { ...rest, view: s.view, have: 0, need: 1, missing };
+  return { ...rest, view: s.view.number, have: 0, need: 1, missing };
 }
 
 const latest = (...times: readonly Millis[]): Millis => Math.max(...times) as Millis; // the latest of branded numbers

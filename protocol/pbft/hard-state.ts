@@ -62,17 +62,23 @@ export function decodeHardState(bytes: Bytes): HardState | undefined {
 
 export function persistHardState(s: State): void {
   const viewChange =
-    s.mode === 'changing'
+    s.view.mode === 'changing'
       ? encodePayload({
           kind: 'view-change',
           epoch: s.epoch,
-          view: s.view,
+          view: s.view.number,
           commit: s.headCertificate,
           prepared: s.prepared,
         })
       : null;
   s.out.records.push({
     type: 'hard-state',
-    bytes: encodeHardState({ epoch: s.epoch, view: s.view, mode: s.mode, viewChange, newView: s.newView }),
+    bytes: encodeHardState({
+      epoch: s.epoch,
+      view: s.view.number,
+      mode: s.view.mode,
+      viewChange,
+      newView: s.view.newView,
+    }),
   });
 }

@@ -13,9 +13,10 @@ import { compareNewView } from './accuse.ts';
 import { accept, decideFetched, noteCommitCertificate, noteProposed, remember } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
 import { noticeOwnViewChange, noticeOwnVote } from './own-signatures.ts';
-import type { Base, State } from './state.ts';
+import type { State } from './state.ts';
 import { hexOf, primaryOf } from './state.ts';
-import { leaveView } from './view-change.ts';
+import { type ActiveView, activeView, type Base } from './view.ts';
+import { replaceView } from './view-change.ts';
 
 /** [PBFT-NV-2] The latest certificate by view, then height; a commit certificate before a prepared one for the same place. Null: the genesis block. */
 export function baseOf(newView: NewView): Base | null {
@@ -34,30 +35,27 @@ export function baseOf(newView: NewView): Base | null {
 export function onNewView(s: State, signed: Verified<NewView>): void {
   const { message, sender } = signed;
   compareNewView(s, signed);
-  if (message.view < s.view || (message.view === s.view && s.mode === 'active')) return;
+  if (message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active')) return;
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(sender, message.kind, 'not-primary');
   enterView(s, signed);
 }
 
 export function enterView(s: State, signed: Verified<NewView>): void {
   const { view } = signed.message;
-  assert(view >= s.view, 'views never go back');
+  assert(view >= s.view.number, 'views never go back');
   for (const { sender, message } of signed.message.viewChanges) {
     if (sender === s.self) noticeOwnViewChange(s, message.view);
     if (message.prepared !== null) noticeOwnVote(s, message.prepared);
   }
+  const entered = activeView(s, view, signed);
   // The guard's mark may be durable before this replica's own new-view comes back.
-  const leading = s.leading && view === s.view;
-  leaveView(s);
-  s.leading = leading;
-  s.view = view;
-  s.mode = 'active';
-  s.newView = signed;
+  entered.leading = s.view.leading && view === s.view.number;
+  replaceView(s, entered);
   s.primaryHeardAt = s.now;
   for (const { message } of signed.message.viewChanges)
     if (message.commit !== null) noteCommitCertificate(s, message.commit);
   const base = baseOf(signed.message);
-  s.base = base !== null && base.certificate.height > s.ledger.height ? base : null;
+  entered.base = base !== null && base.certificate.height > s.ledger.height ? base : null;
   forgetUnreachable(s);
   persistHardState(s);
   s.pool.beginView(); // PBFT-NV-6
@@ -70,13 +68,13 @@ export function enterView(s: State, signed: Verified<NewView>): void {
 
 /** [PBFT-NV-3] [PBFT-NV-4] Builds the chain from the decided head up to the base, fetching what is missing, and votes for a prepared base. */
 export function reachBase(s: State): void {
-  if (s.base === null) return;
-  const { kind, certificate } = s.base;
+  if (s.view.base === null) return;
+  const { kind, certificate } = s.view.base;
   if (certificate.height <= s.ledger.height) {
-    s.base = null; // decided in the meantime, by catch-up
+    s.view.base = null; // decided in the meantime, by catch-up
     return;
   }
-  const path = pathTo(s, certificate);
+  const path = pathTo(s, s.view, certificate);
   if (path === undefined) return;
   for (const [index, block] of path.entries()) {
     const extension = s.ledger.extend(s.chain, block);
@@ -91,22 +89,22 @@ export function reachBase(s: State): void {
       remember(s, extension);
     }
   }
-  s.base = null;
+  s.view.base = null;
 }
 
 /** [REC-5] Votes for what was accepted in this view while nothing was pledged: from the base on, like every vote of the view. */
 export function pledgeAccepted(s: State): void {
-  const base = s.newView === null ? null : baseOf(s.newView.message);
+  const base = s.view.newView === null ? null : baseOf(s.view.newView.message);
   const first = base === null ? 1 : base.certificate.height + (base.kind === 'prepared' ? 0 : 1);
   for (const { block } of s.chain) {
     const { height } = block.header;
     if (height < first || height <= (s.headCertificate?.height ?? 0)) continue; // PBFT-CU-4
-    s.out.pledge({ kind: 'prepare', epoch: s.epoch, view: s.view, height, hash: block.hash });
+    s.out.pledge({ kind: 'prepare', epoch: s.epoch, view: s.view.number, height, hash: block.hash });
   }
 }
 
 /** The blocks from the decided head to the certified one; undefined while one is missing and asked for, or where the base is passed over. */
-function pathTo(s: State, certificate: Certificate): Block[] | undefined {
+function pathTo(s: State, view: ActiveView, certificate: Certificate): Block[] | undefined {
   const path = walkBack(s, certificate);
   if (path !== 'apart') return path;
   // A faulty primary can show one of us sound view-changes that know less than those it shows to others: then a later view has decided
@@ -114,7 +112,7 @@ function pathTo(s: State, certificate: Certificate): Block[] | undefined {
   const head = s.headCertificate;
   const wasDecidedBefore = head !== null && head.height >= s.ledger.height && head.view <= certificate.view;
   assert(!wasDecidedBefore, 'a prepared block extends what was decided before it: more than f replicas are faulty');
-  s.base = null;
+  view.base = null;
   return undefined;
 }
 
@@ -153,7 +151,7 @@ export function reachDecided(s: State): void {
 /** Blocks that no certificate leads to any more would pile up over failing views. */
 function forgetUnreachable(s: State): void {
   const keep = new Set<Hex>();
-  for (const certificate of [s.prepared, s.base?.certificate ?? null]) {
+  for (const certificate of [s.prepared, s.view.base?.certificate ?? null]) {
     let wanted = certificate?.hash;
     while (wanted !== undefined) {
       keep.add(hexOf(wanted));

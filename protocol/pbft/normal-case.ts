@@ -25,7 +25,7 @@ const WORTHWHILE_BYTES = 48 << 10;
 
 /** [PBFT-PP-2] [PBFT-PP-6] [PBFT-PP-7] Proposes what the pool holds, as far as the window allows. */
 export function propose(s: State): void {
-  if (!s.leading || s.mode !== 'active' || s.base !== null) return;
+  if (!s.view.leading || s.view.mode !== 'active' || s.view.base !== null) return;
   const { window, checkpointInterval } = s.parameters;
   while (s.mayPropose && s.chain.length < window && !s.ledger.endsEpoch(s.chain)) {
     const height = plus.height(tip(s).height, 1);
@@ -45,7 +45,7 @@ export function propose(s: State): void {
       return;
     }
     accept(s, extension, { broadcast: false });
-    s.out.say('all', { kind: 'pre-prepare', epoch: s.epoch, view: s.view, block: extension.block });
+    s.out.say('all', { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block: extension.block });
   }
 }
 
@@ -54,36 +54,36 @@ export function propose(s: State): void {
 export function onPrePrepare(s: State, signed: Verified<PrePrepare>): void {
   const { message, sender, signature } = signed;
   const { header, hash } = message.block;
-  if (message.view < s.view || header.height <= s.ledger.height) return;
+  if (message.view < s.view.number || header.height <= s.ledger.height) return;
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(sender, message.kind, 'not-primary'); // PBFT-PP-1
-  if (message.view > s.view || s.mode !== 'active') return keepForLater(s, signed);
+  if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
   if (sender === s.self) return;
   if (header.proposer !== sender) return s.out.refuse(sender, message.kind, 'wrong-proposer');
   if (header.height > horizonOf(s)) return;
 
-  const first = s.proposed.get(header.height);
+  const first = s.view.proposed.get(header.height);
   if (first !== undefined) {
     // [PBFT-PP-4] The same again is a retransmission; another one is proof.
     if (equalBytes(first.message.block.hash, hash)) return;
     accuse(s, first, signed);
-    return startViewChange(s, next.view(s.view), 'the primary proposed two blocks for one height');
+    return startViewChange(s, next.view(s.view.number), 'the primary proposed two blocks for one height');
   }
   // From now on this replica waits for something to be decided.
-  if (s.chain.length === 0 && s.proposals.size === 0) s.waitingSince = s.now;
-  s.proposed.set(header.height, signed);
-  s.proposals.set(header.height, signed);
+  if (s.chain.length === 0 && s.view.proposals.size === 0) s.waitingSince = s.now;
+  s.view.proposed.set(header.height, signed);
+  s.view.proposals.set(header.height, signed);
   // [PBFT-PP-5] The signature of a proposal is its primary's prepare.
-  const counted = s.votes.add('prepare', header.height, hash, sender, signature);
+  const counted = s.view.votes.add('prepare', header.height, hash, sender, signature);
   if (counted === 'conflicting') accuse(s, countedVote(s, 'prepare', header.height, sender)!, signed); // one was counted
 }
 
 export function onVote(s: State, signed: Verified<Vote>): void {
   const { message, sender, signature } = signed;
-  if (message.view === s.view) s.turnout.heard(message, sender, s.now); // WHY-8: also a late one
-  if (message.view < s.view || message.height <= s.ledger.height) return;
-  if (message.view > s.view || s.mode !== 'active') return keepForLater(s, signed);
+  if (message.view === s.view.number) s.turnout.heard(message, sender, s.now); // WHY-8: also a late one
+  if (message.view < s.view.number || message.height <= s.ledger.height) return;
+  if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
   if (message.height > horizonOf(s)) return; // far ahead: catch-up will bring it
-  const counted = s.votes.add(message.kind, message.height, message.hash, sender, signature);
+  const counted = s.view.votes.add(message.kind, message.height, message.hash, sender, signature);
   if (counted === 'conflicting') accuse(s, countedVote(s, message.kind, message.height, sender)!, signed); // one was counted
 }
 
@@ -94,18 +94,22 @@ export function acceptProposals(s: State): void {
   for (;;) {
     const at = tip(s);
     const height = plus.height(at.height, 1);
-    const block = s.proposals.get(height)?.message.block ?? certifiedButUnproposed(s, height);
-    if (block === undefined || s.mode !== 'active' || s.chain.length >= ACCEPTED_MAX) return; // PBFT-B-2
+    const block = s.view.proposals.get(height)?.message.block ?? certifiedButUnproposed(s, height);
+    if (block === undefined || s.view.mode !== 'active' || s.chain.length >= ACCEPTED_MAX) return; // PBFT-B-2
     // [PBFT-PP-7] with one interval of slack, for the primary may have seen the stable checkpoint before us.
     if (height > s.checkpoints.anchorHeight + ACCEPTED_INTERVALS * s.parameters.checkpointInterval) return;
     if (timeProblemOf(s, block) !== 0) return;
     const extension = s.ledger.extend(s.chain, block);
     if ('refused' in extension) {
-      s.proposals.delete(height);
-      if (isOffence(s, extension.refused)) s.out.refuse(primaryOf(s, s.view), 'pre-prepare', extension.refused);
-      return startViewChange(s, next.view(s.view), `the primary proposed an invalid block: ${extension.refused}`);
+      s.view.proposals.delete(height);
+      if (isOffence(s, extension.refused)) s.out.refuse(primaryOf(s, s.view.number), 'pre-prepare', extension.refused);
+      return startViewChange(
+        s,
+        next.view(s.view.number),
+        `the primary proposed an invalid block: ${extension.refused}`,
+      );
     }
-    s.proposals.delete(height);
+    s.view.proposals.delete(height);
     accept(s, extension, { broadcast: true });
   }
 }
@@ -117,7 +121,7 @@ export function acceptProposals(s: State): void {
 function isOffence(s: State, problem: BlockProblem): boolean {
   if (problem !== 'block-wrong-parent') return true;
   const { height, hash } = tip(s);
-  const below = s.proposed.get(height);
+  const below = s.view.proposed.get(height);
   return below !== undefined && equalBytes(below.message.block.hash, hash);
 }
 
@@ -126,7 +130,7 @@ function isOffence(s: State, problem: BlockProblem): boolean {
  * prepared the block has judged its time.
  */
 export function timeProblemOf(s: State, { header, hash }: Block): number {
-  const judged = s.votes.quorumHash('prepare', header.height);
+  const judged = s.view.votes.quorumHash('prepare', header.height);
   if (judged !== undefined && equalBytes(judged, hash)) return 0;
   // [BLK-10] It may be as old as the time in which it could not come.
   const heldUpMs = s.cutOff !== null && s.now <= s.cutOff.until ? s.now - s.cutOff.since : 0;
@@ -135,10 +139,10 @@ export function timeProblemOf(s: State, { header, hash }: Block): number {
 
 /** A proposal that was kept from us: a quorum prepared it, so whoever holds it can give it to us (adversary's book, A6). */
 function certifiedButUnproposed(s: State, height: Height): Block | undefined {
-  const hash = s.votes.quorumHash('prepare', height);
+  const hash = s.view.votes.quorumHash('prepare', height);
   if (hash === undefined) return undefined;
   const known = s.known.get(hexOf(hash));
-  if (known === undefined) s.catchUp.want(s, height, hash, s.votes.voters('prepare', height, hash));
+  if (known === undefined) s.catchUp.want(s, height, hash, s.view.votes.voters('prepare', height, hash));
   return known?.block;
 }
 
@@ -147,14 +151,14 @@ function certifiedButUnproposed(s: State, height: Height): Block | undefined {
  * a long chain from one replica. The next view may begin above that chain, and needs this replica's vote.
  */
 export function fetchWithheld(s: State): void {
-  if (s.mode !== 'active' || s.base !== null) return;
+  if (s.view.mode !== 'active' || s.view.base !== null) return;
   const { height: accepted } = tip(s);
-  const movedAt = Math.max(s.phases.get(accepted)?.acceptedAt ?? 0, s.decidedAt, s.viewSince);
+  const movedAt = Math.max(s.view.phases.get(accepted)?.acceptedAt ?? 0, s.decidedAt, s.view.since);
   if (s.now - movedAt < s.parameters.viewTimeoutMs / 2) return;
-  for (const height of s.votes.heights()) {
-    if (height <= accepted || s.proposals.has(height)) continue;
-    for (const hash of s.votes.hashes(height)) {
-      const holders = s.votes.voters('prepare', height, hash);
+  for (const height of s.view.votes.heights()) {
+    if (height <= accepted || s.view.proposals.has(height)) continue;
+    for (const hash of s.view.votes.hashes(height)) {
+      const holders = s.view.votes.voters('prepare', height, hash);
       if (holders.length >= s.quorums.oneHonest && !s.known.has(hexOf(hash))) s.catchUp.want(s, height, hash, holders);
     }
   }
@@ -164,28 +168,28 @@ export function fetchWithheld(s: State): void {
 export function prepareAccepted(s: State): void {
   for (const { block } of s.chain) {
     const { height } = block.header;
-    const isPast = s.commitPledged.has(height) || height <= (s.headCertificate?.height ?? 0); // PBFT-CU-4
+    const isPast = s.view.commitPledged.has(height) || height <= (s.headCertificate?.height ?? 0); // PBFT-CU-4
     if (isPast && s.quarantine === null) continue;
-    const certificate = s.votes.certificate('prepare', s.view, height, block.hash);
+    const certificate = s.view.votes.certificate('prepare', s.view.number, height, block.hash);
     if (certificate === undefined) continue;
-    const phases = s.phases.get(height);
+    const phases = s.view.phases.get(height);
     if (phases !== undefined) phases.preparedAt ??= s.now;
     const isHighest = s.prepared === null || isLater(certificate, s.prepared);
     if (isHighest) s.prepared = certificate;
     if (s.quarantine !== null) continue; // REC-1: the others' certificate (REC-4); no commit follows, and the guard keeps no lock
-    s.commitPledged.add(height);
+    s.view.commitPledged.add(height);
     if (isHighest) s.out.lock = certificate;
-    s.out.pledge({ kind: 'commit', epoch: s.epoch, view: s.view, height, hash: block.hash });
-    s.out.events.push({ type: 'prepared', view: s.view, height });
+    s.out.pledge({ kind: 'commit', epoch: s.epoch, view: s.view.number, height, hash: block.hash });
+    s.out.events.push({ type: 'prepared', view: s.view.number, height });
   }
 }
 
 /** [PBFT-C-2] Commit certificates among the votes, also for blocks that this replica does not have. */
 export function noticeCommitQuorums(s: State): void {
-  for (const height of s.votes.heights().reverse()) {
-    const hash = s.votes.quorumHash('commit', height);
+  for (const height of s.view.votes.heights().reverse()) {
+    const hash = s.view.votes.quorumHash('commit', height);
     if (hash === undefined) continue;
-    const certificate = s.votes.certificate('commit', s.view, height, hash);
+    const certificate = s.view.votes.certificate('commit', s.view.number, height, hash);
     assert(certificate !== undefined, 'a quorum makes a certificate');
     noteCommitCertificate(s, certificate);
     return;
@@ -207,9 +211,9 @@ export function decideCovered(s: State): void {
 /** [WHY-8] One place after another for which every vote is wanted. Votes above all that is known here have not been thrown away yet. */
 export function countTurnout(s: State): void {
   const { turnout, ledger, now, quorums, parameters } = s;
-  turnout.decided(ledger.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view) });
-  if (s.mode !== 'active' || s.base !== null || !turnout.isDue(now, parameters.viewTimeoutMs)) return;
-  const known = [tip(s).height, s.headCertificate?.height ?? 0, ...s.votes.heights(), ...s.proposals.keys()];
+  turnout.decided(ledger.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view.number) });
+  if (s.view.mode !== 'active' || s.view.base !== null || !turnout.isDue(now, parameters.viewTimeoutMs)) return;
+  const known = [tip(s).height, s.headCertificate?.height ?? 0, ...s.view.votes.heights(), ...s.view.proposals.keys()];
   turnout.begin(plus.height(asHeight(Math.max(...known)), 1));
 }
 
@@ -221,7 +225,7 @@ const EARLY_PROPOSALS_MAX = 8;
 /** A bounded number of messages per sender for views not yet entered, the newest ones. */
 export function keepForLater(s: State, signed: Verified<PbftMessage & { readonly view: View }>): void {
   // One turn of primaries: nobody is further ahead than that for long.
-  if (signed.message.view > s.view + s.quorums.n) return;
+  if (signed.message.view > s.view.number + s.quorums.n) return;
   const kept = s.early.get(signed.sender) ?? [];
   kept.push(signed);
   if (kept.filter(isProposal).length > EARLY_PROPOSALS_MAX) kept.splice(kept.findIndex(isProposal), 1);

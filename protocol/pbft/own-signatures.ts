@@ -28,7 +28,7 @@ export function noticeOwnViewChange(s: State, view: number): void {
   assertKnown(view <= knownView(s));
 }
 
-const knownView = (s: State): number => Math.max(s.view, s.ownWords.view);
+const knownView = (s: State): number => Math.max(s.view.number, s.ownWords.view);
 
 /** It stops: what it signed next could contradict what it has forgotten. */
 function assertKnown(known: boolean): void {

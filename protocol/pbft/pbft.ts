@@ -17,7 +17,7 @@ import { Outbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls, stalledMs } from '../engine/stalls.ts';
 import { Turnout } from '../engine/turnout.ts';
-import { Tally, VoteBox } from '../engine/votes.ts';
+import { Tally } from '../engine/votes.ts';
 import type { SnapshotRefusal } from '../recording/snapshot.ts';
 import { loadSnapshot, snapshotOf } from '../recording/state-snapshot.ts';
 import type { PbftMessage, PbftPledge, Verified } from '../wire/replica-messages.ts';
@@ -45,6 +45,7 @@ import type { State } from './state.ts';
 import { isPrimary, peerOf, primaryOf } from './state.ts';
 import { newTiming } from './timeouts.ts';
 import { blameSelf, keepAccounts, onHandOver, onTime, sayAgainTo, statusOf, wakeAt } from './timers.ts';
+import { activeView } from './view.ts';
 import {
   followPrimary,
   followViewChanges,
@@ -140,7 +141,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
         s.lowest = input.lowest;
         return;
       case 'leading':
-        if (input.view === s.view && isPrimary(s)) s.leading = true; // PBFT-PP-6
+        if (input.view === s.view.number && isPrimary(s)) s.view.leading = true; // PBFT-PP-6
         return;
       case 'readmitted':
         return onReadmitted(s, input);
@@ -162,7 +163,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
     peer.heardAt = s.now;
     peer.heard = 'handshake';
     // It had no way to be heard before.
-    if (replica === primaryOf(s, s.view)) s.primaryHeardAt = s.now;
+    if (replica === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
     s.out.say(replica, statusOf(s));
     sayAgainTo(s, replica);
   }
@@ -178,7 +179,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
     if ('epoch' in message && message.epoch !== s.epoch) return this.#ofOtherEpoch(signed);
     switch (kind) {
       case 'pre-prepare':
-        if (sender === primaryOf(s, s.view)) s.primaryHeardAt = s.now;
+        if (sender === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
         return onPrePrepare(s, signed);
       case 'prepare':
       case 'commit':
@@ -186,14 +187,19 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
       case 'view-change':
         return onViewChange(s, signed);
       case 'new-view': {
-        const before = s.view;
+        const before = s.view.number;
         onNewView(s, signed);
-        return s.view !== before || s.newView?.message === message ? this.#replayEarly() : undefined;
+        return s.view.number !== before || s.view.newView?.message === message ? this.#replayEarly() : undefined;
       }
       case 'status':
         peer.status = message;
-        s.turnout.status(sender, message, s.view, { now: s.now, height: s.ledger.height, window: s.parameters.window });
-        if (sender === primaryOf(s, s.view) && message.view === s.view && message.active) s.primaryHeardAt = s.now;
+        s.turnout.status(sender, message, s.view.number, {
+          now: s.now,
+          height: s.ledger.height,
+          window: s.parameters.window,
+        });
+        if (sender === primaryOf(s, s.view.number) && message.view === s.view.number && message.active)
+          s.primaryHeardAt = s.now;
         return showNewView(s, sender, message);
       case 'forward':
         for (const bundle of message.bundles) s.pool.admit(bundle, s);
@@ -241,18 +247,18 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
     switch (kind) {
       case 'prepare':
       case 'commit': {
-        if (message.view !== s.view || s.mode !== 'active' || message.height <= s.ledger.height) return;
-        s.pledged.set(message.height, [...(s.pledged.get(message.height) ?? []), signed]);
-        s.votes.add(kind, message.height, message.hash, s.self, signed.signature);
+        if (message.view !== s.view.number || s.view.mode !== 'active' || message.height <= s.ledger.height) return;
+        s.view.pledged.set(message.height, [...(s.view.pledged.get(message.height) ?? []), signed]);
+        s.view.votes.add(kind, message.height, message.hash, s.self, signed.signature);
         return;
       }
       case 'view-change':
-        if (message.view !== s.view || s.mode !== 'changing') return;
-        s.ownViewChange = signed;
-        s.viewChanges.set(s.self, String(message.view), s.ownViewChange);
+        if (message.view !== s.view.number || s.view.mode !== 'changing') return;
+        s.view.ownViewChange = signed;
+        s.viewChanges.set(s.self, String(message.view), s.view.ownViewChange);
         return;
       case 'new-view':
-        if (message.view !== s.view || s.mode !== 'changing') return;
+        if (message.view !== s.view.number || s.view.mode !== 'changing') return;
         enterView(s, signed);
         return this.#replayEarly();
       case 'checkpoint':
@@ -289,8 +295,8 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
           (!s.accused.has(sender) && isOtherViewChange(s, message, sender))
         );
       case 'new-view':
-        if (message.view !== s.view) return message.view > s.view;
-        return s.mode === 'changing' || (!s.accused.has(sender) && isOtherNewView(s, message, sender));
+        if (message.view !== s.view.number) return message.view > s.view.number;
+        return s.view.mode === 'changing' || (!s.accused.has(sender) && isOtherNewView(s, message, sender));
       case 'blocks':
       case 'checkpoint-proof':
         return s.catchUp.awaits(message.kind, sender);
@@ -311,7 +317,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
     switch (message.kind) {
       case 'prepare':
       case 'commit':
-        return s.mode !== 'active' || message.view !== s.view || mayComplete(s, message, sender, others);
+        return s.view.mode !== 'active' || message.view !== s.view.number || mayComplete(s, message, sender, others);
       case 'status':
         return tellsNews(s, message, sender);
       default:
@@ -359,9 +365,9 @@ const tick = (s: State): void => s.catchUp.tick(s);
 
 /** Reaches the base, accepts proposals, prepares, decides: as far as it goes. */
 function advance(s: State): void {
-  if (s.mode === 'active') {
+  if (s.view.mode === 'active') {
     reachBase(s);
-    if (s.base === null) acceptProposals(s);
+    if (s.view.base === null) acceptProposals(s);
     prepareAccepted(s);
     noticeCommitQuorums(s);
   }
@@ -371,7 +377,7 @@ function advance(s: State): void {
   reachDecided(s);
   if (s.ledger.ended !== null) return;
   leaveContradicted(s);
-  if (wasFull && s.base === null) acceptProposals(s); // PBFT-B-2: there is room again
+  if (wasFull && s.view.base === null) acceptProposals(s); // PBFT-B-2: there is room again
 }
 
 function newState(
@@ -403,30 +409,16 @@ function newState(
     }),
     lowest: asHeight(1),
     diskLow: false,
-    view: asView(0),
-    mode: 'active',
-    leading: false,
-    newView: null,
-    base: null,
+    view: activeView({ epoch, quorums, now }, asView(0), null),
     chain: [],
-    contradicted: false,
     known: new Map(),
-    proposals: new Map(),
-    proposed: new Map(),
     proposedBefore: [],
-    votes: new VoteBox(epoch, quorums),
-    commitPledged: new Set(),
-    phases: new Map(),
-    pledged: new Map(),
     prepared: null,
     quarantine: null,
     ownWords: { givenUp: -1, view: 0, height: 0 },
     viewChanges: new Tally(),
-    ownViewChange: null,
     lonely: new Map(),
     lonelyFollowedAt: null,
-    newViewPledged: false,
-    quorumAskedAt: null,
     timing: newTiming(now),
     viewChangeCount: 0,
     accused: new Set(),
@@ -436,12 +428,10 @@ function newState(
     stalls: new Stalls(now),
     peers: new Map(),
     turnout: new Turnout(),
-    viewSince: now,
     primaryHeardAt: now,
     decidedAt: now,
     waitingSince: now,
     heartbeatAt: now,
-    resentAt: now,
     sweptAt: now,
     requestsCheckedAt: now,
     handedOnAt: now,

@@ -87,7 +87,7 @@ export function onQuarantineTime(s: State, quarantine: Quarantine): void {
   quarantine.terms ??= termsOf(s, quarantine);
   const { terms } = quarantine;
   // [REC-5] It asks for no view itself: a request that nobody heard would be forgotten with the next memory (ADR 6).
-  if (terms === null || quarantine.asked || s.view <= terms.view || isPrimary(s)) return;
+  if (terms === null || quarantine.asked || s.view.number <= terms.view || isPrimary(s)) return;
   assert(s.prepared !== null, 'the terms rest on a prepared certificate');
   quarantine.asked = true;
   s.out.readmit = { ...terms, prepared: s.prepared };

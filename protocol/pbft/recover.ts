@@ -31,6 +31,7 @@ import type { QuarantineStart } from './quarantine.ts';
 import { beginQuarantine } from './quarantine.ts';
 import type { State } from './state.ts';
 import { hexOf, isPrimary, peerOf } from './state.ts';
+import { activeView, changingView } from './view.ts';
 import { startViewChange } from './view-change.ts';
 
 export interface PbftOptions {
@@ -83,9 +84,9 @@ export function recover(s: State, { log, inherited = null, connected, guard, qua
   const hard = stored === null ? null : decodeHardState(stored);
   assert(hard !== undefined, 'the hard state is of a version that this program knows');
   recoverView(s, hard, guard, context);
-  if (s.mode === 'active') recoverChain(s, log, context);
+  if (s.view.mode === 'active') recoverChain(s, log, context);
   // A new chain, or one whose first primary has not led yet: view 0 needs no new-view.
-  if (s.view === 0 && s.mode === 'active' && isPrimary(s)) s.out.lead = s.view; // PBFT-PP-6
+  if (s.view.number === 0 && s.view.mode === 'active' && isPrimary(s)) s.out.lead = s.view.number; // PBFT-PP-6
 }
 
 function goOnWith(s: State, connected: readonly ReplicaId[]): void {
@@ -104,38 +105,36 @@ function rememberOwnWords(s: State, log: RecoveredLog | null, guard: PbftRecover
 /** The view is the highest that the log or the guard knows of. What the log does not know of it was never signed: both are durable before. */
 function recoverView(s: State, hard: HardState | null, guard: PbftRecovery['guard'], context: WireContext): void {
   if (hard !== null) {
-    s.view = hard.view;
+    s.view = activeView(s, hard.view, null);
     if (hard.newView !== null) {
       const message = known(decodePayload('new-view', hard.newView.payload, context));
       assert(message.kind === 'new-view', 'a stored new-view is one');
-      s.newView = asVerified({ ...hard.newView, message }); // verified before it was stored
+      s.view = activeView(s, hard.view, asVerified({ ...hard.newView, message })); // verified before it was stored
     }
     if (hard.mode === 'changing') {
       assert(hard.viewChange !== null, 'a view that is asked for has its view-change');
       const message = known(decodePayload('view-change', hard.viewChange, context));
       assert(message.kind === 'view-change', 'a stored view-change is one');
-      s.mode = 'changing';
-      const ledAlready = isPrimary(s) && guard.led !== null && guard.led >= s.view;
-      if (guard.view <= s.view && !ledAlready) s.out.pledge(message); // the same bytes again
+      s.view = changingView(s, hard.view);
+      const ledAlready = isPrimary(s) && guard.led !== null && guard.led >= s.view.number;
+      if (guard.view <= s.view.number && !ledAlready) s.out.pledge(message); // the same bytes again
     }
   }
-  if (guard.view > s.view && guard.request) {
+  if (guard.view > s.view.number && guard.request) {
     // [GRD-18] Asked for, and the log does not know: the same bytes again, and not another view.
     const message = known(decodePayload('view-change', guard.request, context));
     assert(
       message.kind === 'view-change' && message.view === guard.view,
       'a promised view-change is one, for its view',
     );
-    s.view = guard.view;
-    s.mode = 'changing';
-    s.newView = null;
+    s.view = changingView(s, guard.view);
     s.out.pledge(message);
-  } else if (guard.view > s.view) {
+  } else if (guard.view > s.view.number) {
     // Entered, or led: a quorum had asked for it.
     startViewChange(s, next.view(guard.view), 'restarted in the middle of a view change');
-  } else if (isPrimary(s) && guard.led !== null && guard.led >= s.view) {
+  } else if (isPrimary(s) && guard.led !== null && guard.led >= s.view.number) {
     // [PBFT-PP-6] What it proposed last may not be on its disk; and it cannot lead the view again, also if it never opened it.
-    startViewChange(s, next.view(s.view), 'this replica led the view and has restarted');
+    startViewChange(s, next.view(s.view.number), 'this replica led the view and has restarted');
   }
 }
 
@@ -145,30 +144,30 @@ function recoverView(s: State, hard: HardState | null, guard: PbftRecovery['guar
  * another chain in the same view, and votes stand for ancestors (ADR 1).
  */
 function recoverChain(s: State, log: RecoveredLog | null, context: WireContext): void {
-  if (s.newView !== null) {
-    const base = baseOf(s.newView.message);
-    if (base !== null && base.certificate.height > s.ledger.height) s.base = base;
+  if (s.view.newView !== null) {
+    const base = baseOf(s.view.newView.message);
+    if (base !== null && base.certificate.height > s.ledger.height) s.view.base = base;
   }
   if (log === null) return;
   const chain: Extension[] = [];
   for (const entry of log.accepted) {
-    if (entry.view !== s.view || isOfOtherEpoch(s, entry.bytes)) continue;
+    if (entry.view !== s.view.number || isOfOtherEpoch(s, entry.bytes)) continue;
     const extension = s.ledger.extend(chain, decoded(entry.bytes, context));
     if ('refused' in extension) break;
     chain.push(extension);
   }
   let votedFrom = 0;
-  if (s.base !== null) {
-    const { kind, certificate } = s.base;
+  if (s.view.base !== null) {
+    const { kind, certificate } = s.view.base;
     const at = chain.findIndex(({ block }) => equalBytes(block.hash, certificate.hash));
     if (at < 0) return; // the base was not reached: nothing above it was accepted
     votedFrom = kind === 'prepared' ? at : at + 1;
-    s.base = null;
+    s.view.base = null;
   }
   s.chain = chain;
   for (const { block } of chain.slice(votedFrom)) {
     const { height } = block.header;
-    s.phases.set(height, { acceptedAt: s.now, preparedAt: null });
-    s.out.pledge({ kind: 'prepare', epoch: s.epoch, view: s.view, height, hash: block.hash });
+    s.view.phases.set(height, { acceptedAt: s.now, preparedAt: null });
+    s.out.pledge({ kind: 'prepare', epoch: s.epoch, view: s.view.number, height, hash: block.hash });
   }
 }

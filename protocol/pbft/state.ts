@@ -15,21 +15,13 @@ import type { Outbox } from '../engine/outbox.ts';
 import type { Pool } from '../engine/pool.ts';
 import type { Stalls } from '../engine/stalls.ts';
 import type { Turnout } from '../engine/turnout.ts';
-import type { Tally, VoteBox } from '../engine/votes.ts';
-import type {
-  NewView,
-  PbftMessage,
-  PbftPledge,
-  PrePrepare,
-  Status,
-  Verified,
-  ViewChange,
-  Vote,
-} from '../wire/replica-messages.ts';
+import type { Tally } from '../engine/votes.ts';
+import type { PbftMessage, PbftPledge, Status, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 import type { OwnWords } from './own-signatures.ts';
 import type { Pace } from './pace.ts';
 import type { Quarantine } from './quarantine.ts';
 import type { Timing } from './timeouts.ts';
+import type { ViewState } from './view.ts';
 
 export interface Peer {
   connected: boolean;
@@ -50,13 +42,6 @@ export interface KnownBlock {
   readonly block: Block;
   /** Its bytes are in the log, or in a record on the way there. */
   stored: boolean;
-}
-
-/** The certified block from which a view starts. */
-export interface Base {
-  /** 'decided': it carries a commit certificate. 'prepared': it must be voted for again (PBFT-NV-3). */
-  readonly kind: 'decided' | 'prepared';
-  readonly certificate: Certificate;
 }
 
 export interface State {
@@ -86,35 +71,15 @@ export interface State {
   readonly catchUp: CatchUp;
 
   // ---- the view
-  /** Never goes back. Active: the view this replica votes in. Changing: the view it asks for; it votes in none. */
-  view: View;
-  mode: 'active' | 'changing';
-  /** The guard remembers that this replica leads `view`, and it has not restarted since. */
-  leading: boolean;
-  /** The new-view that opened `view`; null in view 0 and between views. */
-  newView: Verified<NewView> | null;
-  /** Where the view starts, until the chain reaches it; null afterwards. */
-  base: Base | null;
+  /** Replaced as a whole when this replica asks for a view or enters one. */
+  view: ViewState;
 
   // ---- undecided
-  /** Accepted in this view, by rising height from the decided head + 1, each extending the one before. */
+  /** Accepted in this view, by rising height from the decided head + 1, each extending the one before. The pool reads it here, in every protocol. */
   chain: Extension[];
-  /** What was accepted in this view is not what was decided: this replica leaves the view before it votes again (PBFT-PP-9). Of an active view. */
-  contradicted: boolean;
   readonly known: Map<Hex, KnownBlock>;
-  /** Proposals of this view that are not yet accepted, by height: they came early, or wait for their time. */
-  readonly proposals: Map<Height, Verified<PrePrepare>>;
-  /** What the primary proposed in this view, by height, to notice a second one. */
-  readonly proposed: Map<Height, Verified<PrePrepare>>;
   /** What the primary of the view that was left last had voted for by proposing it, for the certificates that others show of that view. */
   proposedBefore: readonly Verified<Vote>[];
-  readonly votes: VoteBox;
-  /** Heights of this view for which a commit was pledged. */
-  readonly commitPledged: Set<Height>;
-  /** When the blocks of this view were accepted and prepared here: for explain.ts and pace.ts. */
-  readonly phases: Map<Height, { readonly acceptedAt: Millis; preparedAt: Millis | null }>;
-  /** This replica's own signed votes of this view, by height, to say again. */
-  readonly pledged: Map<Height, Verified<Vote>[]>;
   /** The highest prepared certificate ever held, by view, then height. The guard's file holds it. Never goes back. */
   prepared: Certificate | null;
 
@@ -124,14 +89,10 @@ export interface State {
 
   // ---- view change
   readonly viewChanges: Tally<Verified<ViewChange>>;
-  ownViewChange: Verified<ViewChange> | null;
   /** Replicas that ask for a later view alone, and since when in this view. */
   readonly lonely: Map<ReplicaId, Millis>;
   /** When one of them was last followed; null: none was. */
   lonelyFollowedAt: Millis | null;
-  newViewPledged: boolean;
-  /** When a quorum had asked for `view`: from then on the new primary is timed. */
-  quorumAskedAt: Millis | null;
   /** What the timeout follows from. */
   readonly timing: Timing;
   viewChangeCount: number;
@@ -151,13 +112,11 @@ export interface State {
   readonly turnout: Turnout;
   /** When this replica last lost its quorum, and until when a proposal from then may still come. */
   cutOff: { readonly since: Millis; readonly until: Millis } | null;
-  viewSince: Millis;
   primaryHeardAt: Millis;
   decidedAt: Millis;
   /** When the chain last went from empty to not empty. */
   waitingSince: Millis;
   heartbeatAt: Millis;
-  resentAt: Millis;
   sweptAt: Millis;
   requestsCheckedAt: Millis;
   handedOnAt: Millis;
@@ -185,7 +144,7 @@ export function peerOf(s: State, replica: ReplicaId): Peer {
   return peer;
 }
 
-export const isPrimary = (s: State): boolean => primaryOf(s, s.view) === s.self;
+export const isPrimary = (s: State): boolean => primaryOf(s, s.view.number) === s.self;
 
 export { hexOf } from '../base/types.ts';
 

@@ -38,7 +38,7 @@ export function timeoutOf(s: State): number {
 function doublingsFor({ timing: { failed }, view, quorums }: State): number {
   if (failed <= USUAL_DOUBLINGS_MAX) return failed;
   const more = Math.floor(Math.log2(failed + 1 - USUAL_DOUBLINGS_MAX));
-  return USUAL_DOUBLINGS_MAX + Math.min(more, rarity(view, quorums.n));
+  return USUAL_DOUBLINGS_MAX + Math.min(more, rarity(view.number, quorums.n));
 }
 
 /**
@@ -61,7 +61,7 @@ export function noteFailedView({ timing }: State): void {
 export function noteDecided(s: State, height: Height): void {
   forgetFailedViews(s);
   const { timing } = s;
-  const acceptedAt = s.phases.get(height)?.acceptedAt;
+  const acceptedAt = s.view.phases.get(height)?.acceptedAt;
   // After trouble many blocks are decided at once: together they are one slow round.
   if (acceptedAt === undefined || acceptedAt < timing.roundAt) return;
   timing.rounds = [...timing.rounds, s.now - acceptedAt].slice(-ROUNDS);
@@ -81,14 +81,21 @@ function forgetFailedViews({ timing }: State): void {
 
 /** Nothing waits to be ordered: while something does, only a decision says that the timeout is long enough. */
 const isQuiet = (s: State): boolean =>
-  s.chain.length === 0 && s.base === null && s.proposals.size === 0 && s.pool.overdue(s.ledger, s.now, 1).length === 0;
+  s.chain.length === 0 &&
+  s.view.base === null &&
+  s.view.proposals.size === 0 &&
+  s.pool.overdue(s.ledger, s.now, 1).length === 0;
 
 /** Whether a quorum, this replica included, has lately said that it is active in this view. */
 function hearsQuorum(s: State): boolean {
-  if (s.mode !== 'active' || !seesQuorum(s)) return false;
+  if (s.view.mode !== 'active' || !seesQuorum(s)) return false;
   let heard = 1;
   for (const { heardAt, status } of s.peers.values())
-    if (status?.active === true && status.view === s.view && s.now - (heardAt ?? 0) <= 2 * s.parameters.heartbeatMs)
+    if (
+      status?.active === true &&
+      status.view === s.view.number &&
+      s.now - (heardAt ?? 0) <= 2 * s.parameters.heartbeatMs
+    )
       heard += 1;
   return heard >= s.quorums.quorum;
 }

@@ -30,16 +30,16 @@ export function onTime(s: State): void {
   heartbeat(s);
   if (s.quarantine !== null) {
     onQuarantineTime(s, s.quarantine);
-  } else if (s.mode === 'active') {
+  } else if (s.view.mode === 'active') {
     suspectPrimary(s);
-    if (s.mode === 'active') followTheLonely(s);
-  } else if (s.quorumAskedAt !== null && s.now - s.quorumAskedAt > timeoutOf(s) && seesQuorum(s)) {
+    if (s.view.mode === 'active') followTheLonely(s);
+  } else if (s.view.quorumAskedAt !== null && s.now - s.view.quorumAskedAt > timeoutOf(s) && seesQuorum(s)) {
     // [PBFT-VC-4] A quorum asked for this view and its primary did not open it.
     noteFailedView(s);
-    startViewChange(s, next.view(s.view), 'the new primary did not open its view in time');
+    startViewChange(s, next.view(s.view.number), 'the new primary did not open its view in time');
   }
   sayAgain(s);
-  handOn(s, isPrimary(s) || s.mode !== 'active' ? null : primaryOf(s, s.view), timeoutOf(s));
+  handOn(s, isPrimary(s) || s.view.mode !== 'active' ? null : primaryOf(s, s.view.number), timeoutOf(s));
   sweep(s);
 }
 
@@ -59,9 +59,9 @@ export function statusOf(s: State) {
     kind: 'status',
     epoch: s.epoch,
     // [REC-5] What it follows until then is nothing that it takes part in.
-    view: asView(Math.max(s.view, awaited + 1)),
+    view: asView(Math.max(s.view.number, awaited + 1)),
     // A primary in quarantine leads nobody.
-    active: s.mode === 'active' && s.view > awaited && !(s.quarantine !== null && isPrimary(s)),
+    active: s.view.mode === 'active' && s.view.number > awaited && !(s.quarantine !== null && isPrimary(s)),
     height: s.ledger.height,
     hash: s.ledger.head.hash,
     stable: s.checkpoints.stableHeight,
@@ -79,15 +79,15 @@ function suspectPrimary(s: State): void {
   if (isPrimary(s) && handsOver(s)) return;
   const give = (reason: string) => {
     noteFailedView(s);
-    startViewChange(s, next.view(s.view), reason);
+    startViewChange(s, next.view(s.view.number), reason);
   };
-  const since = (at: Millis) => s.now - Math.max(at, s.viewSince);
+  const since = (at: Millis) => s.now - Math.max(at, s.view.since);
   if (!isPrimary(s) && since(s.primaryHeardAt) > timeout) return give('no heartbeat of the primary');
-  const undecided = s.chain.length > 0 || s.base !== null || s.proposals.size > 0;
+  const undecided = s.chain.length > 0 || s.view.base !== null || s.view.proposals.size > 0;
   // [PACE-3] Not a view that fails: the next one gets no longer timers for it.
   if (!isPrimary(s) && s.pace.isTooSlow(s.parameters)) {
     s.pace.gaveUp(s.now);
-    return startViewChange(s, next.view(s.view), `the primary orders ${s.pace.percent} % of what it could`);
+    return startViewChange(s, next.view(s.view.number), `the primary orders ${s.pace.percent} % of what it could`);
   }
   // A primary that is heard and has work in hand is given twice the time: measured at full load on two cores, large blocks take longer than
   // T now and then, and a view change would only add to the load.
@@ -108,13 +108,13 @@ function suspectPrimary(s: State): void {
 /** [PACE-3] What the time since the last step says of the primary: all that while, things stood as they do before this step's inputs. */
 export function keepAccounts(s: State): void {
   s.stalls.keep(s.now, s.parameters.viewTimeoutMs);
-  const mayJudge = s.mode === 'active' && s.quarantine === null && !isPrimary(s) && couldPropose(s);
+  const mayJudge = s.view.mode === 'active' && s.quarantine === null && !isPrimary(s) && couldPropose(s);
   s.pace.keep(s.now, mayJudge ? s.pool.owedSince(s.ledger, s.chain) : null, s.chain.length > 0, s.parameters);
 }
 
 /** [PACE-4] Whether the primary could propose the next block, as far as this replica is one to tell. */
 function couldPropose(s: State): boolean {
-  if (s.base !== null || !seesQuorum(s)) return false;
+  if (s.view.base !== null || !seesQuorum(s)) return false;
   // Behind the others: what is missing here may have been proposed, and decided, long ago.
   if (s.catchUp.active || (s.headCertificate?.height ?? 0) > s.ledger.height) return false;
   return tip(s).height < s.checkpoints.stableHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval; // PBFT-PP-7
@@ -133,13 +133,13 @@ function handsOver(s: State): boolean {
   if (s.stalls.ms > s.stalls.msMax(viewTimeoutMs)) {
     const what = s.stalls.disk !== null && s.stalls.diskMs >= s.stalls.loopMs ? 'disk' : 'event loop';
     s.stalls.handedOver(s.now);
-    startViewChange(s, next.view(s.view), `this primary stalls too often to lead: its own ${what}`);
+    startViewChange(s, next.view(s.view.number), `this primary stalls too often to lead: its own ${what}`);
     return true;
   }
   if (
     s.chain.length === 0 ||
-    s.base !== null ||
-    s.now - Math.max(s.decidedAt, s.waitingSince, s.viewSince) <= timeoutOf(s)
+    s.view.base !== null ||
+    s.now - Math.max(s.decidedAt, s.waitingSince, s.view.since) <= timeoutOf(s)
   )
     return false;
   // A view may begin above undecided blocks: a vote for its base, or for what stands above, is one for them too.
@@ -147,19 +147,19 @@ function handsOver(s: State): boolean {
   noteFailedView(s);
   startViewChange(
     s,
-    next.view(s.view),
+    next.view(s.view.number),
     'nobody votes for what this primary proposes: its connections or the clocks are at fault',
   );
   return true;
 }
 
 const hasOthersVote = (s: State, { header, hash }: Block): boolean =>
-  s.votes.voters('prepare', header.height, hash).some((id) => id !== s.self);
+  s.view.votes.voters('prepare', header.height, hash).some((id) => id !== s.self);
 
 /** [STALL-6] It is to be taken away: as when it finds itself unfit, the others follow at once (STALL-3). */
 export function onHandOver(s: State): void {
-  if (s.mode !== 'active' || s.quarantine !== null || !isPrimary(s) || !seesQuorum(s)) return;
-  const view = next.view(s.view);
+  if (s.view.mode !== 'active' || s.quarantine !== null || !isPrimary(s) || !seesQuorum(s)) return;
+  const view = next.view(s.view.number);
   s.out.events.push({ type: 'handing-over', to: primaryOf(s, view) });
   startViewChange(s, view, 'this primary hands over');
 }
@@ -174,41 +174,44 @@ function restTimers(s: State): void {
 /** This replica itself was late by so much: everybody is given that time again, and no more. */
 function forgive(s: State, lateMs: number): void {
   const later = (at: Millis): Millis => plus.millis(at, Math.min(lateMs, s.now - at));
-  s.viewSince = later(s.viewSince);
+  s.view.since = later(s.view.since);
   s.primaryHeardAt = later(s.primaryHeardAt);
   s.waitingSince = later(s.waitingSince);
   s.decidedAt = later(s.decidedAt);
   s.pace.forgive(lateMs);
-  if (s.quorumAskedAt !== null) s.quorumAskedAt = later(s.quorumAskedAt);
+  if (s.view.quorumAskedAt !== null) s.view.quorumAskedAt = later(s.view.quorumAskedAt);
 }
 
 /** [PBFT-HB-2] When nothing moves, what was pledged and proposed is said again: a connection may have lost it. */
 function sayAgain(s: State): void {
   const stuck =
-    s.mode === 'changing' || s.chain.length > 0 || s.base !== null || s.checkpoints.ownVotes(s.self).length > 0;
+    s.view.mode === 'changing' ||
+    s.chain.length > 0 ||
+    s.view.base !== null ||
+    s.checkpoints.ownVotes(s.self).length > 0;
   // However long the timeout has become: what is lost until then is waited for.
   const pause = Math.max(
     Math.min(timeoutOf(s) / 2, RESENT_TIMEOUTS_MAX * s.parameters.viewTimeoutMs),
     s.parameters.heartbeatMs,
   );
-  if (!stuck || s.now - Math.max(s.resentAt, s.decidedAt) < pause) return;
-  s.resentAt = s.now;
+  if (!stuck || s.now - Math.max(s.view.resentAt, s.decidedAt) < pause) return;
+  s.view.resentAt = s.now;
   sayAgainTo(s, 'all');
 }
 
 export function sayAgainTo(s: State, to: ReplicaId | 'all'): void {
-  if (s.mode === 'changing') {
-    if (s.ownViewChange !== null) s.out.resend.push({ to, signed: s.ownViewChange });
+  if (s.view.mode === 'changing') {
+    if (s.view.ownViewChange !== null) s.out.resend.push({ to, signed: s.view.ownViewChange });
   } else {
-    if (s.newView !== null && (to !== 'all' || isPrimary(s))) s.out.resend.push({ to, signed: s.newView });
-    if (s.leading) {
+    if (s.view.newView !== null && (to !== 'all' || isPrimary(s))) s.out.resend.push({ to, signed: s.view.newView });
+    if (s.view.leading) {
       // What lies up to the base was proposed in an older view, perhaps by this very replica: the new-view shows it.
-      const base = s.newView === null ? 0 : (baseOf(s.newView.message)?.certificate.height ?? 0);
+      const base = s.view.newView === null ? 0 : (baseOf(s.view.newView.message)?.certificate.height ?? 0);
       for (const { block } of s.chain)
         if (block.header.height > base)
-          s.out.send.push({ to, message: { kind: 'pre-prepare', epoch: s.epoch, view: s.view, block } });
+          s.out.send.push({ to, message: { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block } });
     }
-    for (const votes of s.pledged.values()) for (const signed of votes) s.out.resend.push({ to, signed });
+    for (const votes of s.view.pledged.values()) for (const signed of votes) s.out.resend.push({ to, signed });
   }
   for (const signed of s.checkpoints.ownVotes(s.self)) s.out.resend.push({ to, signed });
 }
@@ -217,9 +220,9 @@ export function sayAgainTo(s: State, to: ReplicaId | 'all'): void {
 export function wakeAt(s: State): Millis {
   const timeout = timeoutOf(s);
   const deadlines = [s.heartbeatAt];
-  if (s.mode === 'active' && !isPrimary(s) && s.quarantine === null)
-    deadlines.push(plus.millis(Math.max(s.primaryHeardAt, s.viewSince) as Millis, timeout + 1));
+  if (s.view.mode === 'active' && !isPrimary(s) && s.quarantine === null)
+    deadlines.push(plus.millis(Math.max(s.primaryHeardAt, s.view.since) as Millis, timeout + 1));
   // Without a quorum in sight this timer does nothing, and its deadline would stay in the past.
-  if (s.quorumAskedAt !== null && seesQuorum(s)) deadlines.push(plus.millis(s.quorumAskedAt, timeout + 1));
+  if (s.view.quorumAskedAt !== null && seesQuorum(s)) deadlines.push(plus.millis(s.view.quorumAskedAt, timeout + 1));
   return Math.min(...deadlines) as Millis; // the least of branded numbers
 }

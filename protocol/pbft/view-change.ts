@@ -9,16 +9,13 @@ import { giveUpChain } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
 import type { Peer, State } from './state.ts';
 import { isPrimary, peerOf, primaryOf } from './state.ts';
+import { changingView, type ViewState } from './view.ts';
 
 /** [PBFT-VC-1] [PBFT-VC-2] Stops voting below `view` and asks for it; the request leaves when that promise is durable. */
 export function startViewChange(s: State, view: View, reason: string): void {
-  assert(view > s.view, 'views never go back');
+  assert(view > s.view.number, 'views never go back');
   if (s.quarantine !== null) return; // REC-1: it may not ask, and follows those who do
-  leaveView(s);
-  s.view = view;
-  s.mode = 'changing';
-  s.newView = null;
-  s.base = null;
+  replaceView(s, changingView(s, view));
   s.viewChangeCount += 1;
   persistHardState(s);
   s.out.pledge(viewChangeOf(s));
@@ -27,35 +24,23 @@ export function startViewChange(s: State, view: View, reason: string): void {
 }
 
 export function viewChangeOf(s: State): ViewChange {
-  return { kind: 'view-change', epoch: s.epoch, view: s.view, commit: s.headCertificate, prepared: s.prepared };
+  return { kind: 'view-change', epoch: s.epoch, view: s.view.number, commit: s.headCertificate, prepared: s.prepared };
 }
 
-/** What belongs to one view only is forgotten; what it made durable (prepared certificate, blocks) stays. */
-export function leaveView(s: State): void {
+/** Forgets all that belongs to the current view. The prepared certificate and the blocks are durable, and stay. */
+export function replaceView(s: State, view: ViewState): void {
   giveUpChain(s);
-  s.contradicted = false;
-  s.votes.clear();
-  s.proposals.clear();
-  if (s.proposed.size > 0) s.proposedBefore = [...s.proposed.values()].map(voteOfProposal);
-  s.proposed.clear();
-  s.commitPledged.clear();
-  s.phases.clear();
-  s.pledged.clear();
-  s.leading = false;
-  s.newViewPledged = false;
-  s.ownViewChange = null;
-  s.quorumAskedAt = null;
-  s.viewSince = s.now;
-  s.resentAt = s.now;
+  if (s.view.proposed.size > 0) s.proposedBefore = [...s.view.proposed.values()].map(voteOfProposal);
+  s.view = view;
   s.turnout.beginView(s.now, s.parameters.viewTimeoutMs);
 }
 
 /** [PBFT-VC-1] Once in a step: a primary that is proved faulty is given up. */
 export function leaveGuiltyPrimary(s: State): void {
-  if (s.mode !== 'active' || s.quarantine !== null) return; // REC-1
-  const primary = primaryOf(s, s.view);
+  if (s.view.mode !== 'active' || s.quarantine !== null) return; // REC-1
+  const primary = primaryOf(s, s.view.number);
   if (s.out.evidence.some(({ culprit }) => culprit === primary))
-    startViewChange(s, next.view(s.view), 'there is evidence against the primary');
+    startViewChange(s, next.view(s.view.number), 'there is evidence against the primary');
 }
 
 /**
@@ -63,23 +48,23 @@ export function leaveGuiltyPrimary(s: State): void {
  * one it votes no more. That is what makes votes of one view for two chains a proof of guilt (EVD-3), however many are faulty.
  */
 export function leaveContradicted(s: State): void {
-  if (s.contradicted && s.mode === 'active')
-    startViewChange(s, next.view(s.view), 'what was decided is not what this replica voted for in this view');
+  if (s.view.contradicted && s.view.mode === 'active')
+    startViewChange(s, next.view(s.view.number), 'what was decided is not what this replica voted for in this view');
 }
 
 /** [PBFT-VC-5] The guard remembers a vote that this replica does not: it is silent for the rest of the view, and asks for the next one. */
 export function onRefusedPledge(s: State, pledge: PbftPledge): void {
   const isVote = pledge.kind === 'prepare' || pledge.kind === 'commit';
-  if (!isVote || pledge.view !== s.view || s.mode !== 'active') return;
-  startViewChange(s, next.view(s.view), 'the guard refused a vote of this view');
+  if (!isVote || pledge.view !== s.view.number || s.view.mode !== 'active') return;
+  startViewChange(s, next.view(s.view.number), 'the guard refused a vote of this view');
 }
 
 export function onViewChange(s: State, signed: Verified<ViewChange>): void {
   const { message, sender } = signed;
   compareViewChange(s, signed);
-  if (message.view < s.view || (message.view === s.view && s.mode === 'active')) {
+  if (message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active')) {
     // [PBFT-NV-5] It asks for a view that has begun, or is over: show it the proof.
-    if (s.mode === 'active') resendNewView(s, sender);
+    if (s.view.mode === 'active') resendNewView(s, sender);
     return;
   }
   const before = s.viewChanges.get(sender);
@@ -91,43 +76,43 @@ export function onViewChange(s: State, signed: Verified<ViewChange>): void {
 export function followViewChanges(s: State): void {
   if (s.quarantine !== null) return; // REC-1
   for (;;) {
-    const higher = s.viewChanges.entries().filter(([, vote]) => vote.message.view > s.view);
+    const higher = s.viewChanges.entries().filter(([, vote]) => vote.message.view > s.view.number);
     if (higher.length < s.quorums.oneHonest) break;
     const smallest = asView(Math.min(...higher.map(([, vote]) => vote.message.view)));
-    if (s.mode === 'active') noteFollowed(s);
+    if (s.view.mode === 'active') noteFollowed(s);
     startViewChange(s, smallest, `${higher.length} replicas asked for it`);
   }
-  if (s.mode !== 'changing') return;
+  if (s.view.mode !== 'changing') return;
   // Who asks for a later view has given this one up too: replicas whose requests lie a view apart still time each other out.
   if (askersOf(s).length < s.quorums.quorum) return;
-  s.quorumAskedAt ??= s.now;
-  const asking = s.viewChanges.withKey(String(s.view));
+  s.view.quorumAskedAt ??= s.now;
+  const asking = s.viewChanges.withKey(String(s.view.number));
   if (asking.length < s.quorums.quorum) return;
-  if (!isPrimary(s) || s.newViewPledged || s.ownViewChange === null) return;
-  s.newViewPledged = true;
+  if (!isPrimary(s) || s.view.newViewPledged || s.view.ownViewChange === null) return;
+  s.view.newViewPledged = true;
   const newView: NewView = {
     kind: 'new-view',
     epoch: s.epoch,
-    view: s.view,
+    view: s.view.number,
     viewChanges: asking.slice(0, s.quorums.quorum).map(([, vote]) => vote),
   };
-  s.out.lead = s.view; // PBFT-PP-6
+  s.out.lead = s.view.number; // PBFT-PP-6
   s.out.pledge(newView);
 }
 
 /** [PBFT-NV-5] Shows the new-view of the active view to a peer whose status says that it is not in it; not at every status. */
 export function showNewView(s: State, to: ReplicaId, status: Status): void {
-  if (status.view > s.view || (status.view === s.view && status.active)) return;
+  if (status.view > s.view.number || (status.view === s.view.number && status.active)) return;
   resendNewView(s, to);
 }
 
 /** Not more often than every other heartbeat: a new-view is large, and whoever asks for it may be a liar. */
 function resendNewView(s: State, to: ReplicaId): void {
   const peer = peerOf(s, to);
-  if (s.newView === null) return;
+  if (s.view.newView === null) return;
   if (peer.shownNewViewAt !== null && s.now - peer.shownNewViewAt < 2 * s.parameters.heartbeatMs) return;
   peer.shownNewViewAt = s.now;
-  s.out.resend.push({ to, signed: s.newView });
+  s.out.resend.push({ to, signed: s.view.newView });
 }
 
 /**
@@ -135,10 +120,10 @@ function resendNewView(s: State, to: ReplicaId): void {
  * far it asks, for it may be lying; it can give up no view but its own.
  */
 export function followPrimary(s: State): void {
-  if (s.mode !== 'active' || isPrimary(s)) return;
-  const asked = s.viewChanges.get(primaryOf(s, s.view));
-  if (asked !== undefined && asked.message.view > s.view)
-    startViewChange(s, next.view(s.view), 'the primary gave its view up');
+  if (s.view.mode !== 'active' || isPrimary(s)) return;
+  const asked = s.viewChanges.get(primaryOf(s, s.view.number));
+  if (asked !== undefined && asked.message.view > s.view.number)
+    startViewChange(s, next.view(s.view.number), 'the primary gave its view up');
 }
 
 /** How long a replica asks for a view alone before the others follow it, in T. */
@@ -153,15 +138,15 @@ const UNFOLLOWED_TIMEOUTS = 56;
 export function followTheLonely(s: State): void {
   for (const [replica, peer] of s.peers) {
     const since = s.lonely.get(replica);
-    if (awaitedBy(s, replica, peer) <= s.view) s.lonely.delete(replica);
-    else if (since === undefined || since < s.viewSince) s.lonely.set(replica, s.now);
+    if (awaitedBy(s, replica, peer) <= s.view.number) s.lonely.delete(replica);
+    else if (since === undefined || since < s.view.since) s.lonely.set(replica, s.now);
   }
   const { viewTimeoutMs } = s.parameters;
   const mayFollow = s.lonelyFollowedAt === null || s.now - s.lonelyFollowedAt > UNFOLLOWED_TIMEOUTS * viewTimeoutMs;
-  if (!mayFollow || longestAlone(s, s.view) <= LONELY_TIMEOUTS * viewTimeoutMs) return;
+  if (!mayFollow || longestAlone(s, s.view.number) <= LONELY_TIMEOUTS * viewTimeoutMs) return;
   s.lonelyFollowedAt = s.now;
   // By one view: nobody honest asks for a view that lies further above one that a quorum has asked for (ADR 6).
-  startViewChange(s, next.view(s.view), 'a replica has waited for a later view alone for long');
+  startViewChange(s, next.view(s.view.number), 'a replica has waited for a later view alone for long');
 }
 
 /** For how long a replica has waited alone for a view above this one, in ms; 0: none does. */
@@ -180,12 +165,12 @@ function awaitedBy(s: State, replica: ReplicaId, { status }: Peer): number {
 
 /** [PBFT-VC-6] If the others were a little sooner to follow a lonely replica, the allowance is spent here too. */
 function noteFollowed(s: State): void {
-  if (longestAlone(s, s.view) > (LONELY_TIMEOUTS * s.parameters.viewTimeoutMs) / 2) s.lonelyFollowedAt = s.now;
+  if (longestAlone(s, s.view.number) > (LONELY_TIMEOUTS * s.parameters.viewTimeoutMs) / 2) s.lonelyFollowedAt = s.now;
 }
 
 /** Who has asked for the view this replica asks for, or for a later one. */
 export const askersOf = (s: State): ReplicaId[] =>
   s.viewChanges
     .entries()
-    .filter(([, { message }]) => message.view >= s.view)
+    .filter(([, { message }]) => message.view >= s.view.number)
     .map(([replica]) => replica);

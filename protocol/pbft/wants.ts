@@ -14,8 +14,8 @@ export function wantsVote(
   others?: ReadonlySet<ReplicaId>,
 ): boolean {
   // Between views votes are kept for later, a few of each replica: nobody knows which of them will count.
-  if (view !== s.view || s.mode !== 'active') return view >= s.view;
-  const counted = s.votes.of(kind, height, sender);
+  if (view !== s.view.number || s.view.mode !== 'active') return view >= s.view.number;
+  const counted = s.view.votes.of(kind, height, sender);
   if (counted !== undefined && !equalBytes(counted.hash, hash)) return true;
   if (s.turnout.wants(kind, height, sender)) return true;
   return isShort(s, { kind, height, hash }, others ?? nobody) || tellsOfAnother(s, { kind, height, hash }, sender);
@@ -25,15 +25,16 @@ type Cast = Pick<Vote, 'kind' | 'height' | 'hash'>;
 
 /** [WHY-9] True for a member's first prepare if it is for another block than the prepared one: no commit of it is waited for then. */
 function tellsOfAnother(s: State, { kind, height, hash }: Cast, sender: ReplicaId): boolean {
-  if (kind !== 'prepare' || height <= s.ledger.height || s.votes.of(kind, height, sender) !== undefined) return false;
-  const prepared = s.commitPledged.has(height) ? s.votes.quorumHash(kind, height) : undefined;
+  if (kind !== 'prepare' || height <= s.ledger.height || s.view.votes.of(kind, height, sender) !== undefined)
+    return false;
+  const prepared = s.view.commitPledged.has(height) ? s.view.votes.quorumHash(kind, height) : undefined;
   return prepared !== undefined && !equalBytes(prepared, hash);
 }
 
 /** True if a quorum of this vote is still of use and not complete with those of `others`. */
 function isShort(s: State, { kind, height, hash }: Cast, others: ReadonlySet<ReplicaId>): boolean {
-  if (height <= s.ledger.height || (kind === 'prepare' && s.commitPledged.has(height))) return false;
-  return s.votes.count(kind, height, hash, others) < s.quorums.quorum;
+  if (height <= s.ledger.height || (kind === 'prepare' && s.view.commitPledged.has(height))) return false;
+  return s.view.votes.count(kind, height, hash, others) < s.quorums.quorum;
 }
 
 const nobody: ReadonlySet<ReplicaId> = new Set();
@@ -41,10 +42,10 @@ const nobody: ReadonlySet<ReplicaId> = new Set();
 /** A quorum with what is counted, and with those of `others`; or a contradiction to what is counted. */
 export function mayComplete(s: State, vote: Vote, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean {
   const { kind, height, hash } = vote;
-  const counted = s.votes.of(kind, height, sender);
+  const counted = s.view.votes.of(kind, height, sender);
   if (counted !== undefined) return !equalBytes(counted.hash, hash);
   if (!isShort(s, vote, nobody)) return false; // WHY-8: it is wanted, and changes nothing
-  const count = s.votes.count(kind, height, hash, others) + (others.has(sender) ? 0 : 1);
+  const count = s.view.votes.count(kind, height, hash, others) + (others.has(sender) ? 0 : 1);
   return count >= s.quorums.quorum;
 }
 
@@ -55,16 +56,16 @@ export function tellsNews(
   sender: ReplicaId,
 ): boolean {
   const known = s.peers.get(sender)?.status;
-  if (known === null || known === undefined || s.mode !== 'active' || s.quarantine !== null) return true;
+  if (known === null || known === undefined || s.view.mode !== 'active' || s.quarantine !== null) return true;
   const isAhead = height > s.ledger.height || stable > s.checkpoints.stableHeight;
-  return epoch !== s.epoch || view !== s.view || active !== known.active || lowest !== known.lowest || isAhead;
+  return epoch !== s.epoch || view !== s.view.number || active !== known.active || lowest !== known.lowest || isAhead;
 }
 
 /** A proposal is dear to check: only its view's primary's, near enough, and not one that is here already. */
 export function wantsProposal(s: State, { view, block }: PrePrepare): boolean {
   const { height } = block.header;
-  if (view < s.view || height <= s.ledger.height) return false;
-  if (view > s.view || s.mode !== 'active') return true;
-  const known = s.proposed.get(height);
+  if (view < s.view.number || height <= s.ledger.height) return false;
+  if (view > s.view.number || s.view.mode !== 'active') return true;
+  const known = s.view.proposed.get(height);
   return height <= horizonOf(s) && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
 }

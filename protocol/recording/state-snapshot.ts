@@ -47,6 +47,11 @@ const fieldsOf = (part: Part): unknown => (part.dump === undefined ? { ...part }
 function stateFields(s: SnapshotHost): Record<string, unknown> {
   const fields: Record<string, unknown> = { ...s };
   for (const name of CONSTANT) delete fields[name];
+  return dumpFields(fields);
+}
+
+function dumpFields(holder: object): Record<string, unknown> {
+  const fields: Record<string, unknown> = { ...holder };
   for (const [name, value] of Object.entries(fields)) {
     const part = partIn(value);
     if (part !== undefined) fields[name] = fieldsOf(part);
@@ -54,11 +59,30 @@ function stateFields(s: SnapshotHost): Record<string, unknown> {
   return fields;
 }
 
-/** An object of a class of ours; undefined: a plain value. */
+function loadFields(holder: object, fields: object): void {
+  for (const [name, field] of Object.entries(fields)) {
+    const part = partIn(Reflect.get(holder, name));
+    if (part === undefined) Object.assign(holder, { [name]: field });
+    else load(part, field);
+  }
+}
+
+/** An object of a class of ours, or a plain object that holds one, such as PBFT's view; undefined: a plain value. */
 function partIn(value: unknown): Part | undefined {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   if (value instanceof Map || value instanceof Set || value instanceof Uint8Array) return undefined;
-  return Object.getPrototypeOf(value) === Object.prototype ? undefined : value;
+  if (Object.getPrototypeOf(value) !== Object.prototype) return value;
+  if (!Object.values(value).some(partIn)) return undefined;
+  return {
+    dump: () => dumpFields(value),
+    load: (fields) => {
+      assert(
+        isObject(fields) && oddNames(fields, namesIn(value)).length === 0,
+        'a part has the fields of this software',
+      );
+      loadFields(value, fields);
+    },
+  };
 }
 
 /** Replaces all that `s` holds; what it is good for then is a matter of where the bytes came from. Returns when the core wants to be called. */
@@ -76,11 +100,7 @@ export function loadSnapshot(s: SnapshotHost, bytes: Bytes, own?: Part): Millis 
   // The cast: of these very fields, as just looked at; their types are those of the software that wrote them.
   const { wakeAt, own: ownFields, ...fields } = value as { readonly wakeAt: Millis } & Record<string, unknown>;
   try {
-    for (const [name, field] of Object.entries(fields)) {
-      const part = partIn((s as unknown as Record<string, unknown>)[name]); // any object can be read by its own keys
-      if (part === undefined) Object.assign(s, { [name]: field });
-      else load(part, field);
-    }
+    loadFields(s, fields);
     if (own !== undefined) load(own, ownFields);
     // The one thing in it that a walk goes along until it ends: by its hashes it does.
     for (const [hash, { block }] of s.known) assert(hash === hexOf(block.hash), 'a block is known by its hash');

@@ -7,6 +7,7 @@ import { decodeSignState, encodeSignState, firstState } from '../../keys/sign-st
 import { VoteGuard } from '../../keys/vote-guard.ts';
 import { type EncodedPledge, Persister, type PersisterParts, type StoredIn, type Write } from '../../loop/persister.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
+import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asEpoch, asHeight, asMillis, asView } from '../../protocol/base/types.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import type { Input, Ready } from '../../protocol/core.ts';
@@ -101,7 +102,7 @@ class QuorumOffByOne extends Wrong {
     if (this.#spoilt.has(s)) return;
     this.#spoilt.add(s);
     const quorums = { ...s.quorums, quorum: s.quorums.quorum - 1 };
-    put(s, { quorums, votes: new VoteBox(asEpoch(0), quorums) });
+    put(s, { quorums, view: { ...s.view, votes: new VoteBox(asEpoch(0), quorums) } });
   }
   protected override accepts(signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> {
     return asVerified(signed);
@@ -111,6 +112,10 @@ class QuorumOffByOne extends Wrong {
 class NewViewOfFewRequests extends Wrong {
   protected override spoil(s: State): void {
     put(s, { quorums: { ...s.quorums, quorum: s.quorums.oneHonest } });
+    // Votes still need a true quorum, also in the views to come.
+    const votes = new VoteBox(s.epoch, byzantineQuorums(s.quorums.n));
+    votes.load(s.view.votes.dump());
+    put(s, { view: { ...s.view, votes } });
   }
 }
 
@@ -258,8 +263,8 @@ class EquivocationAccepted extends Wrong {
     if (this.#second === null) return;
     const at = s.chain.findIndex(({ block }) => block.header.height === this.#second);
     this.#second = null;
-    s.proposed.clear();
-    if (at >= 0 && !s.leading) put(s, { chain: s.chain.slice(0, at) });
+    s.view.proposed.clear();
+    if (at >= 0 && !s.view.leading) put(s, { chain: s.chain.slice(0, at) });
   }
   protected override persisterOf(parts: PersisterParts): Persister {
     const { guard } = this;
@@ -419,7 +424,7 @@ class QuarantineTooShort extends Wrong {
     if (quarantine === null || quarantine.asked || prepared === null) return;
     if (quarantine.answered.size < quorums.quorum) return;
     quarantine.asked = true;
-    out.readmit = { view, height: ledger.height, prepared };
+    out.readmit = { view: view.number, height: ledger.height, prepared };
   }
 }
 

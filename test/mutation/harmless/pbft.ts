@@ -1,10 +1,10 @@
 // Planted mistakes in PBFT that do no harm: each reason with the mistakes that it explains.
 
 export const pbft: Readonly<Record<string, readonly string[]>> = {
-  '`isOtherNewView` makes the same check.': ['protocol/pbft/accuse.ts compareNewView: s.newView !== null => true'],
+  '`isOtherNewView` makes the same check.': ['protocol/pbft/accuse.ts compareNewView: s.view.newView !== null => true'],
   '`denies` is false for a view-change that is not above the view of the commit.': [
-    'protocol/pbft/accuse.ts compareViewChange: message.view > s.view => true',
-    'protocol/pbft/accuse.ts compareViewChange: message.view > s.view => message.view >= s.view',
+    'protocol/pbft/accuse.ts compareViewChange: message.view > s.view.number => true',
+    'protocol/pbft/accuse.ts compareViewChange: message.view > s.view.number => message.view >= s.view.number',
   ],
   'The entry goes with the next decision, and every reader first checks that the height is undecided.': [
     'protocol/pbft/chain.ts forgetUndecided: at <= height => at < height #2',
@@ -19,8 +19,8 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/new-view.ts reachDecided: certificate === null => false #2',
   ],
   'Between views there are no proposals and no counted votes.': [
-    "protocol/pbft/normal-case.ts acceptProposals: s.mode !== 'active' => false",
-    "protocol/pbft/normal-case.ts fetchWithheld: s.mode !== 'active' => false",
+    "protocol/pbft/normal-case.ts acceptProposals: s.view.mode !== 'active' => false",
+    "protocol/pbft/normal-case.ts fetchWithheld: s.view.mode !== 'active' => false",
   ],
   '`acceptedAt` finds no block at or below the decided head.': [
     'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.ledger.height => false',
@@ -40,10 +40,10 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/pace.ts keep: elapsed <= 0 => false',
   ],
   'If the view has changed, this message has opened it: the other half of the condition holds.': [
-    'protocol/pbft/pbft.ts onMessage: s.view !== before => false',
+    'protocol/pbft/pbft.ts onMessage: s.view.number !== before => false',
   ],
   'A replica votes only in an active view, and never asks for that view afterwards.': [
-    "protocol/pbft/pbft.ts onOwn: s.mode !== 'active' => false",
+    "protocol/pbft/pbft.ts onOwn: s.view.mode !== 'active' => false",
   ],
   'In quarantine a replica opens no view and ignores messages of its own key. View 0 is above no terms.': [
     'protocol/pbft/quarantine.ts onQuarantineTime: isPrimary(s) => false',
@@ -53,7 +53,7 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/timeouts.ts doublingsFor: failed <= USUAL_DOUBLINGS_MAX => failed < USUAL_DOUBLINGS_MAX',
   ],
   'A view that is only asked for has no new-view and no accepted blocks.': [
-    "protocol/pbft/recover.ts recover: s.mode === 'active' => true",
+    "protocol/pbft/recover.ts recover: s.view.mode === 'active' => true",
   ],
   'Here the marks are not above the view. So the key has led this very view, and is its primary.': [
     'protocol/pbft/recover.ts recoverView: isPrimary(s) => true',
@@ -67,38 +67,35 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/timeouts.ts rarity: twos < DOUBLINGS_MAX => twos <= DOUBLINGS_MAX',
   ],
   'The chain is empty while the base is missing.': [
-    'protocol/pbft/timers.ts handsOver: s.base !== null => false',
-    'protocol/pbft/pbft.ts advance: s.base === null => true',
+    'protocol/pbft/timers.ts handsOver: s.view.base !== null => false',
+    'protocol/pbft/pbft.ts advance: s.view.base === null => true',
   ],
   'A primary forwards nothing, so nothing is owed to it and its account of lateness stays at 0.': [
     'protocol/pbft/timers.ts keepAccounts: !isPrimary(s) => true',
     'protocol/pbft/timers.ts suspectPrimary: !isPrimary(s) => true #2',
   ],
   'Nothing reads the account between views, and `enterView` clears it.': [
-    "protocol/pbft/timers.ts keepAccounts: s.mode === 'active' => true",
+    "protocol/pbft/timers.ts keepAccounts: s.view.mode === 'active' => true",
   ],
   'Between views no lower request is held: `startViewChange` deletes them, and `onViewChange` ignores them.': [
-    'protocol/pbft/view-change.ts askersOf: message.view >= s.view => true',
+    'protocol/pbft/view-change.ts askersOf: message.view >= s.view.number => true',
   ],
   'The own request of a replica is never above its view.': [
     'protocol/pbft/view-change.ts followPrimary: isPrimary(s) => false',
   ],
-  '`leaveView` clears the flag, and between views there is no chain to contradict.': [
-    "protocol/pbft/view-change.ts leaveContradicted: s.mode === 'active' => true",
+  'A new view begins without the flag, and between views there is no chain to contradict.': [
+    "protocol/pbft/view-change.ts leaveContradicted: s.view.mode === 'active' => true",
   ],
   '`startViewChange` does nothing in quarantine.': [
     'protocol/pbft/view-change.ts leaveGuiltyPrimary: s.quarantine !== null => false',
   ],
-  'Nothing acts on the base between views, and `enterView` replaces it.': [
-    'protocol/pbft/view-change.ts startViewChange: s.base = null; => nothing',
-  ],
-  '`committed` holds no decided height.': [
+  '`commitPledged` holds no decided height.': [
     'protocol/pbft/wants.ts tellsOfAnother: height <= s.ledger.height => false',
     'protocol/pbft/wants.ts tellsOfAnother: height <= s.ledger.height => height < s.ledger.height',
   ],
   'The other votes come here only if their own block has a quorum, so no other block has one.': [
     "protocol/pbft/wants.ts tellsOfAnother: kind !== 'prepare' => false",
-    'protocol/pbft/wants.ts tellsOfAnother: s.commitPledged.has(height) => true',
+    'protocol/pbft/wants.ts tellsOfAnother: s.view.commitPledged.has(height) => true',
   ],
   '`enterView` has noted the certificate of a decided base, so the check against the head certificate skips that base.':
     ["protocol/pbft/new-view.ts pledgeAccepted: base.kind === 'prepared' => true"],
@@ -120,14 +117,13 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/pbft.ts advance: wasFull => true',
   ],
   'Nothing counts or retransmits a request for the active view, and `startViewChange` drops it.': [
-    "protocol/pbft/pbft.ts onOwn: s.mode !== 'changing' => false",
+    "protocol/pbft/pbft.ts onOwn: s.view.mode !== 'changing' => false",
   ],
-  'The two views differ here.': ['protocol/pbft/pbft.ts wants: message.view > s.view => message.view >= s.view'],
+  'The two views differ here.': [
+    'protocol/pbft/pbft.ts wants: message.view > s.view.number => message.view >= s.view.number',
+  ],
   'A view that is asked for is at least 1, and `null >= 1` is false.': [
     'protocol/pbft/recover.ts recoverView: guard.led !== null => true',
-  ],
-  'Between views an old new-view is not sent. It could only give true evidence against its primary.': [
-    'protocol/pbft/recover.ts recoverView: s.newView = null; => nothing',
   ],
   'Without a stall of the disk all stalls are of the loop, so the comparison is false as well.': [
     'protocol/pbft/timers.ts handsOver: s.stalls.disk !== null => true',

@@ -1,0 +1,97 @@
+// All that a PBFT replica knows of one view. The next view gets a new object, so no field can survive by mistake.
+
+import type { Certificate } from '../base/certificate.ts';
+import type { Quorums } from '../base/quorum.ts';
+import type { Epoch, Height, Millis, View } from '../base/types.ts';
+import { VoteBox } from '../engine/votes.ts';
+import type { NewView, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+
+/** The certified block from which a view starts. */
+export interface Base {
+  /** 'decided': it carries a commit certificate. 'prepared': it must be voted for again (PBFT-NV-3). */
+  readonly kind: 'decided' | 'prepared';
+  readonly certificate: Certificate;
+}
+
+/** A rule may read every field in both modes. To write a field of one mode, the rule must first check the mode. */
+export type ViewState = ActiveView | ChangingView;
+
+interface AnyView {
+  /** Never lower than that of the view before. */
+  readonly number: View;
+  /** When the view was asked for or entered. Moves forward if this replica stalls or is cut off. */
+  since: Millis;
+  resentAt: Millis;
+  /** The guard remembers that this replica leads the view, and the replica has not restarted since. */
+  leading: boolean;
+  /** What was accepted in this view is not what was decided: this replica leaves the view before it votes again (PBFT-PP-9). Of an active view. */
+  contradicted: boolean;
+  /** Proposals of this view that are not yet accepted, by height: they came early, or wait for their time. */
+  readonly proposals: Map<Height, Verified<PrePrepare>>;
+  /** What the primary proposed in this view, by height, to notice a second one. */
+  readonly proposed: Map<Height, Verified<PrePrepare>>;
+  readonly votes: VoteBox;
+  /** Heights of this view for which a commit was pledged. */
+  readonly commitPledged: Set<Height>;
+  /** When the blocks of this view were accepted and prepared here: for explain.ts and pace.ts. */
+  readonly phases: Map<Height, { readonly acceptedAt: Millis; preparedAt: Millis | null }>;
+  /** This replica's own signed votes of this view, by height, to say again. */
+  readonly pledged: Map<Height, Verified<Vote>[]>;
+}
+
+/** The replica votes in this view. */
+export interface ActiveView extends AnyView {
+  readonly mode: 'active';
+  /** The new-view that opened the view; null in view 0. */
+  readonly newView: Verified<NewView> | null;
+  /** Where the view starts, until the chain reaches it; null afterwards. */
+  base: Base | null;
+  readonly ownViewChange: null;
+  readonly quorumAskedAt: null;
+  readonly newViewPledged: false;
+}
+
+/** The replica asks for this view, and votes in none. */
+interface ChangingView extends AnyView {
+  readonly mode: 'changing';
+  readonly newView: null;
+  readonly base: null;
+  ownViewChange: Verified<ViewChange> | null;
+  /** When a quorum had asked for the view: from then on the new primary is timed. */
+  quorumAskedAt: Millis | null;
+  newViewPledged: boolean;
+}
+
+interface Host {
+  readonly epoch: Epoch;
+  readonly quorums: Quorums;
+  readonly now: Millis;
+}
+
+export function activeView(host: Host, number: View, newView: Verified<NewView> | null): ActiveView {
+  return { ...emptyView(host, number), mode: 'active', newView };
+}
+
+export function changingView(host: Host, number: View): ChangingView {
+  return { ...emptyView(host, number), mode: 'changing', newView: null };
+}
+
+function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView, 'mode' | 'newView'> & { base: null } {
+  return {
+    number,
+    since: now,
+    resentAt: now,
+    leading: false,
+    contradicted: false,
+    proposals: new Map(),
+    proposed: new Map(),
+    votes: new VoteBox(epoch, quorums),
+    commitPledged: new Set(),
+    phases: new Map(),
+    pledged: new Map(),
+    base: null,
+    ownViewChange: null,
+    quorumAskedAt: null,
+    newViewPledged: false,
+  };
+}
