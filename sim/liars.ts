@@ -6,7 +6,7 @@ import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
-import { asHash, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asHash, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import { blockHash, encodeHeader } from '../protocol/chain/block.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
@@ -59,7 +59,7 @@ const REMEMBERED_MAX = 64;
 
 /** The same block a millisecond later: another one, and no sound one, for its log root is of the block as it was (rivals.ts has sound ones). */
 export function spoilt(block: Block): Block {
-  const header = { ...block.header, time: asMillis(block.header.time + 1) };
+  const header = { ...block.header, time: asWallTime(block.header.time + 1) };
   const headerBytes = encodeHeader(header);
   return { header, headerBytes, hash: blockHash(native.sha256, headerBytes), bundles: block.bundles };
 }

@@ -3,7 +3,7 @@
 
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { asEpoch, asMillis, asReplicaId } from '../protocol/base/types.ts';
+import { asEpoch, asReplicaId, asWallTime } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
@@ -53,7 +53,7 @@ export class Rivals {
     if (known !== undefined) return known;
     const chain = this.#pathTo(this.find(block.header.parent)?.hash ?? block.header.parent);
     const chosen = bundles();
-    const time = asMillis(block.header.time + 1);
+    const time = asWallTime(block.header.time + 1);
     const rival =
       chain === null
         ? null

@@ -4,7 +4,7 @@
 
 import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
-import { asMillis } from '../protocol/base/types.ts';
+import { asWallTime } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
 import { SimClient } from '../sim/clients.ts';
@@ -331,7 +331,7 @@ t.test('A18 a block whose time runs back is refused by everybody, and costs the 
       const { header } = message.block;
       return {
         ...message,
-        block: spoilt({ ...message.block, header: { ...header, time: asMillis(header.time - 1_000) } }),
+        block: spoilt({ ...message.block, header: { ...header, time: asWallTime(header.time - 1_000) } }),
       };
     };
     ordered(t, cluster, { client, at: 1, ids: others(cluster, 0), bound: VC(0), what: `n = ${n}` });

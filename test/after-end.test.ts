@@ -8,7 +8,7 @@ import { native } from '../crypto/native.ts';
 import { ChainFileWriter } from '../daemon/cli/chain-file.ts';
 import { encodeEpochsFile } from '../daemon/epochs/epochs-file.ts';
 import { type Certificate, voteSigningBytes } from '../protocol/base/certificate.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import { type Block, blockHash, encodeHeader } from '../protocol/chain/block.ts';
 import { bodyMarks } from '../protocol/chain/transaction-tree.ts';
 import {
@@ -47,7 +47,7 @@ function forged(world: EpochWorld, parent: Block, text: string | Uint8Array): Bl
     ...marks,
     height: asHeight(header.height + 1),
     parent: parent.hash,
-    time: asMillis(start + header.height + 1),
+    time: asWallTime(start + header.height + 1),
     proposer: asReplicaId(0),
     transactionTotal: header.transactionTotal + marks.transactionCount,
   });

@@ -16,7 +16,7 @@ import { Transport } from '../daemon/transport/peers.ts';
 import { signBytes } from '../keys/keypair.ts';
 import { loadKey } from '../keys/keystore.ts';
 import { type Certificate, type VotePhase, voteSigningBytes } from '../protocol/base/certificate.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import { type Extension, Ledger } from '../protocol/engine/ledger.ts';
 import { Audit, encodeEvidence, evidenceOf, signingBytes, verifyEvidence } from '../protocol/verify/verify.ts';
@@ -56,7 +56,7 @@ class Forger {
     const grown = [...chain];
     for (const name of names) {
       const bundles = [new SimClient(this.network.genesis, name).bundle([Buffer.from(name)])];
-      const time = asMillis(1_700_000_000_000 + grown.length);
+      const time = asWallTime(1_700_000_000_000 + grown.length);
       grown.push(this.#ledger.build(grown, { bundles, time, proposer: asReplicaId(0) })!);
     }
     return grown;

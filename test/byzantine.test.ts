@@ -6,7 +6,7 @@ import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { Server } from '../loop/server.ts';
 import { type Certificate, voteSigningBytes } from '../protocol/base/certificate.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
@@ -77,7 +77,7 @@ class Puppet {
   /** A block with one bundle of its own on top of these undecided ones, sound in every way. */
   block(chain: readonly Extension[], name: string): Extension {
     const bundles = [new SimClient(this.#cluster.genesis, name).bundle([text(name)])];
-    const time = asMillis(Math.floor(this.#cluster.now));
+    const time = asWallTime(Math.floor(this.#cluster.now));
     const extension = this.#ledger.build(chain, { bundles, time, proposer: asReplicaId(this.#id) });
     if (extension === null) throw new Error('a block that could stand');
     return extension;
@@ -394,7 +394,7 @@ t.test(
     const top = 5;
     for (let at = 1; at <= top; at++) {
       const bundles = Array.from({ length: 4 }, () => client.bundle([Buffer.alloc(120_000, at)]));
-      const time = asMillis(genesis.createdAt + at);
+      const time = asWallTime(genesis.createdAt + at);
       const extension = ledger.build([], { bundles, time, proposer: asReplicaId(0) });
       if (extension === null) throw new Error('a block that could stand');
       ledger.apply(extension);

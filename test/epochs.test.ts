@@ -8,7 +8,7 @@ import { portable } from '../crypto/portable.ts';
 import { InvariantViolation } from '../protocol/base/assert.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { encodeMsgpack } from '../protocol/base/msgpack.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import { blockHash, bodyHash, encodeHeader, memberSetHash } from '../protocol/chain/block.ts';
 import { parseGenesis } from '../protocol/chain/genesis.ts';
@@ -348,7 +348,7 @@ function careless(world: EpochWorld, bundles: Block['bundles']): Block {
   const plain = world.bundle('filler');
   const like = ledger.build([], {
     bundles: [plain],
-    time: asMillis(1_700_000_900_000),
+    time: asWallTime(1_700_000_900_000),
     proposer: asReplicaId(0),
   })!.block;
   const header = {
@@ -388,7 +388,7 @@ t.test(
       t.equal(codeOf(ledger.extend([], block)), 'block-control', 'no vote for it, whoever proposes it');
       const built = ledger.build([], {
         bundles: [bad, plain],
-        time: asMillis(1_700_000_900_000),
+        time: asWallTime(1_700_000_900_000),
         proposer: asReplicaId(0),
       });
       t.strictSame(built?.block.bundles, [plain], 'no honest primary proposes it');
@@ -415,7 +415,7 @@ t.test('[EPO-8] a control transaction stands alone in its block, and first among
   const control = world.bundle(controlFor(world.epoch, { changes: [set('blockBytesMax', 300_000)], by: abc }));
   const built = ledger.build([], {
     bundles: [plain, control],
-    time: asMillis(1_700_000_900_000),
+    time: asWallTime(1_700_000_900_000),
     proposer: asReplicaId(0),
   });
   t.strictSame(built?.block.bundles, [control]);
@@ -426,7 +426,7 @@ t.test('[EPO-8] a control transaction stands alone in its block, and first among
 t.test('[EPO-9] nothing extends a block that ends the epoch, decided or not', async (t) => {
   const world = new EpochWorld();
   const { ledger } = world;
-  const at = { time: asMillis(1_700_000_900_000), proposer: asReplicaId(0) };
+  const at = { time: asWallTime(1_700_000_900_000), proposer: asReplicaId(0) };
   const before = ledger.build([], { ...at, bundles: [world.bundle('before')] })!;
   const control = world.bundle(controlFor(world.epoch, { changes: [set('blockBytesMax', 300_000)], by: abc }));
   const end = ledger.build([before], { ...at, bundles: [control] })!;
@@ -474,7 +474,7 @@ t.test('[EPO-10] the next epoch starts with the whole state, as at a checkpoint'
   t.same(restored.stateDigest, stateDigest);
   const next = ledger.build([], {
     bundles: [world.bundle('on')],
-    time: asMillis(1_700_000_900_000),
+    time: asWallTime(1_700_000_900_000),
     proposer: asReplicaId(0),
   })!;
   t.equal(codeOf(restored.extend([], next.block)), 'ok');

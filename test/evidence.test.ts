@@ -12,7 +12,7 @@ import { decodeWitness, encodeWitness, readWitness } from '../daemon/evidence/wi
 import type { Replica } from '../daemon/replica/replica.ts';
 import { type Certificate, voteSigningBytes } from '../protocol/base/certificate.ts';
 import { encodeMsgpack, type WireValue } from '../protocol/base/msgpack.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { Evidence } from '../protocol/core.ts';
@@ -371,7 +371,7 @@ function rivals(cluster: Cluster, proposer: number): [Block, Block] {
   const ledger = new Ledger({ sha256: native.sha256, genesis: cluster.genesis, epoch });
   const block = (name: string) => {
     const bundles = [new SimClient(cluster.genesis, name).bundle([text(name)])];
-    const time = asMillis(Math.floor(cluster.now));
+    const time = asWallTime(Math.floor(cluster.now));
     return ledger.build([], { bundles, time, proposer: asReplicaId(proposer) })!.block;
   };
   return [block('x'), block('y')];
@@ -566,7 +566,7 @@ t.test('PBFT-PP-9: a replica whose chain is not what was decided votes no more i
   const ledger = new Ledger({ sha256: native.sha256, genesis: cluster.genesis, epoch });
   const above = ledger.extend([], y);
   if ('refused' in above) return t.fail(above.refused);
-  const z = ledger.build([above], { bundles, time: asMillis(cluster.now), proposer: asReplicaId(0) })!.block;
+  const z = ledger.build([above], { bundles, time: asWallTime(cluster.now), proposer: asReplicaId(0) })!.block;
   cluster.until(() => cluster.height(3) === 1, 4 * T);
   says(cluster, 0, 3, propose(z));
   t.equal(cluster.checks.signedBy(asReplicaId(3), 'prepare 0 1'), toHex(x.hash));

@@ -8,7 +8,7 @@ import { native } from '../crypto/native.ts';
 import { InvariantViolation } from '../protocol/base/assert.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import type { Block, BlockHeader } from '../protocol/chain/block.ts';
 import { blockHash, bodyHash, decodeHeader, encodeHeader, HEADER_BYTES, logLeafData } from '../protocol/chain/block.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
@@ -29,7 +29,7 @@ t.setTimeout(0);
 const text = (value: string) => Buffer.from(value);
 const epoch = asEpoch(0);
 const sha = (bytes: Bytes): Bytes => Uint8Array.from(createHash('sha256').update(bytes).digest());
-const time = asMillis(1_700_000_000_500);
+const time = asWallTime(1_700_000_000_500);
 const small = { checkpointInterval: 16, validUntilHorizon: 64 } satisfies GenesisDocument['parameters'];
 const { genesis } = settingOf(4, small);
 
@@ -175,14 +175,20 @@ t.test('BLK-3: both roots are those of RFC 6962', async (t) => {
   }
 });
 
+// The compiler runs this test: the build fails if one clock can stand for the other.
+// @ts-expect-error: the clock of the timers dates no block
+asMillis(0) satisfies Parameters<Ledger['build']>[1]['time'];
+// @ts-expect-error: the time of a block sets no timer
+time satisfies ReturnType<typeof asMillis>;
+
 t.test('BLK-4: time does not run back', async (t) => {
   const ledger = newLedger();
   const first = build(ledger, [], [fresh()]);
   const next = build(ledger, [first], [fresh()]).block;
-  const at = (by: number) => withHeader({ ...next.header, time: asMillis(time + by) }, next.bundles);
+  const at = (by: number) => withHeader({ ...next.header, time: asWallTime(time + by) }, next.bundles);
   t.equal(refusal(ledger, [first], at(-1)), 'block-time-runs-back');
   t.not(refusal(ledger, [first], at(0)), 'block-time-runs-back', 'the same is enough');
-  const early = build(ledger, [first], [fresh()], asMillis(time - 1000));
+  const early = build(ledger, [first], [fresh()], asWallTime(time - 1000));
   t.equal(early.block.header.time, time, "a primary whose clock is behind takes its parent's time");
 });
 

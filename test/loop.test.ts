@@ -794,7 +794,7 @@ t.test('[LOOP-2] no vote that is needed is thrown away unread, in whatever order
   const stage = await Stage.open(t, n);
   const { solo } = stage;
   const block = solo.block();
-  const rival = altered(block, { time: asMillis(solo.now + 1) });
+  const rival = altered(block, { time: asWallTime(solo.now + 1) });
   const meter: Meter = { count: () => {}, gauge: () => {}, observe: () => {} };
   const verdicts = new Map<string, boolean>();
   const verify: typeof native.verify = (key, message, signature) => {

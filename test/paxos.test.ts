@@ -12,7 +12,7 @@ import { floorLagMax } from '../keys/vote-guard.ts';
 import { decidedSigningBytes } from '../protocol/base/certificate.ts';
 import { crashQuorums } from '../protocol/base/quorum.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { LogRecord } from '../protocol/chain/log-records.ts';
 import { chained, makeValue } from '../protocol/crash/value.ts';
@@ -62,7 +62,7 @@ const ledger = () => new Ledger({ sha256, genesis, epoch });
 const valueIn = (slot: number, time = 1): Block =>
   makeValue(
     { sha256, epoch, ledger: ledger() },
-    { slot: asHeight(slot), bundles: [], time: asMillis(time), proposer: asReplicaId(0) },
+    { slot: asHeight(slot), bundles: [], time: asWallTime(time), proposer: asReplicaId(0) },
   );
 const promiseOf = (accepted: readonly (readonly [number, number, number])[], decided = 0): PaxosPromise => ({
   kind: 'promise',
@@ -432,7 +432,7 @@ t.test('CFT-V-2: what may not stand in a block is left out of it, on every repli
   const [one, two] = [client.bundle([text('1')]), client.bundle([text('2')])];
   const bundles = [one, one, two];
   const context = { sha256, epoch, ledger: l };
-  const value = makeValue(context, { slot: asHeight(1), bundles, time: asMillis(1), proposer: asReplicaId(2) });
+  const value = makeValue(context, { slot: asHeight(1), bundles, time: asWallTime(1), proposer: asReplicaId(2) });
   const extension = l.build([], { bundles: value.bundles, time: value.header.time, proposer: value.header.proposer })!;
   t.same(extension.block.bundles, [one, two], 'once each');
   t.equal(extension.block.header.proposer, 2, 'CFT-V-1: of who proposed it');
@@ -442,13 +442,13 @@ t.test('CFT-V-2: what may not stand in a block is left out of it, on every repli
   const whole = makeValue(context, {
     slot: asHeight(1),
     bundles: [one, two],
-    time: asMillis(1),
+    time: asWallTime(1),
     proposer: asReplicaId(2),
   });
   t.equal(root(chained(l, [], whole).block), root(extension.block), 'CFT-V-4: of all of it the value has said it');
   t.equal(chained(l, [], whole).block.bundles, whole.bundles);
   l.apply(extension);
-  const again = l.build([], { bundles: [one], time: asMillis(0), proposer: asReplicaId(0) })!;
+  const again = l.build([], { bundles: [one], time: asWallTime(0), proposer: asReplicaId(0) })!;
   t.same(again.block.bundles, [], 'and never again');
   t.equal(again.block.header.time, extension.block.header.time, 'time never runs back');
   t.notOk('refused' in l.extend([], again.block), 'BLK-6: a block all the same');

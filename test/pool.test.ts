@@ -4,7 +4,7 @@ import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Millis } from '../protocol/base/types.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId } from '../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asWallTime } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Extension } from '../protocol/engine/ledger.ts';
 import { Ledger } from '../protocol/engine/ledger.ts';
@@ -27,7 +27,7 @@ function world(parameters: Parameters<typeof settingOf>[1] = {}) {
   const admit = (bundle: SignedBundle) => pool.admit(bundle, state);
   const pick = (chain: readonly Extension[] = []) => pool.pick(chain, ledger, genesis.parameters);
   const build = (bundles: readonly SignedBundle[]): Extension => {
-    const extension = ledger.build([], { bundles, time: state.now, proposer: asReplicaId(0) });
+    const extension = ledger.build([], { bundles, time: asWallTime(state.now), proposer: asReplicaId(0) });
     if (extension === null || extension.block.bundles.length < bundles.length) throw new Error('not as a block');
     return extension;
   };

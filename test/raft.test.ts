@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { LogRecord } from '../protocol/chain/log-records.ts';
 import type { Input } from '../protocol/core.ts';
@@ -38,7 +38,7 @@ const text = (value: string) => Buffer.from(value);
 const valueIn = (slot: number, time = 1): Block => {
   const { sha256 } = native;
   const ledger = new Ledger({ sha256, genesis, epoch });
-  const fields = { slot: asHeight(slot), bundles: [], time: asMillis(time), proposer: asReplicaId(0) };
+  const fields = { slot: asHeight(slot), bundles: [], time: asWallTime(time), proposer: asReplicaId(0) };
   return makeValue({ sha256, epoch, ledger }, fields);
 };
 

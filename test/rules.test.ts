@@ -198,7 +198,7 @@ t.test('PBFT-PP-3, BLK-5, BLK-6, BLK-8: what breaks a rule of blocks gets no vot
     ['block-wrong-members', (_, block) => altered(block, { memberSetHash: other(1) })],
     ['block-totals-wrong', (_, block) => altered(block, { transactionTotal: 3 })],
     ['block-log-root-wrong', (_, block) => altered(block, { logRoot: other(1) })],
-    ['block-time-runs-back', (_, block) => altered(block, { time: asMillis(1_699_999_999_999) })],
+    ['block-time-runs-back', (_, block) => altered(block, { time: asWallTime(1_699_999_999_999) })],
     ['block-bundle-out-of-sequence', (solo, block) => altered(block, {}, [late(solo)])],
     ['block-too-large', (_, block) => altered(block, { payloadBytes: 524_289 })],
     ['block-too-large', (_, block) => altered(block, { transactionCount: 16_385, transactionTotal: 16_385 })],
@@ -235,7 +235,7 @@ t.test('BLK-4: a voter takes a time within its clock, and waits for one that is 
 t.test('PBFT-PP-4: two proposals for one height are evidence, and the end of the view', async (t) => {
   const solo = new Solo().connect();
   const first = solo.block();
-  const second = altered(first, { time: asMillis(first.header.time + 1) });
+  const second = altered(first, { time: asWallTime(first.header.time + 1) });
   solo.hear(0, proposal(first));
   t.strictSame(solo.hear(0, proposal(first)).evidence, [], 'the same again is a retransmission');
   const out = solo.hear(0, proposal(second));
@@ -420,7 +420,7 @@ t.test('PBFT-C-3, GEN-1: a certificate for another block at a decided height sto
   solo.decide(block);
   solo.hear(1, solo.newView(1, [{ commit: solo.certificate('commit', block) }]));
   t.equal(solo.view, '1', 'the one for the block itself does not');
-  const rival = altered(block, { time: asMillis(block.header.time + 1) });
+  const rival = altered(block, { time: asWallTime(block.header.time + 1) });
   const newView = solo.newView(2, [{ commit: solo.certificate('commit', rival) }]);
   t.throws(() => solo.hear(2, newView), InvariantViolation);
 });
@@ -583,7 +583,7 @@ t.test('PBFT-VC-2: a restarted backup votes again for what it had accepted, and 
   const guard = { view: asView(0), led: null, lock: null };
   const again = new Solo({ recovery: { log: solo.disk.recover(), guard } }).connect();
   t.strictSame(again.prepares(), ['0/1', '0/2']);
-  const rival = altered(blocks[0]!, { time: asMillis(blocks[0]!.header.time + 1) });
+  const rival = altered(blocks[0]!, { time: asWallTime(blocks[0]!.header.time + 1) });
   again.hear(0, proposal(rival));
   t.strictSame(again.prepares(), ['0/1', '0/2']);
 });
@@ -604,7 +604,7 @@ t.test(
     t.strictSame([again.view, again.prepares()], ['1', ['1/2', '1/3']]);
     again.all(...[1, 2].map((id) => heard(id, vote('prepare', three, 1))));
     t.ok(again.commits().includes('1/3'), 'and its votes count on');
-    const rival = altered(three, { time: asMillis(three.header.time + 1) });
+    const rival = altered(three, { time: asWallTime(three.header.time + 1) });
     again.hear(1, proposal(rival, 1));
     t.ok(again.pledgesOf('prepare').every(({ hash }) => !equalBytes(hash, rival.hash)));
   },
@@ -751,7 +751,7 @@ t.test('PBFT-NV-2: the base is the latest certificate by view, then height', asy
   ) => {
     const solo = new Solo().connect();
     const low = solo.block();
-    const blocks = [low, solo.block(), altered(low, { time: asMillis(low.header.time + 1) })];
+    const blocks = [low, solo.block(), altered(low, { time: asWallTime(low.header.time + 1) })];
     const out = solo.hear(view % 4, solo.newView(view, holding(solo, blocks)));
     const asked = sentKinds(out, 'fetch-block').map(({ message }) => message.kind === 'fetch-block' && message.hash)[0];
     const index = blocks.findIndex(({ hash }) => asked instanceof Uint8Array && equalBytes(hash, asked));
@@ -839,7 +839,7 @@ t.test('PBFT-NV-3: no proposal is accepted beside the base', async (t) => {
   const solo = new Solo().connect();
   const base = solo.block();
   solo.hear(0, proposal(base));
-  const rival = altered(base, { proposer: asReplicaId(1), time: asMillis(base.header.time + 1) });
+  const rival = altered(base, { proposer: asReplicaId(1), time: asWallTime(base.header.time + 1) });
   solo.hear(1, solo.newView(1, [{ prepared: solo.certificate('prepare', base) }]));
   solo.hear(1, proposal(rival, 1));
   t.strictSame(
@@ -870,7 +870,7 @@ t.test('PBFT-NV-4: a missing base, and then its parent, are fetched by hash from
   for (const { to } of fetches(solo.wait(T - 50))) asked.add(to);
   t.equal(asked.size, 2, 'one that does not answer, and then the next');
   t.ok([...asked].every((to) => prepared.signatures.some(({ replica }) => replica === to)));
-  const fake = altered(two, { time: asMillis(two.header.time + 1) });
+  const fake = altered(two, { time: asWallTime(two.header.time + 1) });
   t.equal(fetches(solo.hear(0, { kind: 'block-data', block: fake })).length, 0, 'another block is of no use');
   t.equal(fetches(solo.hear(0, { kind: 'block-data', block: two }))[0]?.height, 1, 'then the parent');
   t.strictSame(solo.prepares(), []);

@@ -19,7 +19,7 @@ import { observe } from '../daemon/epochs/observe.ts';
 import { clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { saveKey } from '../keys/keystore.ts';
-import { asEpoch, asHash, asHeight, asMillis, asView, type Epoch } from '../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asView, asWallTime, type Epoch } from '../protocol/base/types.ts';
 import { encodeHeader } from '../protocol/chain/block.ts';
 import { Observer } from '../protocol/engine/observer.ts';
 import { genesisEpoch } from '../protocol/epoch/document.ts';
@@ -659,7 +659,7 @@ t.test('[EPO-28] several epochs that have ended: each by its own keys, and none 
     t.equal(verdict(entry, null), isBelow ? 'place-unproven' : 'ok', `${height}`);
     t.equal(verdict(entry, world.placeAt(height)), 'ok', `${height} with its place`);
     // Another block of the same height, by the keys of its own epoch; and the same block by those of every other one.
-    const header = { ...entry.block.header, time: asMillis(entry.block.header.time + 1) };
+    const header = { ...entry.block.header, time: asWallTime(entry.block.header.time + 1) };
     const headerBytes = encodeHeader(header);
     const block = { ...entry.block, header, headerBytes, hash: asHash(sha256(headerBytes)) };
     const forged = { ...entry, block, certificate: world.certify(block, entry.epoch) };

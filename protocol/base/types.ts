@@ -17,9 +17,9 @@ export type ReplicaId = Branded<number, 'ReplicaId'>;
 export type Millis = Branded<number, 'Millis'>;
 /**
  * Milliseconds since 1970-01-01 UTC by wall clocks, which may be wrong and are set: the time of a block (engine/wall-clock.ts). The compiler keeps it away from
- * timers; a `Millis` is a `WallTime` too.
+ * timers, and keeps `Millis` out of blocks.
  */
-export type WallTime = Branded<number, 'Millis' | 'WallTime'>;
+export type WallTime = Branded<number, 'WallTime'>;
 /** A SHA-256 digest: 32 bytes. */
 export type Hash = Branded<Bytes, 'Hash'>;
 /** A digest or a key as a map key: 64 characters of lower-case hex. */

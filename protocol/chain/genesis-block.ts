@@ -2,7 +2,7 @@
 
 import { merkleRoot } from '../../crypto/merkle.ts';
 import type { Hash } from '../base/types.ts';
-import { asEpoch, asHash, asHeight, asReplicaId } from '../base/types.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asWallTime } from '../base/types.ts';
 import type { Block, BlockHeader, Sha256 } from './block.ts';
 import { blockHash, bodyHash, encodeHeader } from './block.ts';
 import type { Genesis } from './genesis.ts';
@@ -23,7 +23,7 @@ export function genesisBlock({
     epoch: asEpoch(0),
     height: asHeight(0),
     parent: zero,
-    time: genesis.createdAt,
+    time: asWallTime(genesis.createdAt),
     proposer: asReplicaId(0),
     transactionRoot: asHash(merkleRoot(sha256, [])),
     logRoot: asHash(merkleRoot(sha256, [])),

@@ -7,7 +7,7 @@ import { type SimulationKey, simulationKey } from '../../keys/simulation-key.ts'
 import { type Certificate, voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Height } from '../../protocol/base/types.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
@@ -166,7 +166,7 @@ export class EpochWorld {
   decide(...bundles: readonly SignedBundle[]): Block {
     const extension = this.ledger.build([], {
       bundles,
-      time: asMillis(start + this.height + 1),
+      time: asWallTime(start + this.height + 1),
       proposer: asReplicaId(0),
     });
     if (extension === null) throw new Error('none of these bundles may stand there');

@@ -7,7 +7,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { ascii, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { InvariantViolation } from '../../protocol/base/assert.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, type Hash } from '../../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime, type Hash } from '../../protocol/base/types.ts';
 import { encodeHeader, HEADER_BYTES } from '../../protocol/chain/block.ts';
 import type { LogPosition, LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { StorageError } from '../../storage/errors.ts';
@@ -36,7 +36,7 @@ export function block(
     epoch: asEpoch(0),
     height: asHeight(height),
     parent,
-    time: asMillis(salt),
+    time: asWallTime(salt),
     proposer: asReplicaId(0),
     transactionRoot: zero,
     logRoot: zero,
