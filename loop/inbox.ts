@@ -6,14 +6,7 @@ import { equalBytes } from '../crypto/bytes.ts';
 import type { Epoch, Hash, ReplicaId } from '../protocol/base/types.ts';
 import type { Core, Input } from '../protocol/core.ts';
 import { epochIn } from '../protocol/verify/verify.ts';
-import type {
-  PrePrepare,
-  ReplicaMessage,
-  ReplicaPledge,
-  Signed,
-  Verified,
-  Vote,
-} from '../protocol/wire/replica-messages.ts';
+import type { PrePrepare, ReplicaMessage, Signed, Verified, Vote } from '../protocol/wire/replica-messages.ts';
 import { canBeCarried, isAnswer, isRequest, isVote, type Request } from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
 
@@ -40,7 +33,7 @@ export interface Opener<Frame> {
 }
 
 export interface InboxParts<Frame> {
-  readonly core: Pick<Core<ReplicaMessage, ReplicaPledge>, 'wants' | 'presses'>;
+  readonly core: Pick<Core, 'wants' | 'presses'>;
   readonly opener: Opener<Frame>;
   /** In milliseconds, of any one clock. */
   readonly now: () => number;
@@ -124,7 +117,7 @@ export class PeerInbox<Frame> {
   }
 
   /** As many as a turn has time for, into inputs. */
-  take(inputs: Input<ReplicaMessage, ReplicaPledge>[]): void {
+  take(inputs: Input[]): void {
     const { opener, now } = this.#parts;
     const began = now();
     let taken = 0;
@@ -150,7 +143,7 @@ export class PeerInbox<Frame> {
     return [...[...this.#early.values()].flatMap(({ frames }) => frames), ...this.#frames];
   }
 
-  #open(arrived: Arrived<Frame>): Input<ReplicaMessage, ReplicaPledge> | null {
+  #open(arrived: Arrived<Frame>): Input | null {
     const { from, frame, key } = arrived;
     const { opener } = this.#parts;
     // [EPO-23] All that it says under another key is of a later epoch, whether it says so or not, but for what it answers to this replica in this one.
@@ -164,7 +157,7 @@ export class PeerInbox<Frame> {
     return this.#check(arrived, signed);
   }
 
-  #check(arrived: Arrived<Frame>, signed: Signed<ReplicaMessage>): Input<ReplicaMessage, ReplicaPledge> | null {
+  #check(arrived: Arrived<Frame>, signed: Signed<ReplicaMessage>): Input | null {
     const { core, opener } = this.#parts;
     const { from } = arrived;
     const { message, sender } = signed;

@@ -10,12 +10,8 @@ import { asHeight, asMillis } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Core, Decided, Input, Ready, Stall } from '../protocol/core.ts';
 import { attested, type Witness } from '../protocol/engine/crash-proof.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import type { Arrived, PeerInbox } from './inbox.ts';
 import { LOOP_LIMITS } from './limits.ts';
-
-type Step = Input<ReplicaMessage, ReplicaPledge>;
-type Out = Ready<ReplicaMessage, ReplicaPledge>;
 
 export interface LoopParts<Frame> {
   readonly self: ReplicaId;
@@ -30,10 +26,10 @@ export interface LoopParts<Frame> {
   /** [STALL-1] What has held this replica up since the last call. `lateMs`: how late this step is. */
   readonly stalls: (lateMs: number) => readonly Stall[];
   /** Of the core. */
-  readonly step: Core<ReplicaMessage, ReplicaPledge>['step'];
+  readonly step: Core['step'];
   readonly deliver: (blocks: readonly Decided[]) => void;
   /** Duties 1 to 3 (persister.ts). */
-  readonly speak: (ready: Out) => void;
+  readonly speak: (ready: Ready) => void;
   /** A turn is due. */
   readonly wake: () => void;
 }
@@ -47,7 +43,7 @@ export interface Left<Frame> {
 
 export class Loop<Frame> {
   readonly #parts: LoopParts<Frame>;
-  #inputs: Step[] = [];
+  #inputs: Input[] = [];
   #bundles = 0;
   #bundleBytes = 0;
   #wakeAt: Millis = asMillis(0);
@@ -81,7 +77,7 @@ export class Loop<Frame> {
     if (this.#parts.inbox.push(arrived)) this.#parts.wake();
   }
 
-  input(input: Step): void {
+  input(input: Input): void {
     this.#inputs.push(input);
     this.#parts.wake();
   }
@@ -97,20 +93,20 @@ export class Loop<Frame> {
   }
 
   /** From the persister: this replica's own pledges and the like. */
-  back(inputs: readonly Step[]): void {
+  back(inputs: readonly Input[]): void {
     this.#inputs.push(...inputs);
     if (inputs.some((input) => this.#isDue(input))) this.#parts.wake();
   }
 
   /** [LOOP-1] */
-  #isDue(input: Step): boolean {
+  #isDue(input: Input): boolean {
     return input.type !== 'own' || this.#parts.inbox.presses(input.signed.message, this.#parts.self);
   }
 
   // ---- a turn -----------------------------------------------------------------------------------------------------
 
   /** Returns what the core wants, once it is delivered and on its way; null: there was nothing for the core. */
-  turn(now: Millis): Out | null {
+  turn(now: Millis): Ready | null {
     const { inbox, log, step, witness, deliver, speak } = this.#parts;
     if (this.#hasEnded) return null;
     const inputs = this.#inputs;
@@ -141,9 +137,9 @@ export class Loop<Frame> {
   }
 
   /** What held this replica up since the last step, and what its wall clock shows: it blames itself first. */
-  #ownStalls(now: Millis): Step[] {
+  #ownStalls(now: Millis): Input[] {
     const { stalls, wallAheadMs } = this.#parts;
-    const told: Step[] = [...stalls(now - this.#wakeAt)];
+    const told: Input[] = [...stalls(now - this.#wakeAt)];
     const aheadMs = wallAheadMs();
     if (aheadMs !== this.#wallAheadMs) {
       this.#wallAheadMs = aheadMs;

@@ -4,14 +4,13 @@ import type { Certificate } from '../protocol/base/certificate.ts';
 import type { View } from '../protocol/base/types.ts';
 import type { LogRecord } from '../protocol/chain/log-records.ts';
 import type { Pledged, Ready } from '../protocol/core.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 
 export interface Pending {
   records: LogRecord[];
-  pledges: Pledged<ReplicaPledge>[];
+  pledges: Pledged[];
   lock: Certificate | null;
   lead: View | null;
-  readmit: Ready<ReplicaMessage, ReplicaPledge>['readmit'];
+  readmit: Ready['readmit'];
 }
 
 export const nothingPending = (): Pending => ({ records: [], pledges: [], lock: null, lead: null, readmit: null });
@@ -26,7 +25,7 @@ export const isEmpty = (pending: Pending): boolean => pending.records.length ===
 export const LAZY_WRITE_MS_MAX = 20;
 
 /** Adds what this Ready wants to be durable. [EPO-12] If the epoch has ended, only records remain: what waited to be signed in it is dropped. */
-export function gather(pending: Pending, ready: Ready<ReplicaMessage, ReplicaPledge>): void {
+export function gather(pending: Pending, ready: Ready): void {
   pending.records.push(...ready.records);
   if (ready.ended !== null) {
     Object.assign(pending, { ...nothingPending(), records: pending.records });
@@ -40,7 +39,7 @@ export function gather(pending: Pending, ready: Ready<ReplicaMessage, ReplicaPle
 }
 
 /** Pledges that waited for a slow disk until they were of no more use: decided heights, views that are over, checkpoints below a stable one. */
-function forgetStale(pending: Pending, { deliver, pledges, events }: Ready<ReplicaMessage, ReplicaPledge>): void {
+function forgetStale(pending: Pending, { deliver, pledges, events }: Ready): void {
   let decided: number = deliver.at(-1)?.block.header.height ?? 0;
   let view = 0;
   let stable = 0;

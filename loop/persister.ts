@@ -15,7 +15,7 @@ import { gather, isEmpty, isUrgent, nothingPending, type Pending } from './pendi
 import { WriteLag } from './write-lag.ts';
 
 /** A pledge with its encoded message. */
-export type EncodedPledge = Pledged<ReplicaPledge> & { readonly payload: Bytes };
+export type EncodedPledge = Pledged & { readonly payload: Bytes };
 
 /** What signs and sends. */
 export interface Voice {
@@ -45,7 +45,7 @@ export interface PersisterParts {
   };
   readonly voice: Voice;
   /** What the core must hear. */
-  readonly back: (inputs: readonly Input<ReplicaMessage, ReplicaPledge>[]) => void;
+  readonly back: (inputs: readonly Input[]) => void;
 }
 
 export type StoredIn = 'log' | 'guard';
@@ -85,7 +85,7 @@ export class Persister {
   }
 
   /** Sends what binds nobody; the rest waits for the next write. */
-  take(ready: Ready<ReplicaMessage, ReplicaPledge>): void {
+  take(ready: Ready): void {
     const { voice } = this.#parts;
     for (const { to, message } of ready.send) voice.sendStatement(to, message);
     for (const { to, signed } of ready.resend) voice.send(to, signed);
@@ -170,9 +170,9 @@ export class Persister {
   }
 
   /** Durable: now, and only now, these votes exist. Signs and sends them, and returns what the core must hear. */
-  #speak({ pledges, kept, led, readmit }: Batch): Input<ReplicaMessage, ReplicaPledge>[] {
+  #speak({ pledges, kept, led, readmit }: Batch): Input[] {
     const { voice } = this.#parts;
-    const back: Input<ReplicaMessage, ReplicaPledge>[] = [];
+    const back: Input[] = [];
     if (led !== null) back.push({ type: 'leading', view: led });
     if (readmit !== null) back.push({ type: 'readmitted', view: readmit.view, height: readmit.height });
     for (const each of kept) {

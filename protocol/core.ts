@@ -25,29 +25,28 @@ import type { LogRecord } from './chain/log-records.ts';
 import type { Ledger } from './engine/ledger.ts';
 import type { EpochDocument } from './epoch/document.ts';
 import type { EpochProof } from './verify/epoch-chain.ts';
-import type { Verified } from './wire/replica-messages.ts';
+import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
-/** `Message`: everything replicas of this protocol say. `Pledge`: the part of it that binds the speaker. */
-export interface Core<Message, Pledge> {
+export interface Core {
   /**
    * Takes everything that has arrived, in order, and says what must be done. `now` never runs back between calls.
    * Throws InvariantViolation on a bug; refuses, with a code in the Ready, whatever a bad peer sent.
    */
-  step(inputs: readonly Input<Message, Pledge>[], now: Millis): Ready<Message, Pledge>;
+  step(inputs: readonly Input[], now: Millis): Ready;
   /** After a step that threw: the evidence that it had found, which no Ready hands out. Empty after every other step. */
-  readonly found: readonly Evidence<Message>[];
+  readonly found: readonly Evidence[];
   /** [EPO-12] Of a core that has ended: the state that its last records wrote, for the core of the next epoch alone. Null until then. */
   readonly successor: Ledger | null;
   /**
    * Whether a message is worth the price of checking its signatures; that of a late peer often is not. `others` are the senders of equal
    * ones that were checked and will be given to the next step.
    */
-  wants(message: Message, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
+  wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
   /**
    * [LOOP-1] Whether a message that is wanted, or a pledge of this replica's own, can change anything by itself or with those of `others`, who have said the
    * same and are not counted yet. What cannot may wait, unchecked, for whatever else is a reason for the next step. Not there: nothing may wait.
    */
-  presses?(message: Message, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
+  presses?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
   /** A bundle that was admitted here and waits: it need not be decoded or checked again. */
   pooled(digest: Hash): SignedBundle | undefined;
   /** The one answer that `synod why`, /readyz, the dashboard and the metrics read. Changes nothing, like the two below it. */
@@ -65,18 +64,18 @@ export interface Core<Message, Pledge> {
   snapshot(bytesMax: number): Bytes | null;
 }
 
-export type Input<Message, Pledge> =
+export type Input =
   /** From another replica; signatures and certificates have been checked (verify/verify.ts). */
-  | { readonly type: 'message'; readonly signed: Verified<Message> }
+  | { readonly type: 'message'; readonly signed: Verified<ReplicaMessage> }
   /** One of this replica's own pledges: durable, signed, and on its way. */
-  | { readonly type: 'own'; readonly signed: Verified<Pledge> }
+  | { readonly type: 'own'; readonly signed: Verified<ReplicaPledge> }
   /** A client's bundle, at this replica's door; well formed, signed and within the limits of the chain (bundle checks). */
   | { readonly type: 'bundle'; readonly bundle: SignedBundle }
   /**
    * The guard refused to sign this pledge: it contradicts what this key has signed before, which the core has forgotten. It was not
    * said, and no vote of its view will be.
    */
-  | { readonly type: 'refused'; readonly pledge: Pledge }
+  | { readonly type: 'refused'; readonly pledge: ReplicaPledge }
   /** An authenticated connection to a peer came up: what it may have missed is sent again. */
   | { readonly type: 'connected'; readonly peer: ReplicaId }
   /** It went down. A hint, never a reason to distrust anyone. */
@@ -111,11 +110,11 @@ export interface Stall {
   readonly ms: number;
 }
 
-export interface Ready<Message, Pledge> {
+export interface Ready {
   /** One synced write, in this order. */
   readonly records: readonly LogRecord[];
   /** The after-persist outbox: unsigned, and only the guard can sign them, after its mark. */
-  readonly pledges: readonly Pledged<Pledge>[];
+  readonly pledges: readonly Pledged[];
   /** The highest prepared certificate, when it changed. It lives in the guard's file, beside the marks, so that no lost log can hide it. */
   readonly lock: Certificate | null;
   /** Set when this replica becomes the primary of a view: the guard must remember it before the first proposal. */
@@ -126,9 +125,9 @@ export interface Ready<Message, Pledge> {
    */
   readonly readmit: { readonly view: View; readonly height: Height; readonly prepared: Certificate } | null;
   /** The at-once outbox. Its type has no place for a vote. */
-  readonly send: readonly Outgoing<Exclude<Message, Pledge>>[];
+  readonly send: readonly Outgoing<Exclude<ReplicaMessage, ReplicaPledge>>[];
   /** Signed before, by whoever signed it, and durable there: may be said again at any time, to whoever missed it. */
-  readonly resend: readonly { readonly to: Audience; readonly signed: Verified<Message> }[];
+  readonly resend: readonly { readonly to: Audience; readonly signed: Verified<ReplicaMessage> }[];
   /** Newly decided blocks, by rising height without a gap. */
   readonly deliver: readonly Decided[];
   /** The verdict on each bundle given in, and on every admitted bundle that can no longer be ordered. */
@@ -138,7 +137,7 @@ export interface Ready<Message, Pledge> {
   /** What peers sent that was refused; the caller counts them and may end the connection. */
   readonly refusals: readonly Refusal[];
   /** Proofs of misbehaviour: two signed statements of one key that an honest replica never makes. */
-  readonly evidence: readonly Evidence<Message>[];
+  readonly evidence: readonly Evidence[];
   /** Things an operator wants to see as they happen. */
   readonly events: readonly CoreEvent[];
   /** The epoch has ended with the last block of `deliver` (EPO-12): null in every Ready but the last of a core. */
@@ -155,8 +154,8 @@ export interface EpochEnd {
   readonly waiting: readonly SignedBundle[];
 }
 
-export interface Pledged<Pledge> {
-  readonly pledge: Pledge;
+export interface Pledged {
+  readonly pledge: ReplicaPledge;
   /** False for the one pledge that has left already: a primary's prepare is the signature of its proposal (PBFT-PP-5). */
   readonly broadcast: boolean;
   /** Whom it is for, where it is not for all. */
@@ -211,10 +210,10 @@ export interface Refusal {
   readonly kind: string;
 }
 
-export interface Evidence<Message> {
+export interface Evidence {
   readonly culprit: ReplicaId;
-  readonly first: Verified<Message>;
-  readonly second: Verified<Message>;
+  readonly first: Verified<ReplicaMessage>;
+  readonly second: Verified<ReplicaMessage>;
 }
 
 export type CoreEvent =

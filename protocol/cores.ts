@@ -13,34 +13,27 @@ import { Pbft } from './pbft/pbft.ts';
 import type { PbftOptions as CoreOptions, PbftRecovery as Recovery } from './pbft/recover.ts';
 import { Raft } from './raft/raft.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
-import type { ReplicaMessage, ReplicaPledge } from './wire/replica-messages.ts';
-
-export type ReplicaCore = Core<ReplicaMessage, ReplicaPledge>;
 
 /** What a core is made for; and what it starts from. */
 export type { PbftOptions as CoreOptions, PbftRecovery as Recovery } from './pbft/recover.ts';
 
 /** Throws where what was recovered contradicts itself. */
-export function makeCore(options: CoreOptions, recovery: Recovery, now: Millis): ReplicaCore {
+export function makeCore(options: CoreOptions, recovery: Recovery, now: Millis): Core {
   switch (options.genesis.protocol) {
     case 'pbft':
-      return asCore(new Pbft(options, recovery, now));
+      return new Pbft(options, recovery, now);
     default:
       return makeCrashCore(options, recovery, now);
   }
 }
 
 /** [FLR-1] The core whose snapshot this is, of a replica with these options: for looking at what happened, never for a replica that votes. */
-export function restoreCore(options: CoreOptions, snapshot: Bytes): ReplicaCore | SnapshotRefusal {
+export function restoreCore(options: CoreOptions, snapshot: Bytes): Core | SnapshotRefusal {
   if (options.genesis.protocol !== 'pbft') return makeCrashCore(options, NOTHING, asMillis(0)).restored(snapshot);
-  const core = Pbft.restore(options, snapshot);
-  return 'refused' in core ? core : asCore(core);
+  return Pbft.restore(options, snapshot);
 }
 
 const NOTHING: Recovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
-
-/** The cast: frames of another protocol do not pass verify/verify.ts (CFT-W-1), so what this core is given is its own. */
-const asCore = (core: Pbft): ReplicaCore => core as unknown as ReplicaCore;
 
 function makeCrashCore(options: CoreOptions, recovery: Recovery, now: Millis): CrashCore {
   switch (options.genesis.protocol) {

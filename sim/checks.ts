@@ -15,14 +15,7 @@ import { controlIn, type EpochProof } from '../protocol/verify/epoch-chain.ts';
 import type { VerifyContext } from '../protocol/verify/verify.ts';
 import { verifyCertificate, verifyCheckpoint, verifyMessage } from '../protocol/verify/verify.ts';
 import { decodeCheckpointCertificate, isRefusal } from '../protocol/wire/codec.ts';
-import type {
-  NewView,
-  ReplicaMessage,
-  ReplicaPledge,
-  Signed,
-  ViewChange,
-  Vote,
-} from '../protocol/wire/replica-messages.ts';
+import type { NewView, ReplicaMessage, Signed, ViewChange, Vote } from '../protocol/wire/replica-messages.ts';
 import { BallotChecks, inEpoch } from './ballot-checks.ts';
 import { type Durable, isAbove, mustBeDurable, type ViewAndHeight } from './durable.ts';
 import { fail } from './failure.ts';
@@ -308,7 +301,7 @@ export class Checks {
   }
 
   /** What an honest replica keeps as proved, it could prove to anyone. */
-  kept(replica: ReplicaId, { lock, records }: Ready<ReplicaMessage, ReplicaPledge>): void {
+  kept(replica: ReplicaId, { lock, records }: Ready): void {
     const check = (what: string, problem: { readonly refused: string } | null) => {
       if (problem !== null)
         fail('certificates-verify', `node-${replica} keeps ${what} that does not verify: ${problem.refused}`);

@@ -15,7 +15,7 @@ import type { Audience, Decided, Ready } from '../protocol/core.ts';
 import { genesisEpoch } from '../protocol/epoch/document.ts';
 import { SeenSignatures } from '../protocol/verify/verify.ts';
 import { describeMessage } from '../protocol/wire/describe.ts';
-import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, Signed, Verified } from '../protocol/wire/replica-messages.ts';
 import { CheckFailure, Checks, fail } from './checks.ts';
 import { KnownEpochs } from './epochs.ts';
 import { ClusterEvent, type ClusterRefusal } from './events.ts';
@@ -405,7 +405,7 @@ export class Cluster {
 
   // ---- what is decided ----------------------------------------------------------------------------------------------
 
-  #observe(replica: SimReplica, ready: Ready<ReplicaMessage, ReplicaPledge>): void {
+  #observe(replica: SimReplica, ready: Ready): void {
     const { id } = replica;
     if (!this.byzantine.has(id)) this.checks.kept(id, ready);
     if (this.#hasHistory) {

@@ -4,11 +4,8 @@
 import { toHex } from '../crypto/bytes.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Input } from '../protocol/core.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import type { Cluster } from './cluster.ts';
 import { heardInstead } from './sealed.ts';
-
-type Step = Input<ReplicaMessage, ReplicaPledge>;
 
 /**
  * Constant: everything that waits, once every `ms`. Adaptive: the same, as late as it can be without being given up; it sees what the others hold
@@ -68,9 +65,9 @@ export class Dawdler {
     return explanation !== undefined && explanation.primary === explanation.self;
   }
 
-  #hold(inputs: readonly Step[]): readonly Step[] {
+  #hold(inputs: readonly Input[]): readonly Input[] {
     if (!this.#leads) return inputs;
-    return inputs.flatMap((input): Step[] => {
+    return inputs.flatMap((input): Input[] => {
       if (input.type === 'bundle') return this.#released.has(input.bundle) || this.#keep([input.bundle]) ? [input] : [];
       if (input.type !== 'message' || input.signed.message.kind !== 'forward') return [input];
       const { message } = input.signed;

@@ -2,7 +2,7 @@
 
 import { PeerInbox } from '../loop/inbox.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
-import type { ReplicaCore } from '../protocol/cores.ts';
+import type { Core } from '../protocol/core.ts';
 import { epochIn } from '../protocol/verify/verify.ts';
 import type { ReplicaMessage, Signed, Verified } from '../protocol/wire/replica-messages.ts';
 import type { SimReplica } from './replica.ts';
@@ -20,7 +20,7 @@ interface InboxWorld extends Pick<Surroundings, 'heard' | 'timeline'> {
   readonly check: (signed: Signed<ReplicaMessage>) => Verified<ReplicaMessage> | null;
 }
 
-export function simInbox(replica: SimReplica, core: ReplicaCore, { heard, timeline, check }: InboxWorld): SimInbox {
+export function simInbox(replica: SimReplica, core: Core, { heard, timeline, check }: InboxWorld): SimInbox {
   return new PeerInbox({
     core,
     opener: {

@@ -12,14 +12,7 @@ import { blockHash, encodeHeader } from '../protocol/chain/block.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { Core, Input } from '../protocol/core.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';
-import type {
-  CertifiedBlock,
-  NewView,
-  ReplicaMessage,
-  ReplicaPledge,
-  Signed,
-  ViewChange,
-} from '../protocol/wire/replica-messages.ts';
+import type { CertifiedBlock, NewView, ReplicaMessage, Signed, ViewChange } from '../protocol/wire/replica-messages.ts';
 import type { Cluster } from './cluster.ts';
 import { nudged } from './mutants.ts';
 import { Rivals } from './rivals.ts';
@@ -39,13 +32,11 @@ export interface LiarWorld {
   random(): number;
 }
 
-type Heard = Input<ReplicaMessage, ReplicaPledge>;
-
 export interface Liar {
   /** What leaves instead of what its core says; null: nothing. Default: what it says. */
   says?(to: ReplicaId, message: ReplicaMessage): ReplicaMessage | null;
   /** What its core hears instead of an input; null: nothing. */
-  hears?(input: Heard): Heard | null;
+  hears?(input: Input): Input | null;
   /** How far its clock is off, in milliseconds. */
   readonly clockOffMs?: number;
 }
@@ -249,7 +240,7 @@ export class LyingReplica {
   }
 
   /** Its ears and its clock, around a core, in place. */
-  deceive(core: Core<ReplicaMessage, ReplicaPledge>): void {
+  deceive(core: Core): void {
     const { hears, clockOffMs = 0 } = this.#liar;
     const step = core.step.bind(core);
     core.step = (inputs, now) => {

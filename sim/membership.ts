@@ -3,7 +3,6 @@
 import type { ReplicaId } from '../protocol/base/types.ts';
 import type { Ready } from '../protocol/core.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { fail } from './failure.ts';
 
 /** Members by the number of their node: asked with every message. */
@@ -27,8 +26,8 @@ export const nodeOf = ({ members }: EpochDocument, member: ReplicaId): number =>
 export function deserved(
   { byzantine, rolledBack, wasRolledBack }: Record<'byzantine' | 'rolledBack' | 'wasRolledBack', ReadonlySet<number>>,
   { id, epoch }: { readonly id: ReplicaId; readonly epoch: EpochDocument },
-  ready: Ready<ReplicaMessage, ReplicaPledge>,
-): Ready<ReplicaMessage, ReplicaPledge> {
+  ready: Ready,
+): Ready {
   for (const { from, code, kind } of byzantine.has(id) ? [] : ready.refusals) {
     const node = nodeOf(epoch, from);
     if (!byzantine.has(node) && !rolledBack.has(node) && !(code === 'equivocation' && wasRolledBack.has(node)))

@@ -16,8 +16,8 @@ import { isByzantine } from '../protocol/base/modes.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
 import { storedParameters } from '../protocol/chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../protocol/chain/log-records.ts';
-import type { EpochEnd, Input } from '../protocol/core.ts';
-import type { Recovery, ReplicaCore } from '../protocol/cores.ts';
+import type { Core, EpochEnd, Input } from '../protocol/core.ts';
+import type { Recovery } from '../protocol/cores.ts';
 import { makeCore } from '../protocol/cores.ts';
 import { epochOf, fits } from '../protocol/engine/begin-epoch.ts';
 import { Observer } from '../protocol/engine/observer.ts';
@@ -45,8 +45,6 @@ const SCOUT_MS = 3_000;
 
 export type { CrashPoint, Interrupted, Surroundings } from './surroundings.ts';
 
-type Step = Input<ReplicaMessage, ReplicaPledge>;
-
 export class SimReplica {
   /** Its place among the nodes: for ever, and in the first epoch its number as a member. */
   readonly id: ReplicaId;
@@ -60,7 +58,7 @@ export class SimReplica {
   readonly keyring: Keyring;
   readonly clock: SimClock;
   /** Null: the process is down. */
-  core: ReplicaCore | null = null;
+  core: Core | null = null;
   /** The epoch that this replica is in. */
   epoch: EpochDocument;
   #ending: EpochEnd | null = null;
@@ -70,7 +68,7 @@ export class SimReplica {
   /** The process hangs until then. */
   stalledUntil = 0;
   /** What an adversary lets through of that which comes in; null: all. */
-  hold: ((inputs: readonly Step[]) => readonly Step[]) | null = null;
+  hold: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
   protected readonly world: Surroundings;
   readonly #server: Server;
   /** Of the core that runs, as are the three below it. */
@@ -144,7 +142,7 @@ export class SimReplica {
     if (this.world.genesis.members[0]?.operatorKey !== undefined) this.#scout(null);
   }
 
-  #runs(core: ReplicaCore, self: ReplicaId): void {
+  #runs(core: Core, self: ReplicaId): void {
     const { world, disk, clock } = this;
     const { timeline } = world;
     const inbox = simInbox(this, core, { ...world, check: (signed) => this.accepts(signed) });
@@ -209,7 +207,7 @@ export class SimReplica {
   }
 
   /** [EPO-12] [FLR-1] What a core inherits is what it would find in the log. */
-  #assertAlike(core: ReplicaCore, recovery: Recovery): void {
+  #assertAlike(core: Core, recovery: Recovery): void {
     if (!equalBytes(core.snapshot(), this.#coreFrom(recovery).snapshot()))
       fail('no-invariant-breaks', `node-${this.id} begins epoch ${this.epoch.epoch} otherwise than its log has it`);
   }
@@ -271,11 +269,11 @@ export class SimReplica {
   }
 
   /** What starts from the recovered state. */
-  protected makeCore(recovery: Recovery): ReplicaCore {
+  protected makeCore(recovery: Recovery): Core {
     return this.#coreFrom(recovery);
   }
 
-  #coreFrom(recovery: Recovery): ReplicaCore {
+  #coreFrom(recovery: Recovery): Core {
     const { epoch: document } = this;
     const genesis = genesisOf(this.world.genesis, document);
     const self = this.member!; // only a member has a core
@@ -299,7 +297,7 @@ export class SimReplica {
 
   // ---- what comes in ------------------------------------------------------------------------------------------------
 
-  input(input: Step): void {
+  input(input: Input): void {
     if (input.type === 'bundle') this.#loop?.submit(input.bundle);
     else this.#loop?.input(input);
   }

@@ -7,13 +7,7 @@ import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { Audience, Ready } from '../protocol/core.ts';
 import type { Witness } from '../protocol/engine/crash-proof.ts';
 import type { CertifiedState } from '../protocol/engine/observer.ts';
-import type {
-  CertifiedBlock,
-  ReplicaMessage,
-  ReplicaPledge,
-  Signed,
-  Verified,
-} from '../protocol/wire/replica-messages.ts';
+import type { CertifiedBlock, ReplicaMessage, Signed, Verified } from '../protocol/wire/replica-messages.ts';
 import type { SimDisk } from './disk.ts';
 import type { SimReplica } from './replica.ts';
 import type { Timeline } from './timeline.ts';
@@ -53,7 +47,7 @@ export interface Surroundings {
   /** Its core is told of this pledge of its own, and counts it from now on. */
   counted(replica: SimReplica, signed: Signed<ReplicaMessage>): void;
   /** A Ready, once its messages are on their way. */
-  observe(replica: SimReplica, ready: Ready<ReplicaMessage, ReplicaPledge>): void;
+  observe(replica: SimReplica, ready: Ready): void;
   /** The core threw. */
   broke(replica: SimReplica, error: unknown): void;
   /** A moment at which an armed crash may strike. True: it did. */

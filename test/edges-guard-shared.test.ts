@@ -40,7 +40,7 @@ class Host {
   readonly parameters = genesis.parameters;
   readonly epoch = epoch;
   readonly ledger = new Ledger({ sha256, genesis, epoch });
-  readonly out = new Outbox<CheckpointVote, CheckpointVote>();
+  readonly out = new Outbox();
   readonly checkpoints: Checkpoints;
   readonly #client = new SimClient(genesis, 'alice');
   lowest = asHeight(1);
@@ -68,7 +68,7 @@ class Host {
   }
 
   get pledged(): number[] {
-    return this.out.pledges.map(({ pledge }) => pledge.height);
+    return this.out.pledges.flatMap(({ pledge }) => (pledge.kind === 'checkpoint' ? [pledge.height] : []));
   }
 
   /** The heights at which a vote of replica 0 is kept. */

@@ -8,7 +8,7 @@ import { decodeHardState, encodeHardState } from '../protocol/paxos/hard-state.t
 import { Learner } from '../protocol/paxos/learner.ts';
 import { Proposer } from '../protocol/paxos/proposer.ts';
 import { ACCEPTED_SLOTS_MAX } from '../protocol/wire/paxos-payloads.ts';
-import type { Accepted, PaxosPledge, PaxosPromise, ReplicaMessage } from '../protocol/wire/replica-messages.ts';
+import type { Accepted, PaxosPromise } from '../protocol/wire/replica-messages.ts';
 import { HEARTBEAT, type Options, PaxosSolo, RETRANSMIT, signedBy } from './support/paxos-solo.ts';
 import { altered, epoch, other, T } from './support/solo.ts';
 
@@ -17,7 +17,7 @@ const four = asView(4);
 const peer = asReplicaId(1);
 
 function acceptorOf() {
-  const out = new Outbox<ReplicaMessage, PaxosPledge>();
+  const out = new Outbox();
   const values = new PaxosSolo('multi-paxos');
   const host = { epoch, self: asReplicaId(0), ledger: { height: asHeight(0) }, out };
   const slotsSaid = () =>

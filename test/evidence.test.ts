@@ -333,7 +333,7 @@ t.test('EVD-4: a witness file holds as a whole or not at all', async (t) => {
 
 // ---- honest replicas notice ---------------------------------------------------------------------------------------------
 
-type Seen = Evidence<ReplicaMessage> & { readonly at: number };
+type Seen = Evidence & { readonly at: number };
 
 /** A cluster whose evidence is looked at whole: both messages, as they were signed. Replicas that are started later as well. */
 function watched(options: ConstructorParameters<typeof Cluster>[0] = {}): { cluster: Cluster; seen: Seen[] } {
@@ -659,7 +659,7 @@ t.test('ACC-2: what is kept is bounded, the oldest stay; damage is told and harm
   const made = settingOf(4);
   const { open, lines, counts } = bookIn(directory, made);
   let book = await open();
-  const pair = (culprit: number, height: number): Evidence<ReplicaMessage> => {
+  const pair = (culprit: number, height: number): Evidence => {
     const signed = (hash: number) => asVerified(signedBy(made, culprit, vote('commit', 0, height, hash)));
     return { culprit: asReplicaId(culprit), first: signed(1), second: signed(2) };
   };

@@ -7,12 +7,12 @@ import { native } from '../crypto/native.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import { asHeight, type ReplicaId } from '../protocol/base/types.ts';
-import type { Ready } from '../protocol/core.ts';
-import type { Recovery, ReplicaCore } from '../protocol/cores.ts';
+import type { Core, Ready } from '../protocol/core.ts';
+import type { Recovery } from '../protocol/cores.ts';
 import { decodeHardState } from '../protocol/pbft/hard-state.ts';
 import { Audit, type Branch, encodeEvidence, evidenceOf, verifyEvidence } from '../protocol/verify/verify.ts';
 import { decodePayload, isRefusal } from '../protocol/wire/codec.ts';
-import type { NewView, ReplicaMessage, ReplicaPledge, Verified } from '../protocol/wire/replica-messages.ts';
+import type { NewView, Verified } from '../protocol/wire/replica-messages.ts';
 import { asVerified } from '../protocol/wire/replica-messages.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { Conspiracy } from '../sim/conspiracy.ts';
@@ -37,7 +37,7 @@ class Kept {
 
 function recorded(kept: Kept): typeof SimReplica {
   return class extends SimReplica {
-    protected override makeCore(recovery: Recovery): ReplicaCore {
+    protected override makeCore(recovery: Recovery): Core {
       const core = super.makeCore(recovery);
       const step = core.step.bind(core);
       core.step = (inputs, now) => {
@@ -48,7 +48,7 @@ function recorded(kept: Kept): typeof SimReplica {
       return core;
     }
 
-    #keep({ deliver, records, evidence }: Ready<ReplicaMessage, ReplicaPledge>): void {
+    #keep({ deliver, records, evidence }: Ready): void {
       const { genesis } = this.world;
       for (const { block, certificate } of deliver) {
         const mine = kept.decided.get(this.id) ?? new Map();

@@ -24,7 +24,6 @@ import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime, type Mill
 import type { Block } from '../protocol/chain/block.ts';
 import type { LogRecord } from '../protocol/chain/log-records.ts';
 import type { Core, Evidence, Explanation, Input, Ready } from '../protocol/core.ts';
-import type { ReplicaCore } from '../protocol/cores.ts';
 import { Outbox } from '../protocol/engine/outbox.ts';
 import { firstSpan, genesisEpoch, openFrame, signingBytes, type VerifyContext } from '../protocol/verify/verify.ts';
 import {
@@ -209,18 +208,16 @@ class TestGuard implements Guard {
 }
 
 /** A core that does what the test says. */
-type Step = Input<ReplicaMessage, ReplicaPledge>;
-type Out = Ready<ReplicaMessage, ReplicaPledge>;
 
-class TestCore implements Core<ReplicaMessage, ReplicaPledge> {
-  readonly steps: { readonly inputs: readonly Step[]; readonly now: Millis }[] = [];
-  answer: (inputs: readonly Step[], now: Millis) => Partial<Out> = () => ({});
-  wants: Core<ReplicaMessage, ReplicaPledge>['wants'] = () => true;
-  presses?: NonNullable<Core<ReplicaMessage, ReplicaPledge>['presses']>;
-  found: Core<ReplicaMessage, ReplicaPledge>['found'] = [];
-  successor: Core<ReplicaMessage, ReplicaPledge>['successor'] = null;
+class TestCore implements Core {
+  readonly steps: { readonly inputs: readonly Input[]; readonly now: Millis }[] = [];
+  answer: (inputs: readonly Input[], now: Millis) => Partial<Ready> = () => ({});
+  wants: Core['wants'] = () => true;
+  presses?: NonNullable<Core['presses']>;
+  found: Core['found'] = [];
+  successor: Core['successor'] = null;
 
-  step(inputs: readonly Step[], now: Millis): Out {
+  step(inputs: readonly Input[], now: Millis): Ready {
     this.steps.push({ inputs, now });
     return outOf({ wakeAt: asMillis(now + 60_000), ...this.answer(inputs, now) });
   }
@@ -255,11 +252,11 @@ class TestCore implements Core<ReplicaMessage, ReplicaPledge> {
   }
 }
 
-function outOf(ready: Partial<Out>): Out {
-  return { ...new Outbox<ReplicaMessage, ReplicaPledge>().ready(asMillis(0)), ...ready };
+function outOf(ready: Partial<Ready>): Ready {
+  return { ...new Outbox().ready(asMillis(0)), ...ready };
 }
 
-const pledged = (...pledges: ReplicaPledge[]): Pick<Out, 'pledges'> => ({
+const pledged = (...pledges: ReplicaPledge[]): Pick<Ready, 'pledges'> => ({
   pledges: pledges.map((pledge) => ({ pledge, broadcast: true })),
 });
 
@@ -269,7 +266,7 @@ class Stage {
   readonly keys: readonly SimulationKey[];
   /** What happened, in order. */
   readonly trace: string[] = [];
-  readonly evidence: Evidence<ReplicaMessage>[] = [];
+  readonly evidence: Evidence[] = [];
   readonly network: TestNetwork;
   readonly guard: TestGuard;
   readonly counts = new Map<string, number>();
@@ -349,11 +346,7 @@ class Stage {
     return encodeFrame({ kind: message.kind, payload, sender: this.keys[sender]!.publicKey, signature });
   }
 
-  replica(
-    test: { teardown(end: () => unknown): void },
-    core: Core<ReplicaMessage, ReplicaPledge>,
-    clock = new Clock(),
-  ) {
+  replica(test: { teardown(end: () => unknown): void }, core: Core, clock = new Clock()) {
     const { genesis } = this.solo;
     const replica = new Replica({
       core,
@@ -376,7 +369,7 @@ class Stage {
   }
 
   speaker(test: { teardown(end: () => unknown): void }) {
-    const back: Step[] = [];
+    const back: Input[] = [];
     const speaker = new Speaker({
       genesis: this.solo.genesis,
       self: asReplicaId(this.self),
@@ -391,7 +384,7 @@ class Stage {
     });
     speaker.start(this.network);
     test.teardown(() => speaker.stop());
-    return { speaker, back, say: (ready: Partial<Out>) => speaker.speak(outOf(ready)) };
+    return { speaker, back, say: (ready: Partial<Ready>) => speaker.speak(outOf(ready)) };
   }
 }
 
@@ -751,7 +744,7 @@ t.test('of one turn no more votes are checked than make a quorum (PBFT-P-2)', as
   const n = 7;
   const { quorum } = byzantineQuorums(n);
   const stage = await Stage.open(t, n);
-  const replica = stage.replica(t, stage.solo.core as unknown as ReplicaCore) /* it hears its own kinds alone */;
+  const replica = stage.replica(t, stage.solo.core as unknown as Core) /* it hears its own kinds alone */;
   await turns();
   const [first, second, third, fourth] = [1, 2, 3, 4].map(() => stage.solo.block());
   const peers = [0, 1, 2, 4, 5, 6];
@@ -808,12 +801,12 @@ t.test('[LOOP-2] no vote that is needed is thrown away unread, in whatever order
   /** Whether a quorum is counted when all others but the liar have voted; or the view is over, since its primary was caught. */
   const completes = (phase: VotePhase, ...turns: readonly Frames[]): boolean => {
     const { core } = new Solo({ n }).connect();
-    const parts = { core: core as unknown as ReplicaCore, verify: context, meter }; // it hears its own kinds alone
+    const parts = { core: core as unknown as Core, verify: context, meter }; // it hears its own kinds alone
     const inbox = frameInbox({ ...parts, refused() {}, requested() {} });
     for (const frames of turns) {
       for (const [from, bytes] of frames) inbox.push({ from: asReplicaId(from), frame: bytes });
       while (inbox.size > 0) {
-        const inputs: Step[] = [];
+        const inputs: Input[] = [];
         inbox.take(inputs);
         core.step(inputs as Parameters<typeof core.step>[0], asMillis(solo.now)); // as above
       }
@@ -1118,7 +1111,7 @@ t.test('a vote that waited for the disk until it was of no use is not signed', a
     stateDigest: other(3),
   };
   /** What is said of all that waited while a first vote was written. */
-  const afterWaiting = async (first: Out['pledges'], ...waiting: Partial<Out>[]): Promise<string[]> => {
+  const afterWaiting = async (first: Ready['pledges'], ...waiting: Partial<Ready>[]): Promise<string[]> => {
     const before = stage.network.sent.length;
     const batches = stage.guard.batches.length;
     stage.guard.slow = true;

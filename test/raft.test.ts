@@ -117,15 +117,13 @@ t.test('RAFT-E-3: whose log is up to date', async (t) => {
 // ---- one step, many inputs ------------------------------------------------------------------------------------------------
 
 /** node-2 of three. Each call is one step; answers with what it pledges in it. */
-function server(): (...inputs: readonly Step[]) => readonly ReplicaPledge[] {
+function server(): (...inputs: readonly Input[]) => readonly ReplicaPledge[] {
   const options = { genesis, epoch, self: asReplicaId(2), sha256: native.sha256 };
   const core = new Raft(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(0));
   return (...inputs) => core.step(inputs, asMillis(1)).pledges.map(({ pledge }) => pledge);
 }
 
-type Step = Input<ReplicaMessage, ReplicaPledge>;
-
-const heard = (sender: number, message: ReplicaMessage): Step => ({
+const heard = (sender: number, message: ReplicaMessage): Input => ({
   type: 'message',
   signed: signedBy(sender, message),
 });

@@ -9,7 +9,6 @@ import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import { asMillis, asReplicaId } from '../protocol/base/types.ts';
 import type { Input } from '../protocol/core.ts';
 import { Outbox } from '../protocol/engine/outbox.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';
 import { type Cluster, calm } from '../sim/cluster.ts';
 import { begin, between, everywhere, orders, started, text, views } from './support/cluster-world.ts';
@@ -30,7 +29,7 @@ t.test('REQ-1, A5: a primary that leaves out one client is replaced; the others 
   // The primary never hears of it: as if it dropped what it does not like.
   between(cluster, 0, (step, inputs, now) =>
     step(
-      inputs.flatMap((input): Input<ReplicaMessage, ReplicaPledge>[] => {
+      inputs.flatMap((input): Input[] => {
         if (input.type !== 'message' || input.signed.kind !== 'forward') return [input];
         const bundles = input.signed.message.bundles.filter(({ digest }) => !equalBytes(digest, victim.digest));
         return [{ ...input, signed: { ...input.signed, message: { ...input.signed.message, bundles } } }];
@@ -176,10 +175,10 @@ function announce(cluster: Cluster, at: number, peer: number, up: boolean): void
 t.test('PBFT-VC-1, A32: a replica that pauses starts no view change by itself', async (t) => {
   const { cluster, client } = begin();
   let until = 0;
-  let held: Input<ReplicaMessage, ReplicaPledge>[] = [];
+  let held: Input[] = [];
   between(cluster, 2, (step, inputs, now) => {
     held.push(...inputs);
-    if (now < until) return new Outbox<ReplicaMessage, ReplicaPledge>().ready(asMillis(until));
+    if (now < until) return new Outbox().ready(asMillis(until));
     const all = held;
     held = [];
     return step(all, now);

@@ -15,7 +15,8 @@ import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
 import { asEpoch, asHash } from '../../protocol/base/types.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { makeCore, type Recovery, type ReplicaCore } from '../../protocol/cores.ts';
+import { type Core } from '../../protocol/core.ts';
+import { makeCore, type Recovery } from '../../protocol/cores.ts';
 import { Ledger } from '../../protocol/engine/ledger.ts';
 import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
 import { SeenSignatures, type VerifyContext } from '../../protocol/verify/verify.ts';
@@ -39,7 +40,7 @@ const SEEN_SIGNATURES_MAX = 8_192;
  * it over; no flag, file or message of a replica leads here.
  */
 export interface Between {
-  core?(core: ReplicaCore, place: { readonly genesis: Genesis; readonly self: ReplicaId }): void;
+  core?(core: Core, place: { readonly genesis: Genesis; readonly self: ReplicaId }): void;
   peers?(transport: PeerTransport): PeerTransport;
   /** [EPO-32] True: it starts in the epoch of its log even if that has ended, because nobody could lead it out. */
   readonly stays?: boolean;
@@ -76,7 +77,7 @@ export interface EpochRun {
   readonly own: EpochDocument;
   readonly genesis: Genesis;
   readonly self: ReplicaId;
-  readonly core: ReplicaCore;
+  readonly core: Core;
   readonly replica: Replica;
 }
 

@@ -15,7 +15,6 @@ import { decodeHardState } from '../../protocol/pbft/hard-state.ts';
 import { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { type Conflict, encodeEvidence, evidenceOf, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
-import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { syncDirectory } from '../../storage/files.ts';
 import type { Meter } from '../ports.ts';
 import type { Logger } from '../replica/replica.ts';
@@ -119,7 +118,7 @@ export class EvidenceBook implements EvidenceSource {
   }
 
   /** [ACC-2] One more pair of statements. What it proves already, or has no room for, is counted and not kept. */
-  found({ culprit, first, second }: Evidence<ReplicaMessage>): void {
+  found({ culprit, first, second }: Evidence): void {
     const { genesis, epochs, crypto, meter, logger } = this.#options;
     const peer = genesis.members[culprit]?.name ?? String(culprit);
     meter.count('synod_evidence_total', { peer });

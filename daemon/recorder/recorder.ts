@@ -7,7 +7,6 @@ import type { Hash, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import type { Core, Input } from '../../protocol/core.ts';
 import { type EpochDocument, encodeEpoch } from '../../protocol/epoch/document.ts';
 import { type AnyReady, digestOf, encodeStep } from '../../protocol/recording/recording.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import type { Meter } from '../ports.ts';
 import type { Logger } from '../replica/replica.ts';
 import {
@@ -28,11 +27,11 @@ import {
 } from './format.ts';
 import type { SegmentFile, SegmentFolder } from './segment-files.ts';
 
-type RecordedCore = Pick<Core<ReplicaMessage, ReplicaPledge>, 'snapshot'>;
+type RecordedCore = Pick<Core, 'snapshot'>;
 
 /** What the loop calls, around each step of the core. Never throws, never waits. */
 export interface StepRecorder {
-  before(core: RecordedCore, inputs: readonly Input<ReplicaMessage, ReplicaPledge>[], now: Millis): void;
+  before(core: RecordedCore, inputs: readonly Input[], now: Millis): void;
   after(ready: AnyReady): void;
   /** The core threw: the last thing that a recording can show, and what it is for. */
   threw(error: unknown): void;
@@ -131,7 +130,7 @@ export class Recorder implements StepRecorder {
   // ---- what the loop calls ----------------------------------------------------------------------------------------
 
   /** [FLR-2] */
-  before(core: RecordedCore, inputs: readonly Input<ReplicaMessage, ReplicaPledge>[], now: Millis): void {
+  before(core: RecordedCore, inputs: readonly Input[], now: Millis): void {
     this.#running = null;
     if (this.#closed) return;
     try {

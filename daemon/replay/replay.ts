@@ -4,9 +4,9 @@
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Explanation, Ready } from '../../protocol/core.ts';
-import { type ReplicaCore, restoreCore } from '../../protocol/cores.ts';
+import { type Core } from '../../protocol/core.ts';
+import { restoreCore } from '../../protocol/cores.ts';
 import { decodeStep, digestOf, type RecordedStep } from '../../protocol/recording/recording.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import type { StepRecord } from '../recorder/format.ts';
 import type { Recording, RecordingProblem } from './recordings.ts';
 
@@ -24,7 +24,7 @@ export const compareSteps = (a: StepName, b: StepName): number => a.segment - b.
 export interface ReplayedStep extends RecordedStep {
   readonly name: StepName;
   /** Null: the core threw, as it did then. */
-  readonly ready: Ready<ReplicaMessage, ReplicaPledge> | null;
+  readonly ready: Ready | null;
   readonly threw: string;
 }
 
@@ -38,10 +38,10 @@ export interface Difference {
 
 export class SegmentReplay {
   readonly #recording: Recording;
-  readonly #core: ReplicaCore;
+  readonly #core: Core;
   #done = 0;
 
-  private constructor(recording: Recording, core: ReplicaCore) {
+  private constructor(recording: Recording, core: Core) {
     this.#recording = recording;
     this.#core = core;
   }
@@ -76,7 +76,7 @@ export class SegmentReplay {
   }
 
   #run(name: StepName, step: RecordedStep, record: StepRecord): ReplayedStep | Difference {
-    let ready: Ready<ReplicaMessage, ReplicaPledge>;
+    let ready: Ready;
     try {
       ready = this.#core.step(step.inputs, step.now);
     } catch (error) {

@@ -5,7 +5,6 @@ import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import type { Audience, CoreEvent, Input, Ready } from '../../protocol/core.ts';
 import { describeMessage, short } from '../../protocol/wire/describe.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { printable } from '../transport/log.ts';
 
 export type NameOf = (replica: ReplicaId) => string;
@@ -17,7 +16,7 @@ export interface Told {
   readonly [field: string]: string | number;
 }
 
-export function inputTold(input: Input<ReplicaMessage, ReplicaPledge>, nameOf: NameOf): Told {
+export function inputTold(input: Input, nameOf: NameOf): Told {
   const what: string = input.type;
   switch (input.type) {
     case 'message': {
@@ -69,7 +68,7 @@ function fieldsOf(name: string, value: object): string {
 }
 
 /** In the order in which a caller has to do it. */
-export function effectsTold(ready: Ready<ReplicaMessage, ReplicaPledge>, nameOf: NameOf): Told[] {
+export function effectsTold(ready: Ready, nameOf: NameOf): Told[] {
   const to = (whom: Audience) =>
     whom === 'all' ? 'to all' : `to ${(typeof whom === 'number' ? [whom] : whom).map(nameOf).join(', ')}`;
   const told: Told[] = [];

@@ -30,7 +30,7 @@ export interface SpeakerParts {
   readonly meter: Meter;
   readonly logger: Logger;
   /** This replica's pledges, durable and signed: inputs of the next turn. */
-  readonly back: (inputs: readonly Input<ReplicaMessage, ReplicaPledge>[]) => void;
+  readonly back: (inputs: readonly Input[]) => void;
   /** A write failed: nothing is signed or sent from here on. */
   readonly failed: (error: unknown) => void;
 }
@@ -73,7 +73,7 @@ export class Speaker implements Voice {
     return this.#persister.takeStallMs();
   }
 
-  speak(ready: Ready<ReplicaMessage, ReplicaPledge>): void {
+  speak(ready: Ready): void {
     this.#persister.take(ready);
     this.#persistSoon();
   }

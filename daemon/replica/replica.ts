@@ -28,7 +28,7 @@ import type {
 import type { Witness } from '../../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { EvidenceBook } from '../evidence/evidence.ts';
 import type { Meter, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
@@ -48,7 +48,7 @@ export interface Logger {
 }
 
 export interface ReplicaParts {
-  readonly core: Core<ReplicaMessage, ReplicaPledge>;
+  readonly core: Core;
   readonly genesis: Genesis;
   readonly self: ReplicaId;
   readonly crypto: Crypto;
@@ -169,7 +169,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     );
   }
 
-  #input(input: Input<ReplicaMessage, ReplicaPledge>): void {
+  #input(input: Input): void {
     if (!this.#stopped) this.#loop.input(input);
   }
 
@@ -195,7 +195,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     }
   }
 
-  #step(inputs: readonly Input<ReplicaMessage, ReplicaPledge>[], now: Millis): Ready<ReplicaMessage, ReplicaPledge> {
+  #step(inputs: readonly Input[], now: Millis): Ready {
     const { core, meter, recorder } = this.#parts;
     for (const input of inputs) if (input.type === 'message') this.#sawProposed(input.signed.message);
     recorder?.before(core, inputs, now);
@@ -215,7 +215,7 @@ export class Replica implements ReplicaPort, PeerEvents {
   }
 
   /** What proves that somebody else is guilty may be the very thing that stops this replica (REC-9, PBFT-C-3): it is kept all the same. */
-  #stepped(inputs: readonly Input<ReplicaMessage, ReplicaPledge>[], now: Millis): Ready<ReplicaMessage, ReplicaPledge> {
+  #stepped(inputs: readonly Input[], now: Millis): Ready {
     const { core, evidence, recorder } = this.#parts;
     try {
       return core.step(inputs, now);
@@ -244,7 +244,7 @@ export class Replica implements ReplicaPort, PeerEvents {
   }
 
   /** To all who want to know. */
-  #tell(ready: Ready<ReplicaMessage, ReplicaPledge>): void {
+  #tell(ready: Ready): void {
     for (const admission of ready.admissions) this.#admitted(admission);
     this.#reads.answered(ready.reads);
     // Every one of these codes says that an honest replica would not have sent it.

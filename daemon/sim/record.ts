@@ -5,7 +5,8 @@ import { closeSync, mkdirSync, openSync, readdirSync, writevSync } from 'node:fs
 import { join } from 'node:path';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import type { Recovery, ReplicaCore } from '../../protocol/cores.ts';
+import type { Core } from '../../protocol/core.ts';
+import type { Recovery } from '../../protocol/cores.ts';
 import { encodeEpoch } from '../../protocol/epoch/document.ts';
 import { digestOf, encodeStep } from '../../protocol/recording/recording.ts';
 import { drawPlan } from '../../sim/plan.ts';
@@ -34,10 +35,10 @@ export function recordTo(directory: string, life: SimulationOptions): Recorded {
   const { protocol = 'pbft' } = life;
   const { genesis, document } = settingOf(n, parameters, { realSignatures, operators, protocol });
   const about = { chainId: genesis.chainId, genesis: document, software: version(), gap: 'none', missed: 0 } as const;
-  const running = new Map<SimReplica, { readonly core: ReplicaCore; fd: number; bytes: number; steps: number }>();
+  const running = new Map<SimReplica, { readonly core: Core; fd: number; bytes: number; steps: number }>();
   const numbers = new Map<SimReplica, number>();
 
-  const begin = (replica: SimReplica, core: ReplicaCore, snapshot: Bytes) => {
+  const begin = (replica: SimReplica, core: Core, snapshot: Bytes) => {
     const member = `node-${replica.id}`;
     const number = (numbers.get(replica) ?? 0) + 1;
     numbers.set(replica, number);
@@ -69,7 +70,7 @@ export function recordTo(directory: string, life: SimulationOptions): Recorded {
   };
 
   class Replica extends SimReplica {
-    protected override makeCore(recovery: Recovery): ReplicaCore {
+    protected override makeCore(recovery: Recovery): Core {
       // Its epoch has ended, and it goes on in the next.
       if (running.has(this)) end(this, 'stopped');
       const core = super.makeCore(recovery);

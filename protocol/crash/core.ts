@@ -39,7 +39,7 @@ import type { CrashState, Peer } from './state.ts';
 import { hear, heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
 import { chained, makeValue } from './value.ts';
 
-export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
+export abstract class CrashCore implements Core {
   protected readonly s: CrashState;
   #wakeAt: Millis;
 
@@ -127,7 +127,7 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
 
   // ---- a step -------------------------------------------------------------------------------------------------------
 
-  step(inputs: readonly Input<ReplicaMessage, ReplicaPledge>[], now: Millis): Ready<ReplicaMessage, ReplicaPledge> {
+  step(inputs: readonly Input[], now: Millis): Ready {
     const { s } = this;
     assert(now >= s.now, 'time never runs back');
     const late = now - this.#wakeAt;
@@ -165,7 +165,7 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
     return this.s.ledger.ended !== null;
   }
 
-  get found(): readonly Evidence<ReplicaMessage>[] {
+  get found(): readonly Evidence[] {
     return this.s.out.evidence;
   }
 
@@ -187,7 +187,7 @@ export abstract class CrashCore implements Core<ReplicaMessage, ReplicaPledge> {
     return plus.millis(at, Math.min(lateMs, this.s.now - at));
   }
 
-  #take(input: Input<ReplicaMessage, ReplicaPledge>): void {
+  #take(input: Input): void {
     const { s } = this;
     switch (input.type) {
       case 'message':

@@ -17,7 +17,7 @@ import { Outbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
 import { ownWall } from '../engine/wall-clock.ts';
-import type { ReplicaMessage, ReplicaPledge, Status, Verified } from '../wire/replica-messages.ts';
+import type { ReplicaMessage, Status, Verified } from '../wire/replica-messages.ts';
 import type { HandOver } from './leadership-transfer.ts';
 import { Reads } from './reads.ts';
 
@@ -46,7 +46,7 @@ export interface CrashState {
   wallAheadMs: number;
   /** What held this replica up. */
   readonly stalls: Stalls;
-  out: Outbox<ReplicaMessage, ReplicaPledge>;
+  out: Outbox;
 
   // ---- decided
   readonly ledger: Ledger;

@@ -20,7 +20,7 @@ export interface CheckpointHost {
   readonly out: {
     readonly records: LogRecord[];
     readonly events: CoreEvent[];
-    readonly evidence: { push(evidence: Evidence<CheckpointVote>): unknown };
+    readonly evidence: { push(evidence: Evidence): unknown };
     pledge(pledge: CheckpointVote): void;
     refuse(from: ReplicaId, kind: string, code: string): void;
   };

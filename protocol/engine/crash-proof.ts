@@ -16,7 +16,7 @@ export interface Witness {
 }
 
 /** The same Ready, in which every decided block has its proof: for the doors, for the log beside it, and for the link to the next epoch. */
-export function attested<M, P>(ready: Ready<M, P>, { self, epoch, sign }: Witness): Ready<M, P> {
+export function attested(ready: Ready, { self, epoch, sign }: Witness): Ready {
   if (ready.deliver.length === 0) return ready;
   const proofs = new Map<Height, Certificate>();
   const deliver = ready.deliver.map((decided): Decided => {

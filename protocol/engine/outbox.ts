@@ -16,18 +16,18 @@ import type {
   Ready,
   Refusal,
 } from '../core.ts';
-import type { Verified } from '../wire/replica-messages.ts';
+import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 
-export class Outbox<Message, Pledge> {
+export class Outbox {
   readonly records: LogRecord[] = [];
-  readonly pledges: Pledged<Pledge>[] = [];
-  readonly send: Outgoing<Exclude<Message, Pledge>>[] = [];
-  readonly resend: { to: Audience; signed: Verified<Message> }[] = [];
+  readonly pledges: Pledged[] = [];
+  readonly send: Outgoing<Exclude<ReplicaMessage, ReplicaPledge>>[] = [];
+  readonly resend: { to: Audience; signed: Verified<ReplicaMessage> }[] = [];
   readonly deliver: Decided[] = [];
   readonly admissions: Admission[] = [];
   readonly reads: ReadAnswer[] = [];
   readonly refusals: Refusal[] = [];
-  readonly evidence: Evidence<Message>[] = [];
+  readonly evidence: Evidence[] = [];
   readonly events: CoreEvent[] = [];
   lock: Certificate | null = null;
   lead: View | null = null;
@@ -36,12 +36,12 @@ export class Outbox<Message, Pledge> {
   /** [REC-1] In quarantine the rules run as ever, and what they would pledge is not said. */
   muted = false;
 
-  pledge(pledge: Pledge, { broadcast = true, to }: { broadcast?: boolean; to?: ReplicaId } = {}): void {
+  pledge(pledge: ReplicaPledge, { broadcast = true, to }: { broadcast?: boolean; to?: ReplicaId } = {}): void {
     if (this.muted) return;
     this.pledges.push(to === undefined ? { pledge, broadcast } : { pledge, broadcast, to });
   }
 
-  say(to: Audience, message: Exclude<Message, Pledge>): void {
+  say(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void {
     this.send.push({ to, message });
   }
 
@@ -49,7 +49,7 @@ export class Outbox<Message, Pledge> {
     this.refusals.push({ from, kind, code });
   }
 
-  ready(wakeAt: Millis): Ready<Message, Pledge> {
+  ready(wakeAt: Millis): Ready {
     // Field by field: a spread of an instance cost a fortieth of a simulated life (measured).
     const { records, pledges, send, resend, deliver, admissions, reads, refusals, evidence, events } = this;
     const { lock, lead, readmit, ended } = this;

@@ -64,7 +64,7 @@ export class Stalls {
 }
 
 /** All that is said of one kind of stall, in ms. */
-export function stalledMs<M, P>(inputs: readonly Input<M, P>[], what: Stall['what']): number {
+export function stalledMs(inputs: readonly Input[], what: Stall['what']): number {
   let ms = 0;
   for (const input of inputs) if (input.type === 'stalled' && input.what === what) ms += input.ms;
   return ms;

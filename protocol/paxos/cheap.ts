@@ -301,10 +301,7 @@ export class CheapPaxos extends MultiPaxos {
     return { ...explained, phase: explained.phase === 'ordering' ? 'idle' : explained.phase, highestSeen: asHeight(0) };
   }
 
-  override step(
-    inputs: readonly Input<ReplicaMessage, ReplicaPledge>[],
-    now: Millis,
-  ): Ready<ReplicaMessage, ReplicaPledge> {
+  override step(inputs: readonly Input[], now: Millis): Ready {
     const ready = super.step(inputs, now);
     const { pledges, send, resend } = ready;
     return {

@@ -2,7 +2,7 @@
 // [GEN-2] Everything it knows comes through `step` and the constructor; nothing here asks the world.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { assert, unreachable } from '../base/assert.ts';
+import { assert, InvariantViolation, unreachable } from '../base/assert.ts';
 import { ACCEPTED_MAX } from '../base/bounds.ts';
 import { byzantineQuorums } from '../base/quorum.ts';
 import type { Hash, Height, Millis, ReplicaId } from '../base/types.ts';
@@ -20,7 +20,7 @@ import { Turnout } from '../engine/turnout.ts';
 import { Tally } from '../engine/votes.ts';
 import type { SnapshotRefusal } from '../recording/snapshot.ts';
 import { loadSnapshot, snapshotOf } from '../recording/state-snapshot.ts';
-import type { PbftMessage, PbftPledge, Verified } from '../wire/replica-messages.ts';
+import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { isOtherNewView, isOtherViewChange } from './accuse.ts';
 import { decideFetched, noteCommitCertificate } from './chain.ts';
 import { explain } from './explain.ts';
@@ -59,7 +59,7 @@ import { mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 
 export type { PbftOptions, PbftRecovery } from './recover.ts';
 
-export class Pbft implements Core<PbftMessage, PbftPledge> {
+export class Pbft implements Core {
   readonly #s: State;
   #wakeAt: Millis;
 
@@ -71,7 +71,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
     this.#wakeAt = now;
   }
 
-  step(inputs: readonly Input<PbftMessage, PbftPledge>[], now: Millis): Ready<PbftMessage, PbftPledge> {
+  step(inputs: readonly Input[], now: Millis): Ready {
     const s = this.#s;
     assert(now >= s.now, 'time never runs back');
     // [STALL-1] Called late: this replica was the one that stalled, and what it did not hear meanwhile is nobody's fault (adversary's book, A32).
@@ -102,7 +102,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
     return out.ready(this.#wakeAt);
   }
 
-  get found(): readonly Evidence<PbftMessage>[] {
+  get found(): readonly Evidence[] {
     return this.#s.out.evidence;
   }
 
@@ -110,7 +110,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
     return this.#s.ledger.successor;
   }
 
-  #take(input: Input<PbftMessage, PbftPledge>): void {
+  #take(input: Input): void {
     const s = this.#s;
     switch (input.type) {
       case 'message':
@@ -168,7 +168,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
     sayAgainTo(s, replica);
   }
 
-  #onMessage(signed: Verified<PbftMessage>): void {
+  #onMessage(signed: Verified<ReplicaMessage>): void {
     const s = this.#s;
     const { kind, sender, message } = signed;
     if (sender === s.self) return;
@@ -226,7 +226,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
         // Answered from the log, outside the core: they need no state of it.
         return;
       default:
-        return unreachable(message);
+        throw new InvariantViolation('a message of another protocol passed verification (CFT-W-1)');
     }
   }
 
@@ -234,13 +234,13 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
    * [EPO-13] Who is ahead or behind is no liar: it is passed over, but for the height in its status, or nobody would learn that he is behind.
    * Its views are of another epoch, and a checkpoint of another epoch cannot be checked here.
    */
-  #ofOtherEpoch({ sender, message }: Verified<PbftMessage>): void {
+  #ofOtherEpoch({ sender, message }: Verified<ReplicaMessage>): void {
     if (message.kind !== 'status') return;
     peerOf(this.#s, sender).status = { ...message, view: asView(0), active: false, stable: asHeight(0) };
   }
 
   /** This replica's own pledge: durable and signed, so it counts from now on. */
-  #onOwn(signed: Verified<PbftPledge>): void {
+  #onOwn(signed: Verified<ReplicaPledge>): void {
     const s = this.#s;
     const { kind, message } = signed;
     assert(signed.sender === s.self, 'an own pledge is signed by this replica');
@@ -264,7 +264,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
       case 'checkpoint':
         return s.checkpoints.onVote(s, signed);
       default:
-        return unreachable(message);
+        throw new InvariantViolation('a message of another protocol passed verification (CFT-W-1)');
     }
   }
 
@@ -276,7 +276,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
     for (const signed of kept) this.#onMessage(signed);
   }
 
-  wants(message: PbftMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
+  wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
     const s = this.#s;
     if (s.ledger.ended !== null || sender === s.self) return false;
     // Other members may have signed it.
@@ -312,7 +312,7 @@ export class Pbft implements Core<PbftMessage, PbftPledge> {
   }
 
   /** [LOOP-1] */
-  presses(message: PbftMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean {
+  presses(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean {
     const s = this.#s;
     switch (message.kind) {
       case 'prepare':

@@ -16,7 +16,7 @@ import type { Pool } from '../engine/pool.ts';
 import type { Stalls } from '../engine/stalls.ts';
 import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
-import type { PbftMessage, PbftPledge, Status, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+import type { PbftMessage, Status, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 import type { OwnWords } from './own-signatures.ts';
 import type { Pace } from './pace.ts';
 import type { Quarantine } from './quarantine.ts';
@@ -57,7 +57,7 @@ export interface State {
   now: Millis;
   /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
   wallAheadMs: number;
-  out: Outbox<PbftMessage, PbftPledge>;
+  out: Outbox;
 
   // ---- decided
   readonly ledger: Ledger;

@@ -3,7 +3,7 @@
 import { assert } from '../base/assert.ts';
 import type { ReplicaId, View } from '../base/types.ts';
 import { asView, next } from '../base/types.ts';
-import type { NewView, PbftPledge, Status, Verified, ViewChange } from '../wire/replica-messages.ts';
+import type { NewView, ReplicaPledge, Status, Verified, ViewChange } from '../wire/replica-messages.ts';
 import { compareViewChange, voteOfProposal } from './accuse.ts';
 import { giveUpChain } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
@@ -53,7 +53,7 @@ export function leaveContradicted(s: State): void {
 }
 
 /** [PBFT-VC-5] The guard remembers a vote that this replica does not: it is silent for the rest of the view, and asks for the next one. */
-export function onRefusedPledge(s: State, pledge: PbftPledge): void {
+export function onRefusedPledge(s: State, pledge: ReplicaPledge): void {
   const isVote = pledge.kind === 'prepare' || pledge.kind === 'commit';
   if (!isVote || pledge.view !== s.view.number || s.view.mode !== 'active') return;
   startViewChange(s, next.view(s.view.number), 'the guard refused a vote of this view');

@@ -20,12 +20,10 @@ import type { ReplicaMessage, ReplicaPledge, Signed } from '../wire/replica-mess
 import { asVerified } from '../wire/replica-messages.ts';
 import { decodeSnapshot, encodeSnapshot } from './snapshot.ts';
 
-type Step = Input<ReplicaMessage, ReplicaPledge>;
-
 /** One call of a core. */
 export interface RecordedStep {
   readonly now: Millis;
-  readonly inputs: readonly Step[];
+  readonly inputs: readonly Input[];
 }
 
 export interface RecordingRefusal {
@@ -76,7 +74,7 @@ function writePayload(payload: Bytes, scribe: GrowingScribe, large: Bytes[]): vo
   }
 }
 
-function writeInput(input: Step, scribe: GrowingScribe, large: Bytes[]): void {
+function writeInput(input: Input, scribe: GrowingScribe, large: Bytes[]): void {
   switch (input.type) {
     case 'message':
     case 'own': {
@@ -107,7 +105,7 @@ export function decodeStep(bytes: Bytes, context: WireContext): RecordedStep | R
   if (!isList(decoded.value)) return refuse('a step is a list');
   const [now, ...items] = decoded.value;
   if (typeof now !== 'number') return refuse('a step has its time');
-  const inputs: Step[] = [];
+  const inputs: Input[] = [];
   const behind = { bytes, at: end, otherBytes: 0 };
   for (const item of items) {
     const input = isList(item) ? inputIn(item, behind, context) : undefined;
@@ -135,7 +133,7 @@ function payloadIn(value: WireValue | undefined, behind: Behind): Bytes | undefi
 const isList = (value: WireValue | undefined): value is readonly WireValue[] => Array.isArray(value);
 const isBytes = (value: WireValue | undefined): value is Bytes => value instanceof Uint8Array;
 
-function inputIn([tag, ...fields]: readonly WireValue[], behind: Behind, context: WireContext): Step | undefined {
+function inputIn([tag, ...fields]: readonly WireValue[], behind: Behind, context: WireContext): Input | undefined {
   const [first, second] = fields;
   switch (tag) {
     case TAG.message:
@@ -161,13 +159,13 @@ function inputIn([tag, ...fields]: readonly WireValue[], behind: Behind, context
 }
 
 /** Of one of the other types, as far as can be told: a type that the core does not know makes it throw, and the replay says so. */
-function otherIn(bytes: Bytes, context: WireContext): Step | undefined {
+function otherIn(bytes: Bytes, context: WireContext): Input | undefined {
   const decoded = decodeSnapshot(bytes, context);
   if ('refused' in decoded || typeof decoded.value !== 'object' || decoded.value === null) return undefined;
   const { value } = decoded;
   if (!('type' in value) || typeof value.type !== 'string' || Object.hasOwn(TAG, value.type)) return undefined;
   // The cast: written by this software as one of these, or by a liar, whom a replay cannot help.
-  return value as Step;
+  return value as Input;
 }
 
 function signedIn(
@@ -217,7 +215,7 @@ export function digestOf(ready: AnyReady): number {
 }
 
 /** Of any protocol: what stands in its fields is walked, whatever it is. */
-export type AnyReady = { readonly [Field in keyof Ready<never, never>]: unknown };
+export type AnyReady = { readonly [Field in keyof Ready]: unknown };
 
 const SEED = 0x2f0b_4c47;
 

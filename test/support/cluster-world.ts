@@ -5,7 +5,6 @@ import type { Millis } from '../../protocol/base/types.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Input, Ready } from '../../protocol/core.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/clients.ts';
 import { Cluster, type Tamper } from '../../sim/cluster.ts';
 import { keyPair, standInKey } from '../../sim/signatures.ts';
@@ -13,8 +12,6 @@ import { keyPair, standInKey } from '../../sim/signatures.ts';
 export const text = (value: string) => Buffer.from(value);
 
 export type Options = ConstructorParameters<typeof Cluster>[0];
-type Step = Input<ReplicaMessage, ReplicaPledge>;
-type Out = Ready<ReplicaMessage, ReplicaPledge>;
 
 /** A cluster that has begun, and its client. */
 export function begin(options: Options = {}): { cluster: Cluster; client: SimClient } {
@@ -87,7 +84,7 @@ export const silent =
 export function between(
   cluster: Cluster,
   id: number,
-  change: (step: (inputs: readonly Step[], now: Millis) => Out, inputs: readonly Step[], now: Millis) => Out,
+  change: (step: (inputs: readonly Input[], now: Millis) => Ready, inputs: readonly Input[], now: Millis) => Ready,
 ): void {
   const core = cluster.nodes[id]!.core!;
   const step = core.step.bind(core);

@@ -8,23 +8,18 @@ import type { Block } from '../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis, GenesisDocument } from '../../protocol/chain/genesis.ts';
 import type { Input, Ready } from '../../protocol/core.ts';
-import { type CoreOptions, makeCore, type Recovery, type ReplicaCore } from '../../protocol/cores.ts';
+import { type Core } from '../../protocol/core.ts';
+import { type CoreOptions, makeCore, type Recovery } from '../../protocol/cores.ts';
 import { chained, makeValue } from '../../protocol/crash/value.ts';
 import { placeOf } from '../../protocol/engine/checkpoints.ts';
 import { Ledger, STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
-import {
-  asVerified,
-  type ReplicaMessage,
-  type ReplicaPledge,
-  type Status,
-} from '../../protocol/wire/replica-messages.ts';
+import { asVerified, type ReplicaMessage, type Status } from '../../protocol/wire/replica-messages.ts';
 import { SimDisk } from '../../sim/disk.ts';
 import { genesisWith, sha256, start } from './epoch-world.ts';
 import { epoch, other, T } from './solo.ts';
 
-export type Step = Input<ReplicaMessage, ReplicaPledge>;
-type Out = Ready<ReplicaMessage, ReplicaPledge>;
+export type Step = Input;
 
 /** Returns the genesis of a chain of three members. */
 export function chainOf(
@@ -77,7 +72,7 @@ function lineOf(message: ReplicaMessage): string | null {
   }
 }
 
-const messagesOf = ({ pledges, send, resend }: Out) => [
+const messagesOf = ({ pledges, send, resend }: Ready) => [
   ...pledges.map(({ pledge, to, broadcast }) => ({ to: to ?? (broadcast ? 'all' : 'self'), message: pledge })),
   ...send,
   ...resend.map(({ to, signed }) => ({ to, message: signed.message })),
@@ -88,8 +83,8 @@ export class CrashSolo {
   readonly options: CoreOptions;
   readonly disk = new SimDisk();
   /** The output of every step so far. */
-  readonly outs: Out[] = [];
-  core: ReplicaCore;
+  readonly outs: Ready[] = [];
+  core: Core;
   /** Milliseconds since the start. */
   now = 0;
   /** Decided by the other replicas. */
@@ -102,7 +97,7 @@ export class CrashSolo {
     this.core = this.#boot(null, 0);
   }
 
-  #boot(log: Recovery['log'], view: number): ReplicaCore {
+  #boot(log: Recovery['log'], view: number): Core {
     return makeCore(
       this.options,
       { log, guard: { view: asView(view), led: null, lock: null } },
@@ -163,7 +158,7 @@ export class CrashSolo {
     return this.now;
   }
 
-  events(type: Out['events'][number]['type']) {
+  events(type: Ready['events'][number]['type']) {
     return this.outs.flatMap(({ events }) => events.filter((event) => event.type === type));
   }
 

@@ -13,16 +13,11 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis, GenesisDocument } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
 import type { Audience, CoreEvent, Input, Ready } from '../../protocol/core.ts';
-import { makeCore, type ReplicaCore } from '../../protocol/cores.ts';
+import { type Core } from '../../protocol/core.ts';
+import { makeCore } from '../../protocol/cores.ts';
 import { makeValue } from '../../protocol/crash/value.ts';
 import { Ledger } from '../../protocol/engine/ledger.ts';
-import {
-  asVerified,
-  type ReplicaMessage,
-  type ReplicaPledge,
-  type Status,
-  type WorkingSet,
-} from '../../protocol/wire/replica-messages.ts';
+import { asVerified, type ReplicaMessage, type Status, type WorkingSet } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/clients.ts';
 import { SimDisk } from '../../sim/disk.ts';
 import { standInKey } from '../../sim/signatures.ts';
@@ -33,7 +28,6 @@ export const HEARTBEAT = 100;
 /** Retransmission is due after T/2, and happens at the next heartbeat. */
 export const RETRANSMIT = 300;
 
-type Step = Input<ReplicaMessage, ReplicaPledge>;
 export interface Options {
   readonly n?: number;
   readonly self?: number;
@@ -61,7 +55,7 @@ function workingSetOf(words: string): WorkingSet {
 
 /** By default replica 0 of 3, with a window of 4, connected to all. Each action returns what the replica does, without statuses and checkpoints. */
 export class PaxosSolo {
-  core: ReplicaCore;
+  core: Core;
   now = start;
   /** If true, pledges become durable only with `sync`. */
   isDiskSlow = false;
@@ -76,7 +70,7 @@ export class PaxosSolo {
   readonly #values = new Map<string, Block>();
   readonly #names = new Map<string, string>();
   readonly #statuses = new Map<number, string>();
-  readonly #unsynced: Step[] = [];
+  readonly #unsynced: Input[] = [];
   #wakeAt = start;
   #readRound = 0;
 
@@ -89,7 +83,7 @@ export class PaxosSolo {
     this.step();
   }
 
-  #coreFrom(log: RecoveredLog | null): ReplicaCore {
+  #coreFrom(log: RecoveredLog | null): Core {
     const options = { genesis: this.#genesis, epoch, self: asReplicaId(this.#self), sha256 };
     const guard = { view: asView(0), led: null, lock: null };
     return makeCore(options, { log, guard, connected: this.others.map(asReplicaId) }, asMillis(this.now));
@@ -102,7 +96,7 @@ export class PaxosSolo {
 
   // ---- actions
 
-  step(...inputs: Step[]): string {
+  step(...inputs: Input[]): string {
     const lines: string[] = [];
     let next = inputs;
     do {
@@ -122,7 +116,7 @@ export class PaxosSolo {
     return this.step(...this.#unsynced.splice(0, 1));
   }
 
-  from(sender: number, message: string | ReplicaMessage): Step {
+  from(sender: number, message: string | ReplicaMessage): Input {
     return { type: 'message', signed: signedBy(sender, typeof message === 'string' ? this.#parse(message) : message) };
   }
 
@@ -312,7 +306,7 @@ export class PaxosSolo {
     }
   }
 
-  #linesOf(out: Ready<ReplicaMessage, ReplicaPledge>): string[] {
+  #linesOf(out: Ready): string[] {
     for (const { message } of out.send) {
       if (message.kind === 'status') this.status = message;
       if (message.kind === 'read-query') this.#readRound = message.round;

@@ -1,21 +1,18 @@
 // Bugs in reads, planted one at a time as in planted.ts: what the papers warn of (Ongaro's dissertation, section 6.4; Paxos Made Live, section 5.2).
 
-import type { ReadAnswer, Ready } from '../../protocol/core.ts';
-import type { Recovery, ReplicaCore } from '../../protocol/cores.ts';
+import type { Core, ReadAnswer, Ready } from '../../protocol/core.ts';
+import type { Recovery } from '../../protocol/cores.ts';
 import { Lease } from '../../protocol/crash/lease.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { SimReplica } from '../../sim/replica.ts';
 import { patched } from './planted.ts';
 import type { PlantedPaxosBug } from './planted-paxos.ts';
 
-type Out = Ready<ReplicaMessage, ReplicaPledge>;
-
 /** Whoever takes itself for the leader answers with its head, and asks nobody. */
 class Unconfirmed extends SimReplica {
-  protected override makeCore(recovery: Recovery): ReplicaCore {
+  protected override makeCore(recovery: Recovery): Core {
     const core = super.makeCore(recovery);
     const step = core.step.bind(core);
-    core.step = (inputs, now): Out => {
+    core.step = (inputs, now): Ready => {
       const { primary, self, phase, height } = core.explain();
       if (primary !== self || phase === 'view-change') return step(inputs, now);
       const reads = inputs.flatMap((input): ReadAnswer[] => (input.type === 'read' ? [{ id: input.id, height }] : []));

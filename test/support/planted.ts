@@ -10,8 +10,8 @@ import type { Protocol } from '../../protocol/base/modes.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asEpoch, asHeight, asMillis, asView } from '../../protocol/base/types.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
-import type { Input, Ready } from '../../protocol/core.ts';
-import type { Recovery, ReplicaCore } from '../../protocol/cores.ts';
+import type { Core, Input, Ready } from '../../protocol/core.ts';
+import type { Recovery } from '../../protocol/cores.ts';
 import { CatchUp } from '../../protocol/engine/catch-up.ts';
 import { Checkpoints } from '../../protocol/engine/checkpoints.ts';
 import { SESSION_BUCKETS, SessionTable } from '../../protocol/engine/client-sessions.ts';
@@ -23,7 +23,7 @@ import { Pace } from '../../protocol/pbft/pace.ts';
 import type { State } from '../../protocol/pbft/state.ts';
 import { firstSpan, openFrame } from '../../protocol/verify/verify.ts';
 import { decodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
-import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, Signed, Verified } from '../../protocol/wire/replica-messages.ts';
 import { asVerified } from '../../protocol/wire/replica-messages.ts';
 import type { CheckName } from '../../sim/checks.ts';
 import { SimReplica } from '../../sim/replica.ts';
@@ -55,9 +55,6 @@ export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, '
   }
 }
 
-type Step = Input<ReplicaMessage, ReplicaPledge>;
-type Out = Ready<ReplicaMessage, ReplicaPledge>;
-
 /** The state of the core that is being stepped: catch-up is the one collaborator that is shown all of it, in each step. */
 let spoilNow: ((s: State) => void) | null = null;
 const { tick } = CatchUp.prototype;
@@ -69,15 +66,15 @@ CatchUp.prototype.tick = function (host) {
 
 /** A replica with something wrong in what goes into its core, in what its core knows, or in what comes out. */
 export class Wrong extends SimReplica {
-  protected before(inputs: readonly Step[], _core: ReplicaCore): readonly Step[] {
+  protected before(inputs: readonly Input[], _core: Core): readonly Input[] {
     return inputs;
   }
   protected spoil(_s: State): void {}
-  protected afterwards(ready: Out): Out {
+  protected afterwards(ready: Ready): Ready {
     return ready;
   }
 
-  protected override makeCore(recovery: Recovery): ReplicaCore {
+  protected override makeCore(recovery: Recovery): Core {
     const core = super.makeCore(recovery);
     const step = core.step.bind(core);
     core.step = (inputs, now) => {
@@ -177,7 +174,7 @@ class CountsWhatIsRefused extends SimReplica {
       leadIfAllowed: (...of) => guard.rules.leadIfAllowed(...of),
       readmit: (terms) => guard.rules.readmit(terms),
     };
-    const counted = (input: Step): Step =>
+    const counted = (input: Input): Input =>
       input.type === 'refused' ? { type: 'own', signed: this.world.sign(this.id, input.pledge) } : input;
     const back: PersisterParts['back'] = (inputs) => parts.back(inputs.map(counted));
     return super.persisterOf({ ...parts, guard: { rules, floor: guard.floor }, back });
@@ -229,7 +226,7 @@ class LeadsAgain extends SimReplica {
 }
 
 class BaseIgnored extends Wrong {
-  protected override before(inputs: readonly Step[]): readonly Step[] {
+  protected override before(inputs: readonly Input[]): readonly Input[] {
     return inputs.map((input) => {
       if (!('signed' in input) || input.signed.message.kind !== 'new-view') return input;
       const { message } = input.signed;
@@ -253,7 +250,7 @@ class LockNotKept extends Wrong {
 class EquivocationAccepted extends Wrong {
   #second: number | null = null;
 
-  protected override before(inputs: readonly Step[]): readonly Step[] {
+  protected override before(inputs: readonly Input[]): readonly Input[] {
     for (const input of inputs)
       if (input.type === 'message' && input.signed.message.kind === 'pre-prepare')
         this.#second = input.signed.message.block.header.height;
@@ -291,14 +288,14 @@ class CheckpointOfFew extends Wrong {
 }
 
 class VotesOfOtherViews extends Wrong {
-  protected override makeCore(recovery: Recovery): ReplicaCore {
+  protected override makeCore(recovery: Recovery): Core {
     const core = super.makeCore(recovery);
     const wants = core.wants.bind(core);
     core.wants = (message, sender, others) =>
       message.kind === 'prepare' || message.kind === 'commit' || wants(message, sender, others);
     return core;
   }
-  protected override before(inputs: readonly Step[], core: ReplicaCore): readonly Step[] {
+  protected override before(inputs: readonly Input[], core: Core): readonly Input[] {
     const { view } = core.explain();
     return inputs.map((input) => {
       if (input.type !== 'message') return input;
@@ -334,20 +331,20 @@ class DecidesWhatIsPrepared extends Wrong {
 }
 
 class DeliversNotAll extends Wrong {
-  protected override afterwards(ready: Out): Out {
+  protected override afterwards(ready: Ready): Ready {
     return { ...ready, deliver: ready.deliver.filter(({ block }) => block.header.height % 20 !== 0) };
   }
 }
 
 class NeverAsks extends Wrong {
-  protected override afterwards(ready: Out): Out {
+  protected override afterwards(ready: Ready): Ready {
     return { ...ready, send: ready.send.filter(({ message }) => !message.kind.startsWith('fetch-')) };
   }
 }
 
 class ProposesTwice extends Wrong {
-  protected override afterwards(ready: Out): Out {
-    const send = ready.send.flatMap((each): Out['send'][number][] => {
+  protected override afterwards(ready: Ready): Ready {
+    const send = ready.send.flatMap((each): Ready['send'][number][] => {
       const { message } = each;
       if (message.kind !== 'pre-prepare') return [each];
       const { block } = message;
@@ -377,7 +374,7 @@ class LyingDisk extends SimReplica {
 }
 
 class TimeRunsBack extends Wrong {
-  protected override makeCore(recovery: Recovery): ReplicaCore {
+  protected override makeCore(recovery: Recovery): Core {
     const core = super.makeCore(recovery);
     const step = core.step.bind(core);
     let steps = 0;
@@ -397,7 +394,7 @@ class NoQuarantine extends SimReplica {
 
 /** A new epoch, a new beginning: as if the key could not have signed in it before its memory was lost. */
 class QuarantineOfOneEpoch extends SimReplica {
-  protected override makeCore(recovery: Recovery): ReplicaCore {
+  protected override makeCore(recovery: Recovery): Core {
     const { epoch } = this.epoch;
     if (recovery.quarantine === null || epoch === 0) return super.makeCore(recovery);
     const state = decodeSignState(this.guard.file)!; // written here
@@ -429,7 +426,7 @@ class QuarantineTooShort extends Wrong {
 }
 
 /** Answers that say nothing, as far as whoever asked can see. */
-const silenced = (input: Step): Step => {
+const silenced = (input: Input): Input => {
   if (input.type !== 'message' || input.signed.message.kind !== 'standing') return input;
   const message = { ...input.signed.message, commit: null, prepared: null, stable: null, asked: null };
   return { type: 'message', signed: asVerified({ ...input.signed, message }) };
@@ -437,7 +434,7 @@ const silenced = (input: Step): Step => {
 
 /** The others are counted, and what they have proven is not. */
 class BoundOfNoProof extends Wrong {
-  protected override before(inputs: readonly Step[]): readonly Step[] {
+  protected override before(inputs: readonly Input[]): readonly Input[] {
     return inputs.map(silenced);
   }
 }
@@ -459,7 +456,7 @@ class BoundWithoutMargin extends Wrong {
 }
 
 class ReadmittedInItsView extends Wrong {
-  protected override afterwards(ready: Out): Out {
+  protected override afterwards(ready: Ready): Ready {
     if (ready.readmit === null) return ready;
     const view = asView(Math.max(0, ready.readmit.view - 2));
     return { ...ready, readmit: { ...ready.readmit, view } };
@@ -467,7 +464,7 @@ class ReadmittedInItsView extends Wrong {
 }
 
 class NoStanding extends Wrong {
-  protected override before(inputs: readonly Step[]): readonly Step[] {
+  protected override before(inputs: readonly Input[]): readonly Input[] {
     return inputs.filter((input) => input.type !== 'message' || input.signed.message.kind !== 'fetch-standing');
   }
 }

@@ -16,9 +16,9 @@ import { Pbft } from '../../protocol/pbft/pbft.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import type {
   NewView,
-  PbftMessage,
-  PbftPledge,
   PrePrepare,
+  ReplicaMessage,
+  ReplicaPledge,
   Status,
   Verified,
   ViewChange,
@@ -33,19 +33,19 @@ export const text = (value: string) => Buffer.from(value);
 export const epoch = asEpoch(0);
 export const T = 500;
 
-export type Step = Input<PbftMessage, PbftPledge>;
-export type Out = Ready<PbftMessage, PbftPledge>;
-type PledgeOf<K> = K extends Vote['kind'] ? Vote : Extract<PbftPledge, { kind: K }>;
+export type Step = Input;
+export type Out = Ready;
+type PledgeOf<K> = K extends Vote['kind'] ? Vote : Extract<ReplicaPledge, { kind: K }>;
 
 export const signatureOf = (id: number) => new Uint8Array(64).fill(id + 1);
-export const said = <M extends PbftMessage>(sender: number, message: M): Verified<M> =>
+export const said = <M extends ReplicaMessage>(sender: number, message: M): Verified<M> =>
   asVerified({
     sender: asReplicaId(sender),
     message,
     payload: encodePayload(message),
     signature: signatureOf(sender),
   });
-export const heard = (sender: number, message: PbftMessage): Step => ({
+export const heard = (sender: number, message: ReplicaMessage): Step => ({
   type: 'message',
   signed: said(sender, message),
 });
@@ -62,9 +62,9 @@ export class Solo {
   readonly client: SimClient;
   now = 1_700_000_000_000;
   /** Everything this replica ever pledged, in order. */
-  readonly pledged: PbftPledge[] = [];
+  readonly pledged: ReplicaPledge[] = [];
   /** Whom it last asked, by what it asked. */
-  readonly asked = new Map<PbftMessage['kind'], Audience>();
+  readonly asked = new Map<ReplicaMessage['kind'], Audience>();
   /** What the core remembers of all it has been told to write. */
   readonly disk = new SimDisk();
 
@@ -124,7 +124,7 @@ export class Solo {
     return all;
   }
 
-  hear(sender: number, message: PbftMessage): Out {
+  hear(sender: number, message: ReplicaMessage): Out {
     return this.all(heard(sender, message));
   }
 
@@ -177,7 +177,7 @@ export class Solo {
     return extension.block;
   }
 
-  pledgesOf<K extends PbftPledge['kind']>(kind: K): PledgeOf<K>[] {
+  pledgesOf<K extends ReplicaPledge['kind']>(kind: K): PledgeOf<K>[] {
     return this.pledged.filter((pledge) => pledge.kind === kind) as PledgeOf<K>[]; // as its kind says
   }
 
@@ -256,9 +256,9 @@ export const viewChange = (
   { commit = null, prepared = null }: Partial<Pick<ViewChange, 'commit' | 'prepared'>> = {},
 ): ViewChange => ({ kind: 'view-change', epoch, view: asView(view), commit, prepared });
 export const codes = (out: Out) => out.refusals.map(({ code }) => code);
-export const sentKinds = (out: Out, kind: PbftMessage['kind']) =>
+export const sentKinds = (out: Out, kind: ReplicaMessage['kind']) =>
   out.send.filter(({ message }) => message.kind === kind);
-export const resentKinds = (out: Out, kind: PbftMessage['kind']) =>
+export const resentKinds = (out: Out, kind: ReplicaMessage['kind']) =>
   out.resend.filter(({ signed }) => signed.message.kind === kind);
 
 /** The block with another header: what a faulty proposer would sign. */

@@ -3,14 +3,13 @@
 
 import { concat, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import type { Input } from '../../protocol/core.ts';
-import type { Recovery, ReplicaCore } from '../../protocol/cores.ts';
+import type { Core, Input } from '../../protocol/core.ts';
+import type { Recovery } from '../../protocol/cores.ts';
 import { restoreCore } from '../../protocol/cores.ts';
 import { genesisOf } from '../../protocol/epoch/document.ts';
 import { decodeStep, digestOf, encodeStep } from '../../protocol/recording/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../../protocol/recording/snapshot.ts';
 import type { WireContext } from '../../protocol/wire/codec.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../../sim/checks.ts';
 import { Dice } from '../../sim/random.ts';
 import { SimReplica } from '../../sim/replica.ts';
@@ -45,14 +44,14 @@ export const newTally = (): TwinTally => ({
 export function twinned(tally: TwinTally, { seed, every }: { readonly seed: number; readonly every: number }) {
   const dice = new Dice(seed);
   return class Twinned extends SimReplica {
-    protected override makeCore(recovery: Recovery): ReplicaCore {
+    protected override makeCore(recovery: Recovery): Core {
       const core = super.makeCore(recovery);
       const { epoch: document } = this;
       const genesis = genesisOf(this.world.genesis, document);
       // Only a member has a core.
       const options = { genesis, epoch: document.epoch, document, self: this.member!, sha256: native.sha256 };
       const context = { sha256: native.sha256, parameters: genesis.parameters };
-      const restored = (): ReplicaCore => {
+      const restored = (): Core => {
         const snapshot = core.snapshot();
         const made = restoreCore(options, snapshot);
         if ('refused' in made) return differs(`${made.refused}: ${made.problem}`);
@@ -107,7 +106,7 @@ function look({ moved, first }: TwinTally, snapshot: Uint8Array, context: WireCo
   }
 }
 
-function count({ inputs }: TwinTally, input: Input<ReplicaMessage, ReplicaPledge>): void {
+function count({ inputs }: TwinTally, input: Input): void {
   const name = 'signed' in input ? `${input.type} ${input.signed.message.kind}` : input.type;
   inputs.set(name, (inputs.get(name) ?? 0) + 1);
 }
