@@ -8,16 +8,9 @@ import type { Certificate } from '../protocol/base/certificate.ts';
 import type { Hash, Height, ReplicaId } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
-import type {
-  AdmissionCode,
-  BundleExplanation,
-  CoreEvent,
-  Decided,
-  EpochEnd,
-  Explanation,
-  HeightExplanation,
-} from '../protocol/core.ts';
+import type { AdmissionCode, CoreEvent, Decided, EpochEnd } from '../protocol/core.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
+import type { BundleExplanation, Explanation, HeightExplanation } from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
 import type { ReadPoint } from './replica/read-tracker.ts';
 

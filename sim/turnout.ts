@@ -1,6 +1,6 @@
 // What replicas say of each other's votes, held against who votes (WHY-8): `synod why` counts from it how many more may fail.
 
-import type { Explanation } from '../protocol/core.ts';
+import type { Explanation } from '../protocol/explanation.ts';
 import type { Cluster } from './cluster.ts';
 import { fail } from './failure.ts';
 import { memberIn } from './membership.ts';

@@ -23,8 +23,9 @@ import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime, type Millis } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { LogRecord } from '../protocol/chain/log-records.ts';
-import type { Core, Evidence, Explanation, Input, Ready } from '../protocol/core.ts';
+import type { Core, Evidence, Input, Ready } from '../protocol/core.ts';
 import { Outbox } from '../protocol/engine/outbox.ts';
+import type { Explanation } from '../protocol/explanation.ts';
 import { firstSpan, genesisEpoch, openFrame, signingBytes, type VerifyContext } from '../protocol/verify/verify.ts';
 import {
   decodeFrame,

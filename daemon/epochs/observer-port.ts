@@ -5,9 +5,10 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import type { BundleExplanation, Decided, Explanation, HeightExplanation } from '../../protocol/core.ts';
+import type { Decided } from '../../protocol/core.ts';
 import type { Observer } from '../../protocol/engine/observer.ts';
 import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
+import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { ReplicaEvents, ReplicaPort } from '../ports.ts';
 

@@ -3,7 +3,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import type { Explanation } from '../../protocol/core.ts';
+import type { Explanation } from '../../protocol/explanation.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { diagnose } from '../why/diagnosis.ts';
 import { marginForm } from '../why/margin.ts';

@@ -13,20 +13,10 @@ import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.
 import { asMillis } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
-import type {
-  Admission,
-  BundleExplanation,
-  Core,
-  Decided,
-  EpochEnd,
-  Explanation,
-  HeightExplanation,
-  Input,
-  Ready,
-  Stall,
-} from '../../protocol/core.ts';
+import type { Admission, Core, Decided, EpochEnd, Input, Ready, Stall } from '../../protocol/core.ts';
 import type { Witness } from '../../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';

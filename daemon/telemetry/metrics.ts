@@ -5,7 +5,7 @@
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
 import { assert } from '../../protocol/base/assert.ts';
-import { type Explanation, phases, waitKinds } from '../../protocol/core.ts';
+import { type Explanation, phases, waitKinds } from '../../protocol/explanation.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { diagnose } from '../why/diagnosis.ts';
 import { Cells, Distribution, type Labels } from './fast-histogram.ts';

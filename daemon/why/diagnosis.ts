@@ -4,7 +4,7 @@
 
 import type { Height, Millis, ReplicaId, View } from '../../protocol/base/types.ts';
 import { asMillis, plus } from '../../protocol/base/types.ts';
-import type { Explanation, PeerView, Wait } from '../../protocol/core.ts';
+import type { Explanation, PeerView, Wait } from '../../protocol/explanation.ts';
 import { type Margin, marginOf, voteless } from './margin.ts';
 
 /** What a replica tells about itself: its explain(), and whether it is shutting down. */

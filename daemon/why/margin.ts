@@ -1,7 +1,7 @@
 // How many more replicas may fail: counted from those that vote, not from those that answer. Data in, data out.
 
 import type { ReplicaId } from '../../protocol/base/types.ts';
-import type { Explanation, PeerView } from '../../protocol/core.ts';
+import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import type { ReplicaCause } from './diagnosis.ts';
 
 export interface Margin {

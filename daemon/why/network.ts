@@ -3,7 +3,7 @@
 
 import type { Millis, ReplicaId } from '../../protocol/base/types.ts';
 import { asReplicaId, plus } from '../../protocol/base/types.ts';
-import type { Explanation } from '../../protocol/core.ts';
+import type { Explanation } from '../../protocol/explanation.ts';
 import type { Action, Cause, CauseCode, Diagnosis, ReplicaCause, ReplicaState, Report } from './diagnosis.ts';
 import {
   actionFor,

@@ -3,7 +3,7 @@
 
 import type { Millis, ReplicaId } from '../../protocol/base/types.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
-import type { Explanation, PeerView } from '../../protocol/core.ts';
+import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import { printable } from '../transport/log.ts';
 import type { Action, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
 import { isDiskStop, waitBetweenViews } from './diagnosis.ts';

@@ -7,17 +7,7 @@ import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asReplicaId, asView, hexOf, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import type {
-  BundleExplanation,
-  Core,
-  Evidence,
-  Explanation,
-  HeightExplanation,
-  Input,
-  Ready,
-  Stall,
-  Wait,
-} from '../core.ts';
+import type { Core, Evidence, Input, Ready, Stall } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
 import type { CertifiedState } from '../engine/deliver.ts';
 import { adoptState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
@@ -28,6 +18,7 @@ import { Outbox } from '../engine/outbox.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverLedger } from '../engine/recover.ts';
 import { stalledMs } from '../engine/stalls.ts';
 import { blockClock } from '../engine/wall-clock.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, Wait } from '../explanation.ts';
 import type { SnapshotRefusal } from '../recording/snapshot.ts';
 import { loadSnapshot, snapshotOf } from '../recording/state-snapshot.ts';
 import { encodeBody } from '../wire/codec.ts';

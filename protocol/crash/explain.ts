@@ -4,11 +4,11 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, hexOf, plus } from '../base/types.ts';
-import type { BundleExplanation, Candidate, Explanation, HeightExplanation, Wait } from '../core.ts';
 import { explainDisks } from '../engine/disk-low.ts';
 import { findTransaction } from '../engine/search.ts';
 import { explainStalls } from '../engine/stalls.ts';
 import { explainClock } from '../engine/wall-clock.ts';
+import type { BundleExplanation, Candidate, Explanation, HeightExplanation, Wait } from '../explanation.ts';
 import { leaderless } from './election.ts';
 import type { CrashState } from './state.ts';
 

@@ -12,7 +12,8 @@ import type { Block, BlockHeader, Sha256 } from '../chain/block.ts';
 import { blockHash, decodeHeader } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { LogRecord } from '../chain/log-records.ts';
-import type { CatchUpView, CoreEvent, Outgoing } from '../core.ts';
+import type { CoreEvent, Outgoing } from '../core.ts';
+import type { CatchUpView } from '../explanation.ts';
 import type {
   BlockData,
   Blocks,

@@ -1,7 +1,7 @@
 // When too many disks are nearly full, the chain takes no more load. Operators can still change the network, and every replica goes on voting.
 
 import type { ReplicaId } from '../base/types.ts';
-import type { Explanation } from '../core.ts';
+import type { Explanation } from '../explanation.ts';
 import type { Status } from '../wire/replica-messages.ts';
 import type { Pool } from './pool.ts';
 

@@ -7,7 +7,7 @@ import { domainTag } from '../base/layout.ts';
 import type { Height } from '../base/types.ts';
 import { asHeight } from '../base/types.ts';
 import type { Bundle } from '../chain/bundle.ts';
-import type { Explanation } from '../core.ts';
+import type { Explanation } from '../explanation.ts';
 
 const tag = domainTag('synod-v1:filler');
 

@@ -2,7 +2,8 @@
 // a primary that stalls too often hands its view over before anyone has to take it away.
 
 import type { Millis } from '../base/types.ts';
-import type { Input, Stall, StallsView } from '../core.ts';
+import type { Input, Stall } from '../core.ts';
+import type { StallsView } from '../explanation.ts';
 import { doubled, factorOf, outlasted, type Patience, usualPatience } from './back-off.ts';
 
 /** Stalls are forgotten at this rate: a primary may lose so much of its time. */

@@ -3,7 +3,7 @@
 
 import type { Height, Hex, Millis, ReplicaId, View } from '../base/types.ts';
 import { hexOf, plus } from '../base/types.ts';
-import type { TurnoutView } from '../core.ts';
+import type { TurnoutView } from '../explanation.ts';
 import type { Status, Vote } from '../wire/replica-messages.ts';
 
 /** So many places are remembered. */

@@ -5,7 +5,7 @@ import type { Quorums } from '../base/quorum.ts';
 import type { Millis, ReplicaId, WallTime } from '../base/types.ts';
 import { asWallTime } from '../base/types.ts';
 import type { Parameters } from '../chain/genesis.ts';
-import type { ClockView } from '../core.ts';
+import type { ClockView } from '../explanation.ts';
 
 /** What a core knows of the clocks. */
 export interface Clocks {

@@ -5,11 +5,12 @@
 import { mainsOf } from '../base/modes.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, plus } from '../base/types.ts';
-import type { Audience, Explanation, Input, Ready, Wait } from '../core.ts';
+import type { Audience, Input, Ready } from '../core.ts';
 import type { CoreOptions, Recovery } from '../cores.ts';
 import { nextOf, waitOf } from '../crash/explain.ts';
 import { isWell } from '../crash/leadership-transfer.ts';
 import type { Reading } from '../crash/reads.ts';
+import type { Explanation, Wait } from '../explanation.ts';
 import { PROMISED_SLOTS_MAX } from '../wire/paxos-payloads.ts';
 import type { Configure, ReplicaMessage, ReplicaPledge, Verified, WorkingSet } from '../wire/replica-messages.ts';
 import { waitForAcceptance } from './explain.ts';

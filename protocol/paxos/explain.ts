@@ -1,10 +1,10 @@
 // What a replica with a leader waits for, in Paxos (crash/explain.ts). [WHY-1] Nothing here changes anything.
 
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
-import type { Wait } from '../core.ts';
 import type { Election } from '../crash/election.ts';
 import { latest, nextOf, openSince, waitForLeader, waitForProposal, waitOf } from '../crash/explain.ts';
 import type { CrashState } from '../crash/state.ts';
+import type { Wait } from '../explanation.ts';
 import type { Proposer } from './proposer.ts';
 
 export interface Standing {

@@ -5,8 +5,8 @@ import type { Hash, Height, ReplicaId } from '../base/types.ts';
 import { plus } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import type { BundleExplanation, Candidate, HeightExplanation } from '../core.ts';
 import { findTransaction } from '../engine/search.ts';
+import type { BundleExplanation, Candidate, HeightExplanation } from '../explanation.ts';
 import type { State } from './state.ts';
 import { acceptedAt, hexOf } from './state.ts';
 

@@ -4,10 +4,10 @@
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import type { Height, Millis, ReplicaId } from '../base/types.ts';
 import { asHeight, asView, plus } from '../base/types.ts';
-import type { CatchUpView, ClockView, Explanation, PaceView, Wait } from '../core.ts';
 import { explainDisks } from '../engine/disk-low.ts';
 import { explainStalls } from '../engine/stalls.ts';
 import { explainClock } from '../engine/wall-clock.ts';
+import type { CatchUpView, ClockView, Explanation, PaceView, Wait } from '../explanation.ts';
 import { timeProblemOf } from './normal-case.ts';
 import { boundOf, type Quarantine } from './quarantine.ts';
 import type { State } from './state.ts';

@@ -2,10 +2,10 @@
 
 import type { Height, ReplicaId, View } from '../base/types.ts';
 import { next } from '../base/types.ts';
-import type { Wait } from '../core.ts';
 import type { Election } from '../crash/election.ts';
 import { latest, nextOf, openSince, waitForLeader, waitForProposal, waitOf } from '../crash/explain.ts';
 import type { CrashState } from '../crash/state.ts';
+import type { Wait } from '../explanation.ts';
 
 export interface Standing {
   /** The view that it follows, or leads, or runs for. */

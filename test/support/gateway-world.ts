@@ -20,15 +20,8 @@ import { asHeight, asMillis, asReplicaId, asView, type Hash, type Height } from 
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis, Parameters } from '../../protocol/chain/genesis.ts';
-import type {
-  AdmissionCode,
-  BundleExplanation,
-  CoreEvent,
-  Decided,
-  EpochEnd,
-  Explanation,
-  HeightExplanation,
-} from '../../protocol/core.ts';
+import type { AdmissionCode, CoreEvent, Decided, EpochEnd } from '../../protocol/core.ts';
+import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { EpochChain, type EpochDocument, genesisEpoch } from '../../protocol/verify/verify.ts';
 import {
   type BundleAdmission,

@@ -3,7 +3,7 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import type { Candidate } from '../../protocol/core.ts';
+import type { Candidate } from '../../protocol/explanation.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/clients.ts';
 import { Cluster } from '../../sim/cluster.ts';

@@ -2,7 +2,7 @@
 
 import { Command, InvalidArgumentError } from 'commander';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
-import type { Explanation } from '../../../protocol/core.ts';
+import type { Explanation } from '../../../protocol/explanation.ts';
 import { RECORDER_FOLDER } from '../../config.ts';
 import { type Recording, type RecordingProblem, readRecording, segmentsAt } from '../../replay/recordings.ts';
 import {

@@ -5,7 +5,7 @@ import { Command } from 'commander';
 import { z } from 'zod';
 import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts';
 import { asReplicaId, type ReplicaId } from '../../../protocol/base/types.ts';
-import { type Explanation, phases, waitKinds } from '../../../protocol/core.ts';
+import { type Explanation, phases, waitKinds } from '../../../protocol/explanation.ts';
 import { printable } from '../../transport/log.ts';
 import type { Cause, Diagnosis, Report } from '../../why/diagnosis.ts';
 import { diagnose } from '../../why/diagnosis.ts';
