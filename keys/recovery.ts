@@ -3,7 +3,7 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
 import { asHeight, asView } from '../protocol/base/types.ts';
-import type { Recovery } from '../protocol/cores.ts';
+import type { Recovery } from '../protocol/engine/start.ts';
 import { decodeCertificate, isRefusal } from '../protocol/wire/codec.ts';
 import type { GuardState } from './vote-guard.ts';
 

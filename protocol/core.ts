@@ -20,7 +20,7 @@ import type { Bytes } from '../crypto/bytes.ts';
 import type { Certificate } from './base/certificate.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from './base/types.ts';
 import type { Block } from './chain/block.ts';
-import type { SignedBundle } from './chain/bundle.ts';
+import type { AdmissionCode, SignedBundle } from './chain/bundle.ts';
 import type { LogRecord } from './chain/log-records.ts';
 import type { Ledger } from './engine/ledger.ts';
 import type { EpochDocument } from './epoch/document.ts';
@@ -176,22 +176,6 @@ export interface Decided {
   /** Null where the certificate of a block delivered later covers this one: nearly always in the same Ready; or where engine/crash-proof.ts puts it in. */
   readonly certificate: Certificate | null;
 }
-
-/** Stable codes; each is documented in docs/wire.md. */
-export type AdmissionCode =
-  | 'pooled'
-  | 'known'
-  | 'pool-full'
-  | 'disk-low'
-  | 'client-quota'
-  | 'sequence-passed'
-  | 'sequence-gap'
-  | 'sequence-taken'
-  | 'expired'
-  | 'valid-until-too-far'
-  | 'sessions-full'
-  /** A control transaction in it can end this epoch in no block from here on (EPO-3). */
-  | 'control-refused';
 
 export interface Admission {
   readonly digest: Hash;

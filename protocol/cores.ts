@@ -5,17 +5,14 @@ import { InvariantViolation } from './base/assert.ts';
 import { asMillis, asView, type Millis } from './base/types.ts';
 import type { Core } from './core.ts';
 import type { CrashCore } from './crash/core.ts';
+import type { CoreOptions, Recovery } from './engine/start.ts';
 import { BasicPaxos } from './paxos/basic.ts';
 import { CheapPaxos } from './paxos/cheap.ts';
 import { FastPaxos } from './paxos/fast.ts';
 import { MultiPaxos } from './paxos/multi.ts';
 import { Pbft } from './pbft/pbft.ts';
-import type { PbftOptions as CoreOptions, PbftRecovery as Recovery } from './pbft/recover.ts';
 import { Raft } from './raft/raft.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
-
-/** What a core is made for; and what it starts from. */
-export type { PbftOptions as CoreOptions, PbftRecovery as Recovery } from './pbft/recover.ts';
 
 /** Throws where what was recovered contradicts itself. */
 export function makeCore(options: CoreOptions, recovery: Recovery, now: Millis): Core {

@@ -13,9 +13,8 @@ import type { Certificate } from '../protocol/base/certificate.ts';
 import type { Epoch } from '../protocol/base/types.ts';
 import { asEpoch } from '../protocol/base/types.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
-import type { Recovery } from '../protocol/cores.ts';
-import type { QuarantineStart } from '../protocol/pbft/quarantine.ts';
-import { checkpointSigningBytes } from '../protocol/wire/checkpoint-note.ts';
+import type { QuarantineStart, Recovery } from '../protocol/engine/start.ts';
+import { checkpointSigningBytes } from '../protocol/verify/checkpoint-note.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import type { PrePrepare, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 

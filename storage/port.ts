@@ -4,6 +4,7 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
 import type { Hash, Height } from '../protocol/base/types.ts';
+import type { Place } from '../protocol/chain/block.ts';
 import type {
   BlockBytes,
   LogPosition,
@@ -12,7 +13,6 @@ import type {
   StoredBlock,
   StoredCheckpoint,
 } from '../protocol/chain/log-records.ts';
-import type { Place } from '../protocol/verify/place.ts';
 import type { DecidedRange, DecidedRangeQuery } from './reader.ts';
 import type { RetainBlocks } from './retention.ts';
 

@@ -3,8 +3,8 @@
 import t from 'tap';
 import type { VotePhase } from '../protocol/base/certificate.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { Recovery } from '../protocol/engine/start.ts';
 import { decodeHardState, encodeHardState } from '../protocol/pbft/hard-state.ts';
-import type { PbftRecovery } from '../protocol/pbft/pbft.ts';
 import { tracesIn } from '../protocol/pbft/quarantine.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';
 import type { Standing } from '../protocol/wire/replica-messages.ts';
@@ -223,7 +223,7 @@ function showOwnRequest(solo: Solo, view: number): void {
 }
 
 t.test('REC-9: its own signature stops a replica only beyond what it knows or has given up', async (t) => {
-  const marked = (guard: Partial<PbftRecovery['guard']> = {}) => restart(replica(), { height: asHeight(2), ...guard });
+  const marked = (guard: Partial<Recovery['guard']> = {}) => restart(replica(), { height: asHeight(2), ...guard });
   t.doesNotThrow(() => showOwnVote(marked(), 'prepare', 0, 2));
   t.throws(() => showOwnVote(marked(), 'prepare', 0, 3), /guard-behind/);
   t.throws(() => showOwnVote(marked(), 'commit', 0, 3), /guard-behind/);

@@ -16,7 +16,6 @@ import type { LogRecord } from '../protocol/chain/log-records.ts';
 import { fits, goesOn } from '../protocol/engine/begin-epoch.ts';
 import { Observer } from '../protocol/engine/observer.ts';
 import { addressOf, givenByConfig } from '../protocol/epoch/address.ts';
-import { CONTROL_BYTES_MAX } from '../protocol/epoch/control.ts';
 import { controlIn, signersOf } from '../protocol/verify/epoch-chain.ts';
 import {
   type ChainOptions,
@@ -52,6 +51,7 @@ import {
 import { RECEIPT_CHARS_MAX } from '../protocol/verify/verify-receipt.ts';
 import type { BundleReceipt, FollowedBlock } from '../protocol/wire/client-messages.ts';
 import { encodeCertificate, encodePayload } from '../protocol/wire/codec.ts';
+import { CONTROL_BYTES_MAX } from '../protocol/wire/limits.ts';
 import type { PbftPledge } from '../protocol/wire/replica-messages.ts';
 import {
   adding,

@@ -8,7 +8,7 @@ import type { Certificate } from '../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import { asHeight, type ReplicaId } from '../protocol/base/types.ts';
 import type { Core, Ready } from '../protocol/core.ts';
-import type { Recovery } from '../protocol/cores.ts';
+import type { Recovery } from '../protocol/engine/start.ts';
 import { decodeHardState } from '../protocol/pbft/hard-state.ts';
 import { Audit, type Branch, encodeEvidence, evidenceOf, verifyEvidence } from '../protocol/verify/verify.ts';
 import { decodePayload, isRefusal } from '../protocol/wire/codec.ts';

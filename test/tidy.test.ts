@@ -111,6 +111,21 @@ t.test('imports follow the arrows', async (t) => {
   t.strictSame(broken, [], 'imports against the arrows of docs/architecture.md');
 });
 
+t.test('imports inside protocol/ run one way', async (t) => {
+  const order = 'base chain wire epoch verify explanation.ts engine recording pbft crash paxos raft cores.ts'.split(
+    ' ',
+  );
+  // The contract names the engine's Ledger, and the engine fills the contract's Ready: they are one layer.
+  const layerOf = (path: string) => order.indexOf(path === 'protocol/core.ts' ? 'engine' : (path.split('/')[1] ?? ''));
+  const broken: string[] = [];
+  for (const { path, imports } of sources.filter(({ folder }) => folder === 'protocol')) {
+    if (layerOf(path) < 0) broken.push(`${path} is in no layer`);
+    for (const { target } of imports)
+      if (topOf(target) === 'protocol' && layerOf(target) > layerOf(path)) broken.push(`${path} imports ${target}`);
+  }
+  t.strictSame(broken, [], 'a layer imports only the layers before it');
+});
+
 t.test('protocol/ and all it imports run in any JavaScript engine', async (t) => {
   const seen = new Set<string>();
   const impure: string[] = [];

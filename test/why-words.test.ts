@@ -30,7 +30,7 @@ import {
 } from '../daemon/why/words.ts';
 import type { Hash, Height, ReplicaId } from '../protocol/base/types.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
-import type { AdmissionCode } from '../protocol/core.ts';
+import type { AdmissionCode } from '../protocol/chain/bundle.ts';
 import type { Explanation, Wait } from '../protocol/explanation.ts';
 import { synod } from './support/program.ts';
 import * as fx from './support/wire-fixtures.ts';

@@ -20,8 +20,8 @@ import {
 import { bundleSigningBytes, type SignedBundle } from '../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, parseGenesis } from '../protocol/chain/genesis.ts';
 import { genesisBlock } from '../protocol/engine/ledger.ts';
+import { checkpointSigningText } from '../protocol/verify/checkpoint-note.ts';
 import { certificateValue } from '../protocol/wire/certificate.ts';
-import { checkpointSigningText } from '../protocol/wire/checkpoint-note.ts';
 import { followedPayload } from '../protocol/wire/client-payloads.ts';
 import {
   admissionCodes,

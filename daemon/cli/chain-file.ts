@@ -10,10 +10,10 @@ import { domainTag } from '../../protocol/base/layout.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
-import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/verify/epoch-chain.ts';
 import { ChainVerifier, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
 import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
 import { decodePayload, encodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
+import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 import { LeadingProofs } from '../epochs/file-proofs.ts';
 
 const tag = domainTag('synod-v1:chain');

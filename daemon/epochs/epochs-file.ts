@@ -6,8 +6,8 @@ import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { domainTag, LayoutWriter } from '../../protocol/base/layout.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/verify/epoch-chain.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
+import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 
 const tag = domainTag('synod-v1:epochs');
 const PREFIX_BYTES = 16 + 32;

@@ -5,10 +5,9 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { MerkleTree } from '../../crypto/tree.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import type { Hash } from '../../protocol/base/types.ts';
-import type { Block, Sha256 } from '../../protocol/chain/block.ts';
+import type { Block, Place, Sha256 } from '../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { transactionTree } from '../../protocol/chain/transaction-tree.ts';
-import type { Place } from '../../protocol/verify/place.ts';
 import type { BundleReceipt } from '../../protocol/wire/client-messages.ts';
 
 /** A block with what makes a stranger believe it: the headers up to one that has a certificate, and that certificate. */

@@ -3,7 +3,8 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
-import type { AdmissionCode, Decided } from '../../protocol/core.ts';
+import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
+import type { Decided } from '../../protocol/core.ts';
 import type { Account } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { type CertifiedChain, type Delivered, ReceiptMaker } from './block-source.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Core } from '../../protocol/core.ts';
-import type { Recovery } from '../../protocol/cores.ts';
+import type { Recovery } from '../../protocol/engine/start.ts';
 import { encodeEpoch } from '../../protocol/epoch/document.ts';
 import { digestOf, encodeStep } from '../../protocol/recording/recording.ts';
 import { drawPlan } from '../../sim/plan.ts';

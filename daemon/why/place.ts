@@ -1,7 +1,7 @@
 // How far one height, or one bundle, has come, and why no further: facts in, sentences out, for `synod explain` and /v1/explain.
 
 import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
-import type { AdmissionCode } from '../../protocol/core.ts';
+import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import type { Candidate, HeightExplanation, Pooled } from '../../protocol/explanation.ts';
 import { printable } from '../transport/log.ts';
 import type { Diagnosis } from './diagnosis.ts';

@@ -2,7 +2,7 @@
 
 import type { Hash, Millis } from '../../protocol/base/types.ts';
 import { asMillis } from '../../protocol/base/types.ts';
-import type { AdmissionCode } from '../../protocol/core.ts';
+import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import type { ReplicaPort } from '../ports.ts';
 
 /** The newest ones are kept. */

@@ -1,7 +1,6 @@
 // [PBFT-B-2] How far replicas go ahead of what is decided: the only place that says so. The genesis document, the cores, the vote guard, the wire
 // format and the simulator take their numbers from here.
 
-import type { Parameters } from '../chain/genesis.ts';
 import { asHeight, type Height } from './types.ts';
 
 /** The widest window that a genesis document permits. */
@@ -22,7 +21,7 @@ const HORIZON_WINDOWS = 4;
 export const HORIZON_MAX = HORIZON_WINDOWS * WINDOW_MAX;
 
 /** [REC-3] The highest height that a replica looks at when this one is decided. No honest replica votes for anything above. */
-export const horizonAbove = (height: Height, { window }: Pick<Parameters, 'window'>): Height =>
+export const horizonAbove = (height: Height, { window }: { readonly window: number }): Height =>
   asHeight(height + HORIZON_WINDOWS * window);
 
 /** [PBFT-PP-7] Checkpoint intervals above the last stable checkpoint in which a primary proposes; a backup may know of it a little later. */
@@ -33,5 +32,7 @@ export const ACCEPTED_INTERVALS = PROPOSED_INTERVALS + 1;
 export const undecidedMax = ({
   checkpointInterval,
   window,
-}: Pick<Parameters, 'checkpointInterval' | 'window'>): number =>
-  ACCEPTED_INTERVALS * checkpointInterval + HORIZON_WINDOWS * window;
+}: {
+  readonly checkpointInterval: number;
+  readonly window: number;
+}): number => ACCEPTED_INTERVALS * checkpointInterval + HORIZON_WINDOWS * window;

@@ -151,3 +151,11 @@ export function logLeafData(header: Omit<BlockHeader, 'logRoot'>): Bytes {
     .u64(header.transactionTotal)
     .done();
 }
+
+/** Where a block stands in an epoch that has ended. */
+export interface Place {
+  /** The data of the next block's leaf in the log tree: LOG_LEAF_BYTES bytes (logLeafData). */
+  readonly nextLeaf: Bytes;
+  /** RFC 6962 inclusion proof of that leaf under the log root of the epoch's last header, from the leaf up; at most 53 hashes. */
+  readonly path: readonly Hash[];
+}

@@ -35,3 +35,19 @@ const bundleTag = domainTag('synod-v1:bundle');
 export function bundleSigningBytes(chainId: Hash, digest: Hash): Bytes {
   return new LayoutWriter(80).bytes(bundleTag, 16).bytes(chainId, 32).bytes(digest, 32).done();
 }
+
+/** Stable codes; each is documented in docs/wire.md. */
+export type AdmissionCode =
+  | 'pooled'
+  | 'known'
+  | 'pool-full'
+  | 'disk-low'
+  | 'client-quota'
+  | 'sequence-passed'
+  | 'sequence-gap'
+  | 'sequence-taken'
+  | 'expired'
+  | 'valid-until-too-far'
+  | 'sessions-full'
+  /** A control transaction in it can end this epoch in no block from here on (EPO-3). */
+  | 'control-refused';

@@ -9,13 +9,13 @@ import type { Epoch, Hash, Height, Hex, Millis, ReplicaId } from '../base/types.
 import { asHeight } from '../base/types.ts';
 import type { Block, Sha256 } from '../chain/block.ts';
 import type { Genesis, Parameters } from '../chain/genesis.ts';
-import type { CoreOptions } from '../cores.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
 import { type Extension, Ledger } from '../engine/ledger.ts';
 import { Outbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
+import type { CoreOptions } from '../engine/start.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import type { ReplicaMessage, Status, Verified } from '../wire/replica-messages.ts';
 import type { HandOver } from './leadership-transfer.ts';

@@ -5,11 +5,10 @@ import { plus } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import type { Outgoing } from '../core.ts';
+import { FORWARD_BUNDLES_MAX } from '../wire/limits.ts';
 import type { Forward } from '../wire/replica-messages.ts';
 import type { Pool } from './pool.ts';
 
-/** [REQ-1] Bundles in one message. They have no more transactions than a block may have, and their payloads stay below half a frame. */
-export const FORWARD_BUNDLES_MAX = 256;
 const FORWARD_BYTES_MAX = 512 << 10;
 
 export interface ForwardHost {

@@ -1,6 +1,6 @@
 // Where a member is dialled: each epoch may name an address for it, and whoever dials may have been given another one.
 
-import type { EpochChain } from '../verify/epoch-chain.ts';
+import type { EpochDocument } from './document.ts';
 
 export interface GivenAddress {
   readonly url: string;
@@ -15,7 +15,7 @@ export function addressOf(address: string | undefined, given: GivenAddress | und
 
 /** [EPO-25] As a config gives it: nobody can tell when, so it is taken to be as old as the member. */
 export function givenByConfig(
-  { documents }: EpochChain,
+  { documents }: { readonly documents: readonly EpochDocument[] },
   name: string,
   url: string | undefined,
 ): GivenAddress | undefined {

@@ -2,9 +2,9 @@
 // frame, so the cheap checks come first, and every check is paid for by the one before it.
 
 import type { Crypto } from '../../crypto/provider.ts';
+import { SeenSignatures, verifyOnce } from '../base/seen.ts';
 import type { Height } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import { SeenSignatures, verifyOnce } from '../verify/seen.ts';
 import { decodeControl, isControl, newKeyFlaw, operatorFlaw } from './control.ts';
 import type { EpochDocument } from './document.ts';
 import { judgeAuthority, judgeControl } from './successor.ts';

@@ -14,6 +14,7 @@ import { ADDRESS_PATTERN, NAME_PATTERN, type Parameters, parameterNames } from '
 import { own } from '../wire/bytes.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
 import { Fields, MEMBERS_MAX, Problem } from '../wire/fields.ts';
+import { CHANGES_MAX, CONTROL_BYTES_MAX, CONTROL_PAYLOAD_BYTES_MAX } from '../wire/limits.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
 
 export type Change =
@@ -75,11 +76,6 @@ export interface Control {
   readonly joins: readonly Join[];
 }
 
-export const CHANGES_MAX = 32;
-/** More than the largest payload: 32 new members. */
-export const CONTROL_PAYLOAD_BYTES_MAX = 24 << 10;
-/** A transaction: its payload, 128 signatures, 32 joins. */
-export const CONTROL_BYTES_MAX = 16 + CONTROL_PAYLOAD_BYTES_MAX + 128 * 101 + CHANGES_MAX * 110 + 32;
 const controlTag = domainTag('synod-v1:control');
 const joinTag = domainTag('synod-v1:join');
 const VERSION = 1;

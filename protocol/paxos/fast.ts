@@ -7,11 +7,11 @@ import { assert } from '../base/assert.ts';
 import { fastQuorum } from '../base/quorum.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, plus } from '../base/types.ts';
-import type { CoreOptions, Recovery } from '../cores.ts';
 import { openSince } from '../crash/explain.ts';
 import { bundlesFor } from '../crash/propose.ts';
 import type { Reading } from '../crash/reads.ts';
 import { chained, isValue } from '../crash/value.ts';
+import type { CoreOptions, Recovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type {
   FastAccept,

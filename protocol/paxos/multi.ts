@@ -7,7 +7,6 @@ import { assert } from '../base/assert.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, plus } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import type { CoreOptions, Recovery } from '../cores.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isLeaderless } from '../crash/election.ts';
 import type { Lead } from '../crash/leadership-transfer.ts';
@@ -15,6 +14,7 @@ import { Lease } from '../crash/lease.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
 import type { Reading } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';
+import type { CoreOptions, Recovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type {
   Accept,

@@ -16,6 +16,7 @@ import { Ledger } from '../engine/ledger.ts';
 import { Outbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls, stalledMs } from '../engine/stalls.ts';
+import type { CoreOptions, Recovery } from '../engine/start.ts';
 import { Turnout } from '../engine/turnout.ts';
 import { Tally } from '../engine/votes.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
@@ -40,7 +41,6 @@ import {
 } from './normal-case.ts';
 import { Pace } from './pace.ts';
 import { onFetchStanding, onReadmitted, onStanding } from './quarantine.ts';
-import type { PbftOptions, PbftRecovery } from './recover.ts';
 import { recover } from './recover.ts';
 import type { State } from './state.ts';
 import { isPrimary, peerOf, primaryOf } from './state.ts';
@@ -58,14 +58,12 @@ import {
 } from './view-change.ts';
 import { mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 
-export type { PbftOptions, PbftRecovery } from './recover.ts';
-
 export class Pbft implements Core {
   readonly #s: State;
   #wakeAt: Millis;
 
   /** From what the log and the guard gave back; empty ones for a new chain. Throws where they contradict each other. */
-  constructor(options: PbftOptions, recovery: PbftRecovery, now: Millis) {
+  constructor(options: CoreOptions, recovery: Recovery, now: Millis) {
     const s = newState(options, recovery.inherited?.ledger ?? null, now);
     this.#s = s;
     recover(s, recovery);
@@ -352,8 +350,8 @@ export class Pbft implements Core {
    * [FLR-1] The core whose snapshot this is, of a replica with these options; or why these bytes are none of this software. They may come from
    * anywhere: for looking at what happened, never for a replica that votes.
    */
-  static restore(options: PbftOptions, snapshot: Bytes): Pbft | SnapshotRefusal {
-    const nothing: PbftRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
+  static restore(options: CoreOptions, snapshot: Bytes): Pbft | SnapshotRefusal {
+    const nothing: Recovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
     const core = new Pbft(options, nothing, asMillis(0));
     const wakeAt = loadSnapshot(core.#s, snapshot);
     if (typeof wakeAt !== 'number') return wakeAt;
@@ -382,7 +380,7 @@ function advance(s: State): void {
 }
 
 function newState(
-  { genesis, epoch, document, self, sha256 }: PbftOptions,
+  { genesis, epoch, document, self, sha256 }: CoreOptions,
   inherited: Ledger | null,
   now: Millis,
 ): State {

@@ -9,19 +9,12 @@ import { horizonAbove } from '../base/bounds.ts';
 import type { Epoch, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, plus } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
+import type { QuarantineStart } from '../engine/start.ts';
 import type { FetchStanding, Standing, Verified } from '../wire/replica-messages.ts';
 import { decodeHardState } from './hard-state.ts';
 import { pledgeAccepted } from './new-view.ts';
 import type { State } from './state.ts';
 import { isPrimary, peerOf } from './state.ts';
-
-/** What a quarantine starts from. */
-export interface QuarantineStart {
-  /** 32 random bytes, made after the key's last process has ended. */
-  readonly nonce: Bytes;
-  /** What the key is known to have signed already (GRD-12); null and 0: nothing is known. */
-  readonly abstained: { readonly view: View | null; readonly height: Height };
-}
 
 export interface Quarantine {
   readonly nonce: Bytes;

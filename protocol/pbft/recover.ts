@@ -1,25 +1,13 @@
 // The start of a replica, from what its log and its guard give back. Nothing is voted for here that was not voted for before.
 
-import type { Bytes } from '../../crypto/bytes.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import type { Certificate } from '../base/certificate.ts';
-import type { Epoch, Height, ReplicaId, View } from '../base/types.ts';
+import type { ReplicaId } from '../base/types.ts';
 import { next, plus } from '../base/types.ts';
-import type { Sha256 } from '../chain/block.ts';
-import type { Genesis } from '../chain/genesis.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import type { Extension } from '../engine/ledger.ts';
-import {
-  decoded,
-  hardStateIn,
-  type Inheritance,
-  inherit,
-  isOfOtherEpoch,
-  known,
-  recoverLedger,
-} from '../engine/recover.ts';
-import type { EpochDocument } from '../epoch/document.ts';
+import { decoded, hardStateIn, inherit, isOfOtherEpoch, known, recoverLedger } from '../engine/recover.ts';
+import type { Recovery } from '../engine/start.ts';
 import type { WireContext } from '../wire/codec.ts';
 import { decodePayload } from '../wire/codec.ts';
 import { asVerified } from '../wire/replica-messages.ts';
@@ -27,45 +15,13 @@ import { noteCommitCertificate } from './chain.ts';
 import type { HardState } from './hard-state.ts';
 import { decodeHardState } from './hard-state.ts';
 import { baseOf } from './new-view.ts';
-import type { QuarantineStart } from './quarantine.ts';
 import { beginQuarantine } from './quarantine.ts';
 import type { State } from './state.ts';
 import { hexOf, isPrimary, peerOf } from './state.ts';
 import { activeView, changingView } from './view.ts';
 import { startViewChange } from './view-change.ts';
 
-export interface PbftOptions {
-  readonly genesis: Genesis;
-  readonly epoch: Epoch;
-  /** Of an epoch above 0; `genesis` has its members and parameters then (genesisOf). */
-  readonly document?: EpochDocument | undefined;
-  readonly self: ReplicaId;
-  readonly sha256: Sha256;
-}
-
-export interface PbftRecovery {
-  /** Null for a new chain, and where the state was inherited. */
-  readonly log: RecoveredLog | null;
-  /** Given at the start of an epoch that this process has seen begin. */
-  readonly inherited?: Inheritance | null;
-  /** Given where an epoch begins over connections that go on: to whom. They have nothing to be told before the next heartbeat (EPO-22). */
-  readonly connected?: readonly ReplicaId[];
-  /** What the guard's file says: the highest view it has a mark of, the view it led last, the highest prepared certificate. */
-  readonly guard: {
-    readonly view: View;
-    readonly led: View | null;
-    readonly lock: Certificate | null;
-    /** The payload of the view-change for `view`, while the key has signed nothing else there (GRD-18). */
-    readonly request?: Bytes | null;
-    /** The highest view that it abstains from, and the highest height of any mark; without them there are none. */
-    readonly abstained?: View | null;
-    readonly height?: Height;
-  };
-  /** Given where the guard's memory is lost: then nothing of its file counts, and of the log only what is decided. */
-  readonly quarantine?: QuarantineStart | null;
-}
-
-export function recover(s: State, { log, inherited = null, connected, guard, quarantine = null }: PbftRecovery): void {
+export function recover(s: State, { log, inherited = null, connected, guard, quarantine = null }: Recovery): void {
   const context: WireContext = { sha256: s.sha256, parameters: s.parameters };
   if (connected !== undefined) goOnWith(s, connected);
   if (quarantine !== null) beginQuarantine(s, quarantine);
@@ -95,7 +51,7 @@ function goOnWith(s: State, connected: readonly ReplicaId[]): void {
 }
 
 /** [REC-9] First: what the log holds of this key's votes must be known by the guard as well. */
-function rememberOwnWords(s: State, log: RecoveredLog | null, guard: PbftRecovery['guard']): void {
+function rememberOwnWords(s: State, log: RecoveredLog | null, guard: Recovery['guard']): void {
   s.ownWords.givenUp = Math.max(guard.led ?? -1, guard.abstained ?? -1);
   s.ownWords.view = guard.view;
   const accepted = log?.accepted.findLast(({ bytes }) => !isOfOtherEpoch(s, bytes));
@@ -103,7 +59,7 @@ function rememberOwnWords(s: State, log: RecoveredLog | null, guard: PbftRecover
   s.ownWords.height = Math.max(s.ledger.height, ...heights, guard.height ?? 0);
 }
 /** The view is the highest that the log or the guard knows of. What the log does not know of it was never signed: both are durable before. */
-function recoverView(s: State, hard: HardState | null, guard: PbftRecovery['guard'], context: WireContext): void {
+function recoverView(s: State, hard: HardState | null, guard: Recovery['guard'], context: WireContext): void {
   if (hard !== null) {
     s.view = activeView(s, hard.view, null);
     if (hard.newView !== null) {

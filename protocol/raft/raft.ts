@@ -7,13 +7,13 @@ import { assert } from '../base/assert.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, next, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
-import type { CoreOptions, Recovery } from '../cores.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isLeaderless } from '../crash/election.ts';
 import type { Lead } from '../crash/leadership-transfer.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
 import type { Reading } from '../crash/reads.ts';
 import { chained, isValue } from '../crash/value.ts';
+import type { CoreOptions, Recovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type {
   AppendEntries,

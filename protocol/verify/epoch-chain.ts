@@ -9,32 +9,20 @@ import type { Crypto } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { isByzantine, proofOf, quorumsOf, type Trust } from '../base/modes.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
+import type { Seen } from '../base/seen.ts';
 import { asEpoch, type Epoch, type Hash } from '../base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES, type Sha256 } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Genesis } from '../chain/genesis.ts';
-import {
-  CONTROL_BYTES_MAX,
-  type Control,
-  controlFlaw,
-  decodeControl,
-  isControl,
-  recoveryIn,
-} from '../epoch/control.ts';
+import { type Control, controlFlaw, decodeControl, isControl, recoveryIn } from '../epoch/control.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { judgeControl, judgeRecovery, nextEpoch } from '../epoch/successor.ts';
 import { own } from '../wire/bytes.ts';
-import {
-  CERTIFICATE_FIELDS,
-  CERTIFICATE_VALUES_MAX,
-  certificateBytesMax,
-  certificateValue,
-  readCertificate,
-} from '../wire/certificate.ts';
-import { Fields, MEMBERS_MAX, Problem } from '../wire/fields.ts';
+import { CERTIFICATE_FIELDS, CERTIFICATE_VALUES_MAX, certificateValue, readCertificate } from '../wire/certificate.ts';
+import { Fields, Problem } from '../wire/fields.ts';
+import { CONTROL_BYTES_MAX, EPOCH_PROOF_BYTES_MAX } from '../wire/limits.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
 import type { EpochEnd } from './place.ts';
-import type { Seen } from './seen.ts';
 import {
   refuseVerify,
   type SignerSet,
@@ -53,8 +41,6 @@ export interface EpochProof {
   readonly certificate: Certificate;
   readonly control: Bytes;
 }
-
-export const EPOCH_PROOF_BYTES_MAX = 16 + HEADER_BYTES + certificateBytesMax(MEMBERS_MAX) + CONTROL_BYTES_MAX;
 
 export function encodeEpochProof({ headerBytes, certificate, control }: EpochProof): Bytes {
   return encodeMsgpack([headerBytes, certificateValue(certificate), control]);

@@ -4,18 +4,11 @@
 // A log leaf does not name the hash of its own block, because the header holds the root over that leaf. The leaf of the next block does:
 // it names its parent. So the proof shows the next block's leaf.
 
-import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { equalBytes } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import type { Hash, Height } from '../base/types.ts';
+import type { Place } from '../chain/block.ts';
 import { LOG_LEAF_BYTES, parentInLogLeaf, type Sha256 } from '../chain/block.ts';
-
-/** Where a block stands in an epoch that has ended. */
-export interface Place {
-  /** The data of the next block's leaf in the log tree: LOG_LEAF_BYTES bytes (logLeafData). */
-  readonly nextLeaf: Bytes;
-  /** RFC 6962 inclusion proof of that leaf under the log root of the epoch's last header, from the leaf up; at most 53 hashes. */
-  readonly path: readonly Hash[];
-}
 
 /** The block that ended an epoch. */
 export interface EpochEnd {

@@ -5,14 +5,14 @@ import type { Crypto } from '../../crypto/provider.ts';
 import { type Certificate, type SignatureOf, voteSigningBytes } from '../base/certificate.ts';
 import type { Protocol } from '../base/modes.ts';
 import { checkpointQuorum, isByzantine, proofOf } from '../base/modes.ts';
+import { type Seen, verifyOnce } from '../base/seen.ts';
 import { asHeight, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
-import { type BlockHeader, memberSetHash } from '../chain/block.ts';
-import { checkpointSigningBytes } from '../wire/checkpoint-note.ts';
+import { type BlockHeader, memberSetHash, type Place } from '../chain/block.ts';
 import type { Kind } from '../wire/kinds.ts';
 import type { StoredKind, WireCode } from '../wire/refusal.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
-import { type EpochEnd, isPlaced, type Place } from './place.ts';
-import { type Seen, verifyOnce } from './seen.ts';
+import { checkpointSigningBytes } from './checkpoint-note.ts';
+import { type EpochEnd, isPlaced } from './place.ts';
 
 /** [EPO-29] The heights at which the signatures of an epoch count: above `start`, and not above `end`. */
 export interface Span {

@@ -7,6 +7,7 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { asEpoch, type Epoch, type Hash, type Height } from '../base/types.ts';
+import type { Place } from '../chain/block.ts';
 import { type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Parameters } from '../chain/genesis.ts';
@@ -17,7 +18,6 @@ import { blockOf } from '../wire/encode-block.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import type { CertifiedBlock } from '../wire/replica-messages.ts';
 import { controlIn, type EpochChain, encodeEpochProof } from './epoch-chain.ts';
-import type { Place } from './place.ts';
 import {
   canDecide,
   type HeaderMarks,

@@ -5,6 +5,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { type Certificate, type ProofPhase, voteSigningBytes } from '../base/certificate.ts';
 import { isByzantine, proofOf } from '../base/modes.ts';
+import { verifyOnce } from '../base/seen.ts';
 import type { Epoch, Hash, Member, ReplicaId } from '../base/types.ts';
 import { blockHash, decodeHeader } from '../chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../chain/bundle.ts';
@@ -12,7 +13,6 @@ import { storedParameters } from '../chain/genesis.ts';
 import { controlVerdict } from '../epoch/control-verdict.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import { own } from '../wire/bytes.ts';
-import { checkpointSigningBytes } from '../wire/checkpoint-note.ts';
 import type { ClientMessage } from '../wire/client-messages.ts';
 import type { WireContext } from '../wire/encode-bundle.ts';
 import { type Frame, frameSigningBytes } from '../wire/frame.ts';
@@ -32,7 +32,7 @@ import {
 } from '../wire/replica-messages.ts';
 import { decodeReplicaPayload } from '../wire/replica-payloads.ts';
 import { signedPart } from '../wire/signed-part.ts';
-import { verifyOnce } from './seen.ts';
+import { checkpointSigningBytes } from './checkpoint-note.ts';
 import {
   headerMarks,
   refuseVerify,

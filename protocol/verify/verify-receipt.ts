@@ -9,6 +9,7 @@ import type { Crypto } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { OfProtocol, Trust } from '../base/modes.ts';
 import { proofOf, quorumsOf } from '../base/modes.ts';
+import type { Seen } from '../base/seen.ts';
 import {
   asEpoch,
   asHash,
@@ -20,6 +21,7 @@ import {
   type Height,
   type WallTime,
 } from '../base/types.ts';
+import type { Place } from '../chain/block.ts';
 import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES, LOG_LEAF_BYTES } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import { isControl } from '../epoch/control.ts';
@@ -28,8 +30,6 @@ import { MEMBERS_MAX } from '../wire/fields.ts';
 import { LINKS_MAX, PROOF_HASHES_MAX } from '../wire/replica-payloads.ts';
 import type { EpochChain } from './epoch-chain.ts';
 import { inclusionFromRange } from './inclusion.ts';
-import type { Place } from './place.ts';
-import type { Seen } from './seen.ts';
 import {
   canDecide,
   firstSpan,

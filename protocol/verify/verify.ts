@@ -3,6 +3,7 @@
 // stable code; the codes and the rules behind them stand in docs/wire.md.
 
 export { mainMembers, type Trust } from '../base/modes.ts';
+export { type Seen, SeenSignatures, verifyOnce } from '../base/seen.ts';
 export {
   type Change,
   type Control,
@@ -38,15 +39,6 @@ export {
   type Successor,
 } from '../epoch/successor.ts';
 export {
-  checkpointSigningBytes,
-  checkpointSigningText,
-  exportCheckpointNote,
-  importCheckpointNote,
-  memberVerifierKey,
-  type NoteProblem,
-  type NoteSigners,
-} from '../wire/checkpoint-note.ts';
-export {
   Audit,
   type AuditReport,
   type Branch,
@@ -55,6 +47,15 @@ export {
   type Fork,
   type Need,
 } from './audit.ts';
+export {
+  checkpointSigningBytes,
+  checkpointSigningText,
+  exportCheckpointNote,
+  importCheckpointNote,
+  memberVerifierKey,
+  type NoteProblem,
+  type NoteSigners,
+} from './checkpoint-note.ts';
 export type { Conflict, Offence } from './conflict.ts';
 export { decodeEpochProof, EpochChain, type EpochProof, encodeEpochProof } from './epoch-chain.ts';
 export {
@@ -68,7 +69,6 @@ export {
   type Statement,
   verifyEvidence,
 } from './evidence.ts';
-export { type Seen, SeenSignatures, verifyOnce } from './seen.ts';
 export {
   firstSpan,
   type SignerSet,

@@ -4,9 +4,8 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Epoch, Hash, Height, ReplicaId, View } from '../base/types.ts';
-import type { SignedBundle } from '../chain/bundle.ts';
-import type { AdmissionCode } from '../core.ts';
-import type { Place } from '../verify/place.ts';
+import type { Place } from '../chain/block.ts';
+import type { AdmissionCode, SignedBundle } from '../chain/bundle.ts';
 import type { CheckpointProof, StateChunk } from './replica-messages.ts';
 
 /** A signed bundle; the frame's signature is the bundle's. Answered by `admission`, and by `receipts` once decided. */

@@ -2,10 +2,9 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeMsgpack, encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
+import type { Place } from '../chain/block.ts';
 import { HEADER_BYTES, LOG_LEAF_BYTES } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
-import { EPOCH_PROOF_BYTES_MAX } from '../verify/epoch-chain.ts';
-import type { Place } from '../verify/place.ts';
 import { own } from './bytes.ts';
 import {
   CERTIFICATE_FIELDS,
@@ -39,6 +38,7 @@ import { type BundleBytes, decodeBundle, type WireContext } from './encode-bundl
 import { Fields, Problem } from './fields.ts';
 import { PAYLOAD_BYTES_MAX, type UnwrittenPayload } from './frame.ts';
 import type { GatewayKind } from './kinds.ts';
+import { EPOCH_PROOF_BYTES_MAX } from './limits.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
 import { BLOCKS_MAX, LINKS_MAX, PROOF_HASHES_MAX, STATE_CHUNK_BYTES_MAX } from './replica-payloads.ts';
 

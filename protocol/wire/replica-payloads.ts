@@ -7,7 +7,6 @@ import { asEpoch, asHash, asHeight, asView, asWallTime } from '../base/types.ts'
 import { HEADER_BYTES } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
-import { FORWARD_BUNDLES_MAX } from '../engine/forward.ts';
 import { own, plain } from './bytes.ts';
 import {
   CERTIFICATE_FIELDS,
@@ -36,6 +35,7 @@ import { decodeBundle, type WireContext } from './encode-bundle.ts';
 import { Fields, MEMBERS_MAX, Problem } from './fields.ts';
 import { PAYLOAD_BYTES_MAX } from './frame.ts';
 import type { ReplicaKind } from './kinds.ts';
+import { FORWARD_BUNDLES_MAX } from './limits.ts';
 import { encodePaxosPayload, paxosLimits, readPaxos } from './paxos-payloads.ts';
 import { encodeRaftPayload, readAppendHead, readRaft } from './raft-payloads.ts';
 import { encodeReadPayload, readRead } from './read-payloads.ts';

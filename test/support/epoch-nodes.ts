@@ -8,7 +8,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
-import type { Place } from '../../protocol/verify/place.ts';
+import type { Place } from '../../protocol/chain/block.ts';
 import { signingBytes } from '../../protocol/verify/verify.ts';
 import type * as door from '../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';

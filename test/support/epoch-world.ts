@@ -8,12 +8,11 @@ import { type Certificate, voteSigningBytes } from '../../protocol/base/certific
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Height } from '../../protocol/base/types.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../protocol/base/types.ts';
-import type { Block } from '../../protocol/chain/block.ts';
+import type { Block, Place } from '../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
 import { Ledger, STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
 import type { CertifiedState } from '../../protocol/engine/observer.ts';
-import type { Place } from '../../protocol/verify/place.ts';
 import {
   type Change,
   type Control,

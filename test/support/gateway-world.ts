@@ -18,9 +18,10 @@ import type { ClientSigner } from '../../keys/client-key.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHeight, asMillis, asReplicaId, asView, type Hash, type Height } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis, Parameters } from '../../protocol/chain/genesis.ts';
-import type { AdmissionCode, CoreEvent, Decided, EpochEnd } from '../../protocol/core.ts';
+import type { CoreEvent, Decided, EpochEnd } from '../../protocol/core.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { EpochChain, type EpochDocument, genesisEpoch } from '../../protocol/verify/verify.ts';
 import {

@@ -8,8 +8,7 @@ import { asHeight, asReplicaId, asView, asWallTime } from '../../protocol/base/t
 import type { Block } from '../../protocol/chain/block.ts';
 import { placeOf } from '../../protocol/engine/checkpoints.ts';
 import { Ledger, STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
-import type { PbftRecovery } from '../../protocol/pbft/pbft.ts';
-import type { QuarantineStart } from '../../protocol/pbft/quarantine.ts';
+import type { QuarantineStart, Recovery } from '../../protocol/engine/start.ts';
 import type { PbftPledge, Standing, Status, ViewChange } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/clients.ts';
 import {
@@ -43,11 +42,7 @@ export function quarantined(
 }
 
 /** Returns the replica after a restart with its log and these marks. */
-export function restart(
-  solo: Solo,
-  guard: Partial<PbftRecovery['guard']> = {},
-  more: Partial<PbftRecovery> = {},
-): Solo {
+export function restart(solo: Solo, guard: Partial<Recovery['guard']> = {}, more: Partial<Recovery> = {}): Solo {
   const recovery = { log: solo.disk.recover(), guard: { ...noMarks, ...guard }, ...more };
   const { window, checkpointInterval } = solo.genesis.parameters;
   const isSmall = window === small.window && checkpointInterval === small.checkpointInterval;

@@ -1,8 +1,8 @@
 // Bugs in reads, planted one at a time as in planted.ts: what the papers warn of (Ongaro's dissertation, section 6.4; Paxos Made Live, section 5.2).
 
 import type { Core, ReadAnswer, Ready } from '../../protocol/core.ts';
-import type { Recovery } from '../../protocol/cores.ts';
 import { Lease } from '../../protocol/crash/lease.ts';
+import type { Recovery } from '../../protocol/engine/start.ts';
 import { SimReplica } from '../../sim/replica.ts';
 import { patched } from './planted.ts';
 import type { PlantedPaxosBug } from './planted-paxos.ts';

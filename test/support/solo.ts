@@ -11,7 +11,7 @@ import type { GenesisDocument } from '../../protocol/chain/genesis.ts';
 import type { Audience, Input, Ready } from '../../protocol/core.ts';
 import type { Extension } from '../../protocol/engine/ledger.ts';
 import { Ledger } from '../../protocol/engine/ledger.ts';
-import type { PbftRecovery } from '../../protocol/pbft/pbft.ts';
+import type { Recovery } from '../../protocol/engine/start.ts';
 import { Pbft } from '../../protocol/pbft/pbft.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import type {
@@ -78,7 +78,7 @@ export class Solo {
     n?: number;
     self?: number;
     parameters?: GenesisDocument['parameters'];
-    recovery?: PbftRecovery;
+    recovery?: Recovery;
     now?: number;
   } = {}) {
     this.genesis = settingOf(n, parameters).genesis;

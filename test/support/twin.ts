@@ -4,8 +4,8 @@
 import { concat, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Core, Input } from '../../protocol/core.ts';
-import type { Recovery } from '../../protocol/cores.ts';
 import { restoreCore } from '../../protocol/cores.ts';
+import type { Recovery } from '../../protocol/engine/start.ts';
 import { genesisOf } from '../../protocol/epoch/document.ts';
 import { decodeStep, digestOf, encodeStep } from '../../protocol/recording/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../../protocol/recording/snapshot.ts';

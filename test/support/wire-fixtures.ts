@@ -31,8 +31,8 @@ import {
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
+import { checkpointSigningBytes } from '../../protocol/verify/checkpoint-note.ts';
 import { firstSpan, genesisEpoch, signingBytes, type VerifyContext } from '../../protocol/verify/verify.ts';
-import { checkpointSigningBytes } from '../../protocol/wire/checkpoint-note.ts';
 import type { BundleReceipt } from '../../protocol/wire/client-messages.ts';
 import {
   decodeBundle,

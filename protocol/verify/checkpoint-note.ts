@@ -15,8 +15,8 @@ import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import type { SignatureOf } from '../base/certificate.ts';
 import { asEpoch, asHash, asHeight, type Hash, type Member } from '../base/types.ts';
-import type { SignerSet } from '../verify/verify-certificate.ts';
-import type { CheckpointCertificate, CheckpointPlace } from './replica-messages.ts';
+import type { CheckpointCertificate, CheckpointPlace } from '../wire/replica-messages.ts';
+import type { SignerSet } from './verify-certificate.ts';
 
 /** The first line: names the log. */
 export function checkpointOrigin(chainId: Hash): string {
