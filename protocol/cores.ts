@@ -1,4 +1,4 @@
-// A core for the protocol that the genesis names: the one place that knows all of them.
+// A core for the protocol that an epoch names: the one place that knows all of them.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { InvariantViolation } from './base/assert.ts';
@@ -16,7 +16,7 @@ import type { SnapshotRefusal } from './recording/snapshot.ts';
 
 /** Throws where what was recovered contradicts itself. */
 export function makeCore(options: CoreOptions, recovery: Recovery, now: Millis): Core {
-  switch (options.genesis.protocol) {
+  switch (protocolOf(options)) {
     case 'pbft':
       return new Pbft(options, recovery, now);
     default:
@@ -26,14 +26,16 @@ export function makeCore(options: CoreOptions, recovery: Recovery, now: Millis):
 
 /** [FLR-1] The core whose snapshot this is, of a replica with these options: for looking at what happened, never for a replica that votes. */
 export function restoreCore(options: CoreOptions, snapshot: Bytes): Core | SnapshotRefusal {
-  if (options.genesis.protocol !== 'pbft') return makeCrashCore(options, NOTHING, asMillis(0)).restored(snapshot);
+  if (protocolOf(options) !== 'pbft') return makeCrashCore(options, NOTHING, asMillis(0)).restored(snapshot);
   return Pbft.restore(options, snapshot);
 }
+
+const protocolOf = ({ genesis, document }: CoreOptions) => (document ?? genesis).protocol;
 
 const NOTHING: Recovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
 
 function makeCrashCore(options: CoreOptions, recovery: Recovery, now: Millis): CrashCore {
-  switch (options.genesis.protocol) {
+  switch (protocolOf(options)) {
     case 'pbft':
       throw new InvariantViolation('no protocol of the crash-fault family');
     case 'basic-paxos':

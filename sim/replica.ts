@@ -22,7 +22,7 @@ import { epochOf, fits } from '../protocol/engine/begin-epoch.ts';
 import { Observer } from '../protocol/engine/observer.ts';
 import type { Inheritance } from '../protocol/engine/recover.ts';
 import type { QuarantineStart, Recovery } from '../protocol/engine/start.ts';
-import { type EpochDocument, genesisEpoch, genesisOf } from '../protocol/epoch/document.ts';
+import { type EpochDocument, genesisEpoch } from '../protocol/epoch/document.ts';
 import { tracesIn } from '../protocol/pbft/quarantine.ts';
 import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../protocol/wire/replica-messages.ts';
 import type { Held } from './checks.ts';
@@ -274,9 +274,9 @@ export class SimReplica {
 
   #coreFrom(recovery: Recovery): Core {
     const { epoch: document } = this;
-    const genesis = genesisOf(this.world.genesis, document);
+    const { genesis } = this.world;
     const self = this.member!; // only a member has a core
-    const options = { genesis, epoch: document.epoch, document, self, sha256: native.sha256 };
+    const options = { genesis, document, self, sha256: native.sha256 };
     return makeCore(options, recovery, this.clock.now());
   }
 

@@ -3,7 +3,7 @@
 
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { asEpoch, asReplicaId, asWallTime } from '../protocol/base/types.ts';
+import { asReplicaId, asWallTime } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
@@ -18,7 +18,7 @@ export class Rivals {
   readonly #rivals = new Map<string, Block | null>();
 
   constructor(genesis: Genesis) {
-    this.#ledger = new Ledger({ sha256: native.sha256, genesis, epoch: asEpoch(0) });
+    this.#ledger = new Ledger({ sha256: native.sha256, genesis });
   }
 
   /** A block that others may stand on. */

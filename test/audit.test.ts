@@ -43,7 +43,7 @@ class Forger {
     this.directory = directory;
     mkdirSync(directory, { recursive: true });
     this.network = settingOf(n);
-    this.#ledger = new Ledger({ sha256: native.sha256, genesis: this.network.genesis, epoch });
+    this.#ledger = new Ledger({ sha256: native.sha256, genesis: this.network.genesis });
     writeFileSync(this.path('genesis.json'), this.network.document);
   }
 

@@ -4,7 +4,7 @@ import t from 'tap';
 import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { makeCore } from '../protocol/cores.ts';
 import { signersOf } from '../protocol/verify/epoch-chain.ts';
@@ -149,9 +149,8 @@ t.test('[WHY-1] looking for a transaction costs a bounded number of hashes, howe
       hashes += 1;
       return native.sha256(bytes);
     };
-    const epoch = asEpoch(0);
     const core = makeCore(
-      { genesis: { ...genesis, protocol }, epoch, self: asReplicaId(1), sha256 },
+      { genesis: { ...genesis, protocol }, self: asReplicaId(1), sha256 },
       { log: null, guard: { view: asView(0), led: null, lock: null } },
       asMillis(1),
     );
@@ -181,7 +180,7 @@ t.test('[REQ-1] bundles are handed on in messages that are cheap to take', async
   t.match(whole, { refused: 'field-out-of-range', field: 'bundles.transactions' }, 'more than a block may have');
 
   const core = makeCore(
-    { genesis, epoch: document.epoch, document, self: asReplicaId(1), sha256: native.sha256 },
+    { genesis, document, self: asReplicaId(1), sha256: native.sha256 },
     { log: null, guard: { view: asView(0), led: null, lock: null } },
     asMillis(1),
   );

@@ -39,7 +39,7 @@ class Host {
   readonly sha256 = sha256;
   readonly parameters = genesis.parameters;
   readonly epoch = epoch;
-  readonly ledger = new Ledger({ sha256, genesis, epoch });
+  readonly ledger = new Ledger({ sha256, genesis });
   readonly out = new Outbox();
   readonly checkpoints: Checkpoints;
   readonly #client = new SimClient(genesis, 'alice');

@@ -209,7 +209,7 @@ t.test(
     const end = world.decide(world.bundle(control));
     const beside = new EpochWorld();
     const rival = beside.decide(beside.bundle('x'));
-    const options = { genesis: world.genesis, epoch, self: asReplicaId(3), sha256: native.sha256 };
+    const options = { genesis: world.genesis, self: asReplicaId(3), sha256: native.sha256 };
     const core = new Pbft(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(start));
     core.step([...proposals([rival]), ...votes('commit', end)], asMillis(start));
     const out = core.step([give(end)], asMillis(start + 100));
@@ -226,7 +226,7 @@ t.test('BLK-9: statuses tell the clocks of the others', async (t) => {
 
 t.test('FLR-1: a restored core has the same snapshot, and other bytes give no core', async (t) => {
   const { core, genesis } = replica();
-  const options = { genesis, epoch, self: asReplicaId(3), sha256: native.sha256 };
+  const options = { genesis, self: asReplicaId(3), sha256: native.sha256 };
   const restored = Pbft.restore(options, core.snapshot());
   t.ok(restored instanceof Pbft && Buffer.from(restored.snapshot()).equals(core.snapshot()));
   t.notOk(Pbft.restore(options, text('no snapshot')) instanceof Pbft);
@@ -252,7 +252,7 @@ t.test(
   async (t) => {
     const world = new EpochWorld();
     const draft = { changes: [adding('e')], by: ['a', 'b', 'c'], joins: { e: 0 }, body: { validUntil: asHeight(1) } };
-    const options = { genesis: world.genesis, epoch, self: asReplicaId(0), sha256: native.sha256 };
+    const options = { genesis: world.genesis, self: asReplicaId(0), sha256: native.sha256 };
     const core = new Pbft(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(start));
     core.step(
       [

@@ -21,7 +21,7 @@ const NOW = 10_000;
 function stateOf(genesis = plain): CrashState {
   const self = asReplicaId(2);
   const actions = { noteCertificate() {}, decideFetched() {}, install() {} };
-  const s = newState({ genesis, epoch, self, sha256 }, null, asMillis(NOW), actions);
+  const s = newState({ genesis, self, sha256 }, null, asMillis(NOW), actions);
   while (s.ledger.height < 5) s.ledger.apply(s.ledger.build([], { bundles: [], time: asWallTime(0), proposer: self })!);
   return s;
 }

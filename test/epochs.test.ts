@@ -435,7 +435,7 @@ t.test('[EPO-9] nothing extends a block that ends the epoch, decided or not', as
   t.equal(ledger.build([before, end], { ...at, bundles: [world.bundle('after')] }), null, 'none is proposed');
 
   // One that a faulty primary proposes on top of it: sound in everything else.
-  const other = new Ledger({ sha256, genesis: world.genesis, epoch: asEpoch(0) });
+  const other = new Ledger({ sha256, genesis: world.genesis });
   const twin = other.build([], { ...at, bundles: [world.bundle('before')] })!;
   const after = other.build([twin], { ...at, bundles: [world.bundle('after')] })!.block;
   const onEnd = { ...after.header, height: asHeight(3), parent: end.block.hash };
@@ -466,8 +466,7 @@ t.test('[EPO-10] the next epoch starts with the whole state, as at a checkpoint'
   const chunks = new Map(changed.map(({ chunk, bytes }) => [chunk, bytes]));
   const restored = new Ledger({
     sha256,
-    genesis: genesisOf(world.genesis, world.epoch),
-    epoch: world.epoch.epoch,
+    genesis: world.genesis,
     document: world.epoch,
   });
   restored.restore(ledger.head.header, ledger.head.hash, chunks);
@@ -726,7 +725,7 @@ t.test('[EPO-17] an observer keeps the log that a member starts from, through ev
   t.same(epochOf(sha256, world.genesis, recovered).hash, world.epoch.hash, 'the log says which epoch goes on');
   const { epoch } = world;
   const core = new Pbft(
-    { genesis: genesisOf(world.genesis, epoch), epoch: epoch.epoch, document: epoch, self: asReplicaId(1), sha256 },
+    { genesis: world.genesis, document: epoch, self: asReplicaId(1), sha256 },
     { log: recovered, guard: { view: asView(0), led: null, lock: null } },
     asMillis(start + 1_000),
   );
@@ -758,7 +757,7 @@ t.test('[EPO-12] [FLR-1] what a core inherits is what the log gives back', async
   const { epoch, ledger } = world;
   ledger.checkpoint();
   const genesis = genesisOf(world.genesis, epoch);
-  const options = { genesis, epoch: epoch.epoch, document: epoch, self: asReplicaId(1), sha256 };
+  const options = { genesis, document: epoch, self: asReplicaId(1), sha256 };
   const guard = { view: asView(0), led: null, lock: null };
   const connected = [0, 2, 3].map(asReplicaId);
   let now = start + 1_000;

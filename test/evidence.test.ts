@@ -368,7 +368,7 @@ const offencesIn = (cluster: Cluster, seen: readonly Seen[]) =>
 
 /** Two blocks that could stand at height 1, by the primary of a view. */
 function rivals(cluster: Cluster, proposer: number): [Block, Block] {
-  const ledger = new Ledger({ sha256: native.sha256, genesis: cluster.genesis, epoch });
+  const ledger = new Ledger({ sha256: native.sha256, genesis: cluster.genesis });
   const block = (name: string) => {
     const bundles = [new SimClient(cluster.genesis, name).bundle([text(name)])];
     const time = asWallTime(Math.floor(cluster.now));
@@ -563,7 +563,7 @@ t.test('PBFT-PP-9: a replica whose chain is not what was decided votes no more i
   cluster.partition = null;
   // At once the next proposal of the same view: its parent is what was decided, not what this replica voted for.
   const bundles = [new SimClient(cluster.genesis, 'z').bundle([text('z')])];
-  const ledger = new Ledger({ sha256: native.sha256, genesis: cluster.genesis, epoch });
+  const ledger = new Ledger({ sha256: native.sha256, genesis: cluster.genesis });
   const above = ledger.extend([], y);
   if ('refused' in above) return t.fail(above.refused);
   const z = ledger.build([above], { bundles, time: asWallTime(cluster.now), proposer: asReplicaId(0) })!.block;

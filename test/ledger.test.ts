@@ -33,7 +33,7 @@ const time = asWallTime(1_700_000_000_500);
 const small = { checkpointInterval: 16, validUntilHorizon: 64 } satisfies GenesisDocument['parameters'];
 const { genesis } = settingOf(4, small);
 
-const newLedger = (of = genesis) => new Ledger({ sha256: native.sha256, genesis: of, epoch });
+const newLedger = (of = genesis) => new Ledger({ sha256: native.sha256, genesis: of });
 const proposer = asReplicaId(0);
 
 function build(ledger: Ledger, chain: readonly Extension[], bundles: readonly SignedBundle[], at = time): Extension {

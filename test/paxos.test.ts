@@ -58,7 +58,7 @@ function acceptorOf(height = 0) {
   return { acceptor: new Acceptor(), host, records, pledges };
 }
 
-const ledger = () => new Ledger({ sha256, genesis, epoch });
+const ledger = () => new Ledger({ sha256, genesis });
 const valueIn = (slot: number, time = 1): Block =>
   makeValue(
     { sha256, epoch, ledger: ledger() },

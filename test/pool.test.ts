@@ -4,7 +4,7 @@ import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Millis } from '../protocol/base/types.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asWallTime } from '../protocol/base/types.ts';
+import { asHash, asHeight, asMillis, asReplicaId, asWallTime } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Extension } from '../protocol/engine/ledger.ts';
 import { Ledger } from '../protocol/engine/ledger.ts';
@@ -21,7 +21,7 @@ const text = (value: string) => Buffer.from(value);
 
 function world(parameters: Parameters<typeof settingOf>[1] = {}) {
   const { genesis } = settingOf(4, { validUntilHorizon: 64, ...parameters });
-  const ledger = new Ledger({ sha256: native.sha256, genesis, epoch: asEpoch(0) });
+  const ledger = new Ledger({ sha256: native.sha256, genesis });
   const pool = new Pool();
   const state = { now: asMillis(1_700_000_000_000), ledger, chain: [], parameters: genesis.parameters };
   const admit = (bundle: SignedBundle) => pool.admit(bundle, state);

@@ -9,7 +9,7 @@ import { BlockBudget, DiskWatch } from '../daemon/budget/disk.ts';
 import { actionWords, headline, speechOf } from '../daemon/why/words.ts';
 import { LayoutReader } from '../protocol/base/layout.ts';
 import { protocols } from '../protocol/base/modes.ts';
-import { asEpoch, asHeight, asReplicaId, asWallTime } from '../protocol/base/types.ts';
+import { asHeight, asReplicaId, asWallTime } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import {
   BUCKET_SESSIONS_MAX,
@@ -40,7 +40,7 @@ const changeOf = (cluster: Cluster) =>
   new Operators(cluster, false).bundle([{ change: 'set-parameter', parameter: 'window', value: 5 }], [], [0, 1, 2, 3]);
 
 function ledgerOf({ genesis }: Cluster) {
-  const ledger = new Ledger({ sha256, genesis, epoch: asEpoch(0) });
+  const ledger = new Ledger({ sha256, genesis });
   const build = (...bundles: SignedBundle[]) =>
     ledger.build([], { bundles, time: asWallTime(0), proposer: asReplicaId(0) });
   return { ledger, build };

@@ -37,7 +37,7 @@ const text = (value: string) => Buffer.from(value);
 
 const valueIn = (slot: number, time = 1): Block => {
   const { sha256 } = native;
-  const ledger = new Ledger({ sha256, genesis, epoch });
+  const ledger = new Ledger({ sha256, genesis });
   const fields = { slot: asHeight(slot), bundles: [], time: asWallTime(time), proposer: asReplicaId(0) };
   return makeValue({ sha256, epoch, ledger }, fields);
 };
@@ -118,7 +118,7 @@ t.test('RAFT-E-3: whose log is up to date', async (t) => {
 
 /** node-2 of three. Each call is one step; answers with what it pledges in it. */
 function server(): (...inputs: readonly Input[]) => readonly ReplicaPledge[] {
-  const options = { genesis, epoch, self: asReplicaId(2), sha256: native.sha256 };
+  const options = { genesis, self: asReplicaId(2), sha256: native.sha256 };
   const core = new Raft(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(0));
   return (...inputs) => core.step(inputs, asMillis(1)).pledges.map(({ pledge }) => pledge);
 }

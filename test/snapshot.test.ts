@@ -166,14 +166,14 @@ t.test('FLR-1: what the runs above have tried', async (t) => {
 
 t.test('FLR-1: a core that has not taken a step yet, and fresh bundles of a pool', async (t) => {
   const { core, genesis } = new Solo({ self: 0 });
-  const options = { genesis, epoch, self: asReplicaId(0), sha256: native.sha256 };
+  const options = { genesis, self: asReplicaId(0), sha256: native.sha256 };
   const twin = Pbft.restore(options, core.snapshot());
   if ('refused' in twin) return t.fail(twin.problem);
   const [a, b] = [core, twin].map((each) => each.step([], asMillis(1_700_000_000_005)));
   t.same(a, b);
   t.equal(a?.lead, 0, 'what the recovery wants done is in it');
 
-  const ledger = new Ledger({ sha256: native.sha256, genesis, epoch });
+  const ledger = new Ledger({ sha256: native.sha256, genesis });
   const client = new SimClient(genesis, 'alice');
   const pool = new Pool();
   const host = { now: asMillis(5), ledger, chain: [], parameters: genesis.parameters };
@@ -335,7 +335,7 @@ t.test('FLR-1, FLR-3: snapshots and steps of anybody are refused, never thrown',
   const solo = new Solo().connect();
   const { genesis } = solo;
   solo.all({ type: 'bundle', bundle: solo.client.bundle([text('one')]) });
-  const options = { genesis, epoch, self: asReplicaId(3), sha256: native.sha256 };
+  const options = { genesis, self: asReplicaId(3), sha256: native.sha256 };
   const context = { sha256: native.sha256, parameters: genesis.parameters };
   const snapshot = solo.core.snapshot();
   t.notOk('refused' in Pbft.restore(options, snapshot));

@@ -78,7 +78,7 @@ class Snapshot {
 
 /** The checkpoints of the others' first blocks, by rising height. */
 function snapshotsOf(solo: Solo, blocks: readonly Block[]): Snapshot[] {
-  const source = new Ledger({ sha256: native.sha256, genesis: solo.genesis, epoch });
+  const source = new Ledger({ sha256: native.sha256, genesis: solo.genesis });
   const snapshots: Snapshot[] = [];
   for (const block of blocks) {
     source.apply(source.extend([], block) as Extension);

@@ -12,7 +12,7 @@ import type { GuardState } from '../../keys/vote-guard.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
-import { asEpoch, asHash } from '../../protocol/base/types.ts';
+import { asHash } from '../../protocol/base/types.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { type Core } from '../../protocol/core.ts';
@@ -100,7 +100,7 @@ export function beginEpochRun(
   if (!isByzantine(own.protocol) && (quarantined || abstained.view !== null))
     throw new GuardError('guard-memory-lost', { member: config.member, epoch });
   const core = makeCore(
-    { genesis, epoch, document: own, self, sha256 },
+    { genesis, document: own, self, sha256 },
     {
       ...from,
       guard: recoveryOf(state),
@@ -181,7 +181,7 @@ function headOf(
   { log: recovered, inherited }: Beginning['from'],
   genesis: Genesis,
 ): { height: Height; hash: Hash; certificate: Certificate | null } {
-  const { head } = inherited?.ledger ?? new Ledger({ sha256: native.sha256, genesis, epoch: asEpoch(0) });
+  const { head } = inherited?.ledger ?? new Ledger({ sha256: native.sha256, genesis });
   const here = { height: head.header.height, hash: asHash(head.hash), certificate: null };
   if (recovered === null) return here;
   const certified = recovered.decided.findLast((block) => block.certificate !== null)?.certificate ?? null;

@@ -50,7 +50,7 @@ export class SegmentReplay {
   static begin(recording: Recording): SegmentReplay | RecordingProblem {
     const { genesis, document, head, snapshot, file } = recording;
     const { sha256 } = native;
-    const options = { genesis, epoch: document.epoch, document, self: head.replica, sha256 };
+    const options = { genesis, document, self: head.replica, sha256 };
     const core = restoreCore(options, snapshot);
     if (!('refused' in core)) return new SegmentReplay(recording, core);
     if (core.refused === 'snapshot-malformed')

@@ -1,7 +1,6 @@
 // What every crash-fault replica knows, whichever protocol it runs: the decided part and what serves it. What is undecided, and who leads, is
 // the protocol's own. Nothing here is durable by itself.
 
-import { assert } from '../base/assert.ts';
 import { horizonAbove } from '../base/bounds.ts';
 import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
 import type { Quorums } from '../base/quorum.ts';
@@ -16,6 +15,7 @@ import { Outbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
 import type { CoreOptions } from '../engine/start.ts';
+import { startOf } from '../engine/start.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import type { ReplicaMessage, Status, Verified } from '../wire/replica-messages.ts';
 import type { HandOver } from './leadership-transfer.ts';
@@ -89,14 +89,14 @@ export interface CrashState {
 }
 
 export function newState(
-  { genesis, epoch, document, self, sha256 }: CoreOptions,
+  options: CoreOptions,
   inherited: Ledger | null,
   now: Millis,
   actions: ConstructorParameters<typeof CatchUp>[0],
 ): CrashState {
+  const { self, sha256 } = options;
+  const { ledger, genesis, epoch } = startOf(options, inherited);
   const quorums = quorumsOf(genesis);
-  const ledger = inherited ?? new Ledger({ sha256, genesis, epoch, document });
-  assert(ledger.document.epoch === epoch, 'a ledger of this epoch');
   const { checkpointInterval } = genesis.parameters;
   const votes = { ...quorums, quorum: checkpointQuorum(genesis, quorums.quorum) };
   const peers = genesis.members.filter(({ id }) => id !== self);

@@ -8,10 +8,9 @@ import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Millis } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
-import { blockTransactionsMax, type Genesis, type Parameters } from '../chain/genesis.ts';
+import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import type { Admission, Decided, EpochEnd } from '../core.ts';
-import { genesisOf } from '../epoch/document.ts';
 import { encodeCertificate, encodeCheckpointCertificate, encodeCheckpointPlace } from '../wire/codec.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import type { Checkpoints } from './checkpoints.ts';
@@ -53,7 +52,6 @@ export function sweep(s: DeliveryHost & { sweptAt: Millis }): void {
 }
 
 interface EndingHost {
-  readonly genesis: Genesis;
   readonly ledger: Ledger;
   readonly pool: Pool;
   readonly out: { readonly records: LogRecord[]; ended: EpochEnd | null };
@@ -63,7 +61,7 @@ interface EndingHost {
 export function endEpoch(s: EndingHost, { headerBytes }: Block, certificate: Certificate | null): void {
   assert(s.ledger.ended !== null, 'the block ends the epoch');
   const { next, control } = s.ledger.ended;
-  s.out.records.push(...checkpointOf(s.ledger.succeed(genesisOf(s.genesis, next))));
+  s.out.records.push(...checkpointOf(s.ledger.succeed()));
   s.out.ended = { next, link: { headerBytes, certificate, control }, waiting: [...s.pool.waiting()] };
 }
 

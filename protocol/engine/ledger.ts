@@ -7,7 +7,7 @@ import { Frontier, leafHash, merkleRoot } from '../../crypto/merkle.ts';
 import { assert } from '../base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { isByzantine } from '../base/modes.ts';
-import type { Epoch, Hash, Height, ReplicaId, WallTime } from '../base/types.ts';
+import type { Hash, Height, ReplicaId, WallTime } from '../base/types.ts';
 import { asHash, asHeight } from '../base/types.ts';
 import type { Block, BlockHeader, BodyMarks, Sha256 } from '../chain/block.ts';
 import { blockHash, encodeHeader, logLeafData } from '../chain/block.ts';
@@ -95,18 +95,16 @@ export class Ledger {
   /** Of `#chunkLeaves`; null: not reckoned since they changed. */
   #stateDigest: Hash | null = null;
 
-  /** @param document of the epoch, where it is not the first; `genesis` has its members and parameters (genesisOf) */
+  /** `document` gives the members and parameters. If it is absent, the ledger is in the first epoch. */
   constructor({
     sha256,
     genesis,
-    epoch,
     document,
-  }: { sha256: Sha256; genesis: Genesis; epoch: Epoch; document?: EpochDocument | undefined }) {
+  }: { sha256: Sha256; genesis: Genesis; document?: EpochDocument | undefined }) {
     this.#sha256 = sha256;
     this.#genesis = genesis;
-    this.#mayBeEmpty = !isByzantine(genesis.protocol);
     this.document = document ?? genesisEpoch(sha256, genesis);
-    assert(this.document.epoch === epoch, 'the document is that of the epoch');
+    this.#mayBeEmpty = !isByzantine(this.document.protocol);
     this.genesisBlock = genesisBlock({ sha256, genesis, memberSetHash: this.document.hash });
     this.#frontier = Frontier.empty(sha256);
     this.#head = this.genesisBlock;
@@ -162,7 +160,7 @@ export class Ledger {
 
   /** [SES-5] Takes a place for a new session, and returns its bucket. Null if every bucket is full. */
   #place(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): number | null {
-    const interval = this.#genesis.parameters.checkpointInterval;
+    const interval = this.document.parameters.checkpointInterval;
     // The epoch began with the state of a checkpoint, wherever the interval would have put one (EPO-10).
     const regular = Math.floor((height - 1) / interval) * interval;
     const checkpoint = asHeight(Math.max(this.document.start.height, regular));
@@ -197,14 +195,14 @@ export class Ledger {
     const refuse = (refused: BlockProblem) => ({ refused });
     const parent = chain.at(-1)?.block ?? this.#head;
     const { header } = block;
-    if (!equalBytes(header.chainId, this.#genesis.chainId) || header.epoch !== this.document.epoch)
+    if (!equalBytes(header.chainId, this.document.chainId) || header.epoch !== this.document.epoch)
       return refuse('block-wrong-chain');
     if (header.height !== parent.header.height + 1 || !equalBytes(header.parent, parent.hash))
       return refuse('block-wrong-parent');
     if (!equalBytes(header.memberSetHash, this.memberSetHash)) return refuse('block-wrong-members');
     if (this.endsEpoch(chain)) return refuse('block-after-epoch-end');
     if (header.time < parent.header.time) return refuse('block-time-runs-back');
-    const { parameters } = this.#genesis;
+    const { parameters } = this.document;
     if (block.bundles.length === 0 && !this.#mayBeEmpty) return refuse('block-empty'); // BLK-6
     const { bundleCount, payloadBytes, transactionCount } = header;
     if (
@@ -264,7 +262,7 @@ export class Ledger {
 
   /** [SES-1] [SES-2] [SES-5] Adds one bundle to a block in the making, or says which rule it would break. */
   #execute(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): BlockProblem | null {
-    const horizon = validBlocksMax(bundle.sequence, this.#genesis.parameters);
+    const horizon = validBlocksMax(bundle.sequence, this.document.parameters);
     if (bundle.validUntil < height || bundle.validUntil > height + horizon) return 'block-bundle-out-of-date';
     const key = sessionKey(bundle);
     const placed = running.sessions.get(key) ?? this.#placed(chain, key);
@@ -327,7 +325,7 @@ export class Ledger {
     const { transactionRoot, bodyHash, bundleCount, transactionCount, payloadBytes } =
       isWhole && marks !== undefined ? marks : bodyMarks(this.#sha256, bundles);
     const withoutLogRoot = {
-      chainId: this.#genesis.chainId,
+      chainId: this.document.chainId,
       epoch: this.document.epoch,
       height,
       parent: parent.hash,
@@ -379,10 +377,10 @@ export class Ledger {
    * that ends the epoch is decided.
    * @param recovered [REC-24] the next epoch, if a recovery has ended this one at the head
    */
-  succeed(genesis: Genesis, recovered: EpochDocument | null = null): Ledger {
+  succeed(recovered: EpochDocument | null = null): Ledger {
     const document = recovered ?? this.#ended?.next;
     assert(document !== undefined && equalBytes(document.start.hash, this.#head.hash), 'the epoch has ended here');
-    const ledger = new Ledger({ sha256: this.#sha256, genesis, epoch: document.epoch, document });
+    const ledger = new Ledger({ sha256: this.#sha256, genesis: this.#genesis, document });
     ledger.#sessions = this.#sessions;
     ledger.#chunkLeaves = this.#chunkLeaves;
     ledger.#frontier = this.#frontier;

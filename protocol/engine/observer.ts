@@ -11,7 +11,7 @@ import type { Block, Sha256 } from '../chain/block.ts';
 import { blockHash, decodeHeader } from '../chain/block.ts';
 import { type Genesis, storedParameters } from '../chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../chain/log-records.ts';
-import { type EpochDocument, genesisEpoch, genesisOf } from '../epoch/document.ts';
+import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import type { TrustedHead } from '../verify/verify-chain.ts';
 import {
   bodyOf,
@@ -45,7 +45,7 @@ export class Observer {
     this.#sha256 = sha256;
     this.#genesis = genesis;
     const document = epochOf(sha256, genesis, log);
-    this.#ledger = new Ledger({ sha256, genesis: genesisOf(genesis, document), epoch: document.epoch, document });
+    this.#ledger = new Ledger({ sha256, genesis, document });
     if (log !== null) this.#restore(log);
   }
 
@@ -107,7 +107,7 @@ export class Observer {
     const next = recovered ?? this.#ledger.ended?.next ?? null;
     if (next !== null) {
       assert(certificate !== null, 'nothing extends the block that ends an epoch, so its certificate is its own');
-      this.#ledger = this.#ledger.succeed(genesisOf(this.#genesis, next), recovered);
+      this.#ledger = this.#ledger.succeed(recovered);
     }
     const isCheckpoint = height % this.#ledger.document.parameters.checkpointInterval === 0;
     return next !== null || isCheckpoint ? [...records, ...checkpointOf(this.#ledger)] : records;
@@ -115,7 +115,7 @@ export class Observer {
 
   /** [REC-24] A recovery has ended the epoch at the last block, which was taken before that was known: what to write. */
   recover(next: EpochDocument): LogRecord[] {
-    this.#ledger = this.#ledger.succeed(genesisOf(this.#genesis, next), next);
+    this.#ledger = this.#ledger.succeed(next);
     return checkpointOf(this.#ledger);
   }
 
@@ -133,8 +133,7 @@ export class Observer {
     assert(document.epoch === certificate.epoch, 'a state is of the epoch whose members have signed for it');
     this.#ledger = new Ledger({
       sha256: this.#sha256,
-      genesis: genesisOf(this.#genesis, document),
-      epoch: document.epoch,
+      genesis: this.#genesis,
       document,
     });
     this.#ledger.restore(header, certificate.hash, chunks);

@@ -1,18 +1,20 @@
 // The arguments of a core's constructor: its place in the network, and the state that it starts from.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Epoch, Height, ReplicaId, View } from '../base/types.ts';
 import type { Sha256 } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import type { EpochDocument } from '../epoch/document.ts';
+import { genesisOf } from '../epoch/document.ts';
+import { Ledger } from './ledger.ts';
 import type { Inheritance } from './recover.ts';
 
 export interface CoreOptions {
   readonly genesis: Genesis;
-  readonly epoch: Epoch;
-  /** Of an epoch above 0; `genesis` has its members and parameters then (genesisOf). */
+  /** The epoch to run, with its members and parameters. If absent, the first epoch of `genesis`. */
   readonly document?: EpochDocument | undefined;
   readonly self: ReplicaId;
   readonly sha256: Sha256;
@@ -46,4 +48,15 @@ export interface QuarantineStart {
   readonly nonce: Bytes;
   /** What the key is known to have signed already (GRD-12); null and 0: nothing is known. */
   readonly abstained: { readonly view: View | null; readonly height: Height };
+}
+
+/** Returns the ledger that a core starts with, its epoch, and the chain as that epoch runs it. */
+export function startOf(
+  options: CoreOptions,
+  inherited: Ledger | null,
+): { ledger: Ledger; epoch: Epoch; genesis: Genesis } {
+  const ledger = inherited ?? new Ledger(options);
+  const { epoch } = ledger.document;
+  assert(epoch === (options.document?.epoch ?? 0), 'a ledger of this epoch');
+  return { ledger, epoch, genesis: genesisOf(options.genesis, ledger.document) };
 }

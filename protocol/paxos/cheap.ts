@@ -53,7 +53,7 @@ export class CheapPaxos extends MultiPaxos {
 
   constructor(options: CoreOptions, recovery: Recovery, now: Millis) {
     super(options, recovery, now);
-    this.#mains = mainsOf(options.genesis);
+    this.#mains = mainsOf(this.s.genesis);
     this.#isAuxiliary = !this.#mains.includes(options.self);
     this.#askedAt = now;
     this.#openSince = now;

@@ -17,6 +17,7 @@ import { Outbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls, stalledMs } from '../engine/stalls.ts';
 import type { CoreOptions, Recovery } from '../engine/start.ts';
+import { startOf } from '../engine/start.ts';
 import { Turnout } from '../engine/turnout.ts';
 import { Tally } from '../engine/votes.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
@@ -379,14 +380,10 @@ function advance(s: State): void {
   if (wasFull && s.view.base === null) acceptProposals(s); // PBFT-B-2: there is room again
 }
 
-function newState(
-  { genesis, epoch, document, self, sha256 }: CoreOptions,
-  inherited: Ledger | null,
-  now: Millis,
-): State {
+function newState(options: CoreOptions, inherited: Ledger | null, now: Millis): State {
+  const { self, sha256 } = options;
+  const { ledger, genesis, epoch } = startOf(options, inherited);
   const quorums = byzantineQuorums(genesis.members.length);
-  const ledger = inherited ?? new Ledger({ sha256, genesis, epoch, document });
-  assert(ledger.document.epoch === epoch, 'a ledger of this epoch');
   const s: State = {
     genesis,
     parameters: genesis.parameters,

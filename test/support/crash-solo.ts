@@ -93,7 +93,7 @@ export class CrashSolo {
   #unsynced: Step[] = [];
 
   constructor(genesis: Genesis, self = 2) {
-    this.options = { genesis, epoch, self: asReplicaId(self), sha256 };
+    this.options = { genesis, self: asReplicaId(self), sha256 };
     this.#ledger = new Ledger(this.options);
     this.core = this.#boot(null, 0);
   }

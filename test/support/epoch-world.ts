@@ -7,7 +7,7 @@ import { type SimulationKey, simulationKey } from '../../keys/simulation-key.ts'
 import { type Certificate, voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Height } from '../../protocol/base/types.ts';
-import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../protocol/base/types.ts';
+import { asHash, asHeight, asReplicaId, asView, asWallTime } from '../../protocol/base/types.ts';
 import type { Block, Place } from '../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
@@ -24,7 +24,6 @@ import {
   encodeControl,
   encodeControlBody,
   encodeEpochProof,
-  genesisOf,
   joinSigningBytes,
 } from '../../protocol/verify/verify.ts';
 import type { StateHere } from '../../protocol/wire/client-messages.ts';
@@ -132,7 +131,7 @@ export class EpochWorld {
     const { genesis, document } = genesisWith(names, more);
     this.genesis = genesis;
     this.document = document;
-    this.ledger = new Ledger({ sha256, genesis, epoch: asEpoch(0) });
+    this.ledger = new Ledger({ sha256, genesis });
     this.documents.push(this.epoch);
   }
 
@@ -175,7 +174,7 @@ export class EpochWorld {
     this.blocks.push({ block, certificate: this.certify(block), epoch: this.epoch });
     this.ledger.apply(again);
     if (this.ledger.ended === null) return block;
-    this.ledger = this.ledger.succeed(genesisOf(this.genesis, this.ledger.ended.next));
+    this.ledger = this.ledger.succeed();
     this.documents.push(this.epoch);
     return block;
   }
@@ -234,13 +233,13 @@ export class EpochWorld {
   /** [REC-24] Goes on behind the block at which a recovery has ended the epoch; forgets the blocks above it. */
   recover(next: EpochDocument): void {
     this.blocks.length = next.start.height;
-    const ledger = new Ledger({ sha256, genesis: this.genesis, epoch: asEpoch(0) });
+    const ledger = new Ledger({ sha256, genesis: this.genesis });
     for (const { block } of this.blocks) {
       const extension = ledger.extend([], block);
       if ('refused' in extension) throw new Error(extension.refused);
       ledger.apply(extension);
     }
-    this.ledger = ledger.succeed(genesisOf(this.genesis, next), next);
+    this.ledger = ledger.succeed(next);
     this.documents.push(next);
   }
 

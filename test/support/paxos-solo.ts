@@ -77,14 +77,14 @@ export class PaxosSolo {
   constructor(protocol: Protocol, options: Options = {}) {
     this.#self = options.self ?? 0;
     this.#genesis = genesisFor(protocol, options);
-    this.#ledger = new Ledger({ sha256, genesis: this.#genesis, epoch });
+    this.#ledger = new Ledger({ sha256, genesis: this.#genesis });
     this.others = this.#genesis.members.map(({ id }) => id).filter((id) => id !== this.#self);
     this.core = this.#coreFrom(null);
     this.step();
   }
 
   #coreFrom(log: RecoveredLog | null): Core {
-    const options = { genesis: this.#genesis, epoch, self: asReplicaId(this.#self), sha256 };
+    const options = { genesis: this.#genesis, self: asReplicaId(this.#self), sha256 };
     const guard = { view: asView(0), led: null, lock: null };
     return makeCore(options, { log, guard, connected: this.others.map(asReplicaId) }, asMillis(this.now));
   }

@@ -127,7 +127,7 @@ export function catchUp(solo: Solo, blocks: readonly Block[], view = 0, more: re
 
 /** The replica takes the state after these blocks from a peer. */
 export function install(solo: Solo, blocks: readonly Block[]): Out {
-  const ledger = new Ledger({ sha256: native.sha256, genesis: solo.genesis, epoch });
+  const ledger = new Ledger({ sha256: native.sha256, genesis: solo.genesis });
   for (const block of blocks) {
     const extension = ledger.extend([], block);
     if ('refused' in extension) throw new Error(extension.refused);

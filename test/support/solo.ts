@@ -86,9 +86,9 @@ export class Solo {
     this.now = now ?? this.now;
     this.quorum = byzantineQuorums(n).quorum;
     this.client = new SimClient(this.genesis, 'alice');
-    this.ledger = new Ledger({ sha256: native.sha256, genesis: this.genesis, epoch });
+    this.ledger = new Ledger({ sha256: native.sha256, genesis: this.genesis });
     this.core = new Pbft(
-      { genesis: this.genesis, epoch, self: asReplicaId(self), sha256: native.sha256 },
+      { genesis: this.genesis, self: asReplicaId(self), sha256: native.sha256 },
       recovery,
       asMillis(this.now),
     );

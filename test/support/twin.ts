@@ -49,7 +49,7 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
       const { epoch: document } = this;
       const genesis = genesisOf(this.world.genesis, document);
       // Only a member has a core.
-      const options = { genesis, epoch: document.epoch, document, self: this.member!, sha256: native.sha256 };
+      const options = { genesis, document, self: this.member!, sha256: native.sha256 };
       const context = { sha256: native.sha256, parameters: genesis.parameters };
       const restored = (): Core => {
         const snapshot = core.snapshot();
