@@ -8,7 +8,8 @@ import type { Certificate } from '../protocol/base/certificate.ts';
 import type { Hash, Height, ReplicaId } from '../protocol/base/types.ts';
 import type { AdmissionCode, SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
-import type { CoreEvent, Decided, EpochEnd } from '../protocol/core.ts';
+import type { CoreEvent, EpochEnd } from '../protocol/core.ts';
+import type { Proven } from '../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
@@ -64,7 +65,7 @@ export interface ReplicaPort {
 
 export interface ReplicaEvents {
   /** Newly decided blocks, rising. Certificates as in core.ts: null where a later block covers it, nearly always of the same call. */
-  decided?(blocks: readonly Decided[]): void;
+  decided?(blocks: readonly Proven[]): void;
   /** `bundle-invalid`: it was admitted in an earlier epoch, and no block of this one may hold it (EPO-15). */
   admission?(digest: Hash, code: AdmissionCode | 'bundle-invalid'): void;
   event?(event: CoreEvent): void;

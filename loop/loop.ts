@@ -8,8 +8,9 @@
 import type { Height, Millis, ReplicaId } from '../protocol/base/types.ts';
 import { asHeight, asMillis } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
-import type { Core, Decided, Input, Ready, Stall } from '../protocol/core.ts';
-import { attested, type Witness } from '../protocol/engine/crash-proof.ts';
+import type { Core, Input, Ready, Stall } from '../protocol/core.ts';
+import type { Proven } from '../protocol/engine/crash-proof.ts';
+import { type Witness, withProofs } from '../protocol/engine/crash-proof.ts';
 import type { Arrived, PeerInbox } from './inbox.ts';
 import { LOOP_LIMITS } from './limits.ts';
 
@@ -27,7 +28,7 @@ export interface LoopParts<Frame> {
   readonly stalls: (lateMs: number) => readonly Stall[];
   /** Of the core. */
   readonly step: Core['step'];
-  readonly deliver: (blocks: readonly Decided[]) => void;
+  readonly deliver: (blocks: readonly Proven[]) => void;
   /** Duties 1 to 3 (persister.ts). */
   readonly speak: (ready: Ready) => void;
   /** A turn is due. */
@@ -125,7 +126,7 @@ export class Loop<Frame> {
     // Frames that nobody wanted, and no time has come: nothing for the core.
     if (inputs.length === 0 && now < this.#wakeAt) return null;
     const asked = step([...this.#ownStalls(now), ...inputs], now);
-    const ready = witness === undefined ? asked : attested(asked, witness);
+    const ready = withProofs(asked, witness);
     this.#wakeAt = ready.wakeAt;
     this.#hasEnded = ready.ended !== null;
     // First: what is said to the others wakes them, and they take the processor from what a client has waited for.

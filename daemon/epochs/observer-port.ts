@@ -6,6 +6,7 @@ import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.
 import { asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Decided } from '../../protocol/core.ts';
+import type { Proven } from '../../protocol/engine/crash-proof.ts';
 import type { Observer } from '../../protocol/engine/observer.ts';
 import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
@@ -66,7 +67,7 @@ export class ObserverPort implements ReplicaPort {
     this.#head = { height, hash: block.hash, certificate: certificate ?? this.#head.certificate };
     if (height > this.#seen) this.#seen = height;
     this.#behindSince = height < this.#seen ? this.#parts.now() : null;
-    for (const each of this.#subscribers) each.decided?.([decided]);
+    for (const each of this.#subscribers) each.decided?.([decided as Proven]); // the follower has verified its proof
   }
 
   /** A checkpoint has taken the place of all that was here. */

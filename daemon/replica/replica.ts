@@ -13,8 +13,8 @@ import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.
 import { asMillis } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
-import type { Admission, Core, Decided, EpochEnd, Input, Ready, Stall } from '../../protocol/core.ts';
-import type { Witness } from '../../protocol/engine/crash-proof.ts';
+import type { Admission, Core, EpochEnd, Input, Ready, Stall } from '../../protocol/core.ts';
+import type { Proven, Witness } from '../../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
@@ -296,7 +296,7 @@ export class Replica implements ReplicaPort, PeerEvents {
 
   // ---- what goes out to the doors ---------------------------------------------------------------------------------
 
-  #deliver(blocks: readonly Decided[]): void {
+  #deliver(blocks: readonly Proven[]): void {
     const { meter } = this.#parts;
     const last = blocks.at(-1)!; // never empty
     const certificate =

@@ -15,6 +15,16 @@ export interface Witness {
   readonly sign: (place: { readonly epoch: Epoch; readonly height: Height; readonly hash: Hash }) => Uint8Array;
 }
 
+declare const proven: unique symbol;
+/** A decided block that may go to clients: it has a certificate, or the certificate of a later block covers it. */
+export type Proven = Decided & { readonly [proven]: true };
+type ProvenReady = Omit<Ready, 'deliver'> & { readonly deliver: readonly Proven[] };
+
+/** Returns the Ready with proven blocks. PBFT has no witness: its core delivers the commit certificates. */
+export function withProofs(ready: Ready, witness: Witness | undefined): ProvenReady {
+  return (witness === undefined ? ready : attested(ready, witness)) as ProvenReady; // both ways give every block its proof
+}
+
 /** The same Ready, in which every decided block has its proof: for the doors, for the log beside it, and for the link to the next epoch. */
 export function attested(ready: Ready, { self, epoch, sign }: Witness): Ready {
   if (ready.deliver.length === 0) return ready;

@@ -22,6 +22,7 @@ import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis, Parameters } from '../../protocol/chain/genesis.ts';
 import type { CoreEvent, Decided, EpochEnd } from '../../protocol/core.ts';
+import type { Proven } from '../../protocol/engine/crash-proof.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { EpochChain, type EpochDocument, genesisEpoch } from '../../protocol/verify/verify.ts';
 import {
@@ -209,7 +210,7 @@ export class FakeReplica implements ReplicaPort {
     this.#head = { height: last.block.header.height, hash: last.block.hash, certificate: last.certificate };
     this.blocks.push(...decided);
     this.#writes = this.#writes.then(turn).then(() => this.log.write(decided.flatMap(recordsOf)));
-    for (const events of this.#subscribers) events.decided?.(decided);
+    for (const events of this.#subscribers) events.decided?.(decided as Proven[]);
     return this.#writes.then(() => undefined);
   }
 
