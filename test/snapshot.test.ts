@@ -193,7 +193,8 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   Acceptor: ['numberOf'],
   CheapPaxos: ['mains', 'isAuxiliary'],
   // The state that all of them share is walked, field by field (recording/state-snapshot.ts).
-  CrashCore: ['s', 'wakeAt', 'course'],
+  CrashCore: ['s', 'course'],
+  Shell: ['wakeAt'], // written beside the state
   FastPaxos: ['quorum'],
   MultiPaxos: ['isChosen'],
   VoteBox: ['epoch', 'quorums'],
@@ -203,7 +204,7 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   Pool: ['bytes', 'cost', 'limits'],
   SessionTable: ['all', 'chunks', 'expiring'], // what its buckets hold
 };
-/** Classes that are no part of what a core knows from one step to the next. `Pbft` itself is: its two fields are what a snapshot is made of. */
+/** Classes that are no part of what a core knows from one step to the next. `Pbft` itself is: its state is what a snapshot is made of. */
 const NO_STATE = [
   ...[
     'Audit',

@@ -3,8 +3,7 @@
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import type { Ready } from '../../protocol/core.ts';
-import { type Core } from '../../protocol/core.ts';
+import type { Core, Ready } from '../../protocol/core.ts';
 import { restoreCore } from '../../protocol/cores.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { decodeStep, digestOf, type RecordedStep } from '../../protocol/recording/recording.ts';

@@ -1,46 +1,43 @@
 // What the crash-fault protocols share: one class that keeps the decided part, the pool, the checkpoints, catch-up and the heartbeats, by the
 // very code that PBFT uses, and leaves to each protocol how a value is chosen for the next slot. Slots are heights (ADR 9).
 
-import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { equalBytes } from '../../crypto/bytes.ts';
 import { assert, unreachable } from '../base/assert.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
-import { asHeight, asReplicaId, asView, hexOf, plus } from '../base/types.ts';
+import { asReplicaId, hexOf, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import type { Core, Evidence, Input, Ready, Stall } from '../core.ts';
+import type { Core, Stall } from '../core.ts';
 import type { CertifiedState } from '../engine/deliver.ts';
 import { adoptState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
 import { handOn } from '../engine/forward.ts';
-import type { Extension, Ledger } from '../engine/ledger.ts';
-import { Outbox } from '../engine/outbox.ts';
+import type { Extension } from '../engine/ledger.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverLedger } from '../engine/recover.ts';
-import { stalledMs } from '../engine/stalls.ts';
 import type { CoreOptions, Recovery } from '../engine/start.ts';
+import type { Peer } from '../engine/state.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, Wait } from '../explanation.ts';
-import type { SnapshotRefusal } from '../recording/snapshot.ts';
-import { loadSnapshot, snapshotOf } from '../recording/state-snapshot.ts';
+import { type ProtocolInput, Shell } from '../shell.ts';
 import { encodeBody } from '../wire/codec.ts';
-import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
+import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { explainBundle, explainHeight, explainOf } from './explain.ts';
 import { beginHandOver, handOver, type Lead } from './leadership-transfer.ts';
 import type { Reading } from './reads.ts';
-import type { CrashState, Peer } from './state.ts';
-import { hear, heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
+import type { CrashState } from './state.ts';
+import { heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
 import { chained, makeValue } from './value.ts';
 
-export abstract class CrashCore implements Core {
+export abstract class CrashCore extends Shell implements Core {
   protected readonly s: CrashState;
-  #wakeAt: Millis;
 
   constructor(options: CoreOptions, { inherited }: Recovery, now: Millis) {
+    super(now);
     this.s = newState(options, inherited?.ledger ?? null, now, {
       noteCertificate: () => {},
       decideFetched: (block) => this.#decideFetched(block),
       install: (state) => this.#install(state),
     });
-    this.#wakeAt = now;
   }
 
   // ---- what each protocol is ----------------------------------------------------------------------------------------
@@ -59,8 +56,6 @@ export abstract class CrashCore implements Core {
   protected abstract wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean;
   /** A message of the protocol's own kinds, or a status. */
   protected abstract onOwnKind(signed: Verified<ReplicaMessage>): void;
-  /** This replica's own pledge: durable and signed. */
-  protected abstract onPledge(signed: Verified<ReplicaPledge>): void;
   /** As far as what is known allows: choose, and deliver. */
   protected abstract advance(): void;
   protected abstract onTime(): void;
@@ -85,11 +80,6 @@ export abstract class CrashCore implements Core {
 
   /** [CFT-RP-2] What read points are made of; null: this replica has none to give. */
   protected abstract get reading(): Reading | null;
-
-  /** Whether it keeps the decided blocks and takes bundles: an auxiliary does neither (CHP-6). */
-  protected get keepsLog(): boolean {
-    return true;
-  }
 
   /** A block that others have decided comes next. */
   protected fetched(_block: Block): void {}
@@ -118,22 +108,18 @@ export abstract class CrashCore implements Core {
 
   // ---- a step -------------------------------------------------------------------------------------------------------
 
-  step(inputs: readonly Input[], now: Millis): Ready {
-    const { s } = this;
-    assert(now >= s.now, 'time never runs back');
-    const late = now - this.#wakeAt;
-    s.now = now;
-    s.stalls.keep(now, s.parameters.viewTimeoutMs);
-    const loopMs = stalledMs(inputs, 'loop');
-    this.#blameSelf('loop', late > s.parameters.heartbeatMs ? Math.max(late, loopMs) : loopMs);
-    this.#blameSelf('disk', stalledMs(inputs, 'disk'));
-    for (const input of inputs) if (!this.isOver) this.#take(input);
-    heedDisks(s);
+  protected beginStep(): void {
+    this.s.stalls.keep(this.s.now, this.s.parameters.viewTimeoutMs);
+  }
+
+  protected runRules(): void {
+    heedDisks(this.s);
     for (const go of this.#course) if (!this.isOver) go();
-    const { out } = s;
-    s.out = new Outbox();
-    this.#wakeAt = Math.min(s.heartbeatAt, this.deadline(), s.reads.dueAt(now)) as Millis; // the least of branded numbers
-    return out.ready(this.#wakeAt);
+  }
+
+  protected endStep(): Millis {
+    const { s } = this;
+    return Math.min(s.heartbeatAt, this.deadline(), s.reads.dueAt(s.now)) as Millis; // the least of branded numbers
   }
 
   /** Of every step, in this order. */
@@ -151,21 +137,8 @@ export abstract class CrashCore implements Core {
     () => this.s.reads.isIdle(this.s.parameters) || this.s.reads.tick(this.s, this.reading),
   ];
 
-  /** [EPO-12] The block that ends the epoch is decided: this core has done its work, and says nothing more. */
-  protected get isOver(): boolean {
-    return this.s.ledger.ended !== null;
-  }
-
-  get found(): readonly Evidence[] {
-    return this.s.out.evidence;
-  }
-
-  get successor(): Ledger | null {
-    return this.s.ledger.successor;
-  }
-
   /** [CFT-T-1] [STALL-1] Held up, or called late: this replica was the one that stalled (adversary's book, A32). */
-  #blameSelf(what: Stall['what'], ms: number): void {
+  protected blameSelf(what: Stall['what'], ms: number): void {
     if (ms <= 0) return;
     const { s } = this;
     s.stalls.note(s.now, what, ms);
@@ -178,128 +151,36 @@ export abstract class CrashCore implements Core {
     return plus.millis(at, Math.min(lateMs, this.s.now - at));
   }
 
-  #take(input: Input): void {
+  protected onInput(input: ProtocolInput): void {
     const { s } = this;
     switch (input.type) {
-      case 'message':
-        return this.#onMessage(input.signed);
-      case 'own':
-        assert(input.signed.sender === s.self, 'an own pledge is signed by this replica');
-        if (input.signed.kind === 'checkpoint') return s.checkpoints.onVote(s, input.signed);
-        return this.onPledge(input.signed);
-      case 'bundle':
-        s.out.admissions.push({
-          digest: input.bundle.digest,
-          code: this.keepsLog ? s.pool.admit(input.bundle, s) : 'pool-full',
-        });
-        s.mayPropose = true;
-        return;
       case 'read':
         return s.reads.ask(s, input.id, this.reading);
-      case 'connected': {
+      case 'connected':
         s.reads.connected(input.peer);
-        const peer = this.peer(input.peer);
-        peer.connected = true;
-        peer.heardAt = s.now;
-        peer.heard = 'handshake';
         this.#sayStatus(input.peer);
         for (const signed of s.checkpoints.ownVotes(s.self)) s.out.resend.push({ to: input.peer, signed });
         return this.sayAgain(input.peer);
-      }
-      case 'disconnected':
-        this.peer(input.peer).connected = false;
-        return;
-      case 'disk':
-        s.diskLow = input.isLow;
-        return;
-      case 'retained':
-        s.lowest = input.lowest;
-        return;
       case 'hand-over':
         return beginHandOver(s, this.lead);
       // Nothing is led by a mark here, what the guard refuses was passed by a higher ballot, and nobody starts in quarantine.
       case 'leading':
       case 'refused':
       case 'readmitted':
-      case 'stalled': // before everything else of the step
-        return;
-      case 'wall': // STALL-5
-        s.wallAheadMs = input.aheadMs;
+      case 'disconnected':
         return;
       default:
         return unreachable(input);
     }
   }
 
-  #onMessage(signed: Verified<ReplicaMessage>): void {
-    const { s } = this;
-    const { kind, sender, message } = signed;
-    if (sender === s.self) return;
-    const peer = hear(s, signed);
-    // [EPO-13] Who is ahead or behind is no liar: of what it says only the height in its status counts.
-    if ('epoch' in message && message.epoch !== s.epoch) {
-      if (kind === 'status') peer.status = { ...message, view: asView(0), active: false, stable: asHeight(0) };
-      return;
-    }
-    switch (kind) {
-      case 'status':
-        peer.status = message;
-        return this.onOwnKind(signed);
-      case 'forward':
-        if (!this.keepsLog) return;
-        for (const bundle of message.bundles) s.pool.admit(bundle, s);
-        s.mayPropose = true;
-        return;
-      case 'checkpoint':
-        return s.checkpoints.onVote(s, signed);
-      case 'blocks':
-        return s.catchUp.onBlocks(s, signed);
-      case 'block-data':
-        return s.catchUp.onBlockData(s, signed);
-      case 'checkpoint-proof':
-        return s.catchUp.onCheckpointProof(s, signed);
-      case 'state-chunk':
-        return s.catchUp.onStateChunk(s, signed);
-      case 'fetch-blocks':
-      case 'fetch-block':
-      case 'fetch-checkpoint':
-      case 'fetch-state':
-        return; // answered from the log, outside the core
-      case 'read-query':
-      case 'read-reply':
-        return s.reads.onMessage(s, message, sender, this.reading);
-      default:
-        return this.onOwnKind(signed);
-    }
+  protected onMessage(signed: Verified<ReplicaMessage>): void {
+    if (signed.kind !== 'read-query' && signed.kind !== 'read-reply') return this.onOwnKind(signed);
+    this.s.reads.onMessage(this.s, signed.message, signed.sender, this.reading);
   }
 
-  wants(message: ReplicaMessage, sender: ReplicaId): boolean {
-    const { s } = this;
-    if (this.isOver) return false;
-    // Other members may have signed it.
-    if ('epoch' in message && message.epoch !== s.epoch) return message.kind === 'status';
-    switch (message.kind) {
-      case 'checkpoint':
-        return s.checkpoints.wants(message);
-      case 'blocks':
-      case 'checkpoint-proof':
-        return s.catchUp.awaits(message.kind, sender);
-      case 'state-chunk':
-        return s.catchUp.awaitsChunk(message.chunk, sender);
-      case 'block-data':
-        return s.catchUp.awaitsBlock(message.block.hash);
-      case 'status':
-      case 'forward':
-      case 'fetch-blocks':
-      case 'fetch-block':
-      case 'fetch-checkpoint':
-      case 'fetch-state':
-      case 'read-query':
-      case 'read-reply':
-        return true;
-      default:
-        return this.wantsOwn(message, sender);
-    }
+  protected wantsMessage(message: ReplicaMessage, sender: ReplicaId): boolean {
+    return message.kind === 'read-query' || message.kind === 'read-reply' || this.wantsOwn(message, sender);
   }
 
   // ---- decided ------------------------------------------------------------------------------------------------------
@@ -372,7 +253,7 @@ export abstract class CrashCore implements Core {
   }
 
   /** A value that this replica holds: proposed here, accepted, or fetched. */
-  protected valueOf(hash: Hash): Block | undefined {
+  protected override valueOf(hash: Hash): Block | undefined {
     return this.s.known.get(hexOf(hash))?.block;
   }
 
@@ -443,10 +324,6 @@ export abstract class CrashCore implements Core {
 
   // ---- explained ----------------------------------------------------------------------------------------------------
 
-  pooled(digest: Hash): SignedBundle | undefined {
-    return this.s.pool.get(digest);
-  }
-
   explain(): Explanation {
     const { ballot, active, elections } = this;
     return explainOf(this.s, { ballot, primary: this.ownerOf(ballot), active, elections, waits: this.waits() });
@@ -461,21 +338,7 @@ export abstract class CrashCore implements Core {
     return explainBundle(this.s, digest);
   }
 
-  snapshot(): Bytes;
-  snapshot(bytesMax: number): Bytes | null;
-  snapshot(bytesMax = Number.POSITIVE_INFINITY): Bytes | null {
-    return snapshotOf(this.s, { own: this.#own, wakeAt: this.#wakeAt }, bytesMax);
-  }
-
-  /** [FLR-1] Becomes the core whose snapshot this is; or why these bytes are none of this software. For looking, never for voting. */
-  restored(snapshot: Bytes): this | SnapshotRefusal {
-    const wakeAt = loadSnapshot(this.s, snapshot, this.#own);
-    if (typeof wakeAt !== 'number') return wakeAt;
-    this.#wakeAt = wakeAt;
-    return this;
-  }
-
-  get #own() {
+  protected override get ownState() {
     // The cast: loadSnapshot gives what has the fields of dump().
     return { dump: () => this.dump(), load: (fields: unknown) => this.load(fields as never) };
   }

@@ -3,65 +3,28 @@
 
 import { horizonAbove } from '../base/bounds.ts';
 import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
-import type { Quorums } from '../base/quorum.ts';
-import type { Epoch, Hash, Height, Hex, Millis, ReplicaId } from '../base/types.ts';
+import type { Hash, Height, Millis, ReplicaId } from '../base/types.ts';
 import { asHeight } from '../base/types.ts';
-import type { Block, Sha256 } from '../chain/block.ts';
-import type { Genesis, Parameters } from '../chain/genesis.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
-import { type Extension, Ledger } from '../engine/ledger.ts';
+import type { Extension, Ledger } from '../engine/ledger.ts';
 import { Outbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
 import type { CoreOptions } from '../engine/start.ts';
 import { startOf } from '../engine/start.ts';
+import type { Peer, SharedState } from '../engine/state.ts';
 import { ownWall } from '../engine/wall-clock.ts';
-import type { ReplicaMessage, Status, Verified } from '../wire/replica-messages.ts';
+import type { Status } from '../wire/replica-messages.ts';
 import type { HandOver } from './leadership-transfer.ts';
 import { Reads } from './reads.ts';
 
-export interface Peer {
-  connected: boolean;
-  heardAt: Millis | null;
-  /** The kind of what was heard last. */
-  heard: string | null;
-  status: Status | null;
-  /** How far its wall clock is ahead of `now`, as of its last status. */
-  wallAheadMs: number | null;
-}
-
-export interface CrashState {
-  // ---- who and where, constant in an epoch
-  readonly genesis: Genesis;
-  readonly parameters: Parameters;
-  readonly epoch: Epoch;
-  readonly self: ReplicaId;
-  readonly quorums: Quorums;
-  readonly sha256: Sha256;
-
-  // ---- time and the outbox of the running step
-  now: Millis;
-  /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
-  wallAheadMs: number;
-  /** What held this replica up. */
-  readonly stalls: Stalls;
-  out: Outbox;
-
+export interface CrashState extends SharedState {
   // ---- decided
-  readonly ledger: Ledger;
-  readonly checkpoints: Checkpoints;
-  readonly catchUp: CatchUp;
   /** A decided block proves itself by who serves it: there is no certificate to run ahead with. */
   readonly headCertificate: null;
-  /** The lowest height that the log still serves. */
-  lowest: Height;
-  /** True if this replica's disk is nearly full. */
-  diskLow: boolean;
 
   // ---- undecided
-  /** Values and blocks above the decided head, by hash: proposed, accepted, fetched or recovered. */
-  readonly known: Map<Hex, { readonly block: Block; stored: boolean }>;
   /**
    * A leader's guess of the blocks above the head, one for each slot that it has proposed, without a gap: what the pool is picked against.
    * Right as long as what it proposed is what is chosen; else it is thrown away.
@@ -73,7 +36,6 @@ export interface CrashState {
   handOver: HandOver | null;
 
   // ---- pool and timers
-  readonly pool: Pool;
   readonly peers: Map<ReplicaId, Peer>;
   /** Reads of users here, and of a leader's followers. */
   readonly reads: Reads;
@@ -84,8 +46,6 @@ export interface CrashState {
   idleAt: Millis;
   sweptAt: Millis;
   handedOnAt: Millis;
-  /** Proposals wait for this instead of a timer: a bundle came, or the chain moved. */
-  mayPropose: boolean;
 }
 
 export function newState(
@@ -142,15 +102,6 @@ export function peerOf({ peers }: CrashState, replica: ReplicaId): Peer {
     peer = { connected: false, heardAt: null, heard: null, status: null, wallAheadMs: null };
     peers.set(replica, peer);
   }
-  return peer;
-}
-
-/** What any message tells of its sender. */
-export function hear(s: CrashState, { sender, message }: Verified<ReplicaMessage>): Peer {
-  const peer = peerOf(s, sender);
-  peer.heardAt = s.now;
-  peer.heard = message.kind;
-  if (message.kind === 'status') peer.wallAheadMs = message.time - s.now;
   return peer;
 }
 

@@ -3,34 +3,21 @@
 
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
-import type { Quorums } from '../base/quorum.ts';
-import type { Epoch, Hash, Height, Hex, Millis, ReplicaId, View } from '../base/types.ts';
+import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asReplicaId } from '../base/types.ts';
-import type { Block, Sha256 } from '../chain/block.ts';
-import type { Genesis, Parameters } from '../chain/genesis.ts';
-import type { CatchUp } from '../engine/catch-up.ts';
-import type { Checkpoints } from '../engine/checkpoints.ts';
-import type { Extension, Ledger } from '../engine/ledger.ts';
-import type { Outbox } from '../engine/outbox.ts';
-import type { Pool } from '../engine/pool.ts';
-import type { Stalls } from '../engine/stalls.ts';
+import type { Block } from '../chain/block.ts';
+import type { Extension } from '../engine/ledger.ts';
+import type { Peer as SharedPeer, SharedState } from '../engine/state.ts';
 import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
-import type { PbftMessage, Status, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+import type { PbftMessage, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 import type { OwnWords } from './own-signatures.ts';
 import type { Pace } from './pace.ts';
 import type { Quarantine } from './quarantine.ts';
 import type { Timing } from './timeouts.ts';
 import type { ViewState } from './view.ts';
 
-export interface Peer {
-  connected: boolean;
-  heardAt: Millis | null;
-  /** The kind of what was heard last. */
-  heard: string | null;
-  status: Status | null;
-  /** How far its wall clock is ahead of `now`, as of its last status. */
-  wallAheadMs: number | null;
+export interface Peer extends SharedPeer {
   /** When it was last shown the new-view of our view. */
   shownNewViewAt: Millis | null;
   /** When it was last told this replica's standing. */
@@ -44,31 +31,10 @@ export interface KnownBlock {
   stored: boolean;
 }
 
-export interface State {
-  // ---- who and where, constant in an epoch
-  readonly genesis: Genesis;
-  readonly parameters: Parameters;
-  readonly epoch: Epoch;
-  readonly self: ReplicaId;
-  readonly quorums: Quorums;
-  readonly sha256: Sha256;
-
-  // ---- time and the outbox of the running step
-  now: Millis;
-  /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
-  wallAheadMs: number;
-  out: Outbox;
-
+export interface State extends SharedState {
   // ---- decided
-  readonly ledger: Ledger;
   /** The highest commit certificate seen; may run ahead of the ledger while blocks are missing. Never goes back. */
   headCertificate: Certificate | null;
-  readonly checkpoints: Checkpoints;
-  /** The lowest height that the log still serves. */
-  lowest: Height;
-  /** True if this replica's disk is nearly full. */
-  diskLow: boolean;
-  readonly catchUp: CatchUp;
 
   // ---- the view
   /** Replaced as a whole when this replica asks for a view or enters one. */
@@ -77,7 +43,6 @@ export interface State {
   // ---- undecided
   /** Accepted in this view, by rising height from the decided head + 1, each extending the one before. The pool reads it here, in every protocol. */
   chain: Extension[];
-  readonly known: Map<Hex, KnownBlock>;
   /** What the primary of the view that was left last had voted for by proposing it, for the certificates that others show of that view. */
   proposedBefore: readonly Verified<Vote>[];
   /** The highest prepared certificate ever held, by view, then height. The guard's file holds it. Never goes back. */
@@ -102,11 +67,8 @@ export interface State {
   readonly early: Map<ReplicaId, Verified<PbftMessage>[]>;
 
   // ---- pool and timers
-  readonly pool: Pool;
   /** What is held against the primary. */
   readonly pace: Pace;
-  /** What is held against this replica. */
-  readonly stalls: Stalls;
   readonly peers: Map<ReplicaId, Peer>;
   /** Which of them vote: for explain.ts alone. */
   readonly turnout: Turnout;
@@ -120,8 +82,6 @@ export interface State {
   sweptAt: Millis;
   requestsCheckedAt: Millis;
   handedOnAt: Millis;
-  /** Proposals wait for this instead of a timer: a bundle came, or the chain moved. */
-  mayPropose: boolean;
 }
 
 export const primaryOf = (s: Pick<State, 'genesis'>, view: View): ReplicaId =>

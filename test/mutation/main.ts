@@ -38,6 +38,7 @@ Goes on where the last run stopped. Exit code 1: a mistake survived that test/mu
 const targets = [
   /^protocol\/(crash|epoch|paxos|pbft|raft)\/(?!explain)/,
   /^protocol\/base\/(bounds|quorum)\.js$/,
+  /^protocol\/(shell|engine\/start)\.js$/,
   /^protocol\/engine\/(begin-epoch|checkpoints|client-sessions|crash-proof|ledger|observer|recover|votes|wall-clock)\.js$/,
   /^protocol\/verify\/(conflict|epoch-chain|evidence|place|verify.*)\.js$/,
   /^keys\/(.*guard|marks|pledges|sign-state|slots)\.js$/,

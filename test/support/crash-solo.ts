@@ -7,13 +7,12 @@ import { asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../proto
 import type { Block } from '../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis, GenesisDocument } from '../../protocol/chain/genesis.ts';
-import type { Input, Ready } from '../../protocol/core.ts';
-import { type Core } from '../../protocol/core.ts';
+import type { Core, Input, Ready } from '../../protocol/core.ts';
 import { makeCore } from '../../protocol/cores.ts';
 import { chained, makeValue } from '../../protocol/crash/value.ts';
 import { placeOf } from '../../protocol/engine/checkpoints.ts';
 import { Ledger, STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
-import { type CoreOptions, type Recovery } from '../../protocol/engine/start.ts';
+import type { CoreOptions, Recovery } from '../../protocol/engine/start.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import { asVerified, type ReplicaMessage, type Status } from '../../protocol/wire/replica-messages.ts';
 import { SimDisk } from '../../sim/disk.ts';

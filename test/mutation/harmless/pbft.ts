@@ -43,7 +43,7 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/pbft.ts onMessage: s.view.number !== before => false',
   ],
   'A replica votes only in an active view, and never asks for that view afterwards.': [
-    "protocol/pbft/pbft.ts onOwn: s.view.mode !== 'active' => false",
+    "protocol/pbft/pbft.ts onPledge: s.view.mode !== 'active' => false",
   ],
   'In quarantine a replica opens no view and ignores messages of its own key. View 0 is above no terms.': [
     'protocol/pbft/quarantine.ts onQuarantineTime: isPrimary(s) => false',
@@ -117,10 +117,10 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/pbft.ts advance: wasFull => true',
   ],
   'Nothing counts or retransmits a request for the active view, and `startViewChange` drops it.': [
-    "protocol/pbft/pbft.ts onOwn: s.view.mode !== 'changing' => false",
+    "protocol/pbft/pbft.ts onPledge: s.view.mode !== 'changing' => false",
   ],
   'The two views differ here.': [
-    'protocol/pbft/pbft.ts wants: message.view > s.view.number => message.view >= s.view.number',
+    'protocol/pbft/pbft.ts wantsMessage: message.view > s.view.number => message.view >= s.view.number',
   ],
   'A view that is asked for is at least 1, and `null >= 1` is false.': [
     'protocol/pbft/recover.ts recoverView: guard.led !== null => true',

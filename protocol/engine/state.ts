@@ -1,0 +1,54 @@
+// The part of its state that every core has.
+
+import type { Certificate } from '../base/certificate.ts';
+import type { Quorums } from '../base/quorum.ts';
+import type { Epoch, Height, Hex, Millis, ReplicaId } from '../base/types.ts';
+import type { Block, Sha256 } from '../chain/block.ts';
+import type { Genesis, Parameters } from '../chain/genesis.ts';
+import type { Status } from '../wire/replica-messages.ts';
+import type { CatchUp } from './catch-up.ts';
+import type { Checkpoints } from './checkpoints.ts';
+import type { Extension, Ledger } from './ledger.ts';
+import type { Outbox } from './outbox.ts';
+import type { Pool } from './pool.ts';
+import type { Stalls } from './stalls.ts';
+
+export interface Peer {
+  connected: boolean;
+  heardAt: Millis | null;
+  /** The kind of what was heard last. */
+  heard: string | null;
+  status: Status | null;
+  /** How far its wall clock is ahead of `now`, as of its last status. */
+  wallAheadMs: number | null;
+}
+
+export interface SharedState {
+  readonly genesis: Genesis;
+  readonly parameters: Parameters;
+  readonly epoch: Epoch;
+  readonly self: ReplicaId;
+  readonly quorums: Quorums;
+  readonly sha256: Sha256;
+  now: Millis;
+  /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
+  wallAheadMs: number;
+  /** What held this replica up. */
+  readonly stalls: Stalls;
+  out: Outbox;
+  readonly ledger: Ledger;
+  readonly checkpoints: Checkpoints;
+  readonly catchUp: CatchUp;
+  /** The lowest height that the log still serves. */
+  lowest: Height;
+  /** True if this replica's disk is nearly full. */
+  diskLow: boolean;
+  /** Values and blocks above the decided head, by hash: proposed, accepted, fetched or recovered. */
+  readonly known: Map<Hex, { readonly block: Block; stored: boolean }>;
+  readonly headCertificate: Certificate | null;
+  readonly chain: readonly Extension[];
+  readonly peers: ReadonlyMap<ReplicaId, Peer>;
+  readonly pool: Pool;
+  /** Proposals wait for this instead of a timer: a bundle came, or the chain moved. */
+  mayPropose: boolean;
+}

@@ -1,0 +1,215 @@
+// The part of a core that is the same in every protocol: the order of a step, the pool, checkpoints, catch-up and snapshots.
+// pbft/pbft.ts and crash/core.ts extend it with their rules.
+
+import type { Bytes } from '../crypto/bytes.ts';
+import { assert } from './base/assert.ts';
+import type { Hash, Millis, ReplicaId } from './base/types.ts';
+import { asHeight, asView } from './base/types.ts';
+import type { SignedBundle } from './chain/bundle.ts';
+import type { Evidence, Input, Ready, Stall } from './core.ts';
+import type { Ledger } from './engine/ledger.ts';
+import { Outbox } from './engine/outbox.ts';
+import { stalledMs } from './engine/stalls.ts';
+import type { Peer, SharedState } from './engine/state.ts';
+import type { SnapshotRefusal } from './recording/snapshot.ts';
+import type { Part } from './recording/state-snapshot.ts';
+import { loadSnapshot, snapshotOf } from './recording/state-snapshot.ts';
+import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
+
+/** The inputs that each protocol handles in its own way. */
+export type ProtocolInput = Exclude<
+  Input,
+  { type: 'message' | 'own' | 'bundle' | 'disk' | 'retained' | 'stalled' | 'wall' }
+>;
+
+export abstract class Shell {
+  protected abstract readonly s: SharedState;
+  #wakeAt: Millis;
+
+  constructor(now: Millis) {
+    this.#wakeAt = now;
+  }
+
+  /** Accounts for the time since the last step, before any input. */
+  protected abstract beginStep(): void;
+  /** Notes that this replica stalled for `ms`, which may be 0. */
+  protected abstract blameSelf(what: Stall['what'], ms: number): void;
+  protected abstract onInput(input: ProtocolInput): void;
+  /** Takes a status, or a message that the shell does not handle. Both are of this epoch. */
+  protected abstract onMessage(signed: Verified<ReplicaMessage>): void;
+  /** Takes this replica's own pledge, which is durable and signed. */
+  protected abstract onPledge(signed: Verified<ReplicaPledge>): void;
+  /** Applies the protocol's rules, after all inputs. */
+  protected abstract runRules(): void;
+  /** Returns when the next step is due. `s.out` is already the outbox of that step. */
+  protected abstract endStep(): Millis;
+  protected abstract wantsMessage(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
+  protected abstract peer(replica: ReplicaId): Peer;
+
+  /** The protocol's state outside `s`, for snapshots. */
+  protected get ownState(): Part | undefined {
+    return undefined;
+  }
+
+  /** Whether it keeps the decided blocks and takes bundles: an auxiliary does neither (CHP-6). */
+  protected get keepsLog(): boolean {
+    return true;
+  }
+
+  /** [EPO-12] The block that ends the epoch is decided: this core has done its work, and says nothing more. */
+  protected get isOver(): boolean {
+    return this.s.ledger.ended !== null;
+  }
+
+  get found(): readonly Evidence[] {
+    return this.s.out.evidence;
+  }
+
+  get successor(): Ledger | null {
+    return this.s.ledger.successor;
+  }
+
+  pooled(digest: Hash): SignedBundle | undefined {
+    return this.s.pool.get(digest);
+  }
+
+  step(inputs: readonly Input[], now: Millis): Ready {
+    const { s } = this;
+    assert(now >= s.now, 'time never runs back');
+    // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (adversary's book, A32).
+    const late = now - this.#wakeAt;
+    s.now = now;
+    this.beginStep();
+    const loopMs = stalledMs(inputs, 'loop');
+    this.blameSelf('loop', late > s.parameters.heartbeatMs ? Math.max(late, loopMs) : loopMs);
+    this.blameSelf('disk', stalledMs(inputs, 'disk'));
+    for (const input of inputs) if (!this.isOver) this.#take(input);
+    this.runRules();
+    const { out } = s;
+    s.out = new Outbox();
+    this.#wakeAt = this.endStep();
+    return out.ready(this.#wakeAt);
+  }
+
+  #take(input: Input): void {
+    const { s } = this;
+    switch (input.type) {
+      case 'message':
+        return this.receive(input.signed);
+      case 'own':
+        assert(input.signed.sender === s.self, 'an own pledge is signed by this replica');
+        if (input.signed.kind === 'checkpoint') return s.checkpoints.onVote(s, input.signed);
+        return this.onPledge(input.signed);
+      case 'bundle':
+        s.out.admissions.push({
+          digest: input.bundle.digest,
+          code: this.keepsLog ? s.pool.admit(input.bundle, s) : 'pool-full',
+        });
+        s.mayPropose = true;
+        return;
+      case 'connected':
+        // The peer has proved its key, so it counts as heard.
+        Object.assign(this.peer(input.peer), { connected: true, heardAt: s.now, heard: 'handshake' });
+        return this.onInput(input);
+      case 'disconnected':
+        this.peer(input.peer).connected = false;
+        return this.onInput(input);
+      case 'disk':
+        s.diskLow = input.isLow;
+        return;
+      case 'retained':
+        s.lowest = input.lowest;
+        return;
+      case 'stalled': // before everything else of the step
+        return;
+      case 'wall': // STALL-5
+        s.wallAheadMs = input.aheadMs;
+        return;
+      default:
+        return this.onInput(input);
+    }
+  }
+
+  protected receive(signed: Verified<ReplicaMessage>): void {
+    const { s } = this;
+    const { kind, sender, message } = signed;
+    if (sender === s.self) return;
+    const peer = this.peer(sender);
+    peer.heardAt = s.now;
+    peer.heard = kind;
+    if (kind === 'status') peer.wallAheadMs = message.time - s.now;
+    // [EPO-13] A peer in another epoch is not faulty. Only the height in its status counts.
+    if ('epoch' in message && message.epoch !== s.epoch) {
+      if (kind === 'status') peer.status = { ...message, view: asView(0), active: false, stable: asHeight(0) };
+      return;
+    }
+    switch (kind) {
+      case 'status':
+        peer.status = message;
+        return this.onMessage(signed);
+      case 'forward':
+        if (!this.keepsLog) return;
+        for (const bundle of message.bundles) s.pool.admit(bundle, s);
+        s.mayPropose = true;
+        return;
+      case 'checkpoint':
+        return s.checkpoints.onVote(s, signed);
+      case 'blocks':
+        return s.catchUp.onBlocks(s, signed);
+      case 'block-data':
+        return s.catchUp.onBlockData(s, signed);
+      case 'checkpoint-proof':
+        return s.catchUp.onCheckpointProof(s, signed);
+      case 'state-chunk':
+        return s.catchUp.onStateChunk(s, signed);
+      case 'fetch-blocks':
+      case 'fetch-block':
+      case 'fetch-checkpoint':
+      case 'fetch-state':
+        return; // answered from the log, outside the core
+      default:
+        return this.onMessage(signed);
+    }
+  }
+
+  wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
+    const { s } = this;
+    if (this.isOver) return false;
+    // Other members may have signed it.
+    if ('epoch' in message && message.epoch !== s.epoch) return message.kind === 'status';
+    switch (message.kind) {
+      case 'checkpoint':
+        return s.checkpoints.wants(message);
+      case 'blocks':
+      case 'checkpoint-proof':
+        return s.catchUp.awaits(message.kind, sender);
+      case 'state-chunk':
+        return s.catchUp.awaitsChunk(message.chunk, sender);
+      case 'block-data':
+        return s.catchUp.awaitsBlock(message.block.hash);
+      case 'status':
+      case 'forward':
+      case 'fetch-blocks':
+      case 'fetch-block':
+      case 'fetch-checkpoint':
+      case 'fetch-state':
+        return true;
+      default:
+        return this.wantsMessage(message, sender, others);
+    }
+  }
+
+  snapshot(): Bytes;
+  snapshot(bytesMax: number): Bytes | null;
+  snapshot(bytesMax = Number.POSITIVE_INFINITY): Bytes | null {
+    return snapshotOf(this.s, { own: this.ownState, wakeAt: this.#wakeAt }, bytesMax);
+  }
+
+  /** [FLR-1] Becomes the core whose snapshot this is; or why these bytes are none of this software. For looking, never for voting. */
+  restored(snapshot: Bytes): this | SnapshotRefusal {
+    const wakeAt = loadSnapshot(this.s, snapshot, this.ownState);
+    if (typeof wakeAt !== 'number') return wakeAt;
+    this.#wakeAt = wakeAt;
+    return this;
+  }
+}
