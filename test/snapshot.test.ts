@@ -216,7 +216,7 @@ const NO_STATE = [
     'LayoutWriter',
     'Pbft',
     'Scribe',
-    'Session',
+    'ConnectionKeys',
   ],
   // What a follower and a verifier keep beside every core.
   ...['EpochChain', 'Observer'],
@@ -266,7 +266,7 @@ t.test('FLR-1: every private field of every class of the state is dumped and loa
   const names = texts.flatMap(classesIn).map(({ name }) => name);
   for (const name of [...Object.keys(NOT_DUMPED), ...NO_STATE]) t.ok(names.includes(name), `${name} is there`);
   // The test has teeth.
-  const votes = readFileSync(`${sources}/votes.ts`, 'utf8');
+  const votes = readFileSync(`${sources}/engine/votes.ts`, 'utf8');
   const forgetful = votes.replace('  readonly #quorums', '  #heard = 0;\n  readonly #quorums');
   t.same(problemsIn(forgetful), ['VoteBox.dump says nothing of #heard', 'VoteBox.load says nothing of #heard']);
 });
