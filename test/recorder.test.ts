@@ -549,7 +549,7 @@ t.test('FLR-3, FLR-5: recordings of a hostile hand end with a code, and put noth
       'a map that is none',
       1,
       /the core throws now: .*\[replay-differs\]/,
-      (state) => void Object.assign(state, { phases: 5, committed: 'x' }),
+      (state) => void Object.assign(state.view as object, { phases: 5, commitPledged: 'x' }),
     ],
     [
       'peers that are none',
@@ -573,7 +573,8 @@ t.test('FLR-3, FLR-5: recordings of a hostile hand end with a code, and put noth
       'numbers that are text',
       1,
       /\[replay-differs\]/,
-      (state) => void Object.assign(state, { view: ESCAPES, viewChangeCount: ESCAPES }),
+      (state) =>
+        void Object.assign(state, { view: { ...(state.view as object), number: ESCAPES }, viewChangeCount: ESCAPES }),
     ],
     ['no time', 1, /\[replay-differs\]/, (state) => void Object.assign(state, { now: Number.NaN })],
     ['a field of nobody', 2, /\[recording-version\]/, (state) => void Object.assign(state, { [ESCAPES]: ESCAPES })],

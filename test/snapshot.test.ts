@@ -155,7 +155,11 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
 t.test('FLR-1: what the runs above have tried', async (t) => {
   const still = [...tally.first.keys()].filter((path) => !tally.moved.has(path)).sort();
   // Both are settled inside every step: see the test of the pool below, and leaveContradicted.
-  t.same(still, ['contradicted', 'pool.fresh'], 'every other field of the state was more than one thing in snapshots');
+  t.same(
+    still,
+    ['pool.fresh', 'view.contradicted'],
+    'every other field of the state was more than one thing in snapshots',
+  );
   const messages = 'status forward blocks block-data checkpoint checkpoint-proof state-chunk';
   const heardKinds = `${messages} pre-prepare prepare commit view-change new-view`.split(' ');
   const own = 'prepare commit checkpoint view-change new-view'.split(' ');

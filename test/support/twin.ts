@@ -85,7 +85,7 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
 }
 
 const PARTS: ReadonlySet<string> = new Set(
-  'ledger checkpoints catchUp votes viewChanges pool pace stalls own'.split(' '),
+  'ledger checkpoints catchUp view viewChanges pool pace stalls own'.split(' '),
 );
 
 /** Of all fields, and of those of the parts one by one: what is still as it was at first has not been tested. */
