@@ -7,6 +7,7 @@ import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/clients.ts';
 import { Cluster, calm } from '../../sim/cluster.ts';
 import { Chart } from './chart.ts';
+import { Picture } from './picture.ts';
 
 /** Of each message, and of each synced write. */
 const STEP_MS = 10;
@@ -20,21 +21,21 @@ export interface ExplainOptions {
   readonly protocol: Protocol;
   /** Default: as few as bear one fault. */
   readonly n?: number | undefined;
+  /** Draws the first decision and the failover as SVG. */
+  readonly svg?: boolean | undefined;
 }
 
 /** Writes the chart, line by line. The same every time. */
 export function explainProtocol(
-  { protocol, n = membersMin(protocol) }: ExplainOptions,
+  { protocol, n = membersMin(protocol), svg = false }: ExplainOptions,
   write: (line: string) => void,
 ): void {
   const cluster = new Cluster({ n, protocol, seed: 3 });
   const { genesis } = cluster;
   const client = new SimClient(genesis, 'client');
   const mains = mainsOf(genesis).map(Number);
-  const chart = new Chart(
-    cluster.nodes.map(({ id }) => `node-${id}`),
-    write,
-  );
+  const names = cluster.nodes.map(({ id }) => `node-${id}`);
+  const chart = svg ? new Picture(names, STEP_MS, write) : new Chart(names, write);
   const order = (to: number, what: string) => {
     const bundle = client.bundle([Buffer.from(what)]);
     chart.did(ms(), to, `node-${to} is given a bundle by a client`);
@@ -65,6 +66,15 @@ export function explainProtocol(
   const { f, quorum } = quorumsOf(genesis);
   const leader = cluster.primary;
   const other = mains.find((id) => id !== leader)!; // one bears a fault
+  if (svg) {
+    section(`A decision: node-${leader} proposes a block, and the replicas vote on it`);
+    order(leader, 'first');
+    section(`A failover: node-${leader} crashes, and the others decide the next block`);
+    cluster.crash(leader);
+    order(other, 'second');
+    chart.end();
+    return;
+  }
   write(
     `${protocol}: ${n} replicas, which bear ${f} that ${protocol === 'pbft' ? 'may do anything' : 'fall silent'}; a quorum is ${quorum}.`,
   );
@@ -95,7 +105,7 @@ export function explainProtocol(
 }
 
 /** All that is said and done from now on, onto the chart. */
-function listen(cluster: Cluster, chart: Chart, ms: () => number): void {
+function listen(cluster: Cluster, chart: Chart | Picture, ms: () => number): void {
   cluster.tamper = (from, to, message) => {
     if (!QUIET.has(message.kind) && !isBeat(message)) chart.said(ms(), { from, to, text: describeMessage(message) });
     return message;

@@ -30,6 +30,7 @@ export interface SimOptions {
   readonly trace?: true;
   readonly record?: string;
   readonly explain?: true;
+  readonly svg?: true;
   readonly json?: true;
 }
 
@@ -68,6 +69,9 @@ export function simCommand(): Command {
     .option(
       '--explain',
       'how a protocol works, as a chart of its messages: a decision, the crash of the leader, its return',
+    )
+    .addOption(
+      new Option('--svg', 'like --explain, as a picture: a decision and a failover').implies({ explain: true }),
     )
     .option('--json', 'the result as one JSON object on standard output')
     .addHelpText(
@@ -114,7 +118,7 @@ Examples:
 }
 
 /** Not a life of a seed, but one story for each protocol. */
-async function explain({ protocol, n, ...others }: SimOptions): Promise<void> {
+async function explain({ protocol, n, svg, ...others }: SimOptions): Promise<void> {
   for (const flag of ['seed', 'seeds', 'f', 'realSignatures', 'changes', 'resume', 'trace', 'json'] as const)
     if (others[flag] !== undefined)
       throw usageError(
@@ -122,7 +126,7 @@ async function explain({ protocol, n, ...others }: SimOptions): Promise<void> {
       );
   const { explainProtocol } = await import('../../sim/explain.ts');
   const lines: string[] = [];
-  explainProtocol({ protocol, n }, (line) => void lines.push(line));
+  explainProtocol({ protocol, n, svg }, (line) => void lines.push(line));
   await writeLine(lines.join('\n'));
 }
 
