@@ -5,6 +5,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { badLines, deadReferences, isMarkdown, measure, RATE_MAX } from './support/english.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const linesMax = 500;
@@ -194,6 +195,34 @@ t.test('nothing of one machine stays in the tree', async (t) => {
   t.strictSame(found, [], 'absolute paths of a developer machine');
   const lock = readFileSync(join(root, 'package-lock.json'), 'utf8');
   t.strictSame(linesWith(lock, /"resolved"/), [], 'package-lock.json names no registry');
+});
+
+const documents = textFiles()
+  .map((path) => ({ path, text: readFileSync(join(root, path), 'utf8') }))
+  .filter(isMarkdown);
+
+t.test('comments and documents are in plain English', async (t) => {
+  for (const [name, files] of Object.entries({ comments: [...sources, ...tests], documents }))
+    for (const { rule, rate, offences } of measure(files))
+      t.ok(rate <= RATE_MAX, `${name}: ${rule} (${rate.toFixed(2)} in 1,000 words)`, { offences });
+});
+
+t.test('Markdown has one sentence a line, and refers only to files that exist', async (t) => {
+  t.strictSame(documents.flatMap(badLines), []);
+  t.strictSame(documents.flatMap(deadReferences), []);
+});
+
+t.test('the checks of prose find planted faults', async (t) => {
+  const page = (text: string) => ({ path: 'docs/page.md', text });
+  const rates = (file: { path: string; text: string }) => measure([file]).map(({ rate }) => rate);
+  t.strictSame(rates(page('Who hears it promises nothing.\nWho leads the next view?')), [100, 0]);
+  t.strictSame(rates({ path: 'a.ts', text: '// Skipped where members are trusted.\nlet a = b + c;' }), [0, 200]);
+  for (const text of ['One. Two.', '- One that\n  goes on.']) t.equal(badLines(page(text)).length, 1, text);
+  t.strictSame(badLines(page('1. Amir et al. say `a. B`.\nTwo.\n| A. B |\n```\nA. B\n```\n- a\n- b')), []);
+  t.strictSame(deadReferences(page('[a](spec.md#b) [b](no.md) [c](https://c) `loop/loop.ts` `loop/no.ts`')), [
+    'docs/page.md:1: no.md does not exist',
+    'docs/page.md:1: loop/no.ts does not exist',
+  ]);
 });
 
 function sourcesIn(folder: string): Source[] {
