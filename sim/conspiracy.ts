@@ -8,9 +8,8 @@ import { asEpoch, asReplicaId, asView } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { ReplicaMessage, ViewChange, Vote } from '../protocol/wire/replica-messages.ts';
 import type { Cluster } from './cluster.ts';
-import { forged } from './liars.ts';
 import type { Tamper } from './network.ts';
-import { Rivals } from './rivals.ts';
+import { forged, Rivals } from './rivals.ts';
 
 const epoch = asEpoch(0);
 /** What was said before and may be said again, at most. */

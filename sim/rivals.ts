@@ -5,10 +5,12 @@ import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { asEpoch, asMillis, asReplicaId } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
+import { blockHash, encodeHeader } from '../protocol/chain/block.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { Extension } from '../protocol/engine/ledger.ts';
 import { Ledger } from '../protocol/engine/ledger.ts';
+import type { CertifiedBlock } from '../protocol/wire/replica-messages.ts';
 
 export class Rivals {
   /** Follows what is decided, so that the other chains are sound. */
@@ -80,3 +82,13 @@ export class Rivals {
     return chain;
   }
 }
+
+/** The same block a millisecond later: another one, and no sound one, for its log root is of the block as it was (`Rivals` makes sound ones). */
+export function spoilt(block: Block): Block {
+  const header = { ...block.header, time: asMillis(block.header.time + 1) };
+  const headerBytes = encodeHeader(header);
+  return { header, headerBytes, hash: blockHash(native.sha256, headerBytes), bundles: block.bundles };
+}
+
+/** Under a certificate that is not its own. */
+export const forged = (entry: CertifiedBlock): CertifiedBlock => ({ ...entry, block: spoilt(entry.block) });

@@ -10,7 +10,7 @@ import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
 import { SimClient } from '../sim/clients.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { calm } from '../sim/cluster.ts';
-import { LIES, type LieName, lieIn, NEW_VIEW_FORGERIES, spoilt } from '../sim/liars.ts';
+import { spoilt } from '../sim/rivals.ts';
 import {
   begin,
   boundsOf,
@@ -27,6 +27,7 @@ import {
   text,
   views,
 } from './support/cluster-world.ts';
+import { LIES, type LieName, lieIn, NEW_VIEW_FORGERIES } from './support/liars.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { type Bytes, equalBytes, fromHex } from '../crypto/bytes.ts';
-import { deferred } from '../daemon/cli/deferred.ts';
+import { deferred } from '../daemon/deferred.ts';
 import { asHash, asHeight } from '../protocol/base/types.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { BodyFile, makeStage, type Part, readParts } from '../storage/body-file.ts';

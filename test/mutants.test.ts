@@ -19,8 +19,8 @@ import {
 } from '../protocol/wire/codec.ts';
 import { isKindOf } from '../protocol/wire/kinds.ts';
 import { calm } from '../sim/cluster.ts';
-import { fieldsOf, mutantsOf } from '../sim/mutants.ts';
 import { begin, culprits, everywhere, orders, retained, text } from './support/cluster-world.ts';
+import { fieldsOf, mutantsOf } from './support/mutants.ts';
 import { wipe } from './support/readmission.ts';
 import * as fx from './support/wire-fixtures.ts';
 import { samples } from './support/wire-samples.ts';

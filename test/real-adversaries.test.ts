@@ -1,5 +1,5 @@
 // The main rows of the adversary's book (docs/adversary.md) with real processes, keys, disks and sockets: three honest replicas, a liar, and
-// clients that submit all the while. The lies are those of the simulator (sim/liars.ts). No assertion here has a clock: conditions are waited
+// clients that submit all the while. The lies are those of the simulator (test/support/liars.ts). No assertion here has a clock: conditions are waited
 // for, with generous deadlines; the bounds are asserted in virtual time (adversary.test.ts).
 //
 // REAL_ONLY=silent one of them; REAL_KEEP=1 keeps files and logs.
@@ -19,12 +19,12 @@ import { openGuard } from '../keys/guard.ts';
 import { loadKey } from '../keys/keystore.ts';
 import { asEpoch } from '../protocol/base/types.ts';
 import { parseGenesis } from '../protocol/chain/genesis.ts';
-import type { LieName } from '../sim/liars.ts';
 import { randomFrom } from '../sim/random.ts';
 import { Flood } from './support/chaos/flood.ts';
 import { Submitter } from './support/chaos/load.ts';
 import { type Settling, settle } from './support/chaos/settle.ts';
 import { ChaosStage, settleMsMax, within } from './support/chaos/stage.ts';
+import type { LieName } from './support/liars.ts';
 import { synod } from './support/program.ts';
 
 tap.setTimeout(0);

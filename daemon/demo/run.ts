@@ -6,10 +6,10 @@ import { type Client, connect } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
 import { hasLeader, isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import type { DemoOptions } from '../cli/commands/demo.ts';
-import { deferred } from '../cli/deferred.ts';
 import { Complaint, EXIT } from '../cli/errors.ts';
 import { openKeyFile } from '../cli/key-files.ts';
 import { table, writeLine } from '../cli/output.ts';
+import { deferred } from '../deferred.ts';
 import { type BitcoinBlock, parseBitcoinBlock } from './bitcoin.ts';
 import { cutIntoBundles } from './bundles.ts';
 import {

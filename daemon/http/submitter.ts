@@ -12,6 +12,7 @@ import { assert } from '../../protocol/base/assert.ts';
 import { asHash, asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
 import { isControl, isControlSound } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
+import { deferred } from '../deferred.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
 import type { ReceiptTracker, TrackerCode, Waiting } from '../gateway/receipt-tracker.ts';
@@ -337,8 +338,8 @@ function renew(session: Session): void {
 }
 
 function openJob(transactions: readonly Bytes[], bundleBytes: number, address: string): OpenJob {
-  const accepted = settleable<Outcome<Placed>>();
-  const committed = settleable<Outcome<CommittedJob>>();
+  const accepted = deferred<Outcome<Placed>>();
+  const committed = deferred<Outcome<CommittedJob>>();
   return {
     transactions,
     bundleBytes,
@@ -360,12 +361,4 @@ function placeOf({ placed }: OpenJob): Placed {
 function refuse(job: OpenJob, refused: SubmitRefusal): void {
   job.accept({ refused });
   job.commit({ refused });
-}
-
-function settleable<T>(): { readonly promise: Promise<T>; resolve(value: T): void } {
-  let resolve: (value: T) => void = () => undefined;
-  const promise = new Promise<T>((settle) => {
-    resolve = settle;
-  });
-  return { promise, resolve };
 }

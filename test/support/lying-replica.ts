@@ -1,4 +1,4 @@
-// A replica that lies, as a process: the daemon's own wiring (daemon/node.ts) around an honest core, and one rule overridden (sim/liars.ts). What
+// A replica that lies, as a process: the daemon's own wiring (daemon/node.ts) around an honest core, and one rule overridden (test/support/liars.ts). What
 // it says instead is signed with its own key, which this file reads as any thief of the key would: its guard is not asked.
 //
 // node lying-replica.js LIE config.json --with-parent
@@ -19,8 +19,8 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { firstSpan, openFrame, signingBytes } from '../../protocol/verify/verify.ts';
 import { decodeFrame, encodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { LIES, type LieName, LyingReplica } from '../../sim/liars.ts';
 import { randomFrom } from '../../sim/random.ts';
+import { LIES, type LieName, LyingReplica } from './liars.ts';
 
 const [lie = '', configFile = ''] = process.argv.slice(2);
 if (!(lie in LIES)) throw new Error(`no such lie: ${lie}`);

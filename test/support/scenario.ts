@@ -7,9 +7,9 @@ import type { Candidate } from '../../protocol/core.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/clients.ts';
 import { Cluster } from '../../sim/cluster.ts';
-import { LIES, type LieName, lieIn } from '../../sim/liars.ts';
 import { standInKey } from '../../sim/signatures.ts';
 import { faultsOf } from './cluster-world.ts';
+import { LIES, type LieName, lieIn } from './liars.ts';
 
 /** The commands of a scenario, and what they printed when it was written. */
 export interface Block {

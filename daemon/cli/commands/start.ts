@@ -6,10 +6,10 @@ import { native } from '../../../crypto/native.ts';
 import { GuardError, KeyError } from '../../../keys/errors.ts';
 import { asEpoch, type Epoch } from '../../../protocol/base/types.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis } from '../../config.ts';
+import { deferred } from '../../deferred.ts';
 import type { RunningNode } from '../../node.ts';
 import { asksToEnd, inWords, onSignals } from '../../signals.ts';
 import { createLogs } from '../../telemetry/logging.ts';
-import { deferred } from '../deferred.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { EXIT, explainError, orComplain } from '../errors.ts';
 

@@ -15,7 +15,7 @@ import { fetchStatus, type ReplicaStatus } from '../../../daemon/cli/replica-htt
 import { isByzantine, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
 import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
-import type { LieName } from '../../../sim/liars.ts';
+import type { LieName } from '../liars.ts';
 
 const host = '127.0.0.1';
 const answerMsMax = 2_000;
@@ -30,7 +30,7 @@ export interface StageOptions {
   readonly parameters?: NonNullable<GenesisDocument['parameters']>;
   /** For every replica's config.json. */
   readonly config?: Readonly<Record<string, unknown>>;
-  /** By name, of replicas that lie: what, from sim/liars.ts (test/support/lying-replica.ts runs them). Default: all are honest. */
+  /** By name, of replicas that lie: what, from test/support/liars.ts (test/support/lying-replica.ts runs them). Default: all are honest. */
   readonly lies?: Readonly<Record<string, LieName>>;
   /** Replicas that run as they should and are faulty all the same, such as those whose key runs twice. */
   readonly faulty?: readonly string[];

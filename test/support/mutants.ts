@@ -2,12 +2,12 @@
 // left out; also inside the headers and the signed view-changes that a message carries. It finds what random bytes do not, for nearly all of
 // these are well formed. The changes are made to the fields as they stand on the wire, so that no kind of message has code of its own here.
 
-import { native } from '../crypto/native.ts';
-import { decodeMsgpack, encodeMsgpack, type WireValue } from '../protocol/base/msgpack.ts';
-import { decodeHeader, encodeHeader, HEADER_BYTES } from '../protocol/chain/block.ts';
-import type { Parameters } from '../protocol/chain/genesis.ts';
-import { decodePayload, encodePayload, isRefusal, PAYLOAD_BYTES_MAX } from '../protocol/wire/codec.ts';
-import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
+import { native } from '../../crypto/native.ts';
+import { decodeMsgpack, encodeMsgpack, type WireValue } from '../../protocol/base/msgpack.ts';
+import { decodeHeader, encodeHeader, HEADER_BYTES } from '../../protocol/chain/block.ts';
+import type { Parameters } from '../../protocol/chain/genesis.ts';
+import { decodePayload, encodePayload, isRefusal, PAYLOAD_BYTES_MAX } from '../../protocol/wire/codec.ts';
+import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 
 export interface Mutant {
   /** Where, such as `2.0.hash`: places in the arrays of the wire, names in a header. */

@@ -1,29 +1,25 @@
 // Replicas whose key is in the wrong hands. A liar is an honest core with one rule overridden from outside: what its core hears, what leaves
 // in its name, or what its clock shows. It has its own key and nobody else's. The same lies are told in the simulator and around the
-// real daemon (test/real-adversaries.test.ts); f liars in one hand, who see everything, are in conspiracy.ts.
+// real daemon (test/real-adversaries.test.ts); f liars in one hand, who see everything, are in sim/conspiracy.ts.
 
-import { equalBytes, toHex } from '../crypto/bytes.ts';
-import { native } from '../crypto/native.ts';
-import { byzantineQuorums } from '../protocol/base/quorum.ts';
-import type { ReplicaId } from '../protocol/base/types.ts';
-import { asHash, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
-import type { Block } from '../protocol/chain/block.ts';
-import { blockHash, encodeHeader } from '../protocol/chain/block.ts';
-import type { Genesis } from '../protocol/chain/genesis.ts';
-import type { Core, Input } from '../protocol/core.ts';
-import { encodePayload } from '../protocol/wire/codec.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { byzantineQuorums } from '../../protocol/base/quorum.ts';
+import type { ReplicaId } from '../../protocol/base/types.ts';
+import { asHash, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { Core, Input } from '../../protocol/core.ts';
+import { encodePayload } from '../../protocol/wire/codec.ts';
 import type {
-  CertifiedBlock,
   NewView,
   ReplicaMessage,
   ReplicaPledge,
   Signed,
   ViewChange,
-} from '../protocol/wire/replica-messages.ts';
-import type { Cluster } from './cluster.ts';
+} from '../../protocol/wire/replica-messages.ts';
+import type { Cluster } from '../../sim/cluster.ts';
+import { forged, Rivals, spoilt } from '../../sim/rivals.ts';
+import { heardInstead } from '../../sim/sealed.ts';
 import { nudged } from './mutants.ts';
-import { Rivals } from './rivals.ts';
-import { heardInstead } from './sealed.ts';
 
 /** What a liar may do beside what its core does. */
 export interface LiarWorld {
@@ -56,13 +52,6 @@ export type Lie = (world: LiarWorld) => Liar;
 const REMEMBERED_MAX = 64;
 
 // ---- what is forged ---------------------------------------------------------------------------------------------------
-
-/** The same block a millisecond later: another one, and no sound one, for its log root is of the block as it was (rivals.ts has sound ones). */
-export function spoilt(block: Block): Block {
-  const header = { ...block.header, time: asMillis(block.header.time + 1) };
-  const headerBytes = encodeHeader(header);
-  return { header, headerBytes, hash: blockHash(native.sha256, headerBytes), bundles: block.bundles };
-}
 
 const altered = (signed: Signed<ViewChange>, change: Partial<ViewChange>): Signed<ViewChange> => {
   const message = { ...signed.message, ...change };
@@ -104,9 +93,6 @@ export const NEW_VIEW_FORGERIES: readonly {
     forge: (m) => ({ ...m, viewChanges: m.viewChanges.map((vc) => altered(vc, { view: asView(m.view + 1) })) }),
   },
 ];
-
-/** Under a certificate that is not its own. */
-export const forged = (entry: CertifiedBlock): CertifiedBlock => ({ ...entry, block: spoilt(entry.block) });
 
 // ---- the lies ---------------------------------------------------------------------------------------------------------
 
