@@ -8,7 +8,6 @@ import type { Crypto } from '../crypto/provider.ts';
 import type { ClientSigner } from '../keys/client-key.ts';
 import { asHeight, type Height, plus } from '../protocol/base/types.ts';
 import { storedParameters } from '../protocol/chain/genesis.ts';
-import { validBlocksMax } from '../protocol/engine/client-sessions.ts';
 import { controlVerdict, decodeControl, isControl } from '../protocol/verify/verify.ts';
 import type { BundleAdmission, Receipts } from '../protocol/wire/client-messages.ts';
 import type { WireContext } from '../protocol/wire/codec.ts';
@@ -22,6 +21,7 @@ import type { Settings } from './options.ts';
 import { SubmitQueue } from './queue.ts';
 import type { ReplicaConnection } from './replica-connection.ts';
 import { randomSession, soon } from './runtime.ts';
+import { isSoonForgotten, lacksRoom, validBlocksOf } from './session-rules.ts';
 
 /** Bundles sent again when nothing moves; the rest follows as soon as something does. */
 const retryBundlesMax = 16;
@@ -166,21 +166,16 @@ export class Pipeline {
     return 'refused' in decoded ? null : decoded.body.validUntil;
   }
 
-  /**
-   * Replicas forget a session when the chain has passed the valid-until of its last bundle (SES-3); from then on only a new
-   * session may begin. So an idle one is given up well before that.
-   */
   #sessionFor(): { readonly id: number; readonly next: number } {
     const { validUntil, next } = this.#session;
-    const soonForgotten = validUntil < plus.height(this.#world.chain.height, this.#validBlocks(next - 1) >> 1);
+    const soonForgotten = isSoonForgotten(validUntil - this.#world.chain.height, this.#validBlocks(next - 1));
     if (this.#session.used && this.#flight.size === 0 && soonForgotten) this.#begin();
     return this.#session;
   }
 
-  /** [SES-2] As set, but less than the session has earned: a replica that is a little behind must take the bundle too. */
   #validBlocks(sequence: number): number {
     const { chain, settings } = this.#world;
-    return Math.min(settings.validBlocks, Math.floor(0.875 * validBlocksMax(sequence, chain.parameters)));
+    return validBlocksOf(sequence, settings.validBlocks, chain.parameters);
   }
 
   #begin(): void {
@@ -288,6 +283,7 @@ export class Pipeline {
   admission(link: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
     const bundle = this.#flight.get(keyOf(digest));
     if (bundle === undefined) return;
+    if (code === 'busy' || lacksRoom(code)) return this.#pause(link, bundle, true);
     switch (code) {
       case 'pooled':
       case 'known':
@@ -300,13 +296,6 @@ export class Pipeline {
         // It lacks an earlier one, whatever it said before: all of them again, in order, after a pause.
         for (const earlier of this.#flight.values()) forget(earlier, link.connection);
         this.#pause(link, bundle, false);
-        return;
-      case 'pool-full':
-      case 'disk-low':
-      case 'client-quota':
-      case 'busy':
-      case 'sessions-full':
-        this.#pause(link, bundle, true);
         return;
       case 'control-refused':
         // Of this replica's epoch and height, so no verdict for good: it ends at the latest with the bundle's valid-until.

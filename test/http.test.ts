@@ -276,8 +276,9 @@ t.test(
 );
 
 t.test('HTTP: out of date is refused only where every block was looked into in which it could stand', async (t) => {
-  const horizon = 64;
-  const { replica, url } = await world(t, { parameters: { validUntilHorizon: horizon } });
+  // A bundle is valid for seven eighths of what the chain allows.
+  const horizon = 56;
+  const { replica, url } = await world(t, { parameters: { validUntilHorizon: 64 } });
   replica.verdict = () => undefined;
   const submitted = async (name: string) => {
     const answer = post(`${url}/v1/transactions?timeout=60000`, hex(name));
@@ -311,7 +312,7 @@ t.test('HTTP: out of date is refused only where every block was looked into in w
   t.strictSame(outcomeOf(await ahead.answer), [202, 'pending'], 'the verdict is ahead of the blocks: one is missing');
 
   const away = await submitted('away');
-  await replica.resetTo(4 * horizon);
+  await replica.resetTo(256);
   await replica.decide(others(1));
   replica.admit(away.bundle.digest, 'expired');
   t.strictSame(

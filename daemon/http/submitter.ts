@@ -5,7 +5,8 @@
 // used again by the next one, and nothing is ever submitted twice. A request is refused only when it is certain that its transactions
 // were not ordered and never will be, for whoever is refused sends again.
 
-import { randomInt } from 'node:crypto';
+import { randomSession } from '../../client/runtime.ts';
+import { isSoonForgotten, lacksRoom, type NoRoom, validBlocksOf } from '../../client/session-rules.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
@@ -24,20 +25,12 @@ const sessionsMax = 8;
 /** Of the requests that wait for a place in a bundle. The limit on open requests bounds their number. */
 const queuedBytesMax = 16 << 20;
 /** How long a bundle may be ordered, in blocks. After it, it is refused for ever, and its transactions may be sent again. */
-const validBlocks = 3584;
+const validBlocksWanted = 3584;
 /** New sessions tried for one request before it is given up. */
 const attemptsMax = 3;
 
 /** Why transactions were not taken, or will never be ordered. */
-export type SubmitRefusal =
-  | 'busy'
-  | 'draining'
-  | 'pool-full'
-  | 'disk-low'
-  | 'client-quota'
-  | 'sessions-full'
-  | 'control-refused'
-  | 'not-ordered';
+export type SubmitRefusal = 'busy' | 'draining' | NoRoom | 'control-refused' | 'not-ordered';
 
 /** The bundle that carries the transactions of a request. */
 export interface Placed {
@@ -193,14 +186,8 @@ export class Submitter implements Waiting {
         // The session was forgotten: what was refused goes into a fresh one.
         renew(landed.session);
         return this.#again(landed.jobs);
-      case 'sessions-full':
-      case 'pool-full':
-      case 'disk-low':
-      case 'client-quota':
-      case 'control-refused':
-        return this.#refuseAll(landed.jobs, code);
       default:
-        return this.#refuseAll(landed.jobs, 'not-ordered');
+        return this.#refuseAll(landed.jobs, lacksRoom(code) || code === 'control-refused' ? code : 'not-ordered');
     }
   }
 
@@ -267,9 +254,10 @@ export class Submitter implements Waiting {
   #send(session: Session, jobs: readonly OpenJob[]): void {
     const { crypto, genesis } = this.#replica;
     const { height } = this.#replica.head();
-    // An idle session is given up well before the replicas forget it.
-    if (session.sequence > 1 && session.validUntil - height < validBlocks / 4) renew(session);
-    const validUntil = height + Math.min(validBlocks, genesis.parameters.validUntilHorizon);
+    const validBlocks = (sequence: number) => validBlocksOf(sequence, validBlocksWanted, genesis.parameters);
+    if (session.sequence > 1 && isSoonForgotten(session.validUntil - height, validBlocks(session.sequence - 1)))
+      renew(session);
+    const validUntil = height + validBlocks(session.sequence);
     const payload = encodeBundlePayload({
       client: this.#signer.publicKey,
       session: session.id,
@@ -330,7 +318,7 @@ export class Submitter implements Waiting {
 
 function newSession(): Session {
   // Drawn, so that no two processes with one key, one after the other or by mistake at once, meet in a session.
-  return { id: randomInt(2 ** 47) * 64 + randomInt(64), sequence: 1, validUntil: 0, flight: null };
+  return { id: randomSession(), sequence: 1, validUntil: 0, flight: null };
 }
 
 function renew(session: Session): void {
