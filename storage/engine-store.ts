@@ -1,0 +1,97 @@
+// A store on disk, over either engine. It allows one write at a time and translates the engine's errors.
+// It closes the engine only after the last call has returned: otherwise the rocksdb binding crashes the process.
+
+import type { Bytes } from '../crypto/bytes.ts';
+import { assert } from '../protocol/base/assert.ts';
+import { directoryBytes, readError, UnderWay, writeError } from './files.ts';
+import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
+
+/** The calls into an open engine. They fail with the engine's own errors. */
+export interface Binding extends Pick<KeyValueStore, 'name' | 'getMany' | 'write' | 'reclaim' | 'close'> {
+  /** A limit of -1 means all entries. */
+  iterator(range: Required<KvRange>): {
+    next(): Promise<readonly [key: Bytes, value: Bytes | undefined] | undefined>;
+    close(): Promise<void>;
+  };
+}
+
+export class EngineStore implements KeyValueStore {
+  readonly name: string;
+  readonly #db: Binding;
+  readonly #directory: string;
+  #writing = false;
+  readonly #underWay = new UnderWay();
+
+  constructor(db: Binding, directory: string) {
+    this.name = db.name;
+    this.#db = db;
+    this.#directory = directory;
+  }
+
+  async get(key: Bytes): Promise<Bytes | undefined> {
+    return (await this.getMany([key]))[0];
+  }
+
+  getMany(keys: readonly Bytes[]): Promise<readonly (Bytes | undefined)[]> {
+    if (keys.length === 0) return Promise.resolve([]);
+    return this.#underWay.track(async () => {
+      try {
+        return await this.#db.getMany(keys);
+      } catch (error) {
+        throw readError(error);
+      }
+    });
+  }
+
+  async write(ops: readonly KvOp[]): Promise<void> {
+    assert(!this.#writing, 'one batch in flight at a time');
+    if (ops.length === 0) return;
+    this.#writing = true;
+    try {
+      await this.#underWay.track(() => this.#db.write(ops));
+    } catch (error) {
+      throw writeError(error);
+    } finally {
+      this.#writing = false;
+    }
+  }
+
+  async *range(range: KvRange): AsyncIterable<KvEntry> {
+    this.#underWay.assertOpen();
+    const values = range.values !== false;
+    const iterator = this.#db.iterator({
+      gte: range.gte,
+      lt: range.lt,
+      reverse: range.reverse === true,
+      limit: range.limit ?? -1,
+      values,
+    });
+    const end = this.#underWay.begin();
+    try {
+      for (;;) {
+        const entry = await iterator.next().catch((error: unknown) => {
+          throw readError(error);
+        });
+        if (entry === undefined) return;
+        yield { key: entry[0], value: values ? (entry[1] ?? nothing) : nothing };
+      }
+    } finally {
+      await iterator.close();
+      end();
+    }
+  }
+
+  reclaim(gte: Bytes, lt: Bytes): Promise<void> {
+    return this.#underWay.track(() => this.#db.reclaim(gte, lt));
+  }
+
+  sizeBytes(): Promise<number> {
+    return directoryBytes(this.#directory);
+  }
+
+  close(): Promise<void> {
+    return this.#underWay.close(() => this.#db.close());
+  }
+}
+
+const nothing = new Uint8Array(0);
