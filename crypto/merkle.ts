@@ -194,7 +194,8 @@ export function verifyConsistency(claim: ConsistencyClaim): boolean {
   return used === proof.length && equalBytes(oldHash, oldRoot) && equalBytes(newHash, newRoot);
 }
 
-function parents(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
+/** Returns the level above these nodes. */
+export function parents(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
   const out: Bytes[] = [];
   for (let i = 0; i + 1 < level.length; i += 2) {
     const [left, right] = [level[i]!, level[i + 1]!];
@@ -208,7 +209,7 @@ function parents(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
 
 // No shifts and masks: they cut numbers to 32 bits, and a log may grow beyond.
 const isOdd = (n: number) => n % 2 === 1;
-const half = (n: number) => Math.floor(n / 2);
+export const half = (n: number) => Math.floor(n / 2);
 const halfUp = (n: number) => half(n) + (n % 2);
 
 const isCount = (n: unknown): n is number => Number.isSafeInteger(n) && Number(n) >= 0;

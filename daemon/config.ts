@@ -10,6 +10,7 @@ import type { Crypto } from '../crypto/provider.ts';
 import type { PassphraseSource } from '../keys/passphrase.ts';
 import { asHash, type Hash } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
+import { reasonOf } from '../storage/errors.ts';
 
 /** Of a config file or a genesis document. */
 export const fileBytesMax = 1 << 20;
@@ -169,7 +170,7 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
   try {
     json = JSON.parse(read.text);
   } catch (error) {
-    return refuse('(file)', `not JSON: ${messageOf(error)}`);
+    return refuse('(file)', `not JSON: ${reasonOf(error)}`);
   }
   const parsed = configSchema.safeParse(json);
   if (!parsed.success) return refuse(...firstIssue(parsed.error));
@@ -274,7 +275,7 @@ function readText(file: string): { readonly bytes: Bytes; readonly text: string 
   try {
     bytes = readFileSync(file);
   } catch (error) {
-    return { problem: messageOf(error) };
+    return { problem: reasonOf(error) };
   }
   if (bytes.length > fileBytesMax) return { problem: `larger than ${fileBytesMax} bytes` };
   try {
@@ -283,5 +284,3 @@ function readText(file: string): { readonly bytes: Bytes; readonly text: string 
     return { problem: 'not UTF-8' };
   }
 }
-
-const messageOf = (error: unknown) => (error instanceof Error ? error.message : String(error));

@@ -1,6 +1,6 @@
 // What the two stores on disk share: the directory, how an engine's errors become ours, and the waiting for what is under way.
 
-import { mkdir, open, readdir, stat } from 'node:fs/promises';
+import { mkdir, open, readdir, rename, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { reasonOf, StorageError } from './errors.ts';
 
@@ -22,6 +22,21 @@ export async function syncDirectory(directory: string): Promise<void> {
   } finally {
     await handle.close();
   }
+}
+
+/** Writes a file atomically and durably, with mode 0600. */
+export async function writeWhole(path: string, content: Uint8Array, modified?: Date): Promise<void> {
+  const draft = `${path}.partial`;
+  const file = await open(draft, 'w', 0o600);
+  try {
+    await file.writeFile(content);
+    if (modified !== undefined) await file.utimes(new Date(), modified);
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+  await rename(draft, path);
+  await syncDirectory(dirname(path));
 }
 
 export async function directoryBytes(directory: string): Promise<number> {

@@ -1,13 +1,13 @@
 // A change of the epoch on its way from operator to operator: a JSON file that everybody can read, whose one field that counts is the payload that
 // they sign. Whoever gets it shows it first (`synod control show`), adds a signature, and hands it on; files that were signed apart are combined.
 
-import { readFileSync, statSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
-import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
 import { Complaint, EXIT } from './errors.ts';
+import { bytesOf, readJsonFile } from './input-files.ts';
 
 /** More than the largest control transaction in hex, with what surrounds it. */
 const fileBytesMax = 256 << 10;
@@ -29,21 +29,9 @@ const schema = z.strictObject({
 });
 
 export function readControlFile(file: string): Control {
-  const size = statSync(file).size;
-  if (size > fileBytesMax) throw malformed(file, `${size} bytes are more than a change of the epoch has`);
-  let json: unknown;
-  try {
-    json = JSON.parse(readFileSync(file, 'utf8'));
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
-    throw malformed(file, 'not JSON');
-  }
-  const parsed = schema.safeParse(json);
-  if (!parsed.success) {
-    const issue = parsed.error.issues[0];
-    throw malformed(file, `${issue?.path.join('.') || '(document)'}: ${issue?.message ?? 'invalid'}`);
-  }
-  const { payload, signatures, joins, chainId, epoch } = parsed.data;
+  const { payload, signatures, joins, chainId, epoch } = readJsonFile(file, schema, fileBytesMax, (problem) =>
+    malformed(file, problem),
+  );
   const control = decodeControl(
     native.sha256,
     encodeControl({
@@ -125,6 +113,3 @@ function malformed(file: string, problem: string): Complaint {
     exit: EXIT.usage,
   });
 }
-
-/** Hex that the schema has checked. */
-const bytesOf = (text: string): Bytes => fromHex(text) ?? new Uint8Array(0);

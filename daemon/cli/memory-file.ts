@@ -2,10 +2,9 @@
 // the headers of their blocks. A JSON file that travels to whoever drafts the recovery. Nothing in it is believed but what certificates prove, and whether the
 // member has a memory at all: its operator answers for that.
 
-import { readFileSync, statSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
-import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { certificateIn } from '../../keys/recovery.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHeight } from '../../protocol/base/types.ts';
@@ -15,6 +14,7 @@ import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/
 import type { LogStore } from '../../storage/log-store.ts';
 import { blocksUpTo } from '../epochs/accepted-chain.ts';
 import { Complaint, EXIT } from './errors.ts';
+import { bytesOf, readJsonFile } from './input-files.ts';
 
 /** A certificate, and the header of its block. Null: no log at hand leads there. */
 export interface Found {
@@ -98,17 +98,7 @@ export function readMemory(file: string): Memory {
       remedy: 'Give files that `synod recover seal` wrote, unchanged.',
       exit: EXIT.usage,
     });
-  if (statSync(file).size > FILE_BYTES_MAX) throw malformed('larger than any');
-  let json: unknown;
-  try {
-    json = JSON.parse(readFileSync(file, 'utf8'));
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
-    throw malformed('not JSON');
-  }
-  const parsed = schema.safeParse(json);
-  if (!parsed.success) throw malformed(parsed.error.issues[0]?.path.join('.') || '(document)');
-  const { chainId, member, isSealed, found, links } = parsed.data;
+  const { chainId, member, isSealed, found, links } = readJsonFile(file, schema, FILE_BYTES_MAX, malformed);
   return {
     chainId,
     member,
@@ -121,6 +111,3 @@ export function readMemory(file: string): Memory {
     }),
   };
 }
-
-/** Hex that the schema has checked. */
-const bytesOf = (text: string): Bytes => fromHex(text) ?? new Uint8Array(0);

@@ -1,8 +1,7 @@
 // The epochs of a replica on disk: which one it starts in, and the links that prove it. The log alone says which (EPO-12); the file of links is for
 // whoever asks, and is completed from the log at each start.
 
-import { open, readFile, rename } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { readFile } from 'node:fs/promises';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { assert } from '../../protocol/base/assert.ts';
@@ -14,7 +13,7 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { controlIn, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
-import { syncDirectory } from '../../storage/files.ts';
+import { writeWhole } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { Logger } from '../replica/replica.ts';
 import { decodeEpochsFile, encodeEpochsFile } from './epochs-file.ts';
@@ -124,17 +123,3 @@ async function lastOf(log: LogStore, epoch: Epoch): Promise<Height> {
 /** What is known of the epochs, durably: as it is now. */
 export const writeEpochs = (path: string, chain: EpochChain, { chainId }: Genesis): Promise<void> =>
   writeWhole(path, encodeEpochsFile(chainId, chain.links));
-
-/** Whole or as before, and durable. */
-async function writeWhole(path: string, content: Bytes): Promise<void> {
-  const draft = `${path}.partial`;
-  const file = await open(draft, 'w', 0o600);
-  try {
-    await file.writeFile(content);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-  await rename(draft, path);
-  await syncDirectory(dirname(path));
-}

@@ -2,7 +2,7 @@
 // it entered, which an audit needs where a chain has forked over a view change. Written beside the loop: no vote waits for it, and a disk
 // that fails here is reported, for the log's own writes will end the replica.
 
-import { mkdir, open, readdir, readFile, rename, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -16,7 +16,7 @@ import { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { type Conflict, encodeEvidence, evidenceOf, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { syncDirectory } from '../../storage/files.ts';
+import { writeWhole } from '../../storage/files.ts';
 import type { Meter } from '../ports.ts';
 import type { Logger } from '../replica/replica.ts';
 import { offenceInWords } from './offences.ts';
@@ -74,7 +74,6 @@ export interface EvidenceOptions {
 
 /** Of a whole file of evidence. */
 export const WITNESS_SUFFIX = '.witness';
-const DRAFT = '.partial';
 /** Views begin anew in each epoch. */
 const newViewId = (epoch: number, view: View): string => `new-view-${epoch === 0 ? '' : `${epoch}-`}${view}`;
 
@@ -230,7 +229,7 @@ export class EvidenceBook implements EvidenceSource {
 
   #write({ id, content, at, onFailure }: Write): void {
     this.#writes = this.#writes
-      .then(() => writeWhole(this.#options.directory, this.#pathOf(id), { content, at }))
+      .then(() => writeWhole(this.#pathOf(id), content, new Date(at)))
       .catch((error: unknown) => {
         onFailure();
         this.#options.logger.error({ id, error: String(error) }, 'evidence could not be written');
@@ -269,25 +268,6 @@ interface Write {
   /** Milliseconds since 1970: the file's time, which says when it was kept. */
   readonly at: number;
   readonly onFailure: () => void;
-}
-
-/** Whole or absent, and durable. */
-async function writeWhole(
-  directory: string,
-  path: string,
-  { content, at }: Pick<Write, 'content' | 'at'>,
-): Promise<void> {
-  const draft = `${path}${DRAFT}`;
-  const file = await open(draft, 'w', 0o600);
-  try {
-    await file.writeFile(content);
-    await file.utimes(new Date(), new Date(at));
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-  await rename(draft, path);
-  await syncDirectory(directory);
 }
 
 interface StoredFile {

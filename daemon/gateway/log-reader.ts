@@ -20,7 +20,7 @@ import {
   LINKS_MAX,
   type WireContext,
 } from '../../protocol/wire/codec.ts';
-import { Cursor } from '../../protocol/wire/cursor.ts';
+import { splitBody } from '../../protocol/wire/encode-block.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { ownTurn } from '../budget/budget.ts';
 import type { CertifiedChain } from './block-source.ts';
@@ -85,7 +85,7 @@ export class LogReader {
     const { blocks } = await this.#log.readDecidedRange({ from, to, bytesMax, headersOnly });
     return blocks.map((stored) => ({
       headerBytes: stored.bytes.header,
-      bundles: headersOnly ? null : splitBody(stored),
+      bundles: headersOnly ? null : bundlesOf(stored),
       certificate: certificateOf(stored.certificate),
     }));
   }
@@ -107,7 +107,7 @@ export class LogReader {
     const header = decodeHeader(headerBytes);
     if (header === undefined) throw damaged('header');
     const bundles: SignedBundle[] = [];
-    for (const item of splitBody(stored)) {
+    for (const item of bundlesOf(stored)) {
       const bundle = decodeBundle(item, this.#wire);
       if (isRefusal(bundle)) throw damaged(`${bundle.refused} ${bundle.field}`);
       bundles.push(bundle);
@@ -143,18 +143,8 @@ function certificateOf(bytes: Bytes | null): Certificate | null {
 }
 
 /** The bundles of a body as they are, without hashing: the store has checked the bytes, and the follower checks everything. */
-function splitBody({ height, bytes }: StoredBlock): readonly BundleBytes[] {
-  const cursor = new Cursor(bytes.body);
-  const count = cursor.array();
-  const bundles: BundleBytes[] = [];
-  for (let i = 0; i < count; i++) {
-    const fields = cursor.array();
-    const payload = cursor.bin();
-    const signature = cursor.bin();
-    if (fields !== 2 || payload === undefined || signature === undefined) break;
-    bundles.push({ payload, signature });
-  }
-  if (!cursor.done() || bundles.length !== count)
-    throw new Error(`log: the body of block ${height} is not what was written`);
+function bundlesOf({ height, bytes }: StoredBlock): readonly BundleBytes[] {
+  const bundles = splitBody(bytes.body, Number.POSITIVE_INFINITY);
+  if ('refused' in bundles) throw new Error(`log: the body of block ${height} is not what was written`);
   return bundles;
 }

@@ -6,6 +6,7 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { type Genesis, parseGenesis } from '../../protocol/chain/genesis.ts';
 import { decodeEpoch, type EpochDocument, genesisEpoch, genesisOf } from '../../protocol/epoch/document.ts';
+import { reasonOf } from '../../storage/errors.ts';
 import { fileBytesMax } from '../config.ts';
 import { readSegment, SEGMENT_BYTES_MAX, type Segment } from '../recorder/format.ts';
 import { segmentNumber } from '../recorder/segment-files.ts';
@@ -27,7 +28,7 @@ export function segmentsAt(path: string, folderName: string): readonly string[] 
     }
     return missing('no segment of a flight recording in it');
   } catch (error) {
-    return missing(error instanceof Error ? error.message : String(error));
+    return missing(reasonOf(error));
   }
 }
 
@@ -54,7 +55,7 @@ export function readRecording(file: string): Recording | RecordingProblem {
     if (statSync(file).size > SEGMENT_BYTES_MAX) return refuse('recording-malformed', 'larger than any segment');
     bytes = readFileSync(file);
   } catch (error) {
-    return refuse('recording-missing', error instanceof Error ? error.message : String(error));
+    return refuse('recording-missing', reasonOf(error));
   }
   // A plain array of bytes: a Buffer would make a Buffer of every part of it.
   const segment = readSegment(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));

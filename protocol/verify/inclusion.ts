@@ -2,7 +2,7 @@
 // the range are computed from its leaves, those outside are in the range proof.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { nodeHash } from '../../crypto/merkle.ts';
+import { half, parents } from '../../crypto/merkle.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
 
 export interface RangeLeaf {
@@ -38,26 +38,14 @@ export function inclusionFromRange({ sha256, leaves, start, size, proof, index }
     const sibling = nodes[(at % 2 === 1 ? at - 1 : at + 1) - first];
     // None: the last node of an odd level, lifted as it is.
     if (sibling !== undefined) path.push(sibling);
-    level = pairs(sha256, nodes);
+    level = parents(sha256, nodes);
     lo = half(lo);
     at = half(at);
   }
   return path;
 }
 
-function pairs(sha256: Sha256, nodes: readonly Bytes[]): Bytes[] {
-  const out: Bytes[] = [];
-  for (let i = 0; i < nodes.length; i += 2) {
-    const right = nodes[i + 1];
-    out.push(right === undefined ? nodes[i]! : nodeHash(sha256, nodes[i]!, right));
-  }
-  return out;
-}
-
 function taken(hash: Bytes | undefined): Bytes {
   if (hash === undefined) throw new RangeError('inclusionFromRange: proof');
   return hash;
 }
-
-// No shifts: a log may grow beyond 32 bits.
-const half = (n: number) => Math.floor(n / 2);

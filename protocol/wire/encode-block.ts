@@ -99,7 +99,8 @@ export function encodeStoredBlock(block: Block): BlockBytes {
   return { header: block.headerBytes, body: encodeBody(block.bundles) };
 }
 
-function splitBody(body: Bytes, bundlesMax: number): readonly BundleBytes[] | WireRefusal {
+/** Returns the bundles of a body as bytes. Hashes nothing. */
+export function splitBody(body: Bytes, bundlesMax: number): readonly BundleBytes[] | WireRefusal {
   const cursor = new Cursor(body);
   const count = cursor.array();
   if (count > bundlesMax) return refuse('field-out-of-range', 'body', 'bundles');

@@ -32,7 +32,6 @@ import {
 import { isChainFile } from '../chain-file.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';
-import { firstBytes } from '../first-bytes.ts';
 import {
   continuationsIn,
   forkAfterEnd,
@@ -43,6 +42,7 @@ import {
   readChains,
   type Source,
 } from '../forks.ts';
+import { firstBytes } from '../input-files.ts';
 import { note, writeLine } from '../output.ts';
 
 interface Options {

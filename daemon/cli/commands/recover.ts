@@ -33,7 +33,7 @@ import { inOrder, readControlFile, writeControlFile } from '../control-file.ts';
 import { changeInWords, planInWords, planOf } from '../epoch-plan.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';
-import { firstBytes } from '../first-bytes.ts';
+import { firstBytes } from '../input-files.ts';
 import { certifiedIn, readMemory, writeMemory } from '../memory-file.ts';
 import { collected } from '../options.ts';
 import { writeLine } from '../output.ts';

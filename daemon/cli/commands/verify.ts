@@ -23,7 +23,7 @@ import { isChainFile, readChainFile } from '../chain-file.ts';
 import { withClient } from '../clients.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';
-import { firstBytes } from '../first-bytes.ts';
+import { firstBytes } from '../input-files.ts';
 import { addNetworkOptions, findNetwork, genesisPath, type NetworkOptions } from '../network.ts';
 import { collected } from '../options.ts';
 import { writeLine } from '../output.ts';

@@ -1,0 +1,44 @@
+// Reads the files that an operator passes to a command.
+
+import { closeSync, openSync, readFileSync, readSync, statSync } from 'node:fs';
+import type { z } from 'zod';
+import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+
+/** Returns the first bytes of a file, which tell its format. */
+export function firstBytes(file: string): Uint8Array {
+  const start = new Uint8Array(16);
+  const fd = openSync(file, 'r');
+  try {
+    readSync(fd, start);
+    return start;
+  } finally {
+    closeSync(fd);
+  }
+}
+
+/** Returns the content of a JSON file. Throws if the file is too large or does not match the schema. */
+export function readJsonFile<T>(
+  file: string,
+  schema: z.ZodType<T>,
+  bytesMax: number,
+  malformed: (problem: string) => Error,
+): T {
+  const size = statSync(file).size;
+  if (size > bytesMax) throw malformed(`${size} bytes are more than the limit of ${bytesMax}`);
+  let json: unknown;
+  try {
+    json = JSON.parse(readFileSync(file, 'utf8'));
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+    throw malformed('not JSON');
+  }
+  const parsed = schema.safeParse(json);
+  if (!parsed.success) {
+    const issue = parsed.error.issues[0];
+    throw malformed(`${issue?.path.join('.') || '(document)'}: ${issue?.message ?? 'invalid'}`);
+  }
+  return parsed.data;
+}
+
+/** Hex that the schema has checked. */
+export const bytesOf = (text: string): Bytes => fromHex(text) ?? new Uint8Array(0);
