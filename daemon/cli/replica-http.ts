@@ -38,18 +38,10 @@ const statusSchema = z.object({
 
 export type ReplicaStatus = z.output<typeof statusSchema>;
 
-const headerSchema = z.object({ header: z.object({ height: z.int(), hash: z.string() }) });
-
 /** Null: no answer, not in time, or not what a replica answers. */
 export async function fetchStatus(base: string, timeoutMs: number): Promise<ReplicaStatus | null> {
   const parsed = statusSchema.safeParse(await fetchJson(`${base}/v1/status`, timeoutMs));
   return parsed.success ? parsed.data : null;
-}
-
-/** The hash of the block at this height, in hex; null as above. */
-export async function fetchBlockHash(base: string, height: number, timeoutMs: number): Promise<string | null> {
-  const parsed = headerSchema.safeParse(await fetchJson(`${base}/v1/blocks/${height}`, timeoutMs));
-  return parsed.success && parsed.data.header.height === height ? parsed.data.header.hash : null;
 }
 
 const evidenceSchema = z.object({

@@ -1,14 +1,13 @@
 // What peers send, as bytes: decoded, opened under their keys, and checked, for the inbox of the loop (loop/inbox.ts).
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { type Arrived, type InboxParts, type Opener, PeerInbox } from '../../loop/inbox.ts';
+import { type InboxParts, type Opener, PeerInbox } from '../../loop/inbox.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { epochOfFrame, openFrame, type VerifyContext, verifyMessage } from '../../protocol/verify/verify.ts';
 import { decodeFrame, isRefusal, kindInFrame } from '../../protocol/wire/codec.ts';
 import type { Meter } from '../ports.ts';
 
 export type FrameInbox = PeerInbox<Bytes>;
-export type ArrivedFrame = Arrived<Bytes>;
 
 export interface FrameInboxParts extends Pick<InboxParts<Bytes>, 'core' | 'refused' | 'requested'> {
   readonly verify: VerifyContext;

@@ -166,8 +166,6 @@ export const seriesTable = {
   },
 } as const satisfies Readonly<Record<string, SeriesShape>>;
 
-export type SeriesName = keyof typeof seriesTable;
-
 const eventLoopResolutionMs = 10;
 
 interface Counted {
