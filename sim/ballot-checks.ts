@@ -2,11 +2,13 @@
 
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
-import type { Hash, ReplicaId } from '../protocol/base/types.ts';
+import type { Epoch, Hash, ReplicaId } from '../protocol/base/types.ts';
+import { hardStateIn } from '../protocol/engine/recover.ts';
+import { decodeHardState } from '../protocol/paxos/hard-state.ts';
+import { decodeHardState as decodeRaftState } from '../protocol/raft/hard-state.ts';
 import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
 import type { SimDisk } from './disk.ts';
 import { fail } from './failure.ts';
-import { forsakenOn, promisedOn, serverOn, workingOn } from './hard-states.ts';
 
 /** In front of a place; nothing in the first epoch. */
 export const inEpoch = ({ epoch }: { readonly epoch: number }): string => (epoch === 0 ? '' : `epoch ${epoch} `);
@@ -132,3 +134,23 @@ export function holdsAccepted(
   if (height <= head || held === undefined) return height <= head;
   return held.view > view || (held.view === view && equalBytes(held.hash, hash));
 }
+
+const acceptorOn = (disk: SimDisk, epoch: Epoch) => {
+  const bytes = hardStateIn(disk, epoch);
+  return bytes === null ? undefined : decodeHardState(bytes);
+};
+
+/** Term, vote and end of the log of a Raft server; undefined: none are there. */
+function serverOn(disk: SimDisk, epoch: Epoch): ReturnType<typeof decodeRaftState> {
+  const bytes = hardStateIn(disk, epoch);
+  return bytes === null ? undefined : decodeRaftState(bytes);
+}
+
+/** The ballot of the working set that the disk says was noted; 0: none. */
+const workingOn = (disk: SimDisk, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.ballot ?? 0;
+
+/** Up to here an auxiliary may have forgotten; 0: nothing. */
+const forsakenOn = (disk: SimDisk, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.floor ?? 0;
+
+/** The highest ballot that the disk says was promised; 0: none. */
+const promisedOn = (disk: SimDisk, epoch: Epoch): number => acceptorOn(disk, epoch)?.promised ?? 0;

@@ -171,3 +171,10 @@ function short(value: unknown): string {
   const text = typeof value === 'string' ? value : JSON.stringify(value);
   return text.length > 120 ? `${text.slice(0, 117)}...` : text;
 }
+
+/** Returns in words how a child process ended. */
+export function describeExit({ code, signal, stderr, lastError }: ReplicaExit): string {
+  const how = signal === null ? `exit code ${code ?? 'unknown'}` : signal;
+  const why = stderr === '' ? lastError : stderr;
+  return why === null ? how : `${how}: ${why}`;
+}

@@ -3,9 +3,8 @@
 import { mkdirSync, mkdtempSync, rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { mainsOf, type Protocol } from '../../protocol/base/modes.ts';
-import { LocalCluster, type ReplicaExit } from '../cli/cluster.ts';
+import { describeExit, LocalCluster, type ReplicaExit } from '../cli/cluster.ts';
 import { Complaint } from '../cli/errors.ts';
-import { describeExit } from '../cli/exits.ts';
 import { findNetwork, type KnownReplica, type Network } from '../cli/network.ts';
 import { CONFIG_FILE, createNetwork, localReplicas } from '../cli/network-files.ts';
 import { freePortRange } from '../cli/ports.ts';
