@@ -7,10 +7,9 @@ import { inclusionProof, leafHash, merkleRoot, rangeProof } from '../crypto/merk
 import { MerkleTree } from '../crypto/tree.ts';
 import { defaultGatewayLimits } from '../daemon/gateway/limits.ts';
 import { certify } from '../daemon/gateway/receipt-tracker.ts';
-import { TokenBuckets } from '../daemon/gateway/token-bucket.ts';
 import { Metrics, seriesTable } from '../daemon/telemetry/metrics.ts';
 import { assert } from '../protocol/base/assert.ts';
-import { asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import { verifyReceipt } from '../protocol/verify/verify.ts';
 import type { BundleAdmission } from '../protocol/wire/client-messages.ts';
@@ -70,19 +69,6 @@ t.test('a block is covered by its own certificate or the next one (BLK-7)', asyn
     ],
   );
   t.equal(rest.length, 1);
-});
-
-t.test('a token bucket fills with time, and reconnecting buys nothing', async (t) => {
-  let now = 0;
-  const buckets = new TokenBuckets({ rate: { perSecond: 10, burst: 5 }, bucketsMax: 16, now: () => now });
-  const key = filled(1);
-  t.equal([1, 2, 3, 4, 5, 6].filter(() => buckets.take(key)).length, 5, 'the burst');
-  t.ok(buckets.take(filled(2)), 'another key has its own');
-  now = 100;
-  t.ok(buckets.take(key));
-  t.notOk(buckets.take(key));
-  now = 1_000_000;
-  t.notOk(buckets.take(key, 6), 'never more than the burst');
 });
 
 t.test('metrics: every series is in the table, and a name that is not throws', async (t) => {
@@ -254,9 +240,9 @@ t.test('verdicts that end a wait, and a full replica', async (t) => {
   t.equal(gateway.tracker.size, 0, 'a connection that ends waits for nothing');
 });
 
-t.test('limits: bundles in flight, even shares, and the rate of a key (A14)', async (t) => {
+t.test('limits: bundles in flight and even shares (A14)', async (t) => {
   const { client, gateway } = await world(t, {
-    gateway: { connectionBundlesMax: 6, waitingBundlesMax: 10, rate: { perSecond: 0.001, burst: 12 }, queryTokens: 1 },
+    gateway: { connectionBundlesMax: 6, waitingBundlesMax: 10 },
   });
   const greedy = await client();
   const greedyCodes = async (from: GatewayClient, count: number, key: TestKey) => {
@@ -278,18 +264,11 @@ t.test('limits: bundles in flight, even shares, and the rate of a key (A14)', as
   t.equal(await greedyCodes(late, 1, lateKey), 'busy', 'all places are taken');
   t.equal(gateway.tracker.size, 10);
   t.equal(await greedyCodes(greedy, 6, fixture.client), 'busy,busy,busy,busy,busy,busy');
-  const again = await client();
-  again.send({ kind: 'query-bundle', question: 1, digest: fixture.hashOf(3) });
-  t.equal(await again.closed(), 'rate', "the bucket is the key's, not the connection's");
 });
 
 t.test('questions under overload: each has its answer, or the connection its end (A14)', async (t) => {
-  const { queriesMax, queryTokens, rate } = defaultGatewayLimits;
-  t.strictSame(
-    [queriesMax, rate.perSecond / queryTokens, rate.burst / queryTokens, 1 / queryTokens],
-    [64, 1000, 1000, 1 / 20],
-    'as docs/wire.md says',
-  );
+  const { queriesMax } = defaultGatewayLimits;
+  t.equal(queriesMax, 64, 'as docs/wire.md says');
   const { replica, client } = await world(t);
   const bundle = bundleOf('asked');
   await replica.decide([[bundle]]);
@@ -341,25 +320,33 @@ t.test('questions under overload: each has its answer, or the connection its end
   t.equal(answers(others[1]!), before, 'an empty answer would say that it was looked for');
 });
 
-t.test('questions cost a key twenty submits each, on all of its connections together (A14)', async (t) => {
-  const rate = { perSecond: 0.001, burst: 100 };
-  for (const submits of [0, 20, 21]) {
-    const { client } = await world(t, { gateway: { rate } });
-    const mine = await client();
-    for (let i = 0; i < submits; i++) mine.submit(bundleOf('s'));
-    for (let i = 0; i < submits; i++) t.equal((await mine.admission()).code, 'pooled');
-    const paid = Math.floor((rate.burst - submits) / 20);
-    const second = await client();
-    for (let question = 1; question <= paid; question++) {
-      const asking = question % 2 === 0 ? mine : second;
-      asking.send({ kind: 'query-bundle', question, digest: fixture.hashOf(3) });
-      t.equal((await asking.next('receipts')).answer?.question, question);
+t.test('BUD-2: a client that has spent its time waits, also on a new connection (A14)', async (t) => {
+  const requests: [Parameters<GatewayClient['next']>[0], (from: GatewayClient) => void][] = [
+    ['admissions', (from) => from.submit(bundleOf('s'))],
+    ['receipts', (from) => from.send({ kind: 'query-bundle', question: 1, digest: fixture.hashOf(3) })],
+    ['epochs', (from) => from.send({ kind: 'query-epochs', from: asEpoch(1) })],
+  ];
+  for (const [answer, send] of requests) {
+    let now = 0;
+    const { client, gateway, sockets } = await world(t, { now: () => now });
+    const first = await client();
+    await first.settled();
+    const account = gateway.budget.ofClient(sockets[0]!.host, fixture.client.publicKey);
+    for (let sent = 0; sent < 5000 && !account.defers(() => {}); sent++) {
+      send(first);
+      await first.next(answer);
     }
-    second.send({ kind: 'query-bundle', question: 9, digest: fixture.hashOf(3) });
-    t.equal(await second.closed(), 'rate', `after ${submits} submits and ${paid} questions`);
-    const other = await client(keyOf(filled(0x43)));
-    other.send({ kind: 'query-bundle', question: 1, digest: fixture.hashOf(3) });
-    t.equal((await other.next('receipts')).answer?.question, 1, 'another key has its own');
+    t.equal(account.waiting, 1, `${answer}: the credit is spent`);
+    const second = await client();
+    send(second);
+    let answeredAt = -1;
+    const answered = second.next(answer).then(() => {
+      answeredAt = now;
+    });
+    while (account.waiting < 2 && answeredAt < 0) await new Promise(setImmediate);
+    now = 5000;
+    await answered;
+    t.equal(answeredAt, now, `${answer}: only after time has paid the debt`);
   }
 });
 

@@ -36,7 +36,6 @@ import { Outbox } from './outbox.ts';
 import type { PoolShares } from './pool-shares.ts';
 import type { ReceiptTracker, TrackerCode, Waiting } from './receipt-tracker.ts';
 import type { FrameSealer } from './seal-frames.ts';
-import type { TokenBuckets } from './token-bucket.ts';
 
 /** What all connections share. */
 export interface GatewayParts {
@@ -50,7 +49,6 @@ export interface GatewayParts {
   readonly budget: Budget;
   readonly shares: PoolShares;
   readonly turns: FairTurns;
-  readonly buckets: TokenBuckets;
   readonly now: () => number;
   draining(): boolean;
   /** A connection's part of what all connections together may wait for. */
@@ -199,8 +197,6 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       case 'query-state':
         return this.#queryState(message);
       case 'query-epochs':
-        if (!this.#gateway.buckets.take(this.#socket.clientKey, this.#gateway.limits.queryTokens))
-          return this.#end('rate');
         return this.#sendAsked(this.#gateway.epochsFrame(message.from));
       default:
         // isClientKind leaves only the seven above; the types of the wire cannot say it.
@@ -216,10 +212,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   }
 
   #submit(frame: Frame): void {
-    const { replica, buckets, wire, limits } = this.#gateway;
+    const { replica, wire, limits } = this.#gateway;
     const digestOf = () => asHash(replica.crypto.sha256(frame.payload));
-    // Before any work is spent on it: a client that floods is told to wait, whatever it sends.
-    if (!buckets.take(this.#socket.clientKey)) return this.#answer(digestOf(), 'busy');
     const again = this.#checked.get(keyOf(frame.signature));
     // A retransmission is compared with the first copy, and neither hashed nor verified again.
     if (
@@ -296,10 +290,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   }
 
   #query({ question, digest }: QueryBundle): void {
-    const { limits, buckets, tracker } = this.#gateway;
+    const { limits, tracker } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
-    // A question without an answer would hang its asker, and a bucket that is empty says nothing about the bundle.
-    if (!buckets.take(this.#socket.clientKey, limits.queryTokens)) return this.#end('rate');
     this.#queriesOpen += 1;
     this.#queries = this.#queries.then(async () => {
       const looked = this.#open ? await tracker.look(digest, this.account).catch(() => null) : null;
@@ -315,9 +307,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
 
   /** One after the other, and in turn with the questions about bundles: a state is large, and nobody is to have it faster than it is taken. */
   #queryState(question: QueryCheckpoint | QueryState): void {
-    const { limits, buckets, state } = this.#gateway;
+    const { limits, state } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
-    if (!buckets.take(this.#socket.clientKey, limits.stateTokens)) return this.#end('rate');
     this.#queriesOpen += 1;
     const job = async () => {
       await ownTurn();

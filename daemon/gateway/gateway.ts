@@ -24,7 +24,6 @@ import { LogReader } from './log-reader.ts';
 import { PoolShares } from './pool-shares.ts';
 import { ReceiptTracker } from './receipt-tracker.ts';
 import { type FrameSealer, frameSealer, type SignStatement } from './seal-frames.ts';
-import { TokenBuckets } from './token-bucket.ts';
 
 export interface GatewayOptions {
   readonly replica: ReplicaPort;
@@ -108,7 +107,6 @@ export class Gateway {
       budget: this.budget,
       shares: new PoolShares(limits.poolRoom),
       turns: new FairTurns({ turnMsMax: limits.turnMsMax, now }),
-      buckets: new TokenBuckets({ rate: limits.rate, bucketsMax: limits.bucketsMax, now }),
       now,
       draining: () => this.#draining,
       evenShare: () =>

@@ -1,7 +1,6 @@
 // Every bound of the client door in one place. Genesis holds what all replicas must agree on; these are this replica's own business.
 
 import { POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
-import type { BucketRate } from './token-bucket.ts';
 
 export interface GatewayLimits {
   /** Client connections served at once. */
@@ -31,12 +30,6 @@ export interface GatewayLimits {
   readonly recentBytesMax: number;
   /** Questions about stored bundles that one connection may have open. */
   readonly queriesMax: number;
-  /** Work that one client key may cause: a bundle costs 1, a question about a stored one queryTokens. */
-  readonly rate: BucketRate;
-  readonly queryTokens: number;
-  /** Of a question for a piece of the state. All of it is 258 of them. */
-  readonly stateTokens: number;
-  readonly bucketsMax: number;
 }
 
 export const defaultGatewayLimits: GatewayLimits = {
@@ -54,8 +47,4 @@ export const defaultGatewayLimits: GatewayLimits = {
   recentBlocksMax: 256,
   recentBytesMax: 6 << 20,
   queriesMax: 64,
-  rate: { perSecond: 20_000, burst: 20_000 },
-  queryTokens: 20,
-  stateTokens: 50,
-  bucketsMax: 8192,
 };
