@@ -88,7 +88,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
     if (found === undefined) throw refused(`${signState} is missing`);
     if (!found.quarantined) throw refused(`${signState} is no backup's: it may be older than what the key has signed`);
   }
-  refuseProofsIn(from);
+  refuseLinksIn(from);
   if (given !== undefined) await readPassphrase({ from: 'file', path: given });
   const named = given === undefined ? config.passphraseFile : resolve(given);
   const passphraseFile = named !== null && existsSync(named) ? named : null;
@@ -139,10 +139,10 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
 }
 
 /** A backup holds files and directories only. A link could lead to any file of this host. */
-function refuseProofsIn(directory: string): void {
+function refuseLinksIn(directory: string): void {
   for (const entry of readdirSync(directory, { withFileTypes: true })) {
     const path = join(directory, entry.name);
-    if (entry.isDirectory()) refuseProofsIn(path);
+    if (entry.isDirectory()) refuseLinksIn(path);
     else if (!entry.isFile()) throw refused(`${path} is a link, or another thing than a file`);
   }
 }
