@@ -4,6 +4,7 @@ import { type Client, type ClientOptions, connect } from '../../client/index.ts'
 import type { SecretKey } from '../../keys/keypair.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { deferred } from '../deferred.ts';
 import { Complaint, EXIT } from './errors.ts';
 import type { Network } from './network.ts';
 import { fetchEpochs, longestOf } from './replica-http.ts';
@@ -50,10 +51,7 @@ export async function latestEpochs({
 /** Runs `work` with a client; ends it with exit code 130 on Ctrl-C, after `onInterrupt`. */
 export async function withClient<T>(use: ClientUse, work: (client: Client) => Promise<T>): Promise<T> {
   const client = await openClient(use);
-  let interrupt: (error: Complaint) => void = () => undefined;
-  const interrupted = new Promise<never>((_, reject) => {
-    interrupt = reject;
-  });
+  const { promise: interrupted, reject: interrupt } = deferred<never>();
   const onSignal = () =>
     interrupt(new Complaint({ code: 'interrupted', sentence: 'interrupted', exit: EXIT.interrupted }));
   process.once('SIGINT', onSignal);

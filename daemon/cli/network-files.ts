@@ -91,10 +91,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
   const operators = plan.replicas.map(() => SecretKey.generate());
   const document = documentOf(plan, secrets, operators);
   const genesis = checkedGenesis(document);
-  // Beside its place, on the same file system, so that it appears there in one step.
-  const draft = join(dirname(directory), `.${basename(directory)}.${process.pid}.partial`);
-  mkdirSync(draft, { recursive: true, mode: 0o700 });
-  try {
+  await createWhole(directory, async (draft) => {
     writeFileSync(join(draft, GENESIS_FILE), document);
     await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), plan.passphrase);
     mkdirSync(join(draft, OPERATORS_DIRECTORY), { mode: 0o700 });
@@ -108,17 +105,26 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
       await writeKeyFile(join(folder, REPLICA_KEY_FILE), secrets[index]!, plan.passphrase);
       await createSignState(dataPaths(join(folder, DATA_DIRECTORY)).signState, secrets[index]!, genesis);
     }
-    renameSync(draft, directory);
-  } catch (error) {
-    rmSync(draft, { recursive: true, force: true });
-    throw error;
-  }
+  });
   return {
     genesis,
     configs: plan.replicas.map(({ name }) => join(directory, name, CONFIG_FILE)),
     clientKey: join(directory, CLIENT_KEY_FILE),
     operators: join(directory, OPERATORS_DIRECTORY),
   };
+}
+
+/** Fills a draft beside the directory, then renames the draft. So the directory appears complete or not at all. */
+export async function createWhole(directory: string, fill: (draft: string) => Promise<void>): Promise<void> {
+  const draft = join(dirname(directory), `.${basename(directory)}.${process.pid}.partial`);
+  mkdirSync(draft, { recursive: true, mode: 0o700 });
+  try {
+    await fill(draft);
+    renameSync(draft, directory);
+  } catch (error) {
+    rmSync(draft, { recursive: true, force: true });
+    throw error;
+  }
 }
 
 function documentOf(

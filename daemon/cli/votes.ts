@@ -55,7 +55,7 @@ const unknown = (member: string, silent: readonly string[], quorum: number): Com
     exit: EXIT.unreachable,
   });
 
-const epochsOf = ({ config: { epochsFile }, genesis }: OwnFiles) =>
+export const epochsOf = ({ config: { epochsFile }, genesis }: OwnFiles) =>
   loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
 
 /** By the client API, at the addresses in this member's config and in the epochs: an operator has no other address of theirs. */

@@ -10,18 +10,23 @@ import {
   readdirSync,
   readFileSync,
   realpathSync,
-  renameSync,
-  rmSync,
   writeFileSync,
 } from 'node:fs';
-import { basename, dirname, join, relative, resolve } from 'node:path';
+import { join, relative, resolve } from 'node:path';
 import { Command } from 'commander';
 import { GuardError } from '../../../keys/errors.ts';
 import { createQuarantined, openSignState } from '../../../keys/sign-state-file.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { dataPaths, type NodeConfig, recoveriesFile } from '../../config.ts';
 import { WITNESS_SUFFIX } from '../../evidence/evidence.ts';
-import { CONFIG_FILE, DATA_DIRECTORY, GENESIS_FILE, REPLICA_KEY_FILE, refuseToOverwrite } from '../network-files.ts';
+import {
+  CONFIG_FILE,
+  createWhole,
+  DATA_DIRECTORY,
+  GENESIS_FILE,
+  REPLICA_KEY_FILE,
+  refuseToOverwrite,
+} from '../network-files.ts';
 import { note, writeLine } from '../output.ts';
 import { type OwnKeyFiles, ownFilesOf } from '../own-keys.ts';
 import { votesProblem } from '../votes.ts';
@@ -62,11 +67,9 @@ async function backup(configFile: string, { out, withLog }: Options): Promise<vo
   const { config, keys } = files;
   const directory = resolve(out);
   refuseToOverwrite(directory);
-  // Beside its place, on the same file system, so that it appears there in one step.
-  const draft = join(dirname(directory), `.${basename(directory)}.${process.pid}.partial`);
-  const data = dataPaths(join(draft, DATA_DIRECTORY));
-  mkdirSync(join(draft, DATA_DIRECTORY), { recursive: true, mode: 0o700 });
-  try {
+  await createWhole(directory, async (draft) => {
+    const data = dataPaths(join(draft, DATA_DIRECTORY));
+    mkdirSync(join(draft, DATA_DIRECTORY), { recursive: true, mode: 0o700 });
     copyFileSync(config.genesis, join(draft, GENESIS_FILE));
     const recoveries = recoveriesFile(config.genesis);
     if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
@@ -85,11 +88,7 @@ async function backup(configFile: string, { out, withLog }: Options): Promise<vo
     writeFileSync(join(draft, CONFIG_FILE), configOf(config));
     copyEvidence(config, data.evidenceDir);
     if (withLog === true) await copyLog(config, keys, data.logDir);
-    renameSync(draft, directory);
-  } catch (error) {
-    rmSync(draft, { recursive: true, force: true });
-    throw error;
-  }
+  });
   await writeLine(`${out}: ${config.member}, ${withLog === true ? 'with its log' : 'without its log'}, in quarantine`);
   const problem = await votesProblem(files);
   if (problem !== null) note(`do not restore it now: ${problem.message} [${problem.code}]`);

@@ -4,32 +4,28 @@ import {
   chmodSync,
   cpSync,
   existsSync,
-  mkdirSync,
   readdirSync,
   readFileSync,
   realpathSync,
-  renameSync,
-  rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path';
+import { isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { readPassphrase } from '../../../keys/passphrase.ts';
 import { inspectSignState } from '../../../keys/sign-state-file.ts';
 import type { NodeConfig } from '../../config.ts';
-import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT } from '../errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../key-files.ts';
-import { CONFIG_FILE, createSignState, refuseToOverwrite } from '../network-files.ts';
+import { CONFIG_FILE, createSignState, createWhole, refuseToOverwrite } from '../network-files.ts';
 import { writeLine } from '../output.ts';
 import { type OwnFiles, ownFilesOf } from '../own-keys.ts';
 import { needPassphrase } from '../passphrase.ts';
-import { votesProblem } from '../votes.ts';
+import { epochsOf, votesProblem } from '../votes.ts';
 
 /** Where a sign-state was at home: a copy is at home where it starts first. */
 const HOME_SUFFIX = '.home';
@@ -101,10 +97,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
     ? await needPassphrase({ file: passphraseFile ?? undefined, purpose: 'the new key', isNew: true })
     : null;
   const secret = newKey === true ? SecretKey.generate() : null;
-  // Beside its place, on the same file system, so that it appears there in one step.
-  const draft = join(dirname(directory), `.${basename(directory)}.${process.pid}.partial`);
-  try {
-    mkdirSync(draft, { recursive: true, mode: 0o700 });
+  await createWhole(directory, async (draft) => {
     const filter = (path: string) => !path.endsWith(HOME_SUFFIX);
     cpSync(realpathSync(from), draft, { recursive: true, preserveTimestamps: true, filter });
     makePrivate(draft);
@@ -114,11 +107,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
       await writeKeyFile(join(draft, NEW_KEY_FILE), secret, passphrase);
       await createSignState(join(draft, `${NEW_KEY_FILE}.sign-state`), secret, genesis);
     }
-    renameSync(draft, directory);
-  } catch (error) {
-    rmSync(draft, { recursive: true, force: true });
-    throw error;
-  }
+  });
   const file = join(to, CONFIG_FILE);
   const remote = [config.listen, ...(config.http === null ? [] : [config.http])].find(({ host }) => !isHere(host));
   if (remote !== undefined)
@@ -167,8 +156,9 @@ function makePrivate(directory: string): void {
 }
 
 /** In the last epoch that the backup knows. */
-function isMember({ config, genesis, keys }: OwnFiles): boolean {
-  const { last } = loadEpochs(genesis, existsSync(config.epochsFile) ? config.epochsFile : undefined);
+function isMember(files: OwnFiles): boolean {
+  const { config, keys } = files;
+  const { last } = epochsOf(files);
   const self = last.members.find(({ name }) => name === config.member);
   return self !== undefined && keys.some(({ owner }) => equalBytes(owner.publicKey, self.publicKey));
 }
