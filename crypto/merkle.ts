@@ -63,30 +63,6 @@ export function verifyInclusion({ sha256, leaf, index, size, proof, root }: Incl
   return used === proof.length && equalBytes(hash, root);
 }
 
-/**
- * Proof that the leaves [start, end) are those of the tree: at most 2 log2(size) hashes.
- *
- * Order, for other implementations: keep the half-open interval [lo, hi) of nodes, first [start, end), and the number n
- * of nodes of the level, first the tree's size. While n > 1: if lo is odd, node lo - 1 is appended to `left`; if hi is
- * odd and hi < n, node hi is appended to `right`; then lo = floor(lo / 2), hi = ceil(hi / 2), n = ceil(n / 2). The proof
- * is `left` followed by `right`, each from the leaves up. Throws unless 0 <= start < end <= size.
- */
-export function rangeProof(sha256: Sha256, leafHashes: readonly Bytes[], start: number, end: number): Bytes[] {
-  if (!isCount(start) || !isCount(end) || start >= end || end > leafHashes.length)
-    throw new RangeError('rangeProof: range');
-  const left: Bytes[] = [];
-  const right: Bytes[] = [];
-  let lo = start;
-  let hi = end;
-  for (let level = leafHashes; level.length > 1; level = parents(sha256, level)) {
-    if (isOdd(lo)) left.push(level[lo - 1]!);
-    if (isOdd(hi) && hi < level.length) right.push(level[hi]!);
-    lo = half(lo);
-    hi = half(hi + 1);
-  }
-  return [...left, ...right];
-}
-
 export interface RangeClaim {
   readonly sha256: Sha256;
   /** Leaf hashes of [start, start + leaves.length), at least one. */
@@ -98,7 +74,7 @@ export interface RangeClaim {
   readonly root: Bytes;
 }
 
-/** The verifier of rangeProof. Costs one hash per leaf and per proof hash. */
+/** The verifier of `MerkleTree.rangeProof`. Costs one hash per leaf and per proof hash. */
 export function verifyRange({ sha256, leaves, start, size, proof, root }: RangeClaim): boolean {
   if (!isCount(start) || !isCount(size) || !isHash(root) || !isHashList(proof)) return false;
   if (!Array.isArray(leaves) || leaves.length === 0 || !leaves.every(isHash)) return false;

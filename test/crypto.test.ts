@@ -23,7 +23,6 @@ import {
   leafHash,
   merkleRoot,
   nodeHash,
-  rangeProof,
   verifyConsistency,
   verifyInclusion,
   verifyRange,
@@ -44,8 +43,10 @@ import { portable } from '../crypto/portable.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { isCanonical, isSmallOrder, scalarHolds } from '../crypto/rule.ts';
 import { open, seal } from '../crypto/seal.ts';
+import { MerkleTree } from '../crypto/tree.ts';
 import { encodeUtf8, isWellFormed } from '../crypto/utf8.ts';
 import { fc } from './support/property.ts';
+import { rangeProof } from './support/range-proof.ts';
 
 const implementations: readonly Crypto[] = [portable, openssl, native];
 const sha256 = native.sha256;
@@ -695,8 +696,8 @@ t.test('range: every range of many sizes, and every single mutation refused', as
   // The order that wire.md gives: left siblings from the leaves up, then right ones.
   const at = (from: number, to: number) => naiveRoot(tree.slice(from, to));
   t.same(rangeProof(sha256, tree.slice(0, 13), 3, 6), [at(2, 3), at(0, 2), at(6, 8), at(8, 13)]);
-  t.throws(() => rangeProof(sha256, tree, 3, 3), RangeError);
-  t.throws(() => rangeProof(sha256, tree, 3, sizesMax + 1), RangeError);
+  t.throws(() => new MerkleTree(sha256, tree).rangeProof(3, 3), RangeError);
+  t.throws(() => new MerkleTree(sha256, tree).rangeProof(3, sizesMax + 1), RangeError);
 });
 
 t.test('consistency: every pair of sizes, and every single mutation refused', async (t) => {

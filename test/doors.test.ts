@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
-import { inclusionProof, leafHash, merkleRoot, rangeProof } from '../crypto/merkle.ts';
+import { inclusionProof, leafHash, merkleRoot } from '../crypto/merkle.ts';
 import { MerkleTree } from '../crypto/tree.ts';
 import { defaultGatewayLimits } from '../daemon/gateway/limits.ts';
 import { certify } from '../daemon/gateway/receipt-tracker.ts';
@@ -27,6 +27,7 @@ import {
   world,
 } from './support/gateway-world.ts';
 import { fc } from './support/property.ts';
+import { rangeProof } from './support/range-proof.ts';
 import * as fixture from './support/wire-fixtures.ts';
 
 const { parameters, sha256, text, keyOf, filled } = fixture;

@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { type Bytes, concat, equalBytes, toHex } from '../crypto/bytes.ts';
-import { inclusionProof, leafHash, rangeProof } from '../crypto/merkle.ts';
+import { inclusionProof, leafHash } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import { portable } from '../crypto/portable.ts';
 import { type Certificate, decidedSigningBytes } from '../protocol/base/certificate.ts';
@@ -40,6 +40,7 @@ import type { FollowedBlock } from '../protocol/wire/client-messages.ts';
 import type { Frame } from '../protocol/wire/frame.ts';
 import type { ReplicaMessage, Signed } from '../protocol/wire/replica-messages.ts';
 import { fc } from './support/property.ts';
+import { rangeProof } from './support/range-proof.ts';
 import * as fx from './support/wire-fixtures.ts';
 
 const context = fx.verifyContext;

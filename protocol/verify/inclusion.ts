@@ -1,4 +1,4 @@
-// One leaf's inclusion proof out of a range proof (RFC 9162 section 2.1.3.1 out of crypto/merkle.ts' rangeProof): the siblings inside
+// One leaf's inclusion proof out of a range proof (RFC 9162 section 2.1.3.1 out of crypto/tree.ts' rangeProof): the siblings inside
 // the range are computed from its leaves, those outside are in the range proof.
 
 import type { Bytes } from '../../crypto/bytes.ts';

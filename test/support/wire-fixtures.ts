@@ -2,7 +2,7 @@
 
 import { createPrivateKey, createPublicKey, type KeyObject, sign } from 'node:crypto';
 import { type Bytes, concat, fromHex } from '../../crypto/bytes.ts';
-import { Frontier, leafHash, merkleRoot, rangeProof } from '../../crypto/merkle.ts';
+import { Frontier, leafHash, merkleRoot } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
 import { type Certificate, type VotePhase, voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
@@ -48,6 +48,7 @@ import type {
   Signed,
   ViewChange,
 } from '../../protocol/wire/replica-messages.ts';
+import { rangeProof } from './range-proof.ts';
 
 export const sha256 = native.sha256;
 
