@@ -63,30 +63,6 @@ export function verifyInclusion({ sha256, leaf, index, size, proof, root }: Incl
   return used === proof.length && equalBytes(hash, root);
 }
 
-/**
- * Proof that the leaves [start, end) are those of the tree: at most 2 log2(size) hashes.
- *
- * Order, for other implementations: keep the half-open interval [lo, hi) of nodes, first [start, end), and the number n
- * of nodes of the level, first the tree's size. While n > 1: if lo is odd, node lo - 1 is appended to `left`; if hi is
- * odd and hi < n, node hi is appended to `right`; then lo = floor(lo / 2), hi = ceil(hi / 2), n = ceil(n / 2). The proof
- * is `left` followed by `right`, each from the leaves up. Throws unless 0 <= start < end <= size.
- */
-export function rangeProof(sha256: Sha256, leafHashes: readonly Bytes[], start: number, end: number): Bytes[] {
-  if (!isCount(start) || !isCount(end) || start >= end || end > leafHashes.length)
-    throw new RangeError('rangeProof: range');
-  const left: Bytes[] = [];
-  const right: Bytes[] = [];
-  let lo = start;
-  let hi = end;
-  for (let level = leafHashes; level.length > 1; level = parents(sha256, level)) {
-    if (isOdd(lo)) left.push(level[lo - 1]!);
-    if (isOdd(hi) && hi < level.length) right.push(level[hi]!);
-    lo = half(lo);
-    hi = half(hi + 1);
-  }
-  return [...left, ...right];
-}
-
 export interface RangeClaim {
   readonly sha256: Sha256;
   /** Leaf hashes of [start, start + leaves.length), at least one. */
@@ -98,7 +74,7 @@ export interface RangeClaim {
   readonly root: Bytes;
 }
 
-/** The verifier of rangeProof. Costs one hash per leaf and per proof hash. */
+/** The verifier of `MerkleTree.rangeProof`. Costs one hash per leaf and per proof hash. */
 export function verifyRange({ sha256, leaves, start, size, proof, root }: RangeClaim): boolean {
   if (!isCount(start) || !isCount(size) || !isHash(root) || !isHashList(proof)) return false;
   if (!Array.isArray(leaves) || leaves.length === 0 || !leaves.every(isHash)) return false;
@@ -194,7 +170,8 @@ export function verifyConsistency(claim: ConsistencyClaim): boolean {
   return used === proof.length && equalBytes(oldHash, oldRoot) && equalBytes(newHash, newRoot);
 }
 
-function parents(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
+/** Returns the level above these nodes. */
+export function parents(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
   const out: Bytes[] = [];
   for (let i = 0; i + 1 < level.length; i += 2) {
     const [left, right] = [level[i]!, level[i + 1]!];
@@ -208,7 +185,7 @@ function parents(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
 
 // No shifts and masks: they cut numbers to 32 bits, and a log may grow beyond.
 const isOdd = (n: number) => n % 2 === 1;
-const half = (n: number) => Math.floor(n / 2);
+export const half = (n: number) => Math.floor(n / 2);
 const halfUp = (n: number) => half(n) + (n % 2);
 
 const isCount = (n: unknown): n is number => Number.isSafeInteger(n) && Number(n) >= 0;
