@@ -4,13 +4,13 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { z } from 'zod';
 import { findNetwork, type KnownReplica } from '../daemon/cli/network.ts';
 import { CONFIG_FILE, createNetwork, localReplicas } from '../daemon/cli/network-files.ts';
 import { freePortRange } from '../daemon/cli/ports.ts';
 import { fetchStatus, type ReplicaStatus } from '../daemon/cli/replica-http.ts';
 import type { NodeConfigDocument } from '../daemon/config.ts';
+import { modulePath } from '../daemon/own-files.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { type Usage, usageOf } from './process-stats.ts';
@@ -18,8 +18,8 @@ import type { StandIns } from './stand-ins.ts';
 import { pause } from './task.ts';
 
 const host = '127.0.0.1';
-export const daemon = fileURLToPath(new URL('../daemon/main.js', import.meta.url));
-const standInReplica = fileURLToPath(new URL('./replica.js', import.meta.url));
+export const daemon = modulePath('daemon/main.ts');
+const standInReplica = modulePath('bench/replica.ts');
 const readyMsMax = 20_000;
 const attemptsMax = 4;
 const stopMsMax = 20_000;

@@ -7,6 +7,7 @@ import { Agent, request } from 'node:http';
 import { z } from 'zod';
 import { type Client, connect } from '../client/index.ts';
 import { findNetwork } from '../daemon/cli/network.ts';
+import { moduleUrl } from '../daemon/own-files.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import type { Hash } from '../protocol/base/types.ts';
 import { ATTACKS, type AttackTask } from './attacks.ts';
@@ -33,7 +34,7 @@ async function withCluster(measure: (cluster: BenchCluster) => Promise<string>):
     profileDirectory: null,
     viewTimeoutMs: null,
     recorderMiB: [],
-    preload: new URL('./turn-probe.js', import.meta.url),
+    preload: moduleUrl('bench/turn-probe.ts'),
   });
   return await measure(cluster).finally(() => cluster.stop());
 }

@@ -1,7 +1,7 @@
 // Tasks for worker processes, and the parent's end of them.
 
 import { type ChildProcess, fork } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
+import { modulePath } from '../daemon/own-files.ts';
 import type { AttackTask } from './attacks.ts';
 import type { FloorTask } from './floor-tasks.ts';
 import type { LoadTask } from './load.ts';
@@ -30,7 +30,7 @@ export interface WorkerOptions {
   readonly onMark?: (name: string, value: number | undefined) => void;
 }
 
-const program = fileURLToPath(new URL('./worker.js', import.meta.url));
+const program = modulePath('bench/worker.ts');
 const alive = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of alive) child.kill('SIGKILL');

@@ -2,8 +2,9 @@
 
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
+import { projectPath } from './own-files.ts';
 
-const file = new URL('../../package.json', import.meta.url);
+const file = projectPath('package.json');
 
 let known: string | undefined;
 

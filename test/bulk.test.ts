@@ -10,6 +10,7 @@ import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { type Bytes, equalBytes, fromHex } from '../crypto/bytes.ts';
 import { deferred } from '../daemon/cli/deferred.ts';
+import { moduleUrl } from '../daemon/own-files.ts';
 import { asHash, asHeight } from '../protocol/base/types.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { BodyFile, makeStage, type Part, readParts } from '../storage/body-file.ts';
@@ -226,7 +227,7 @@ onDisk(
 
 /** Arguments of node: block after block, until it is killed. */
 function writerCall(path: string, bytes: number, backend: Backend): readonly string[] {
-  const from = JSON.stringify(new URL('./support/storage-compliance.js', import.meta.url).href);
+  const from = JSON.stringify(moduleUrl('test/support/storage-compliance.ts').href);
   const store = JSON.stringify({ backend, bulkBytesMin: always });
   const call = `writeUntilKilled(${JSON.stringify(path)}, ${bytes}, ${store})`;
   return ['--input-type=module', '-e', `import { writeUntilKilled } from ${from}; await ${call};`];

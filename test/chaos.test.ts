@@ -8,8 +8,8 @@
 import { execFile } from 'node:child_process';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import tap, { type Test } from 'tap';
+import { modulePath } from '../daemon/own-files.ts';
 import { homeFileOf } from '../keys/home.ts';
 import { randomFrom } from '../sim/random.ts';
 import { type Damage, damages, signedFor } from './support/chaos/damage.ts';
@@ -18,7 +18,7 @@ import { Schedule } from './support/chaos/schedule.ts';
 import { type Settling, settle } from './support/chaos/settle.ts';
 import { ChaosStage, type StageOptions } from './support/chaos/stage.ts';
 
-const program = fileURLToPath(new URL('../daemon/main.js', import.meta.url));
+const program = modulePath('daemon/main.ts');
 
 const seeds = process.env.CHAOS_SEED === undefined ? [1] : [Number(process.env.CHAOS_SEED)];
 const seconds = Number(process.env.CHAOS_SECONDS ?? 25);

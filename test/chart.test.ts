@@ -1,8 +1,8 @@
 // `synod sim --explain`: the chart, and what it shows of each protocol.
 
 import { readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { projectPath } from '../daemon/own-files.ts';
 import { Chart } from '../daemon/sim/chart.ts';
 import { explainProtocol } from '../daemon/sim/explain.ts';
 import { type Protocol, protocols } from '../protocol/base/modes.ts';
@@ -37,7 +37,7 @@ t.test('a line for each message, whoever hears it, and for each thing that is do
   ]);
 });
 
-const page = readFileSync(fileURLToPath(new URL('../../docs/family.md', import.meta.url)), 'utf8');
+const page = readFileSync(projectPath('docs/family.md'), 'utf8');
 
 /** What is said until all have decided, where nothing is wrong; a message to all is said once. */
 const decisions: Readonly<Record<Protocol, string>> = {

@@ -14,14 +14,13 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import tap from 'tap';
-
 import { concat } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { ChainFileWriter, readChainFile } from '../daemon/cli/chain-file.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis } from '../daemon/config.ts';
 import { bitcoinMerkleRoot, displayed, parseBitcoinBlock } from '../daemon/demo/bitcoin.ts';
+import { projectPath } from '../daemon/own-files.ts';
 import { asMillis } from '../protocol/base/types.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';
 import { type Run, synod } from './support/program.ts';
@@ -29,7 +28,7 @@ import * as fx from './support/wire-fixtures.ts';
 
 // tap's own 30 seconds are for tests without a cluster.
 tap.setTimeout(0);
-const fixture = fileURLToPath(new URL('../../test/fixtures/bitcoin-block-413567/block413567.raw', import.meta.url));
+const fixture = projectPath('test/fixtures/bitcoin-block-413567/block413567.raw');
 
 /** A user's mistake: one sentence with a code, no stack trace, nothing on standard output. */
 function complains(

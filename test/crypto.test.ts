@@ -45,6 +45,7 @@ import type { Crypto } from '../crypto/provider.ts';
 import { isCanonical, isSmallOrder, scalarHolds } from '../crypto/rule.ts';
 import { open, seal } from '../crypto/seal.ts';
 import { encodeUtf8, isWellFormed } from '../crypto/utf8.ts';
+import { projectPath } from '../daemon/own-files.ts';
 import { fc } from './support/property.ts';
 
 const implementations: readonly Crypto[] = [portable, openssl, native];
@@ -79,7 +80,7 @@ function hex(text: string): Bytes {
 
 // The files are fixed and published: a cast stands for a schema, and a wrong one fails the tests.
 function vectors<T>(name: string): T {
-  return JSON.parse(readFileSync(new URL(`../../test/vectors/${name}`, import.meta.url), 'utf8')) as T;
+  return JSON.parse(readFileSync(projectPath(`test/vectors/${name}`), 'utf8')) as T;
 }
 
 // --- Ed25519 -----------------------------------------------------------------------------------------------------

@@ -5,7 +5,6 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
 import { concat, toHex } from '../crypto/bytes.ts';
 import { inclusionProof } from '../crypto/merkle.ts';
@@ -23,6 +22,7 @@ import {
   readWitness,
   type WitnessRecord,
 } from '../daemon/evidence/witness-file.ts';
+import { modulePath } from '../daemon/own-files.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { operatorSigner, signJoin } from '../keys/operator-key.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
@@ -44,7 +44,7 @@ import { MemoryDisk } from '../storage/memory.ts';
 import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from './support/epoch-world.ts';
 
 t.setTimeout(0);
-const program = fileURLToPath(new URL('../daemon/main.js', import.meta.url));
+const program = modulePath('daemon/main.ts');
 
 interface Run {
   readonly code: number | null;

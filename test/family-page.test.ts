@@ -2,8 +2,8 @@
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { projectPath } from '../daemon/own-files.ts';
 import { mainsOf, membersMin, type Protocol, protocols, quorumsOf } from '../protocol/base/modes.ts';
 import { fastQuorum } from '../protocol/base/quorum.ts';
 import { SimClient } from '../sim/clients.ts';
@@ -11,7 +11,7 @@ import { Cluster, calm } from '../sim/cluster.ts';
 
 t.setTimeout(0);
 
-const page = fileURLToPath(new URL('../../docs/family.md', import.meta.url));
+const page = projectPath('docs/family.md');
 const STEP_MS = 10;
 const T = 500;
 /** Said whether or not anything is ordered. */

@@ -4,16 +4,16 @@
 import { execFile } from 'node:child_process';
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import t from 'tap';
+import { modulePath } from '../daemon/own-files.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { ChaosStage } from './support/chaos/stage.ts';
 
 // Real processes, on a machine that has other things to do.
 t.setTimeout(0);
 
-const program = fileURLToPath(new URL('../daemon/main.js', import.meta.url));
+const program = modulePath('daemon/main.ts');
 const run = promisify(execFile);
 
 interface Ran {

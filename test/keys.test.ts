@@ -10,6 +10,7 @@ import { inspect } from 'node:util';
 import t from 'tap';
 import { ascii, type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
+import { moduleUrl } from '../daemon/own-files.ts';
 import { clientSigner } from '../keys/client-key.ts';
 import { GuardError, GuardRefusal } from '../keys/errors.ts';
 import { nameFirst } from '../keys/first-file.ts';
@@ -222,8 +223,8 @@ t.test('KEY-1: a seed is not left in the heap once a key was loaded and used', a
   await saveKey({ path: plain, secret: other, protection: 'none' });
   const hex: string = JSON.parse(await readFile(plain, 'utf8')).unsealed;
   const child = runChild(`
-    const { loadKey } = await import(${url('keys/keystore.js')});
-    const { clientSigner } = await import(${url('keys/client-key.js')});
+    const { loadKey } = await import(${url('keys/keystore.ts')});
+    const { clientSigner } = await import(${url('keys/client-key.ts')});
     const { writeHeapSnapshot } = await import('node:v8');
     const { secret } = await loadKey({ path: ${JSON.stringify(path)}, passphrase: { from: 'ask', ask: async () => 'x' } });
     clientSigner(secret, new Uint8Array(32)).signBundle(new Uint8Array(32));
@@ -1301,7 +1302,7 @@ function same(what: string, got: unknown, expected: unknown): void {
 
 /** For an import inside the code of a child. */
 function url(path: string): string {
-  return JSON.stringify(new URL(`../${path}`, import.meta.url).href);
+  return JSON.stringify(moduleUrl(path).href);
 }
 
 interface Child {
@@ -1329,8 +1330,8 @@ function runChild(code: string): Child {
 /** A process that opens the guard of a path and does something with it, then stays until it is killed. */
 function guardChild(path: string, code: string): Child {
   return runChild(`
-    const { openGuard } = await import(${url('keys/guard.js')});
-    const { SecretKey } = await import(${url('keys/keypair.js')});
+    const { openGuard } = await import(${url('keys/guard.ts')});
+    const { SecretKey } = await import(${url('keys/keypair.ts')});
     const hash = (byte) => new Uint8Array(32).fill(byte);
     const log = { sequence: 0, hash: hash(0) };
     const payload = new Uint8Array(0);
@@ -1351,8 +1352,8 @@ t.test('GRD-16: one process per file, and a killed one leaves no lock behind', a
   t.equal(await holder.line(), 'open');
   await t.rejects(openGuard(optionsFor(path)), { code: 'guard-locked' });
   const rival = runChild(`
-    const { openGuard } = await import(${url('keys/guard.js')});
-    const { SecretKey } = await import(${url('keys/keypair.js')});
+    const { openGuard } = await import(${url('keys/guard.ts')});
+    const { SecretKey } = await import(${url('keys/keypair.ts')});
     const secret = SecretKey.fromSeed(Buffer.from('${toHex(seed)}', 'hex'));
     const chainId = new Uint8Array(32).fill(0xc1);
     const options = { path: ${JSON.stringify(path)}, secret, chainId, epoch: 0, create: true };
@@ -1370,8 +1371,8 @@ t.test('GRD-16: without a lock there is no guard', async (t) => {
   const path = newPath();
   await (await freshGuard(path)).close();
   const child = runChild(`
-    const { openGuard } = await import(${url('keys/guard.js')});
-    const { SecretKey } = await import(${url('keys/keypair.js')});
+    const { openGuard } = await import(${url('keys/guard.ts')});
+    const { SecretKey } = await import(${url('keys/keypair.ts')});
     const secret = SecretKey.fromSeed(Buffer.from('${toHex(seed)}', 'hex'));
     const chainId = new Uint8Array(32).fill(0xc1);
     process.env.PATH = '/nowhere';

@@ -3,11 +3,11 @@
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { projectPath } from '../daemon/own-files.ts';
 import { parseScenario, rewritten, Scenario } from './support/scenario.ts';
 
-const folder = fileURLToPath(new URL('../../test/scenarios/', import.meta.url));
+const folder = projectPath('test/scenarios/');
 const files = readdirSync(folder)
   .filter((name) => name.endsWith('.txt'))
   .sort();

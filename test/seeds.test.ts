@@ -3,6 +3,7 @@
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';
+import { moduleUrl } from '../daemon/own-files.ts';
 import { askAll, simulateAll } from '../daemon/sim/workers.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { SimClient } from '../sim/clients.ts';
@@ -114,7 +115,7 @@ t.test(
     const began = performance.now();
     const heard = new Set<string>();
     await askAll(
-      new URL('./support/planted-worker.js', import.meta.url),
+      moduleUrl('test/support/planted-worker.ts'),
       PLANTED.map(({ name }) => ({ name, ms: PLANTED_MS })).values(),
       {
         jobs: Math.min(jobs, PLANTED.length),

@@ -4,10 +4,10 @@ import { spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
+import { projectPath } from '../daemon/own-files.ts';
 import { voteSigningBytes } from '../protocol/base/certificate.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
@@ -60,7 +60,7 @@ t.test('GEN-2: the same seed goes the same way, in this process and in another o
 });
 
 t.test('nothing in sim/ asks the machine', async (t) => {
-  const folder = fileURLToPath(new URL('../../sim/', import.meta.url));
+  const folder = projectPath('sim/');
   const asks =
     /\bDate\b|Math\.random\(|\bperformance\b|\bprocess\.|\bset(Timeout|Immediate|Interval)\b|randomBytes|node:(os|fs|net|child_process)/;
   for (const file of readdirSync(folder)) {
@@ -299,7 +299,7 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
 });
 
 t.test('every check is documented', async (t) => {
-  const text = readFileSync(fileURLToPath(new URL('../../docs/simulator.md', import.meta.url)), 'utf8');
+  const text = readFileSync(projectPath('docs/simulator.md'), 'utf8');
   for (const check of CHECKS) t.ok(text.includes(`\`${check}\``), check);
   for (const { name } of PLANTED) t.ok(text.includes(name), name);
 });

@@ -2,10 +2,10 @@
 // are read without harm. SEEDS=200 for more lives.
 
 import { readdirSync, readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { concat, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
+import { projectPath } from '../daemon/own-files.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { encodeMsgpack } from '../protocol/base/msgpack.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
@@ -38,7 +38,7 @@ const RARE: Readonly<Record<string, readonly string[]>> = {
   'cheap-paxos': ['own.lacks'],
   'fast-paxos': ['own.collisions'],
 };
-const sources = fileURLToPath(new URL('../../protocol', import.meta.url));
+const sources = projectPath('protocol');
 
 // ---- nothing is missing -----------------------------------------------------------------------------------------------
 

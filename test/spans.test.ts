@@ -4,7 +4,6 @@
 import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { fetchCheckpoint } from '../client/checkpoint.ts';
 import { type Client, ClientError, connect } from '../client/index.ts';
@@ -16,6 +15,7 @@ import { loadConfig } from '../daemon/config.ts';
 import { keepEpochs } from '../daemon/epochs/epochs.ts';
 import { encodeEpochsFile } from '../daemon/epochs/epochs-file.ts';
 import { observe } from '../daemon/epochs/observe.ts';
+import { modulePath } from '../daemon/own-files.ts';
 import { clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { saveKey } from '../keys/keystore.ts';
@@ -584,7 +584,7 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
   await t.rejects(run('late', [0, 1, 2, 3], 'member'), { code: 'history-fork' }, 'then it does, and says so');
 });
 
-const program = fileURLToPath(new URL('../daemon/main.js', import.meta.url));
+const program = modulePath('daemon/main.ts');
 
 function synod(...args: readonly string[]) {
   return new Promise<{ readonly code: number | null; readonly said: string }>((resolve) => {

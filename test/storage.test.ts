@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { ascii, type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
+import { moduleUrl } from '../daemon/own-files.ts';
 import { asHash, asHeight, type Hash } from '../protocol/base/types.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { crc32, portableCrc32 } from '../storage/checksum.ts';
@@ -318,7 +319,7 @@ interface Writer {
 
 /** Arguments of node. */
 function writerCall(path: string, bytes: number, backend: Backend): readonly string[] {
-  const from = JSON.stringify(new URL('./support/storage-compliance.js', import.meta.url).href);
+  const from = JSON.stringify(moduleUrl('test/support/storage-compliance.ts').href);
   const call = `writeUntilKilled(${JSON.stringify(path)}, ${bytes}, { backend: '${backend}' })`;
   return ['--input-type=module', '-e', `import { writeUntilKilled } from ${from}; await ${call};`];
 }

@@ -3,10 +3,10 @@
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { projectPath } from '../daemon/own-files.ts';
 
-const root = fileURLToPath(new URL('../..', import.meta.url));
+const root = projectPath('.');
 const linesMax = 500;
 /** Tests are few and large on purpose: each file costs a process. */
 const testLinesMax = 1500;

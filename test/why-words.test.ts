@@ -8,6 +8,7 @@ import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { Why, type WhyParts } from '../daemon/http/why.ts';
 import openapi from '../daemon/openapi.json' with { type: 'json' };
+import { projectPath } from '../daemon/own-files.ts';
 import type { ReplicaPort } from '../daemon/ports.ts';
 import type { Action, Cause, CauseCode, Report } from '../daemon/why/diagnosis.ts';
 import { actionFor, diagnose } from '../daemon/why/diagnosis.ts';
@@ -366,7 +367,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     ofOne.sort(),
     'openapi.json has them',
   );
-  const operations = readFileSync(new URL('../../docs/operations.md', import.meta.url), 'utf8');
+  const operations = readFileSync(projectPath('docs/operations.md'), 'utf8');
   for (const code of told) t.match(operations, new RegExp(`^\\| \`${code}\` +\\| `, 'm'), `${code} is documented`);
 });
 

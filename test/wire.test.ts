@@ -6,6 +6,7 @@ import t from 'tap';
 import { type Bytes, concat, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { isWellFormed } from '../crypto/utf8.ts';
+import { projectPath } from '../daemon/own-files.ts';
 import { voteSigningBytes } from '../protocol/base/certificate.ts';
 import { decodeMsgpack, encodeMsgpack, scanMsgpack, type WireValue } from '../protocol/base/msgpack.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
@@ -64,7 +65,7 @@ import { first, samples } from './support/wire-samples.ts';
 
 const bytesOf = (hex: string): Bytes => fromHex(hex.replaceAll(/[-\s]/g, ''))!;
 const limits = { bytesMax: 1 << 20, depthMax: 8, valuesMax: 10_000 };
-const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
+const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 
 // ---- MessagePack ------------------------------------------------------------------------------------------------------
 

@@ -4,9 +4,9 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createWriteStream } from 'node:fs';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
+import { modulePath } from '../own-files.ts';
 
-const program = fileURLToPath(new URL('../main.js', import.meta.url));
+const program = modulePath('daemon/main.ts');
 /** Above the drain time of a replica; whoever is not gone by then is killed. */
 const stopMsMax = 15_000;
 

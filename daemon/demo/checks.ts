@@ -3,13 +3,13 @@
 import { execFile } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { z } from 'zod';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
 import type { KnownReplica } from '../cli/network.ts';
 import { GENESIS_FILE } from '../cli/network-files.ts';
+import { modulePath } from '../own-files.ts';
 import { type BitcoinBlock, bitcoinMerkleRoot, displayed } from './bitcoin.ts';
 import { grouped } from './figures.ts';
 import type { Committed, Crash, Follower } from './ordering.ts';
@@ -21,7 +21,7 @@ export interface Check {
   readonly detail: string;
 }
 
-const program = fileURLToPath(new URL('../main.js', import.meta.url));
+const program = modulePath('daemon/main.ts');
 const httpMsMax = 10_000;
 const verifyMsMax = 30_000;
 const headersPerRequest = 256;

@@ -1,7 +1,6 @@
 // The demo from its start to its end: set up, order, crash, recover, check, tell, clean up. All it prints was measured in this run.
 
 import { readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { type Client, connect } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
 import { hasLeader, isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
@@ -10,6 +9,7 @@ import { deferred } from '../cli/deferred.ts';
 import { Complaint, EXIT } from '../cli/errors.ts';
 import { openKeyFile } from '../cli/key-files.ts';
 import { table, writeLine } from '../cli/output.ts';
+import { projectPath } from '../own-files.ts';
 import { type BitcoinBlock, parseBitcoinBlock } from './bitcoin.ts';
 import { cutIntoBundles } from './bundles.ts';
 import {
@@ -29,9 +29,7 @@ import { Stage } from './stage.ts';
 import { bar, Teller } from './teller.ts';
 import type { LoggedEvent } from './watch.ts';
 
-const defaultInput = fileURLToPath(
-  new URL('../../../test/fixtures/bitcoin-block-413567/block413567.raw', import.meta.url),
-);
+const defaultInput = projectPath('test/fixtures/bitcoin-block-413567/block413567.raw');
 const settleMsMax = 30_000;
 const barWidth = 30;
 

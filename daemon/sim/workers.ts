@@ -4,6 +4,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { simulateWithLog } from '../../sim/real-log.ts';
 import type { Outcome, SimulationOptions } from '../../sim/run.ts';
 import { Complaint } from '../cli/errors.ts';
+import { moduleUrl } from '../own-files.ts';
 
 /**
  * Most of what a life allocates is soon garbage: with the default of 16 MB a fifth of its time goes to collecting it (measured on seeds 1 to 24), and
@@ -24,7 +25,7 @@ export async function simulateAll(
     }
     return;
   }
-  await askAll(new URL('./worker.js', import.meta.url), lives, {
+  await askAll(moduleUrl('daemon/sim/worker.ts'), lives, {
     jobs,
     nameOf: ({ seed }) => `seed ${seed}`,
     // What that program answers with.
@@ -52,6 +53,8 @@ export async function askAll<Task extends object>(
       Array.from({ length: jobs }, async () => {
         const child = fork(program, {
           stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+          // Under `node --watch`, a child with this variable would send its imports as messages.
+          env: { ...process.env, WATCH_REPORT_DEPENDENCIES: undefined },
           execArgv: [
             ...process.execArgv,
             `--min-semi-space-size=${YOUNG_MEGABYTES}`,

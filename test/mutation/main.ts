@@ -13,8 +13,8 @@ import {
 } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
+import { projectPath } from '../../daemon/own-files.ts';
 import { Dice } from '../../sim/random.ts';
 import { harmless } from './harmless.ts';
 import { type Mutant, plant } from './plant.ts';
@@ -48,7 +48,7 @@ const nearTests =
   'fast forks hand-over keys late-votes ledger liveness loop memory paxos places protocols quotas raft reads recovery ' +
   'rival-ends rules rules-cluster scenarios slow snapshot spans transfer verify vote-guard wire';
 
-const root = fileURLToPath(new URL('../../..', import.meta.url));
+const root = projectPath('.');
 const built = join(root, 'dist');
 /** A copy of dist/ with all mistakes in it, each behind its switch; and what is known of them. */
 const workshop = join(root, 'dist-mutants');

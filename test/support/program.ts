@@ -1,9 +1,9 @@
 // `synod` as a process of its own, for tests: what it says on either stream, and its exit code.
 
 import { type ChildProcess, spawn } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
+import { modulePath } from '../../daemon/own-files.ts';
 
-export const program = fileURLToPath(new URL('../../daemon/main.js', import.meta.url));
+export const program = modulePath('daemon/main.ts');
 
 export interface Run {
   /** Null when a signal ended it. */

@@ -5,13 +5,13 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { LocalCluster, type LogEntry, type ReplicaExit } from '../../../daemon/cli/cluster.ts';
 import { describeExit } from '../../../daemon/cli/exits.ts';
 import { findNetwork, type Network } from '../../../daemon/cli/network.ts';
 import { CONFIG_FILE, createNetwork, localReplicas } from '../../../daemon/cli/network-files.ts';
 import { freePortRange } from '../../../daemon/cli/ports.ts';
 import { fetchStatus, type ReplicaStatus } from '../../../daemon/cli/replica-http.ts';
+import { modulePath } from '../../../daemon/own-files.ts';
 import { isByzantine, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
 import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
@@ -36,7 +36,7 @@ export interface StageOptions {
   readonly faulty?: readonly string[];
 }
 
-const lyingReplica = fileURLToPath(new URL('../lying-replica.js', import.meta.url));
+const lyingReplica = modulePath('test/support/lying-replica.ts');
 
 export class ChaosStage {
   readonly directory: string;
