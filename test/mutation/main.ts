@@ -46,7 +46,7 @@ const targets = [
 const nearTests =
   'adversary after-end amnesia bounds byzantine cheap clocks core-compliance epochs evidence family family-adversary ' +
   'fast forks hand-over keys late-votes ledger liveness loop memory paxos places protocols quotas raft reads recovery ' +
-  'rival-ends rules rules-cluster scenarios slow snapshot spans transfer verify vote-guard wire';
+  'rival-ends rules rules-cluster scenarios slow snapshot spans transfer verify vote-guard wire wire-handshake';
 
 const root = projectPath('.');
 const built = join(root, 'dist');
