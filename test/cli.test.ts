@@ -69,6 +69,8 @@ tap.test('help, version, usage', async (t) => {
     'sim',
   ];
   for (const command of commands) t.match(help.stdout, new RegExp(`^  ${command}\\b`, 'm'));
+  t.match(help.stdout, /^Check proofs:\n {2}verify /m);
+  t.notMatch(help.stdout, /^Commands:/m, 'every command is in a group');
   const pages = await Promise.all(commands.map((command) => synod([command, '--help'])));
   for (const [index, page] of pages.entries()) {
     t.equal(page.code, 0, `${commands[index]} --help`);

@@ -5,32 +5,46 @@ import { version } from '../version.ts';
 import { EXIT, explainError } from './errors.ts';
 import { installPipeHandling, ReaderGone } from './output.ts';
 
-/** In the order of the help. Loading all of them takes longer than most commands do. */
-const loaders = new Map<string, () => Promise<Command>>([
-  ['init', async () => (await import('./commands/init.ts')).initCommand()],
-  ['keys', async () => (await import('./commands/keys.ts')).keysCommand()],
-  ['start', async () => (await import('./commands/start.ts')).startCommand()],
-  ['dev', async () => (await import('./commands/dev.ts')).devCommand()],
-  ['demo', async () => (await import('./commands/demo.ts')).demoCommand()],
-  ['status', async () => (await import('./commands/status.ts')).statusCommand()],
-  ['why', async () => (await import('./commands/why.ts')).whyCommand()],
-  ['explain', async () => (await import('./commands/explain.ts')).explainCommand()],
-  ['submit', async () => (await import('./commands/submit.ts')).submitCommand()],
-  ['follow', async () => (await import('./commands/follow.ts')).followCommand()],
-  ['export', async () => (await import('./commands/export.ts')).exportCommand()],
-  ['backup', async () => (await import('./commands/backup.ts')).backupCommand()],
-  ['restore', async () => (await import('./commands/restore.ts')).restoreCommand()],
-  ['repair', async () => (await import('./commands/repair.ts')).repairCommand()],
-  ['recover', async () => (await import('./commands/recover.ts')).recoverCommand()],
-  ['verify', async () => (await import('./commands/verify.ts')).verifyCommand()],
-  ['evidence', async () => (await import('./commands/evidence.ts')).evidenceCommand()],
-  ['audit', async () => (await import('./commands/audit.ts')).auditCommand()],
-  ['member', async () => (await import('./commands/member.ts')).memberCommand()],
-  ['param', async () => (await import('./commands/member.ts')).paramCommand()],
-  ['control', async () => (await import('./commands/control.ts')).controlCommand()],
-  ['replay', async () => (await import('./commands/replay.ts')).replayCommand()],
-  ['sim', async () => (await import('./commands/sim.ts')).simCommand()],
-]);
+/** The commands under their headings, in the order of the help. Loading all of them takes longer than most commands do. */
+const groups: Record<string, Record<string, () => Promise<Command>>> = {
+  'Try it:': {
+    demo: async () => (await import('./commands/demo.ts')).demoCommand(),
+    dev: async () => (await import('./commands/dev.ts')).devCommand(),
+  },
+  'Set up and run:': {
+    init: async () => (await import('./commands/init.ts')).initCommand(),
+    keys: async () => (await import('./commands/keys.ts')).keysCommand(),
+    start: async () => (await import('./commands/start.ts')).startCommand(),
+  },
+  'Write and read the log:': {
+    submit: async () => (await import('./commands/submit.ts')).submitCommand(),
+    follow: async () => (await import('./commands/follow.ts')).followCommand(),
+    export: async () => (await import('./commands/export.ts')).exportCommand(),
+  },
+  'Check proofs:': {
+    verify: async () => (await import('./commands/verify.ts')).verifyCommand(),
+    evidence: async () => (await import('./commands/evidence.ts')).evidenceCommand(),
+    audit: async () => (await import('./commands/audit.ts')).auditCommand(),
+  },
+  'Diagnose:': {
+    status: async () => (await import('./commands/status.ts')).statusCommand(),
+    why: async () => (await import('./commands/why.ts')).whyCommand(),
+    explain: async () => (await import('./commands/explain.ts')).explainCommand(),
+    replay: async () => (await import('./commands/replay.ts')).replayCommand(),
+    sim: async () => (await import('./commands/sim.ts')).simCommand(),
+  },
+  'Change members and parameters:': {
+    member: async () => (await import('./commands/member.ts')).memberCommand(),
+    param: async () => (await import('./commands/member.ts')).paramCommand(),
+    control: async () => (await import('./commands/control.ts')).controlCommand(),
+  },
+  'Back up and repair:': {
+    backup: async () => (await import('./commands/backup.ts')).backupCommand(),
+    restore: async () => (await import('./commands/restore.ts')).restoreCommand(),
+    repair: async () => (await import('./commands/repair.ts')).repairCommand(),
+    recover: async () => (await import('./commands/recover.ts')).recoverCommand(),
+  },
+};
 
 /** Returns the exit code; nothing is thrown. */
 export async function run(args: readonly string[]): Promise<number> {
@@ -70,9 +84,15 @@ Examples:
 Exit codes: 0 done, 1 failed (why: not healthy), 2 wrong arguments or files, 3 not proved, 4 no replica in reach,
 5 guilty (audit), 6 a fork that is not explained (audit), 130 interrupted.`,
     );
-  const named = [...loaders].filter(([name]) => name === first);
-  const commands = await Promise.all((named.length > 0 ? named : [...loaders]).map(([, load]) => load()));
+  const known = Object.entries(groups).flatMap(([heading, loaders]) =>
+    Object.entries(loaders).map(([name, load]) => ({ heading, name, load })),
+  );
+  const named = known.filter(({ name }) => name === first);
+  const commands = await Promise.all(
+    (named.length > 0 ? named : known).map(async ({ heading, load }) => (await load()).helpGroup(heading)),
+  );
   for (const command of commands) all.addCommand(command);
+  all.commandsGroup('Help:').helpCommand(true);
   for (const command of everyCommand(all)) {
     // Errors are thrown to `run`, which prints them once; commander's own printing stays silent.
     command.exitOverride().configureOutput({ outputError: () => undefined });
