@@ -1,4 +1,4 @@
-// Cheap Paxos: who counts, what an auxiliary is told and keeps, and what becomes of a main that fails and comes back; lives from seeds, and planted bugs.
+// Cheap Paxos: who counts, what an auxiliary is told and keeps, and what becomes of a main that fails and comes back.
 
 import t from 'tap';
 import { checkpointQuorum, mainsOf } from '../protocol/base/modes.ts';
@@ -13,8 +13,7 @@ import { fair } from '../sim/network.ts';
 import { SimReplica } from '../sim/replica.ts';
 import { simulate } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
-import { livesFromSeeds, plantedBugsAreCaught } from './support/family-runs.ts';
-import { answersWithNoMain, PLANTED_CHEAP } from './support/planted-cheap.ts';
+import { answersWithNoMain } from './support/planted-cheap.ts';
 import { newTally, twinned } from './support/twin.ts';
 import { codesOf, network, own } from './support/why-cluster.ts';
 
@@ -317,6 +316,3 @@ t.test(
     t.equal(failure, null, failure?.message ?? '');
   },
 );
-
-livesFromSeeds(protocol);
-plantedBugsAreCaught(PLANTED_CHEAP, protocol);

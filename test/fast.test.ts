@@ -1,4 +1,4 @@
-// Fast Paxos: quorums, what binds after a fast round, collisions, the delay that is saved; lives from seeds, and planted bugs.
+// Fast Paxos: quorums, what binds after a fast round, collisions, the delay that is saved.
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
@@ -10,8 +10,6 @@ import type { Bound, Report } from '../protocol/paxos/proposer.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { settingOf } from '../sim/setting.ts';
-import { livesFromSeeds, plantedBugsAreCaught } from './support/family-runs.ts';
-import { PLANTED_FAST } from './support/planted-fast.ts';
 
 t.setTimeout(0);
 
@@ -179,6 +177,3 @@ t.test('A30: a collision, and the leader crashes before it is settled', async (t
     );
   }
 });
-
-livesFromSeeds(protocol);
-plantedBugsAreCaught(PLANTED_FAST, protocol);

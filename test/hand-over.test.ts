@@ -9,8 +9,7 @@ import { decodeStep, encodeStep } from '../protocol/recording/recording.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { text } from './support/cluster-world.ts';
-import { plantedBugsAreCaught } from './support/family-runs.ts';
-import { goesOnLeading, PLANTED_HAND_OVER, waitsForNobody } from './support/planted-hand-over.ts';
+import { goesOnLeading, waitsForNobody } from './support/planted-hand-over.ts';
 
 t.setTimeout(0);
 
@@ -189,5 +188,3 @@ t.test('FLR-2: it is recorded like every input', async (t) => {
     inputs: [{ type: 'hand-over' }],
   });
 });
-
-plantedBugsAreCaught(PLANTED_HAND_OVER, 'raft');

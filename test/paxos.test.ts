@@ -1,5 +1,4 @@
-// Paxos where members are trusted: the rules of acceptor, proposer and learner at their edges, the papers' own cases on whole clusters, lives
-// from seeds with everything failing that may, and planted bugs.
+// Paxos where members are trusted: the rules of acceptor, proposer and learner at their edges, the papers' own cases on whole clusters.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -28,8 +27,6 @@ import { SimClient } from '../sim/clients.ts';
 import { Cluster, calm } from '../sim/cluster.ts';
 import { simulate } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
-import { livesFromSeeds, plantedBugsAreCaught } from './support/family-runs.ts';
-import { PLANTED_PAXOS } from './support/planted-paxos.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);
@@ -642,8 +639,5 @@ t.test('PXS-B-3: section 2.4, duels end', async (t) => {
     );
   }
 });
-
-livesFromSeeds('multi-paxos', 'basic-paxos');
-plantedBugsAreCaught(PLANTED_PAXOS, 'multi-paxos');
 
 const toHexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');

@@ -1,5 +1,4 @@
-// Raft where members are trusted: its log and its votes at their edges, the paper's own cases on whole clusters, lives from seeds with everything
-// failing that may, and planted bugs.
+// Raft where members are trusted: its log and its votes at their edges, the paper's own cases on whole clusters.
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
@@ -22,8 +21,7 @@ import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { simulate } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
-import { livesFromSeeds, plantedBugsAreCaught } from './support/family-runs.ts';
-import { anyLogIsUpToDate, everythingMatches, PLANTED_RAFT } from './support/planted-raft.ts';
+import { anyLogIsUpToDate, everythingMatches } from './support/planted-raft.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);
@@ -452,6 +450,3 @@ t.test('a power cut everywhere: nothing that was acknowledged is lost', async (t
   t.ok(cluster.until(() => cluster.nodes.every(({ id }) => cluster.height(id) > height), 8 * T));
   t.ok(orders(cluster, client));
 });
-
-livesFromSeeds('raft');
-plantedBugsAreCaught(PLANTED_RAFT, 'raft');

@@ -1,4 +1,4 @@
-// Read points where members are trusted: who answers, how, and what keeps an answer from being older than what was asked after; the doors; and planted bugs.
+// Read points where members are trusted: who answers, how, and what keeps an answer from being older than what was asked after; the doors.
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
@@ -15,9 +15,8 @@ import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { Linearizability } from '../sim/linearizability.ts';
 import { settingOf } from '../sim/setting.ts';
-import { plantedBugsAreCaught } from './support/family-runs.ts';
 import { world } from './support/gateway-world.ts';
-import { PLANTED_LEASES, PLANTED_READS } from './support/planted-reads.ts';
+import { PLANTED_LEASES } from './support/planted-reads.ts';
 
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);
@@ -419,5 +418,3 @@ t.test('HTTP: a read point, or why there is none', async (t) => {
     t.same(await ask(), [503, refused, '1']);
   }
 });
-
-plantedBugsAreCaught(PLANTED_READS, 'raft');

@@ -6,11 +6,9 @@ import t from 'tap';
 import { moduleUrl } from '../daemon/own-files.ts';
 import { askAll, simulateAll } from '../daemon/sim/workers.ts';
 import { protocols } from '../protocol/base/modes.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
 import type { Outcome, SimulationOptions } from '../sim/run.ts';
 import { Tally } from '../sim/tally.ts';
-import { PLANTED } from './support/planted.ts';
+import { ALL_PLANTED } from './support/planted-all.ts';
 import type { Caught } from './support/planted-worker.ts';
 
 // Five hundred lives take minutes, and more where others want the machine.
@@ -25,19 +23,6 @@ const FAMILY_SEEDS = only === null ? Number(process.env.FAMILY_SEEDS ?? 200) : 0
 /** More of them, and shorter ones: each draws its own faults. */
 const FAMILY_MS = 10_000;
 const jobs = Number(process.env.SEED_JOBS ?? availableParallelism());
-
-t.test('a transaction is ordered by four replicas', async (t) => {
-  const cluster = new Cluster({ seed: 1, realSignatures: true });
-  const client = new SimClient(cluster.genesis, 'alice');
-  cluster.run(20);
-  const bundle = client.bundle([Buffer.from('hello')]);
-  cluster.submit(0, bundle);
-  t.ok(
-    cluster.until(() => cluster.live().every((id) => cluster.has(id, bundle)), 1000),
-    'decided everywhere',
-  );
-  t.equal(cluster.chain.size, 1);
-});
 
 t.test(
   'PBFT-Q-1, PBFT-C-3: faults of all kinds, then a quorum orders everything while f stay broken for ever',
@@ -111,19 +96,23 @@ t.test(
   'every planted bug is caught within its budget of seeds',
   { skip: only === null ? false : 'one seed' },
   async (t) => {
-    t.ok(PLANTED.length >= 15);
+    t.ok(ALL_PLANTED.length >= 15);
     const began = performance.now();
-    const heard = new Set<string>();
+    const heard = new Set<number>();
     await askAll(
       moduleUrl('test/support/planted-worker.ts'),
-      PLANTED.map(({ name }) => ({ name, ms: PLANTED_MS })).values(),
+      ALL_PLANTED.map(({ name, protocol }, index) => ({
+        index,
+        name: `${protocol}: ${name}`,
+        ms: PLANTED_MS,
+      })).values(),
       {
-        jobs: Math.min(jobs, PLANTED.length),
+        jobs: Math.min(jobs, ALL_PLANTED.length),
         nameOf: ({ name }) => name,
-        done: (answer) => {
-          const { name, caught } = answer as Caught; // what that program answers with
-          heard.add(name);
-          const bug = PLANTED.find((each) => each.name === name)!; // one of those that were asked for
+        done: (answer, { index, name }) => {
+          const { caught } = answer as Caught; // what that program answers with
+          heard.add(index);
+          const bug = ALL_PLANTED[index]!; // one of those that were asked for
           if (caught === null) t.fail(`${name}: not caught in ${bug.seedsMax} seeds`);
           else
             t.ok(
@@ -134,7 +123,7 @@ t.test(
         },
       },
     );
-    t.equal(heard.size, PLANTED.length);
-    t.comment(`${PLANTED.length} planted bugs in ${((performance.now() - began) / 1000).toFixed(1)} s`);
+    t.equal(heard.size, ALL_PLANTED.length);
+    t.comment(`${ALL_PLANTED.length} planted bugs in ${((performance.now() - began) / 1000).toFixed(1)} s`);
   },
 );

@@ -1,20 +1,20 @@
 // A process that looks for planted bugs, one after the other, as seeds.test.ts asks. It ends with its parent.
 
 import type { CheckName } from '../../sim/checks.ts';
-import { caughtAt, PLANTED } from './planted.ts';
+import { caughtAt } from './planted.ts';
+import { ALL_PLANTED } from './planted-all.ts';
 
 export interface Caught {
-  readonly name: string;
   /** Null: no seed of its budget caught it. */
   readonly caught: { readonly seed: number; readonly check: CheckName; readonly message: string } | null;
 }
 
-process.on('message', ({ name, ms }: { readonly name: string; readonly ms: number }) => {
-  const bug = PLANTED.find((each) => each.name === name);
-  if (bug === undefined) throw new Error(`no such bug: ${name}`);
-  const found = caughtAt(bug, ms);
+process.on('message', ({ index, ms }: { readonly index: number; readonly ms: number }) => {
+  const bug = ALL_PLANTED[index];
+  if (bug === undefined) throw new Error(`no such bug: ${index}`);
+  const found = caughtAt(bug, ms, bug.protocol);
   const failure = found?.outcome.failure ?? null;
   const caught = found === null || failure === null ? null : { seed: found.seed, ...failure };
-  process.send?.({ name, caught } satisfies Caught);
+  process.send?.({ caught } satisfies Caught);
 });
 process.on('disconnect', () => process.exit(0));
