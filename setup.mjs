@@ -24,8 +24,10 @@ const SOURCE_FOLDERS = ['bench', 'client', 'crypto', 'daemon', 'keys', 'loop', '
 const builtStamp = join(root, 'dist', '.built');
 
 requireNode();
-install();
-probeDatabase();
+if (!process.argv.includes('--build-only')) {
+  install();
+  probeDatabase();
+}
 build();
 
 function requireNode() {
@@ -93,9 +95,10 @@ function build() {
     (path) => !path.endsWith('.d.ts'),
   );
   const outputs = new Set(sources.map((path) => join(root, 'dist', `${relative(root, path).slice(0, -3)}.js`)));
-  // The test runner takes what it finds in dist/, so nothing may stay there without a source.
+  // Nothing may stay in dist/ without a source. Another file may still import the deleted one, so compile again.
   for (const path of filesIn(join(root, 'dist'), '.js')) {
     if (outputs.has(path)) continue;
+    rmSync(builtStamp, { force: true });
     rmSync(path);
     rmSync(`${path}.map`, { force: true });
   }

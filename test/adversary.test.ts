@@ -1,6 +1,7 @@
 // The adversary's book (docs/adversary.md), row by row, on whole clusters in virtual time: what one does who has a few keys, the network,
 // the power or a clock in hand, what holds all the same, and how soon. Bounds come from the chain's own parameters (support/cluster-world.ts).
 // Rows that are not about a cluster point at the test that holds them; real processes are in real-adversaries.test.ts.
+// Suite: long, 60 s.
 
 import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../crypto/bytes.ts';

@@ -1,5 +1,6 @@
 // Old keys go on in an epoch after its end (docs/wire.md, EVD-6): `synod audit` names them, by whatever files show it, and names nobody for votes that
 // were in flight when the epoch ended.
+// Suite: long, 20 s.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -2,6 +2,7 @@
 // wiped, follows without a vote, is readmitted by itself, and over all of its lives never says two things at one place. A19.
 //
 // SEED=n one seed instead of the fixed ones; SEEDS=n that many.
+// Suite: long, 50 s.
 
 import t from 'tap';
 import { decodeSignState, encodeSignState, firstState } from '../keys/sign-state.ts';

@@ -1,5 +1,6 @@
 // `synod audit`, `synod evidence` and evidence under `synod verify`: forged forks by more than f colluding keys, whom they name and
 // whom they do not; and a real replica that sees a member sign two votes.
+// Suite: long, 40 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,6 @@
 // Cheap Paxos as real processes: an auxiliary with little memory, and next to nothing on its disk, beside mains that order megabytes. It is asked while a main
 // is away, so that ordering goes on, and forgets what it was told when the main is back.
+// Suite: short.
 
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';

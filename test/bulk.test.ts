@@ -1,5 +1,6 @@
 // storage/bulk.ts: bodies in files of their own, over each engine on disk. The suite of every store, what such a store does when its files break or
 // its process is killed, and when files come and go.
+// Suite: long, 30 s.
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

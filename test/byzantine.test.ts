@@ -1,5 +1,6 @@
 // What was once won against the honest replicas, and must not be again: each attack as it was made, with real keys and in virtual time.
 // Then f replicas in one hand that say whatever hurts, while honest ones crash and restart: SEEDS=200 for more of these, SEED=n for one.
+// Suite: long, 20 s.
 
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';

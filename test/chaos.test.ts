@@ -4,6 +4,7 @@
 //
 // CHAOS_SEED=7 one seed instead of the fixed ones; CHAOS_SECONDS=300 of faults for each seed; CHAOS_PART=faults, damage or memory, one of
 // them; CHAOS_KEEP=1 keeps files and logs.
+// Suite: long, 230 s.
 
 import { execFile } from 'node:child_process';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

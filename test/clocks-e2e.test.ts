@@ -1,5 +1,6 @@
 // Real replicas on hosts whose clocks were an hour ahead and are put right, and then a rolling restart: all is ordered all the while. A preload moves
 // `Date.now` of each process by what a file says. No assertion here has a clock.
+// Suite: short, every Node, 20 s.
 
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

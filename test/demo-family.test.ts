@@ -1,4 +1,5 @@
 // The demo as `npm start -- --protocol X` runs it, in every protocol in which members are trusted, with real processes. e2e.test.ts has it for PBFT.
+// Suite: long, 60 s.
 
 import { readdirSync } from 'node:fs';
 import t from 'tap';

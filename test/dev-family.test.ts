@@ -1,5 +1,6 @@
 // `synod dev --protocol X` in every protocol in which members are trusted, with real processes: until `synod why` calls it healthy, and
 // a line that is typed in is ordered. e2e.test.ts has it for PBFT.
+// Suite: long, 40 s.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,6 @@
 // The client door (daemon/gateway/) and the metrics over real sockets, in front of a replica that decides what the test says; the HTTP
 // door is in http.test.ts. Adversary's book A12 to A15, A25, A26.
+// Suite: short, every Node.
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';

@@ -1,4 +1,5 @@
 // Changes of the epoch as operators handle them: files that travel, the plan, the command line; and what `synod verify` makes of later epochs.
+// Suite: long, 60 s.
 
 import { spawn } from 'node:child_process';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,6 @@
 // A network of real processes through several epochs: a limit and a key are changed, one replica sleeps through both, a fifth joins, and the first
 // primary leaves; orders go on all the time, and everything is proved from the genesis document at the end.
+// Suite: long, 160 s.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,6 @@
 // A real network that grows from four to seven and shrinks to four again while clients order without a pause, until none of the members that it began
 // with is left: a backup is down during one change, the primary of the moment goes first, and the limits of a batch are others on the way.
+// Suite: long, 270 s.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

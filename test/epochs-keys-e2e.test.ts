@@ -1,5 +1,6 @@
 // Keys of a real network are replaced in every way there is: a replica's by its own operator alone, an operator's, and one that is lost, by the others. And
 // what a node without a vote answers to those who ask it for more than blocks.
+// Suite: long, 100 s.
 
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

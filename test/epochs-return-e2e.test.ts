@@ -1,5 +1,6 @@
 // Whoever was away while every key of the others changed, with real processes: a replica that starts with the members of long ago, a client that holds the
 // genesis document and old addresses; nodes that observe, serve, follow each other, begin at a checkpoint, and are promoted when they are close.
+// Suite: long, 130 s.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
 // docs/family.md: its figures are measured here, in simulated delays and writes, and the page must say the same. FAMILY_PAGE=write puts them there.
+// Suite: long.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

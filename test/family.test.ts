@@ -1,5 +1,6 @@
 // The crash-fault family with real processes, sockets and disks: a network of each protocol orders, loses its leader to SIGKILL, goes on, takes it back, and
 // hands out receipts that say what they are worth.
+// Suite: long, 120 s.
 
 import { execFile } from 'node:child_process';
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';

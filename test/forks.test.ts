@@ -1,5 +1,6 @@
 // More than f replicas lie, and the chain forks: what must still hold of every honest key, and who is named. Whole clusters in virtual time,
 // with f + 1 and more of them in one hand (sim/conspiracy.ts). SEEDS=200 for more of them, SEED=n for one.
+// Suite: long, 20 s.
 
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';

@@ -1,5 +1,6 @@
 // A22 with real replicas: a write to the sign-state or to the log fails in the middle of the work. The process ends with its code, and whatever
 // the others have from it is on its disk: it did not speak first. With space again it returns.
+// Suite: long, 80 s.
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';

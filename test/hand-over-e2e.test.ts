@@ -1,5 +1,6 @@
 // The replicas of a real network are restarted one after the other, the leader first each time, as an operator does who installs a new version: by SIGTERM each leader hands over
 // before it ends, so nobody notices a silence, and all that is submitted meanwhile is ordered.
+// Suite: long, 110 s.
 
 import { join } from 'node:path';
 import t from 'tap';

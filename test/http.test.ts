@@ -1,4 +1,5 @@
 // The HTTP door (daemon/http/) over real sockets, in front of a replica that decides what the test says. Adversary's book A14, A25, A26.
+// Suite: short, every Node.
 
 import { request } from 'node:http';
 import { connect, type Socket } from 'node:net';

@@ -1,5 +1,6 @@
 // keys/: the rules KEY-n and GRD-n of docs/spec.md. A signature that should not exist is looked for with a model, with torn and
 // rotten files, and with real processes that are killed.
+// Suite: short, every Node, 30 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, readdirSync, readlinkSync } from 'node:fs';

@@ -1,4 +1,5 @@
 // How soon a chain goes on after trouble has healed, while one replica lies for ever. All bounds are in virtual time, and from the chain's parameters.
+// Suite: long.
 
 import t from 'tap';
 import type { Cluster } from '../sim/cluster.ts';

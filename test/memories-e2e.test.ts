@@ -1,4 +1,5 @@
 // Memories that are lost in a real network: one at a time, and never so many that the network ends. Real processes.
+// Suite: long, 50 s.
 
 import { readdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,6 @@
 // A real network that has changed its epoch, and everybody who knows that: a client and an observer follow from height 1, a receipt of the first epoch
 // that is fetched now holds, and so does an export.
+// Suite: long, 40 s.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

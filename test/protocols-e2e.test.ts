@@ -1,5 +1,6 @@
 // The fault model of a running network is changed, and changed back, while clients order without a pause: real processes, sockets and disks. Nothing is lost
 // or doubled, one replica sleeps through a change, one is killed in each protocol, and every proof is checked with the genesis document alone.
+// Suite: long, 50 s.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -3,6 +3,7 @@
 // for, with generous deadlines; the bounds are asserted in virtual time (adversary.test.ts).
 //
 // REAL_ONLY=silent one of them; REAL_KEEP=1 keeps files and logs.
+// Suite: long, 210 s.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect as connectSocket } from 'node:net';

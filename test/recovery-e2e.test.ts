@@ -1,4 +1,5 @@
 // Two of four memories lost for good: the operators recover the network (docs/adr/0013-recovery.md). Real processes.
+// Suite: long, 70 s.
 
 import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,6 @@
 // Old keys sign a whole history of their own: another end of their epoch, and epochs behind it. Nothing in two such histories says which one is right. So
 // those who hear of both must notice, and say it.
+// Suite: long, 20 s.
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,52 +1,41 @@
-// The test command: style, types, then every test file in a process of its own, two at a time; the last line is
-// `N passed, N failed`. N counts assertions, plus one for each check (style, types, purity) and one for a file that crashed, ran
-// out of time or asserted nothing. tap's own runner is not used: it costs 1 to 2 seconds a file.
+// The test command: builds, checks style and purity, then runs each test file in its own process, two at a time.
+// The last line is `N passed, N failed`. N counts assertions and checks. A file that crashes, times out or asserts nothing is one failure.
+// tap's own runner is not used: it costs 1 to 2 seconds a file.
 
-import { spawn } from 'node:child_process';
-import { existsSync, readdirSync } from 'node:fs';
+import { spawn, spawnSync } from 'node:child_process';
+import { readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { basename, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { Parser, type Result } from 'tap-parser';
 import { PORTS } from '../daemon/cli/ports.ts';
+import { modulePath, projectPath } from '../daemon/own-files.ts';
+import { readMarks, type TestFile } from './support/suite.ts';
 
 const usage = `Usage: npm test -- [options] [filter ...]
 
-Runs the checks and every test file whose name contains one of the filters (all without a filter).
+Runs the checks and the short test files. With filters, runs every file whose name contains one, short or long.
 
-  --list             print the names of the test files and end
-  --no-checks        leave out style and types
-  --quick            leave out these and the slow files
+  --rest             run the long files, and the second Node, instead (npm run test:all)
+  --second-node N    the version of Node that --rest gets through npx: 22 or later, or "none" (default: 24, or 22 under 24)
+  --list             print what would run, and end
+  --no-checks        leave out style and purity
   --jobs N           files at the same time (default: 2, or 1 on a machine with one core)
-  --timeout SECONDS  for one file (default: 900; the lives from seeds take three times that)
+  --timeout SECONDS  for one file (default: 900; a file that runs alone gets three times that)
 `;
 
-const root = fileURLToPath(new URL('../..', import.meta.url));
-const folder = fileURLToPath(new URL('.', import.meta.url));
+const root = projectPath('.');
 const outputBytesMax = 16 << 20;
 const failuresShownMax = 20;
-/** Has every core to itself, when all others have ended: what it lives has no clock, and would only slow down those that have one. */
-const lastFile = 'seeds.test.js';
-/** Started first: nothing else may wait for them at the end. */
-const slowFiles = [
-  'e2e.test.js',
-  'chaos.test.js',
-  'epochs-e2e.test.js',
-  'epochs-grow-e2e.test.js',
-  'epochs-return-e2e.test.js',
-  'real-adversaries.test.js',
-];
-/** Long runs in virtual time. They touch no socket and no engine, so `--quick` leaves them out too. */
-const simulations = /^(adversary|amnesia|cheap|epochs-cluster|fast|paxos|raft|sim|slow|snapshot)\.test/;
-/** How many times as long as the others the last file may take: five hundred lives take as long as there are cores for them. */
-const lastPatience = 3;
+const aloneTimeoutFactor = 3;
 
 interface Job {
   readonly name: string;
   readonly command: readonly string[];
   /** Its output is TAP; otherwise the exit code alone counts, as one. */
   readonly tap: boolean;
+  /** Runs after all other jobs, because it uses every core and would slow down tests that have real timers. */
+  readonly alone?: boolean;
 }
 
 interface Outcome {
@@ -63,23 +52,29 @@ const settings = readSettings();
 const running = new Set<number | undefined>();
 
 async function main(): Promise<number> {
-  const files = readdirSync(folder)
-    .filter((name) => name.endsWith('.test.js'))
-    .sort((a, b) => placeOf(a) - placeOf(b) || (a < b ? -1 : 1))
-    .filter((name) => !(settings.quick && (slowFiles.includes(name) || simulations.test(name) || name === lastFile)))
-    .filter((name) => settings.filters.length === 0 || settings.filters.some((filter) => isMeant(name, filter)));
+  const all = testFiles();
+  const { filters, rest } = settings;
+  const named =
+    filters.length === 0 ? all : all.filter(({ name }) => filters.some((filter) => isMeant(name, filter, all)));
+  const files = filters.length > 0 && !rest ? named : named.filter(({ long }) => long === rest);
+  const again = rest && settings.secondNode !== 'none' ? named.filter(({ everyNode }) => everyNode) : [];
+  if (files.length + again.length === 0) {
+    console.log('No test file matches. The names are those of test/*.test.ts.\n0 passed, 1 failed');
+    return 1;
+  }
   if (settings.list) {
-    for (const name of files) console.log(name.slice(0, -'.test.js'.length));
+    for (const name of [...files.map(({ name }) => name), ...again.map(secondName)]) console.log(name);
     return 0;
   }
-  const jobs: Job[] = [
-    ...(settings.checks ? checks() : []),
-    ...files.filter((name) => name !== lastFile).map(testFile),
-  ];
-  const last = files.filter((name) => name === lastFile).map(testFile);
+  const exitCode = build();
+  if (exitCode !== undefined) return exitCode;
+  const second = underSecondNode(again);
+  const planned = [...(settings.checks ? checks() : []), ...files.map(testJob), ...second];
+  const jobs = planned.filter(({ alone }) => !alone);
+  const last = planned.filter(({ alone }) => alone);
   const totals = { passed: 0, failed: 0, skipped: 0 };
   const report: string[] = [];
-  const width = Math.max(...[...jobs, ...last].map((job) => job.name.length), 0);
+  const width = Math.max(...planned.map((job) => job.name.length), 0);
   const run = async (job: Job, ports: string) => {
     const startedAt = performance.now();
     const outcome = await runJob(job, ports);
@@ -99,20 +94,42 @@ async function main(): Promise<number> {
   await inParallel(last, 1, run);
   if (report.length > 0) console.log(`\n${report.slice(0, failuresShownMax).join('\n\n')}\n`);
   if (report.length > failuresShownMax) console.log(`... and ${report.length - failuresShownMax} more failures\n`);
-  if (files.length === 0) console.log('No test file: build first (node setup.mjs), or look at the filter.');
+  if (second.length < again.length) console.log(`Left out: Node ${settings.secondNode}, which npx could not get.`);
+  if (filters.length === 0 && !rest) {
+    const long = all.filter(({ long }) => long).map(({ name }) => name);
+    console.log(`\nLeft out: a second version of Node, and ${long.length} long files: ${long.sort().join(', ')}.`);
+    console.log('Run them with `npm run test:all`, or one of them with `npm test -- NAME`.\n');
+  }
   console.log(`${totals.passed} passed, ${totals.failed} failed`);
-  return totals.failed > 0 || totals.passed === 0 || files.length === 0 ? 1 : 0;
+  return totals.failed > 0 || totals.passed === 0 ? 1 : 0;
 }
 
-/** The slow ones in the order of their list, then all others. */
-function placeOf(name: string): number {
-  const at = slowFiles.indexOf(name);
-  return at < 0 ? slowFiles.length : at;
+/** Brings dist/ up to date, which also checks the types. Returns an exit code if this process must not go on. */
+function build(): number | undefined {
+  const node = (args: readonly string[]) => spawnSync(process.execPath, args, { stdio: 'inherit' }).status ?? 1;
+  const ownCode = () =>
+    ['test/run.ts', 'test/support/suite.ts'].map((path) => readFileSync(modulePath(path), 'utf8')).join();
+  const before = ownCode();
+  if (node([projectPath('setup.mjs'), '--build-only']) !== 0) {
+    console.log('0 passed, 1 failed');
+    return 1;
+  }
+  // If the runner itself was stale, the new runner takes over.
+  return ownCode() === before ? undefined : node(process.argv.slice(1));
 }
 
-/** `cli` is cli.test.js, and not client.test.js as well. */
-function isMeant(name: string, filter: string): boolean {
-  return existsSync(join(folder, `${filter}.test.js`)) ? name === `${filter}.test.js` : name.includes(filter);
+/** Returns all test files, the longest first, so that no core waits for a long file at the end. */
+function testFiles(): TestFile[] {
+  return readdirSync(projectPath('test'))
+    .filter((file) => file.endsWith('.test.ts'))
+    .sort()
+    .map((file) => readMarks(basename(file, '.test.ts'), readFileSync(projectPath(`test/${file}`), 'utf8')))
+    .sort((a, b) => b.seconds - a.seconds);
+}
+
+/** `cli` is cli.test.ts, and not client.test.ts as well. */
+function isMeant(name: string, filter: string, all: readonly TestFile[]): boolean {
+  return all.some((file) => file.name === filter) ? name === filter : name.includes(filter);
 }
 
 function checks(): Job[] {
@@ -124,18 +141,34 @@ function checks(): Job[] {
       command: [process.execPath, tool('@biomejs/biome/bin/biome'), 'check', '--error-on-warnings', '--colors=off'],
       tap: false,
     },
-    // Without the incremental notes in dist/: two compilers must not write one file.
-    { name: 'types (tsc)', command: [...tsc, 'tsconfig.json', '--noEmit', '--incremental', 'false'], tap: false },
     { name: 'purity of protocol/ (tsc)', command: [...tsc, 'protocol/tsconfig.json'], tap: false },
   ];
 }
 
-function testFile(name: string): Job {
+function testJob({ name, alone }: TestFile): Job {
   return {
-    name: basename(name, '.test.js'),
-    command: [process.execPath, '--enable-source-maps', join(folder, name)],
+    name,
+    alone,
+    command: [process.execPath, '--enable-source-maps', projectPath(`dist/test/${name}.test.js`)],
     tap: true,
   };
+}
+
+const secondName = ({ name }: TestFile) => `${name} (Node ${settings.secondNode})`;
+
+/** Returns no jobs if npx cannot get that Node. The jobs run the sources, which also proves that tests need no build. */
+function underSecondNode(files: readonly TestFile[]): Job[] {
+  if (files.length === 0) return [];
+  const { status, stdout } = spawnSync('npx', ['-y', `node@${settings.secondNode}`, '-p', 'process.execPath'], {
+    encoding: 'utf8',
+    timeout: 120_000,
+  });
+  if (status !== 0) return [];
+  return files.map((file) => ({
+    ...testJob(file),
+    name: secondName(file),
+    command: [stdout.trim(), projectPath(`test/${file.name}.test.ts`)],
+  }));
 }
 
 async function runJob(job: Job, ports: string): Promise<Outcome> {
@@ -158,7 +191,7 @@ async function runJob(job: Job, ports: string): Promise<Outcome> {
       if (!/^# (Subtest|time=)/.test(line)) remarks.push(line.slice(2).trimEnd());
     }),
   );
-  const ended = await execute(job.command, ports, (chunk) => {
+  const ended = await execute(job, ports, (chunk) => {
     if (job.tap) parser.write(chunk);
   });
   if (job.tap) {
@@ -191,11 +224,13 @@ interface Ended {
 }
 
 /** Runs in a process group of its own, so that whatever a hanging test has started ends with it. */
-function execute(command: readonly string[], ports: string, onOutput: (chunk: Buffer) => void): Promise<Ended> {
+function execute({ command, alone }: Job, ports: string, onOutput: (chunk: Buffer) => void): Promise<Ended> {
   return new Promise((resolve) => {
     const [file = '', ...args] = command;
-    const seconds = settings.timeoutSeconds * (basename(args.at(-1) ?? '') === lastFile ? lastPatience : 1);
+    const seconds = settings.timeoutSeconds * (alone ? aloneTimeoutFactor : 1);
     const env = {
+      // From Node 22 on, the processes of all tests share their compiled code.
+      NODE_COMPILE_CACHE: projectPath('dist/.compile-cache'),
       ...process.env,
       SYNOD_PORTS: ports,
       TAP: '1',
@@ -296,7 +331,8 @@ function readSettings() {
       options: {
         list: { type: 'boolean', default: false },
         checks: { type: 'boolean', default: true },
-        quick: { type: 'boolean', default: false },
+        rest: { type: 'boolean', default: false },
+        'second-node': { type: 'string', default: process.version.startsWith('v24.') ? '22' : '24' },
         jobs: { type: 'string', default: String(Math.min(2, availableParallelism())) },
         timeout: { type: 'string', default: '900' },
         help: { type: 'boolean', default: false },
@@ -310,8 +346,16 @@ function readSettings() {
       process.stdout.write(usage);
       process.exit(0);
     }
-    const checks = values.checks && !values.quick;
-    return { list: values.list, checks, quick: values.quick, jobs, timeoutSeconds, filters: positionals };
+    const checks = values.checks && !values.rest;
+    return {
+      list: values.list,
+      checks,
+      rest: values.rest,
+      secondNode: values['second-node'],
+      jobs,
+      timeoutSeconds,
+      filters: positionals,
+    };
   } catch (error) {
     process.stderr.write(`${error instanceof Error ? error.message : 'invalid arguments'}\n\n${usage}`);
     process.exit(2);

@@ -1,4 +1,5 @@
 // A few short simulated runs of each protocol. seeds.test.ts has the long runs and the planted bugs.
+// Suite: short, 20 s.
 
 import t from 'tap';
 import { protocols } from '../protocol/base/modes.ts';

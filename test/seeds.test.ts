@@ -1,5 +1,6 @@
 // The lives of the simulator (docs/simulator.md), from seeds, on all cores: whole clusters under faults of all kinds, and then bugs that were
 // planted and must be caught. A failing seed is replayed by the command it prints, or with SEED=n; SEEDS=5000 lives more of them.
+// Suite: long, alone.
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';

@@ -1,5 +1,6 @@
 // What signals do to a running replica, and that none of them is a way to its keys. And what a start refuses about keys.
 // Real processes.
+// Suite: short, every Node.
 
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,5 @@
 // The simulator itself: the same seed goes the same way, the checks have teeth, failures are made small, and the command line.
+// Suite: long, 160 s.
 
 import { spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,6 @@
 // Slow and unfair primaries, and blaming oneself first (adversary's book, A4, A5 and A32), on whole clusters in virtual time, each with its bound;
 // and the rules of pace.ts and engine/stalls.ts at their edges. Why it is done this way: docs/adr/0008-slow-primary.md.
+// Suite: long, 60 s.
 
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';

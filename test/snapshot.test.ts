@@ -1,5 +1,6 @@
 // Snapshots of a core and records of its steps: that nothing is missing in them, that a forgotten field would be noticed, and that bytes of anybody
 // are read without harm. SEEDS=200 for more lives.
+// Suite: long, 130 s.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';

@@ -1,6 +1,7 @@
 // storage/: the compliance suite over memory, RocksDB and LevelDB; what each does when the disk breaks, the latter two on real files
 // and with processes that are really killed; and random histories with crashes, compared with a model. Where Node cannot load
 // RocksDB, all of it but RocksDB.
+// Suite: short, every Node, 20 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

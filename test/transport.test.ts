@@ -1,5 +1,6 @@
 // daemon/transport/ over real sockets: who gets in, what keeps its order, what one peer or stranger can do to the others (A14, A25,
 // A27 of the adversary's book). No fixed sleeps: every wait is for an event, with a deadline.
+// Suite: short, every Node, 20 s.
 
 import { fork, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';

@@ -1,5 +1,6 @@
 // The wire: the MessagePack subset, frames, payloads. What is written is read back as it was, what is not ours is refused
 // with a code, and no bytes make anything throw.
+// Suite: short, every Node.
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';

@@ -131,6 +131,7 @@ function prepare(): Mutant[] {
   mkdirSync(workshop, { recursive: true });
   const isNew = (from: string, to: string) => {
     const [before, after] = [statSync(to, { throwIfNoEntry: false }), statSync(from)];
+    if (from.endsWith('.compile-cache')) return false;
     return after.isDirectory() || (!/\.map$|\/\.[^/]*$/.test(from) && !((before?.mtimeMs ?? 0) > after.mtimeMs));
   };
   cpSync(built, workshop, { recursive: true, filter: isNew });
