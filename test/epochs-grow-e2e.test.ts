@@ -47,7 +47,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   const change = async (by: string, args: readonly string[], joining?: readonly string[]) => {
     const { quorum } = byzantineQuorums(members.length);
     const operators = members.slice(-quorum).map((name) => operatorKeys.get(name)!);
-    const file = await net.change(by, operators, args, joining);
+    const file = await load.lightDuring(net.change(by, operators, args, joining));
     const { stdout } = await net.submit(by, file);
     const [, began, height] = /^epoch (\d+) began at height (\d+): /.exec(stdout) ?? [];
     t.equal(Number(began), ++epoch, args.join(' '));
@@ -58,7 +58,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
     operatorKeys.set(name, `${name}.key`);
     await ok('keys', 'generate', `${name}.key`, '--unsealed');
     const peers = Object.fromEntries(originals.map((each) => [each, addressOf(each)]));
-    const url = await net.observer(name, { peers });
+    const url = await load.lightDuring(net.observer(name, { peers }));
     const by = members.at(-1)!;
     await net.isClose(name, by);
     const key = ['--key', `net/${name}/replica.key`];

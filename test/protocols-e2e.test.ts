@@ -49,7 +49,10 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   };
 
   const change = async (protocol: Protocol, epoch: number, by: string) => {
-    const submitted = await submit(by, await net.change(by, operators, ['param', 'protocol', protocol]));
+    const submitted = await submit(
+      by,
+      await load.lightDuring(net.change(by, operators, ['param', 'protocol', protocol])),
+    );
     t.match(submitted.stdout, new RegExp(`^epoch ${epoch} began at height \\d+: `), protocol);
   };
 

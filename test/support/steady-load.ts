@@ -14,14 +14,24 @@ export class SteadyLoad {
   readonly #ended: Promise<unknown>;
   #sent = 0;
   #goesOn = true;
+  /** All loops but the first wait for this. */
+  #lull: Promise<unknown> = Promise.resolve();
 
   constructor(clients: readonly Client[]) {
-    this.#ended = Promise.all(Array.from({ length: loopsMax }, (_, i) => this.#submit(clients[i % clients.length]!)));
+    this.#ended = Promise.all(
+      Array.from({ length: loopsMax }, (_, i) => this.#submit(clients[i % clients.length]!, i === 0)),
+    );
     // Where the test ends early, so does this.
     this.#ended.catch(() => undefined);
   }
 
-  async #submit(client: Client): Promise<void> {
+  /** Keeps only one loop running until `work` ends. Use it for offline commands: full load would only take their processor time. */
+  lightDuring<T>(work: Promise<T>): Promise<T> {
+    this.#lull = work.catch(() => undefined);
+    return work;
+  }
+
+  async #submit(client: Client, isFirst: boolean): Promise<void> {
     while (this.#goesOn) {
       const text = `${WORD}${++this.#sent}`;
       const since = performance.now();
@@ -29,6 +39,7 @@ export class SteadyLoad {
       // On a slow machine the load leaves time for the commands of the test.
       const pauseMs = Math.min(pauseMsMax, pauseMsMin + 4 * (performance.now() - since));
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
+      if (!isFirst) await this.#lull;
     }
   }
 
