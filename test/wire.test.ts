@@ -1288,7 +1288,8 @@ t.test('docs/wire.md tells the truth', async (t) => {
   t.ok(page.includes(`bin${HEADER_BYTES}`) && page.includes(`${HEADER_BYTES} bytes in all`), 'the size of a header');
   for (const [kind, number] of Object.entries(kindNumbers)) t.match(page, `| ${number} | \`${kind}\``, `kind ${kind}`);
   const codes = new Set<string>(admissionCodes);
-  const files = 'msgpack handshake session wire/refusal wire/verify-certificate checkpoint-note'.split(' ');
+  const files =
+    'base/msgpack wire/handshake wire/rekey wire/refusal verify/verify-certificate wire/checkpoint-note'.split(' ');
   for (const file of files)
     for (const [, code = ''] of read(`protocol/${file}.ts`).matchAll(/^ {2}\| '([a-z0-9-]+)'/gm)) codes.add(code);
   for (const code of codes) t.ok(page.includes(`\`${code}\``), `code ${code} is documented`);
@@ -1299,7 +1300,7 @@ t.test('docs/wire.md tells the truth', async (t) => {
   const doors = [
     'gateway/client-connection',
     'gateway/gateway',
-    ...['client', 'connection', 'link', 'peers', 'server'].map((name) => `transport/${name}`),
+    ...['client', 'connection', 'peer-connection', 'peers', 'server'].map((name) => `transport/${name}`),
   ];
   const reasons = new Set<string>();
   for (const file of doors)
