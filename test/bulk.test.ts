@@ -1,5 +1,6 @@
 // storage/bulk.ts: bodies in files of their own, over each engine on disk. The suite of every store, what such a store does when its files break or
 // its process is killed, and when files come and go.
+// Suite: long, 30 s.
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -10,6 +11,7 @@ import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { type Bytes, equalBytes, fromHex } from '../crypto/bytes.ts';
 import { deferred } from '../daemon/deferred.ts';
+import { moduleUrl } from '../daemon/own-files.ts';
 import { asHash, asHeight } from '../protocol/base/types.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { BodyFile, makeStage, type Part, readParts } from '../storage/body-file.ts';
@@ -226,7 +228,7 @@ onDisk(
 
 /** Arguments of node: block after block, until it is killed. */
 function writerCall(path: string, bytes: number, backend: Backend): readonly string[] {
-  const from = JSON.stringify(new URL('./support/storage-compliance.js', import.meta.url).href);
+  const from = JSON.stringify(moduleUrl('test/support/storage-compliance.ts').href);
   const store = JSON.stringify({ backend, bulkBytesMin: always });
   const call = `writeUntilKilled(${JSON.stringify(path)}, ${bytes}, ${store})`;
   return ['--input-type=module', '-e', `import { writeUntilKilled } from ${from}; await ${call};`];

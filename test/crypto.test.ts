@@ -1,5 +1,6 @@
 // crypto/: every published Ed25519 edge case on both implementations, SHA-2, Merkle trees against the definitions of
 // RFC 9162 written out naively, notes, base64 and UTF-8, sealing.
+// Suite: short, every Node, 20 s.
 
 import {
   createHash,
@@ -45,6 +46,7 @@ import { isCanonical, isSmallOrder, scalarHolds } from '../crypto/rule.ts';
 import { open, seal } from '../crypto/seal.ts';
 import { MerkleTree } from '../crypto/tree.ts';
 import { encodeUtf8, isWellFormed } from '../crypto/utf8.ts';
+import { projectPath } from '../daemon/own-files.ts';
 import { fc } from './support/property.ts';
 import { rangeProof } from './support/range-proof.ts';
 
@@ -80,7 +82,7 @@ function hex(text: string): Bytes {
 
 // The files are fixed and published: a cast stands for a schema, and a wrong one fails the tests.
 function vectors<T>(name: string): T {
-  return JSON.parse(readFileSync(new URL(`../../test/vectors/${name}`, import.meta.url), 'utf8')) as T;
+  return JSON.parse(readFileSync(projectPath(`test/vectors/${name}`), 'utf8')) as T;
 }
 
 // --- Ed25519 -----------------------------------------------------------------------------------------------------

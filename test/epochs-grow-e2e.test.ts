@@ -1,5 +1,6 @@
 // A real network that grows from four to seven and shrinks to four again while clients order without a pause, until none of the members that it began
 // with is left: a backup is down during one change, the primary of the moment goes first, and the limits of a batch are others on the way.
+// Suite: long, 270 s.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -46,7 +47,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   const change = async (by: string, args: readonly string[], joining?: readonly string[]) => {
     const { quorum } = byzantineQuorums(members.length);
     const operators = members.slice(-quorum).map((name) => operatorKeys.get(name)!);
-    const file = await net.change(by, operators, args, joining);
+    const file = await load.lightDuring(net.change(by, operators, args, joining));
     const { stdout } = await net.submit(by, file);
     const [, began, height] = /^epoch (\d+) began at height (\d+): /.exec(stdout) ?? [];
     t.equal(Number(began), ++epoch, args.join(' '));
@@ -57,7 +58,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
     operatorKeys.set(name, `${name}.key`);
     await ok('keys', 'generate', `${name}.key`, '--unsealed');
     const peers = Object.fromEntries(originals.map((each) => [each, addressOf(each)]));
-    const url = await net.observer(name, { peers });
+    const url = await load.lightDuring(net.observer(name, { peers }));
     const by = members.at(-1)!;
     await net.isClose(name, by);
     const key = ['--key', `net/${name}/replica.key`];

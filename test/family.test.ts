@@ -1,19 +1,20 @@
 // The crash-fault family with real processes, sockets and disks: a network of each protocol orders, loses its leader to SIGKILL, goes on, takes it back, and
 // hands out receipts that say what they are worth.
+// Suite: long, 120 s.
 
 import { execFile } from 'node:child_process';
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import t from 'tap';
+import { modulePath } from '../daemon/own-files.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { ChaosStage } from './support/chaos/stage.ts';
 
 // Real processes, on a machine that has other things to do.
 t.setTimeout(0);
 
-const program = fileURLToPath(new URL('../daemon/main.js', import.meta.url));
+const program = modulePath('daemon/main.ts');
 const run = promisify(execFile);
 
 interface Ran {

@@ -1,5 +1,6 @@
 // The fault model of a running network is changed, and changed back, while clients order without a pause: real processes, sockets and disks. Nothing is lost
 // or doubled, one replica sleeps through a change, one is killed in each protocol, and every proof is checked with the genesis document alone.
+// Suite: long, 50 s.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -48,7 +49,10 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   };
 
   const change = async (protocol: Protocol, epoch: number, by: string) => {
-    const submitted = await submit(by, await net.change(by, operators, ['param', 'protocol', protocol]));
+    const submitted = await submit(
+      by,
+      await load.lightDuring(net.change(by, operators, ['param', 'protocol', protocol])),
+    );
     t.match(submitted.stdout, new RegExp(`^epoch ${epoch} began at height \\d+: `), protocol);
   };
 

@@ -1,11 +1,12 @@
 // Snapshots of a core and records of its steps: that nothing is missing in them, that a forgotten field would be noticed, and that bytes of anybody
 // are read without harm. SEEDS=200 for more lives.
+// Suite: long, 130 s.
 
 import { readdirSync, readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { concat, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
+import { projectPath } from '../daemon/own-files.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { encodeMsgpack } from '../protocol/base/msgpack.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
@@ -38,7 +39,7 @@ const RARE: Readonly<Record<string, readonly string[]>> = {
   'cheap-paxos': ['own.lacks'],
   'fast-paxos': ['own.collisions'],
 };
-const sources = fileURLToPath(new URL('../../protocol', import.meta.url));
+const sources = projectPath('protocol');
 
 // ---- nothing is missing -----------------------------------------------------------------------------------------------
 

@@ -3,11 +3,11 @@
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { badLines, deadReferences, isMarkdown, measure, RATE_MAX } from './support/english.ts';
+import { projectPath } from '../daemon/own-files.ts';
 
-const root = fileURLToPath(new URL('../..', import.meta.url));
+const root = projectPath('.');
 const linesMax = 500;
 /** Tests are few and large on purpose: each file costs a process. */
 const testLinesMax = 1500;
