@@ -8,12 +8,11 @@ import type { Certificate } from '../protocol/base/certificate.ts';
 import type { Hash, Height, ReplicaId } from '../protocol/base/types.ts';
 import type { AdmissionCode, SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
-import type { CoreEvent, EpochEnd } from '../protocol/core.ts';
+import type { CoreEvent, EpochEnd, ReadRefusal } from '../protocol/core.ts';
 import type { Proven } from '../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
-import type { ReadPoint } from './replica/read-tracker.ts';
 
 export type { Lane };
 
@@ -84,3 +83,12 @@ export interface Meter {
   gauge(name: string, value: number, labels?: Readonly<Record<string, string>>): void;
   observe(name: string, value: number, labels?: Readonly<Record<string, string>>): void;
 }
+
+export interface Logger {
+  debug(fields: object, message: string): void;
+  info(fields: object, message: string): void;
+  warn(fields: object, message: string): void;
+  error(fields: object, message: string): void;
+}
+
+export type ReadPoint = { readonly height: Height } | { readonly refused: ReadRefusal };

@@ -14,7 +14,6 @@ import { ChainFileWriter } from '../daemon/cli/chain-file.ts';
 import { combineControls, inOrder, writeControlFile } from '../daemon/cli/control-file.ts';
 import { planInWords, planOf } from '../daemon/cli/epoch-plan.ts';
 import { keepEpochs } from '../daemon/epochs/epochs.ts';
-import { decodeEpochsFile, encodeEpochsFile } from '../daemon/epochs/epochs-file.ts';
 import { addressesOf } from '../daemon/epochs/observe.ts';
 import {
   decodeWitness,
@@ -23,6 +22,7 @@ import {
   readWitness,
   type WitnessRecord,
 } from '../daemon/evidence/witness-file.ts';
+import { decodeEpochsFile, encodeEpochsFile } from '../daemon/proofs/epochs-file.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { operatorSigner, signJoin } from '../keys/operator-key.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';

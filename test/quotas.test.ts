@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { compareBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { BlockBudget, DiskWatch } from '../daemon/budget/disk.ts';
+import { BlockBudget, DiskWatch } from '../daemon/services/disk.ts';
 import { actionWords, headline, speechOf } from '../daemon/why/words.ts';
 import { LayoutReader } from '../protocol/base/layout.ts';
 import { protocols } from '../protocol/base/modes.ts';

@@ -126,6 +126,28 @@ t.test('imports inside protocol/ run one way', async (t) => {
   t.strictSame(broken, [], 'a layer imports only the layers before it');
 });
 
+t.test('the folders of daemon/ import each other in no circle, not even for a type', async (t) => {
+  // The commands stand above demo/ and sim/. The other files of cli/ are tools for all three.
+  const partOf = (path: string) =>
+    /^daemon\/cli\/(commands\/|program\.ts)/.test(path) ? 'commands' : path.split('/')[1];
+  let edges = sources
+    .filter(({ folder }) => folder === 'daemon')
+    .flatMap(({ path, imports }) =>
+      imports.map(({ target }) => ({ path, target, from: partOf(path), to: partOf(target) })),
+    )
+    .filter(({ target, from, to }) => target.startsWith('daemon/') && from !== to);
+  for (let before = -1; edges.length !== before; ) {
+    before = edges.length;
+    const importing = new Set(edges.map(({ from }) => from));
+    const imported = new Set(edges.map(({ to }) => to));
+    edges = edges.filter(({ from, to }) => imported.has(from) && importing.has(to));
+  }
+  t.strictSame(
+    edges.map(({ path, target }) => `${path} imports ${target}`),
+    [],
+  );
+});
+
 t.test('protocol/ and all it imports run in any JavaScript engine', async (t) => {
   const seen = new Set<string>();
   const impure: string[] = [];

@@ -14,7 +14,7 @@ import { ChainVerifier, EpochChain, type ProvenBlock } from '../../protocol/veri
 import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
 import { decodePayload, encodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
-import { LeadingProofs } from '../epochs/file-proofs.ts';
+import { LeadingProofs } from '../proofs/file-proofs.ts';
 
 const tag = domainTag('synod-v1:chain');
 const PREFIX_BYTES = 16 + 32;

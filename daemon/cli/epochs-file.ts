@@ -4,7 +4,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { native } from '../../crypto/native.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../epochs/epochs-file.ts';
+import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../proofs/epochs-file.ts';
 import { Complaint, EXIT } from './errors.ts';
 
 /** What is known with this file; without one, the epoch of the genesis document. */

@@ -4,7 +4,7 @@
 import { z } from 'zod';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { decodeEpochsFile } from '../epochs/epochs-file.ts';
+import { decodeEpochsFile } from '../proofs/epochs-file.ts';
 
 /** More than the largest piece of evidence: two new-views of 128 members. */
 const fileBytesMax = 4 << 20;

@@ -5,7 +5,6 @@ import { fileURLToPath } from 'node:url';
 import { type Client, connect } from '../../client/index.ts';
 import { native } from '../../crypto/native.ts';
 import { hasLeader, isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
-import type { DemoOptions } from '../cli/commands/demo.ts';
 import { deferred } from '../cli/deferred.ts';
 import { Complaint, EXIT } from '../cli/errors.ts';
 import { openKeyFile } from '../cli/key-files.ts';
@@ -24,6 +23,7 @@ import {
   checkWentOn,
 } from './checks.ts';
 import { figuresOf, figuresTable, grouped, type Result } from './figures.ts';
+import type { DemoOptions } from './options.ts';
 import { crashPrimary, Follower, Progress, submitAll } from './ordering.ts';
 import { Stage } from './stage.ts';
 import { bar, Teller } from './teller.ts';

@@ -24,11 +24,10 @@ import { SeenSignatures, type VerifyContext } from '../../protocol/verify/verify
 import type { LogStore } from '../../storage/log-store.ts';
 import type { NodeConfig } from '../config.ts';
 import type { EvidenceBook } from '../evidence/evidence.ts';
-import type { PeerTransport } from '../ports.ts';
+import type { Logger, PeerTransport } from '../ports.ts';
 import { Recorder } from '../recorder/recorder.ts';
 import { folderAt } from '../recorder/segment-files.ts';
 import type { Clock } from '../replica/clock.ts';
-import type { Logger } from '../replica/replica.ts';
 import { Replica } from '../replica/replica.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { version } from '../version.ts';

@@ -12,7 +12,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
-import type { Logger } from '../replica/replica.ts';
+import type { Logger } from '../ports.ts';
 import { readEpochs, writeEpochs } from './epochs.ts';
 
 /** For each step of one conversation. */

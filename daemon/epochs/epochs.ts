@@ -16,8 +16,8 @@ import { EpochChain } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { syncDirectory } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import type { Logger } from '../replica/replica.ts';
-import { decodeEpochsFile, encodeEpochsFile } from './epochs-file.ts';
+import type { Logger } from '../ports.ts';
+import { decodeEpochsFile, encodeEpochsFile } from '../proofs/epochs-file.ts';
 import { forkedHistory } from './history-error.ts';
 
 /** [EPO-32] The epoch of the log has ended. The replica follows the others to this one before it votes. */

@@ -13,7 +13,7 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { checkpointSigningBytes } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
 import { passphraseSource } from '../config.ts';
-import type { Logger } from '../replica/replica.ts';
+import type { Logger } from '../ports.ts';
 
 export interface OwnKey {
   readonly path: string;

@@ -10,7 +10,7 @@ import { isRefusal } from '../../protocol/wire/codec.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import type { NodeConfig } from '../config.ts';
-import type { Logger } from '../replica/replica.ts';
+import type { Logger } from '../ports.ts';
 import { blocksUpTo } from './accepted-chain.ts';
 import { readEpochs } from './epochs.ts';
 import { forkedHistory } from './history-error.ts';

@@ -16,8 +16,7 @@ import { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { type Conflict, encodeEvidence, evidenceOf, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame } from '../../protocol/wire/codec.ts';
 import { syncDirectory } from '../../storage/files.ts';
-import type { Meter } from '../ports.ts';
-import type { Logger } from '../replica/replica.ts';
+import type { Logger, Meter } from '../ports.ts';
 import { offenceInWords } from './offences.ts';
 import { decodeWitness, encodeProvenWitness, encodeWitness, readWitness, WITNESS_BYTES_MAX } from './witness-file.ts';
 

@@ -18,7 +18,7 @@ import {
 } from '../../protocol/verify/verify.ts';
 import { decodeFrame, decodeMessage, isRefusal } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../../protocol/wire/replica-messages.ts';
-import { LeadingProofs } from '../epochs/file-proofs.ts';
+import { LeadingProofs } from '../proofs/file-proofs.ts';
 
 const tag = domainTag('synod-v1:witness');
 const PREFIX_BYTES = 16 + 32;

@@ -2,10 +2,10 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { encodeEpochsFile } from '../epochs/epochs-file.ts';
 import type { EvidenceSource } from '../evidence/evidence.ts';
 import openapi from '../openapi.json' with { type: 'json' };
 import type { ReplicaPort } from '../ports.ts';
+import { encodeEpochsFile } from '../proofs/epochs-file.ts';
 import { evidenceFile, evidenceList } from './evidence.ts';
 import { json, type Route } from './exchange.ts';
 import type { LoopHealth } from './loop-health.ts';

@@ -7,8 +7,7 @@ import type { Hash, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import type { Core, Input } from '../../protocol/core.ts';
 import { type EpochDocument, encodeEpoch } from '../../protocol/epoch/document.ts';
 import { type AnyReady, digestOf, encodeStep } from '../../protocol/recording/recording.ts';
-import type { Meter } from '../ports.ts';
-import type { Logger } from '../replica/replica.ts';
+import type { Logger, Meter } from '../ports.ts';
 import {
   END_BYTES_MAX,
   type Ending,

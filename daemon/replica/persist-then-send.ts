@@ -19,8 +19,7 @@ import type {
 } from '../../protocol/wire/replica-messages.ts';
 import { asVerified } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import type { Meter, PeerTransport } from '../ports.ts';
-import type { Logger } from './replica.ts';
+import type { Logger, Meter, PeerTransport } from '../ports.ts';
 
 export interface SpeakerParts {
   readonly genesis: Genesis;

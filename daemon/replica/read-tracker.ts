@@ -1,9 +1,7 @@
 // Who waits for a read point of this replica's core, which always answers in its time (CFT-RP-4); only an end leaves some without.
 
-import type { Height } from '../../protocol/base/types.ts';
-import type { ReadAnswer, ReadRefusal } from '../../protocol/core.ts';
-
-export type ReadPoint = { readonly height: Height } | { readonly refused: ReadRefusal };
+import type { ReadAnswer } from '../../protocol/core.ts';
+import type { ReadPoint } from '../ports.ts';
 
 export class ReadTracker {
   readonly #waiting = new Map<number, (point: ReadPoint) => void>();

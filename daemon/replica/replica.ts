@@ -21,21 +21,14 @@ import type { VerifyContext } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { EvidenceBook } from '../evidence/evidence.ts';
-import type { Meter, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
+import type { Logger, Meter, PeerEvents, PeerTransport, ReadPoint, ReplicaEvents, ReplicaPort } from '../ports.ts';
 import type { StepRecorder } from '../recorder/recorder.ts';
 import type { Clock } from './clock.ts';
 import { type FrameInbox, frameInbox } from './frames.ts';
 import { LoopLag } from './loop-lag.ts';
 import { Speaker } from './persist-then-send.ts';
 import { PhaseMeter } from './phases.ts';
-import { type ReadPoint, ReadTracker } from './read-tracker.ts';
-
-export interface Logger {
-  debug(fields: object, message: string): void;
-  info(fields: object, message: string): void;
-  warn(fields: object, message: string): void;
-  error(fields: object, message: string): void;
-}
+import { ReadTracker } from './read-tracker.ts';
 
 export interface ReplicaParts {
   readonly core: Core;

@@ -2,19 +2,8 @@
 
 import { Command } from 'commander';
 import type { Protocol } from '../../../protocol/base/modes.ts';
+import type { DemoOptions } from '../../demo/options.ts';
 import { duration, protocolOption, replicasOf, wholeNumber } from '../options.ts';
-
-export interface DemoOptions {
-  readonly protocol: Protocol;
-  readonly replicas: number;
-  readonly input?: string;
-  readonly dir?: string;
-  readonly once?: true;
-  readonly keep?: true;
-  readonly json?: true;
-  readonly bundle: number;
-  readonly pace: number;
-}
 
 export function demoCommand(): Command {
   return new Command('demo')

@@ -7,7 +7,6 @@ import { native } from '../../../crypto/native.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../../protocol/verify/verify.ts';
 import { loadConfig, loadGenesis } from '../../config.ts';
-import { LeadingProofs } from '../../epochs/file-proofs.ts';
 import { collectWitness } from '../../evidence/evidence.ts';
 import { offenceInWords } from '../../evidence/offences.ts';
 import {
@@ -18,6 +17,7 @@ import {
   type Witness,
   type WitnessRecord,
 } from '../../evidence/witness-file.ts';
+import { LeadingProofs } from '../../proofs/file-proofs.ts';
 import { latestEpochs } from '../clients.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';

@@ -27,7 +27,7 @@ import {
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../../protocol/wire/codec.ts';
 import { loadGenesis, recoveriesFile } from '../../config.ts';
 import { writeEpochs } from '../../epochs/epochs.ts';
-import { LeadingProofs } from '../../epochs/file-proofs.ts';
+import { LeadingProofs } from '../../proofs/file-proofs.ts';
 import { isChainFile, readChainFile } from '../chain-file.ts';
 import { inOrder, readControlFile, writeControlFile } from '../control-file.ts';
 import { changeInWords, planInWords, planOf } from '../epoch-plan.ts';

@@ -3,36 +3,10 @@
 import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { isByzantine, membersMin, type Protocol, protocols, quorumsAmong } from '../../../protocol/base/modes.ts';
+import type { SeedRange, SimOptions } from '../../sim/options.ts';
 import { usageError } from '../errors.ts';
 import { wholeNumber } from '../options.ts';
 import { writeLine } from '../output.ts';
-
-/** Both ends included. */
-export interface SeedRange {
-  readonly from: number;
-  readonly to: number;
-}
-
-export interface SimOptions {
-  readonly seed?: number;
-  readonly seeds?: SeedRange;
-  readonly protocol: Protocol;
-  readonly n?: number;
-  readonly f?: number;
-  readonly ms: number;
-  readonly realSignatures?: true;
-  /** Undefined: drawn, one life in three. */
-  readonly changes?: boolean;
-  readonly faults?: readonly number[];
-  readonly shrink: boolean;
-  readonly jobs: number;
-  readonly resume?: string;
-  readonly trace?: true;
-  readonly record?: string;
-  readonly explain?: true;
-  readonly svg?: true;
-  readonly json?: true;
-}
 
 /** Seeds are 32 bits. */
 const SEED_MAX = 0xffff_ffff;
