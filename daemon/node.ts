@@ -1,10 +1,10 @@
-// One replica as a process: opens what it owns, plugs the parts together, and closes them in the other order. The picture of the
-// parts is in docs/architecture.md; each line here is one arrow of it.
+// A member as a process. Its life has five phases: open the files, listen, run an epoch, enter the next epoch, stop.
+// services/services.ts opens the parts that observers have too. docs/architecture.md has the picture.
 
-import { mkdir } from 'node:fs/promises';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { clientSigner } from '../keys/client-key.ts';
+import type { Guard } from '../keys/guard.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { quorumsOf } from '../protocol/base/modes.ts';
@@ -17,37 +17,29 @@ import { addressOf, givenByConfig } from '../protocol/epoch/address.ts';
 import { type EpochDocument, genesisOf } from '../protocol/epoch/document.ts';
 import { tracesIn } from '../protocol/pbft/quarantine.ts';
 import type { EpochChain } from '../protocol/verify/verify.ts';
-import { openStore } from '../storage/open.ts';
 import type { NodeConfig } from './config.ts';
-import { loadGenesis } from './config.ts';
 import { CurrentReplica } from './epochs/current-replica.ts';
-import { type Between, beginEpochRun, type EpochRun, recorderOf } from './epochs/epoch-run.ts';
+import {
+  type Beginning,
+  type Between,
+  beginEpochRun,
+  type EpochRun,
+  recorderOf,
+  type Surroundings,
+} from './epochs/epoch-run.ts';
 import { EpochScout, knownAddresses } from './epochs/epoch-scout.ts';
 import { addEpoch, EpochOver, keepEpochs, writeEpochs } from './epochs/epochs.ts';
 import { forkedHistory } from './epochs/history-error.ts';
 import { guardOf, type OwnKey, openLatestGuard, openSpare, placeIn } from './epochs/node-keys.ts';
-import { openOwnLog } from './epochs/own-log.ts';
+import { openNodeLog } from './epochs/own-log.ts';
 import { EvidenceBook } from './evidence/evidence.ts';
-import { Gateway } from './gateway/gateway.ts';
-import { HttpApi } from './http/http-api.ts';
-import type { Logger, ReplicaPort } from './ports.ts';
+import type { Logger, PeerTransport, ReplicaPort } from './ports.ts';
 import { Clock } from './replica/clock.ts';
 import { fillWhileQuiet } from './replica/filler.ts';
 import type { Replica } from './replica/replica.ts';
 import { DiskWatch, dropRecordings } from './services/disk.ts';
-import { socketLimits } from './services/sockets.ts';
-import { Metrics } from './telemetry/metrics.ts';
-import { Transport, type TransportEpoch } from './transport/peers.ts';
-import { version } from './version.ts';
-
-export interface RunningNode {
-  readonly addresses: { readonly listen: string; readonly http: string | null };
-  readonly replica: ReplicaPort;
-  /** Drains and closes; resolves when everything is on disk and every port is free. */
-  stop(): Promise<void>;
-  /** Resolves when the node ends by itself: stop it then. Rejects where it cannot go on in the next epoch. */
-  readonly done: Promise<NodeEnd>;
-}
+import { type NodeContext, openContext, openServices, type Services } from './services/services.ts';
+import type { TransportEpoch } from './transport/peers.ts';
 
 /** An exit code: something fatal; or its epoch has ended, and it is no member of the next one; or nobody in reach leads out of it (EPO-19). */
 export type NodeEnd = number | 'ended' | 'behind';
@@ -55,51 +47,92 @@ export type NodeEnd = number | 'ended' | 'behind';
 /** How long the end of a replica that must stop waits for evidence and for the last bytes of a recording that are being written. */
 const LAST_WORDS_MS_MAX = 2_000;
 
-/** @throws EpochOver, KeyError, GuardError, StorageError, or a system error; each is the operator's to mend, and nothing has been changed. */
-export async function startNode(
-  config: NodeConfig,
-  keys: readonly OwnKey[],
-  logger: Logger,
-  between: Between = {},
-): Promise<RunningNode> {
-  const loaded = loadGenesis(native, config.genesis);
-  if ('refused' in loaded) throw new Error(`${loaded.file}: ${loaded.field}: ${loaded.problem}`);
-  const { genesis: first, document } = loaded;
-  const { chainId } = first;
+/** The open vote guards. A change of the key replaces them. */
+interface Guards {
+  current: Guard;
+  /** The guard of the next key, opened ahead of time. */
+  spare: Guard | null;
+}
 
-  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
-  // The guard says what the log must hold, and the log says which epoch the guard is of.
-  let guard = await openLatestGuard(config, keys, chainId);
-  // From here on, whatever fails must give back what was opened.
-  const opened: (() => Promise<unknown>)[] = [() => guard.close()];
-  const closeAll = async () => {
-    for (const close of opened.reverse()) await close();
-  };
-  try {
+/** The parts of a member that outlive an epoch. */
+interface Parts extends NodeContext, Surroundings {
+  readonly keys: readonly OwnKey[];
+  readonly guards: Guards;
+  readonly epochs: EpochChain;
+  readonly disk: DiskWatch;
+}
+
+/** An epoch run that is ready but has not begun. */
+interface Prepared {
+  readonly run: EpochRun;
+  readonly guard: Guard;
+  /** The peers that were connected when the core was made. */
+  readonly foreseen: readonly ReplicaId[];
+}
+
+export class MemberNode {
+  /** Resolves when the node ends by itself: stop it then. Rejects if the node cannot go on in the next epoch. */
+  readonly done: Promise<NodeEnd>;
+  readonly #parts: Parts;
+  readonly #replica: CurrentReplica;
+  readonly #stopping = new AbortController();
+  #end!: (end: NodeEnd) => void;
+  #fail!: (error: unknown) => void;
+  // `#listen` sets these two before `start` returns the node.
+  #services!: Services;
+  #peers!: PeerTransport;
+  #run: EpochRun;
+  /** The newest run, which may not have begun yet. */
+  #newest: EpochRun;
+  #scout: EpochScout | null = null;
+  #entering: Promise<void> = Promise.resolve();
+  #finishing: Promise<void> = Promise.resolve();
+
+  /** @throws EpochOver, KeyError, GuardError, StorageError, or a system error. Everything is closed again then. */
+  static async start(
+    config: NodeConfig,
+    keys: readonly OwnKey[],
+    logger: Logger,
+    between: Between = {},
+  ): Promise<MemberNode> {
+    const context = await openContext(config, logger);
+    try {
+      const node = await MemberNode.#open(context, keys, between);
+      await node.#listen();
+      node.#begin();
+      return node;
+    } catch (error) {
+      await context.resources.close();
+      throw error;
+    }
+  }
+
+  /** Opens the node's files, and makes the core from them. */
+  static async #open(context: NodeContext, keys: readonly OwnKey[], between: Between): Promise<MemberNode> {
+    const { config, genesis: first, document, metrics, logger, resources } = context;
+    // The guard says what the log must hold, and the log says which epoch the guard is of.
+    const latest = await openLatestGuard(config, keys, first.chainId);
+    const guards: Guards = { current: latest, spare: null };
+    resources.defer(() => guards.current.close());
+    resources.defer(() => guards.spare?.close());
     // Not every file system tells its free space.
     await dropRecordings(config, logger).catch(() => undefined);
-    const kv = await openStore(config.logDir);
-    opened.push(() => kv.close());
-    const { sha256 } = native;
-    const { floor } = guard.state;
-    const { log, recovered } = await openOwnLog(kv, { config, genesis: first, floor, logger });
-    opened.pop(); // the log closes its store
-    opened.push(() => log.close());
+    const { log, recovered } = await openNodeLog(context, latest.state.floor);
 
-    const own = epochOf(sha256, first, recovered);
+    const own = epochOf(native.sha256, first, recovered);
     const place = placeIn(own, config, keys);
     if ('refused' in place) throw place.refused;
-    const latest = guard;
-    guard = await guardOf([latest], place.key, config, own);
+    const guard = await guardOf([latest], place.key, config, own);
+    guards.current = guard;
     if (latest !== guard) await latest.close();
     // [GRD-10]
     if (guard.state.epoch !== own.epoch) guard.beginEpoch(own.epoch);
     const epochs = await keepEpochs({ path: config.epochsFile, genesis: first, log, document: own, logger });
     if (epochs.last.epoch > own.epoch && between.stays !== true) throw new EpochOver(epochs.last.epoch);
-    // Following overwrites what the log still shows of this key's words.
+    // Following overwrites what the log still shows of this key's votes.
     if (guard.state.quarantined) await guard.abstain(tracesIn(recovered, own.epoch));
-    const metrics = new Metrics();
-    opened.push(async () => metrics.close());
+    guards.spare = await openSpare(guard, config, keys, first.chainId);
+
     const evidence = await EvidenceBook.open({
       directory: config.evidenceDir,
       genesis: genesisOf(first, own),
@@ -108,229 +141,217 @@ export async function startNode(
       meter: metrics,
       logger,
     });
-    opened.push(() => evidence.settle());
+    resources.defer(() => evidence.settle());
     const recorder = recorderOf(config, { first, document, own, self: place.self, metrics, logger });
-    const clock = new Clock();
-    const disk = await DiskWatch.open({ config, log, recorder, meter: metrics, logger });
-    opened.push(() => disk.close());
-    const surroundings = { config, first, log, clock, disk, metrics, evidence, recorder, logger, between };
-    let term = beginEpochRun(surroundings, {
-      own,
-      from: { log: recovered },
-      guard,
-      marks: guard.state,
-      self: place.self,
-    });
-    /** The newest term, which may not have been begun yet. */
-    let newest = term;
-    opened.push(async () => recorder?.close(newest.core));
-    const replica = new CurrentReplica(term.replica, evidence);
-    metrics.watch(replica);
-    replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
-    const signStatement = (kind: string, payload: Uint8Array) => guard.signStatement(kind, payload);
-    const limits = socketLimits(config, own.members.length, logger);
-    const gateway = new Gateway({
-      replica,
-      meter: metrics,
-      publicKey: () => guard.publicKey,
-      signStatement,
-      epochs,
-      named: new Set(Object.values(config.clients)),
-      limits: limits.gateway,
-    });
-    const transportEpoch = ({ epoch, members }: EpochDocument, self: ReplicaId): TransportEpoch => {
-      const former = keysBefore(epochs, epoch);
-      return {
-        self,
-        credentials: {
-          crypto: native,
-          chainId,
-          epoch: () => epoch,
-          members: () => members,
-          isRetired: (other) => former.has(toHex(other)),
-          key: guard.publicKey,
-          signStatement,
-        },
-        peers: addressesOf(config, epochs, members, self, logger),
-      };
-    };
-    const transport = await Transport.open({
-      ...transportEpoch(own, place.self),
-      listen: config.listen,
-      events: replica,
-      onClient: (socket) => gateway.accept(socket),
-      budget: gateway.budget,
-      options: limits.transport,
-      overloaded: () => replica.overloaded(),
-      meter: metrics,
-      log: logger,
-    });
-    opened.push(() => transport.close());
-    const peers = between.peers?.(transport) ?? transport;
-    const http =
-      config.http === null
-        ? null
-        : await HttpApi.listen({
-            listen: config.http,
-            limits: limits.http,
-            replica,
-            gateway,
-            meter: metrics,
-            metrics,
-            genesisDocument: document,
-            epochs,
-            node: { version: version(), startedAt: Date.now() },
-            signer: clientSigner(SecretKey.generate(), chainId),
-            evidence,
-            onError: (error, route) => logger.error({ route, error: String(error) }, 'the HTTP door failed to answer'),
-          });
-    if (http !== null) opened.push(() => http.close());
+    const disk = resources.use(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
+    return new MemberNode(
+      { ...context, keys, guards, epochs, first, log, clock: new Clock(), disk, evidence, recorder, between },
+      { own, from: { log: recovered }, guard, marks: guard.state, self: place.self },
+    );
+  }
 
-    let spare = await openSpare(guard, config, keys, chainId);
-    opened.push(async () => spare?.close());
-    const stopping = new AbortController();
-    let scout: EpochScout | null = null;
-    opened.push(async () => scout?.close());
-    let entering: Promise<void> = Promise.resolve();
-    let keeping: Promise<void> = Promise.resolve();
-    const done = new Promise<NodeEnd>((resolve, reject) => {
-      // What it has found out about others, and what led to the end, are worth a moment; a disk that hangs must not keep the process alive.
-      replica.subscribe({
-        fatal: () => {
-          const kept = Promise.allSettled([evidence.settle(), recorder?.close(newest.core)]);
-          void Promise.race([kept, later(LAST_WORDS_MS_MAX)]).finally(() => resolve(1));
-        },
-      });
-      /** [EPO-22] The next epoch, over the same log, connections and doors. */
-      const enter = async (end: EpochEnd, written: Promise<boolean>): Promise<void> => {
-        const { next, waiting } = end;
-        const place = placeIn(next, config, keys);
-        if ('refused' in place) {
-          if (!(await written)) return;
-          replica.over(end);
-          return resolve('ended');
-        }
-        const before = guard;
-        addEpoch(epochs, end, logger);
-        // The file of a key that was replaced may still be open.
-        if (!equalBytes(guard.publicKey, place.key.secret.publicKey)) await keeping;
-        // [EPO-12] While the end of the last epoch is written, the next one is made ready: nothing of it is said, signed or marked until it is.
-        const held = spare;
-        const coming = await guardOf([guard, held], place.key, config, next);
-        const isWritten = async () => {
-          if ((await written) && !stopping.signal.aborted) return true;
-          if (coming !== guard && coming !== held) await coming.close();
-          return false;
-        };
-        let marks = coming.state.epoch === next.epoch ? coming.state : coming.stateIn(next.epoch);
-        // Nothing has to be read, since the core before holds what it has just given away; but where the guard has forgotten what its key has said, the log tells.
-        let recovered: RecoveredLog | null = null;
-        if (marks.quarantined) {
-          if (!(await isWritten())) return;
-          if (coming.state.epoch !== next.epoch) coming.beginEpoch(next.epoch);
-          // That may have been over with what has just been written (REC-4).
-          if (coming.state.quarantined) {
-            recovered = await log.recover();
-            await coming.abstain(tracesIn(recovered, next.epoch));
-          }
-          marks = coming.state;
-        }
-        const ledger = term.core.successor;
-        assert(
-          ledger !== null && equalBytes(ledger.document.hash, next.hash),
-          'the core before leaves the state of this epoch',
-        );
-        const foreseen = numbersIn(next, term, transport.connectedPeers());
-        const from =
-          recovered === null
-            ? { log: null, inherited: { ledger, lowest: log.lowest }, connected: foreseen }
-            : { log: recovered, connected: foreseen };
-        newest = beginEpochRun(surroundings, { own: next, from, guard: coming, marks, self: place.self });
-        if (!(await isWritten())) return;
-        // From here on nothing comes in between.
-        if (coming.state.epoch !== next.epoch) coming.beginEpoch(next.epoch);
-        guard = coming;
-        if (coming === held) spare = null;
-        transport.enter(transportEpoch(next, place.self));
-        evidence.enter(genesisOf(first, next));
-        term = newest;
-        replica.enter(term.replica, peers, waiting);
-        // Who has come or gone since the core was made.
-        const connected = transport.connectedPeers();
-        for (const peer of connected) if (!foreseen.includes(peer)) replica.connected(peer);
-        for (const peer of foreseen) if (!connected.includes(peer)) replica.disconnected(peer);
-        gateway.enter(next.epoch);
-        settle(term);
-        // Nobody waits for these, but the end: the first block of the epoch goes before.
-        const decided = firstBlock(term.replica, stopping.signal);
-        // [EPO-24] Without newcomers there may be no block.
-        if (connected.length + 1 < quorumsOf(next).quorum) transport.meet();
-        else void decided.then(() => transport.meet());
-        keeping = Promise.all([keeping, decided]).then(async () => {
-          logger.info({ epoch: next.epoch, height: next.start.height }, 'the next epoch has begun');
-          await writeEpochs(config.epochsFile, epochs, first);
-          if (before !== guard) await before.close();
-        });
-        keeping.catch(reject);
-      };
-      /** What is watched for in each epoch. */
-      const settle = ({ own, replica: current }: EpochRun): void => {
-        current.subscribe({
-          ended: (end, written) => {
-            scout?.close();
-            entering = enter(end, written).catch(reject);
-          },
-        });
-        scout = new EpochScout({
-          own,
-          epochs,
-          addresses: () => knownAddresses(epochs, config.peers.values()),
-          isLonely: () => transport.connectedPeers().length < quorumsOf(own).oneHonest,
-          head: () => replica.head(),
-          forked: (height) => reject(forkedHistory(own.epoch, height)),
-          learnt: () => writeEpochs(config.epochsFile, epochs, first),
-          behind: () => resolve('behind'),
-          logger,
-        });
-        // [REC-13]
-        if (guard.state.quarantined) fillWhileQuiet(current, stopping.signal);
-      };
-      settle(term);
+  private constructor(parts: Parts, beginning: Beginning) {
+    this.#parts = parts;
+    this.#run = beginEpochRun(parts, beginning);
+    this.#newest = this.#run;
+    parts.resources.defer(() => parts.recorder?.close(this.#newest.core));
+    this.#replica = new CurrentReplica(this.#run.replica, parts.evidence);
+    this.done = new Promise((resolve, reject) => {
+      this.#end = resolve;
+      this.#fail = reject;
     });
-    if (guard.state.quarantined)
+  }
+
+  get replica(): ReplicaPort {
+    return this.#replica;
+  }
+
+  /** Opens the ports for peers and clients. */
+  async #listen(): Promise<void> {
+    const { first, guards, epochs, disk, evidence, between } = this.#parts;
+    const replica = this.#replica;
+    const transport = transportEpoch(this.#parts, this.#run);
+    this.#services = await openServices(this.#parts, {
+      replica,
+      epochs,
+      disk,
+      gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
+      transport: { ...transport, events: replica, overloaded: () => replica.overloaded() },
+      http: { signer: clientSigner(SecretKey.generate(), first.chainId), evidence },
+    });
+    this.#peers = between.peers?.(this.#services.transport) ?? this.#services.transport;
+  }
+
+  /** Starts the replica in the epoch of its log. */
+  #begin(): void {
+    const { config, first, guards, logger, resources } = this.#parts;
+    resources.defer(() => this.#scout?.close());
+    this.#replica.subscribe({ fatal: () => this.#endFatally() });
+    this.#watchEpoch();
+    if (guards.current.state.quarantined)
       logger.warn(
         { signState: config.signState },
         'in quarantine: what this key has signed is not known, so it votes for nothing until the others have gone on far enough',
       );
-    term.replica.start(peers);
-    const addresses = {
-      listen: `ws://${config.listen.host}:${transport.port}`,
-      http: http === null ? null : `http://${config.http?.host}:${http.port}`,
-    };
-    logger.info(
-      { ...addresses, member: config.member, chain: toHex(chainId), epoch: own.epoch, height: replica.head().height },
-      'started',
-    );
-    return {
-      addresses,
-      replica,
-      done,
-      async stop() {
-        stopping.abort();
-        gateway.drain();
-        http?.drain();
-        await entering;
-        await keeping;
-        await replica.drain();
-        gateway.close();
-        await closeAll();
-        logger.info({ height: replica.head().height }, 'stopped');
-      },
-    };
-  } catch (error) {
-    await closeAll();
-    throw error;
+    this.#run.replica.start(this.#peers);
+    const position = { chain: toHex(first.chainId), epoch: this.#run.own.epoch, height: this.#replica.head().height };
+    logger.info({ ...this.#services.addresses, member: config.member, ...position }, 'started');
   }
+
+  /** Watches for the end of the current epoch, in this replica and among the other members. */
+  #watchEpoch(): void {
+    const { config, first, guards, epochs, logger } = this.#parts;
+    const { own, replica } = this.#run;
+    replica.subscribe({
+      ended: (end, written) => {
+        this.#scout?.close();
+        this.#entering = this.#enterEpoch(end, written).catch(this.#fail);
+      },
+    });
+    this.#scout = new EpochScout({
+      own,
+      epochs,
+      addresses: () => knownAddresses(epochs, config.peers.values()),
+      isLonely: () => this.#services.transport.connectedPeers().length < quorumsOf(own).oneHonest,
+      head: () => this.#replica.head(),
+      forked: (height) => this.#fail(forkedHistory(own.epoch, height)),
+      learnt: () => writeEpochs(config.epochsFile, epochs, first),
+      behind: () => this.#end('behind'),
+      logger,
+    });
+    // [REC-13]
+    if (guards.current.state.quarantined) fillWhileQuiet(replica, this.#stopping.signal);
+  }
+
+  /** [EPO-22] Enters the next epoch with the same log, connections and APIs. */
+  async #enterEpoch(end: EpochEnd, written: Promise<boolean>): Promise<void> {
+    const { config, keys, guards, epochs, logger } = this.#parts;
+    const { next } = end;
+    const place = placeIn(next, config, keys);
+    if ('refused' in place) {
+      if (!(await written)) return;
+      this.#replica.over(end);
+      return this.#end('ended');
+    }
+    const { current, spare } = guards;
+    addEpoch(epochs, end, logger);
+    // The file of a key that was replaced may still be open.
+    if (!equalBytes(current.publicKey, place.key.secret.publicKey)) await this.#finishing;
+    // [EPO-12] The next epoch is prepared while the end of the last one is written. Until then nothing is sent, signed or marked.
+    const guard = await guardOf([current, spare], place.key, config, next);
+    const isWritten = async () => {
+      if ((await written) && !this.#stopping.signal.aborted) return true;
+      if (guard !== current && guard !== spare) await guard.close();
+      return false;
+    };
+    let recovered: RecoveredLog | null = null;
+    if (marksIn(guard, next.epoch).quarantined) {
+      if (!(await isWritten())) return;
+      recovered = await this.#carryQuarantine(guard, next.epoch);
+    }
+    const prepared = this.#prepareEpoch(next, place.self, guard, recovered);
+    if (!(await isWritten())) return;
+    this.#switchEpoch(prepared, end);
+    this.#watchEpoch();
+    this.#finishSwitch(current);
+  }
+
+  /** Takes a guard in quarantine into the epoch. Returns the log if that had to be read for the votes that the guard has forgotten. */
+  async #carryQuarantine(guard: Guard, epoch: Epoch): Promise<RecoveredLog | null> {
+    if (guard.state.epoch !== epoch) guard.beginEpoch(epoch);
+    // The last write may have ended the quarantine (REC-4).
+    if (!guard.state.quarantined) return null;
+    const recovered = await this.#parts.log.recover();
+    await guard.abstain(tracesIn(recovered, epoch));
+    return recovered;
+  }
+
+  /** Makes the next core from the log if that was read, and otherwise from the state of the current core. */
+  #prepareEpoch(own: EpochDocument, self: ReplicaId, guard: Guard, log: RecoveredLog | null): Prepared {
+    const ledger = this.#run.core.successor;
+    assert(
+      ledger !== null && equalBytes(ledger.document.hash, own.hash),
+      'the core before leaves the state of this epoch',
+    );
+    const connected = numbersIn(own, this.#run, this.#services.transport.connectedPeers());
+    const from =
+      log === null ? { log, inherited: { ledger, lowest: this.#parts.log.lowest }, connected } : { log, connected };
+    this.#newest = beginEpochRun(this.#parts, { own, from, guard, marks: marksIn(guard, own.epoch), self });
+    return { run: this.#newest, guard, foreseen: connected };
+  }
+
+  /** Moves all parts to the next epoch. This must stay synchronous, so that no message finds them in different epochs. */
+  #switchEpoch({ run, guard, foreseen }: Prepared, { next, waiting }: EpochEnd): void {
+    const { guards, evidence } = this.#parts;
+    const { transport, gateway } = this.#services;
+    if (guard.state.epoch !== next.epoch) guard.beginEpoch(next.epoch);
+    guards.current = guard;
+    if (guard === guards.spare) guards.spare = null;
+    transport.enter(transportEpoch(this.#parts, run));
+    evidence.enter(run.genesis);
+    this.#run = run;
+    this.#replica.enter(run.replica, this.#peers, waiting);
+    // Peers may have come or gone since the core was made.
+    const connected = transport.connectedPeers();
+    for (const peer of connected) if (!foreseen.includes(peer)) this.#replica.connected(peer);
+    for (const peer of foreseen) if (!connected.includes(peer)) this.#replica.disconnected(peer);
+    gateway.enter(next.epoch);
+  }
+
+  /** Schedules the work that can wait for the first block of the epoch. */
+  #finishSwitch(before: Guard): void {
+    const { config, first, guards, epochs, logger } = this.#parts;
+    const { transport } = this.#services;
+    const { own, replica } = this.#run;
+    const decided = firstBlock(replica, this.#stopping.signal);
+    // [EPO-24] Without newcomers there may be no block.
+    if (transport.connectedPeers().length + 1 < quorumsOf(own).quorum) transport.meet();
+    else void decided.then(() => transport.meet());
+    this.#finishing = Promise.all([this.#finishing, decided]).then(async () => {
+      logger.info({ epoch: own.epoch, height: own.start.height }, 'the next epoch has begun');
+      await writeEpochs(config.epochsFile, epochs, first);
+      if (before !== guards.current) await before.close();
+    });
+    this.#finishing.catch(this.#fail);
+  }
+
+  /** Ends after a short wait for evidence and the recording. A disk that hangs must not keep the process alive. */
+  #endFatally(): void {
+    const { evidence, recorder } = this.#parts;
+    const kept = Promise.allSettled([evidence.settle(), recorder?.close(this.#newest.core)]);
+    void Promise.race([kept, later(LAST_WORDS_MS_MAX)]).finally(() => this.#end(1));
+  }
+
+  /** Drains and closes. Resolves when everything is on disk and every port is free. */
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    await this.#services.drain(async () => {
+      await this.#entering;
+      await this.#finishing;
+      await this.#replica.drain();
+    });
+    await this.#parts.resources.close();
+    this.#parts.logger.info({ height: this.#replica.head().height }, 'stopped');
+  }
+}
+
+const marksIn = (guard: Guard, epoch: Epoch) => (guard.state.epoch === epoch ? guard.state : guard.stateIn(epoch));
+
+function transportEpoch({ config, first, guards, epochs, logger }: Parts, { own, self }: EpochRun): TransportEpoch {
+  const former = keysBefore(epochs, own.epoch);
+  return {
+    self,
+    credentials: {
+      crypto: native,
+      chainId: first.chainId,
+      epoch: () => own.epoch,
+      members: () => own.members,
+      isRetired: (other) => former.has(toHex(other)),
+      key: guards.current.publicKey,
+      signStatement: (kind, payload) => guards.current.signStatement(kind, payload),
+    },
+    peers: addressesOf(config, epochs, own.members, self, logger),
+  };
 }
 
 /** The numbers in an epoch of those whose keys are members' in it as in the term before. */

@@ -1,7 +1,6 @@
 // A node that is no member, or that has fallen behind its epoch: it follows the blocks of those who are members, or of others that follow, checks them as any
 // client does, writes them to its own log, and serves them. Where a change of the epoch makes it a member, it starts as every member does, from that log.
 
-import { mkdir } from 'node:fs/promises';
 import { fetchCheckpoint } from '../../client/checkpoint.ts';
 import { learnEpochs } from '../../client/epochs.ts';
 import { type Client, ClientError, connect, type ReplicaAddress } from '../../client/index.ts';
@@ -19,22 +18,16 @@ import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { bulkBytesMin } from '../../storage/bulk.ts';
-import { openStore } from '../../storage/open.ts';
-import { loadGenesis, type NodeConfig } from '../config.ts';
-import { Gateway } from '../gateway/gateway.ts';
-import { HttpApi } from '../http/http-api.ts';
+import type { NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 import { DiskWatch } from '../services/disk.ts';
-import { socketLimits } from '../services/sockets.ts';
-import { Metrics } from '../telemetry/metrics.ts';
+import { type NodeContext, openContext, openServices } from '../services/services.ts';
 import { SpentBytes } from '../transport/minor-gc.ts';
-import { Transport } from '../transport/peers.ts';
-import { version } from '../version.ts';
 import { keepEpochs, writeEpochs } from './epochs.ts';
 import { forkedHistory, unknownHistory } from './history-error.ts';
 import { hasGuard, type OwnKey } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
-import { openOwnLog } from './own-log.ts';
+import { openNodeLog } from './own-log.ts';
 
 /** Between two lines of the log that say how far it has come. */
 const progressMs = 2_000;
@@ -70,21 +63,15 @@ export interface ObserveOptions {
  */
 export async function observe(options: ObserveOptions): Promise<boolean> {
   const { config, keys, until, logger, signal } = options;
-  const loaded = loadGenesis(native, config.genesis);
-  if ('refused' in loaded) throw new Error(`${loaded.file}: ${loaded.field}: ${loaded.problem}`);
-  const { genesis, document: genesisDocument } = loaded;
+  const context = await openContext(config, logger);
+  const { genesis, resources } = context;
   const { sha256 } = native;
-  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
-  // Of the key that it will have, where one is to follow another.
-  const key = keys.at(-1)!; // there is one
-  if (until === 'member' && !(await hasGuard(config, key, genesis.chainId)))
-    logger.warn({ key: key.path }, 'this key has no sign-state: it can observe, but never be the key of a member');
-  const kv = await openStore(config.logDir);
-  const opened: (() => Promise<unknown>)[] = [() => kv.close()];
   try {
-    const { log, recovered } = await openOwnLog(kv, { config, genesis, floor: null, logger });
-    opened.pop(); // the log closes its store
-    opened.push(() => log.close());
+    // Of the key that it will have, where one is to follow another.
+    const key = keys.at(-1)!; // there is one
+    if (until === 'member' && !(await hasGuard(config, key, genesis.chainId)))
+      logger.warn({ key: key.path }, 'this key has no sign-state: it can observe, but never be the key of a member');
+    const { log, recovered } = await openNodeLog(context, null);
     const observer = new Observer({ sha256, genesis }, recovered);
     const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: observer.document, logger });
     const publicKeys = keys.map(({ secret }) => toHex(secret.publicKey));
@@ -95,8 +82,7 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
       (until !== 'member' || isMember(observer.document));
     if (isThere()) return true;
     const port = new ObserverPort({ observer, genesis, log, now: monotonicNow });
-    const { secret } = key;
-    opened.push(await openDoors({ config, genesis, genesisDocument, port, epochs, secret, logger }));
+    await serveReaders(context, port, epochs, key.secret);
     const following: Following = {
       observer,
       port,
@@ -121,92 +107,46 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
     }
     return !signal.aborted;
   } finally {
-    for (const close of opened.reverse()) await close();
+    await resources.close();
   }
 }
 
-interface Doors {
-  readonly config: NodeConfig;
-  readonly genesis: Genesis;
-  readonly genesisDocument: Uint8Array;
-  readonly port: ObserverPort;
-  readonly epochs: EpochChain;
-  readonly secret: SecretKey;
-  readonly logger: Logger;
-}
-
-/** [EPO-21] Both doors of a member, for those who read. Returns what closes them. */
-async function openDoors(doors: Doors): Promise<() => Promise<void>> {
-  const { config, genesis, genesisDocument, port, epochs, secret, logger } = doors;
-  const { chainId } = genesis;
-  const metrics = new Metrics();
-  metrics.watch(port);
-  const disk = await DiskWatch.open({ config, log: port.log, recorder: null, meter: metrics, logger });
-  port.subscribe({ decided: (blocks) => disk.decided(blocks) });
-  // It signs no vote, so nothing guards this key here (GRD-11 holds all the same).
+/** [EPO-21] Opens the same APIs as a member has, for reading only. */
+async function serveReaders(
+  context: NodeContext,
+  port: ObserverPort,
+  epochs: EpochChain,
+  secret: SecretKey,
+): Promise<void> {
+  const { config, metrics, logger, resources } = context;
+  const { chainId } = context.genesis;
+  const disk = resources.use(await DiskWatch.open({ config, log: port.log, recorder: null, meter: metrics, logger }));
+  // An observer signs no vote, so nothing guards this key here (GRD-11 holds all the same).
   const { signStatement } = clientSigner(secret, chainId);
-  const limits = socketLimits(config, port.genesis.members.length, logger);
-  const gateway = new Gateway({
+  const services = await openServices(context, {
     replica: port,
-    meter: metrics,
-    publicKey: () => secret.publicKey,
-    signStatement,
     epochs,
-    named: new Set(Object.values(config.clients)),
-    limits: limits.gateway,
-  });
-  const transport = await Transport.open({
-    self: null,
-    credentials: {
-      crypto: native,
-      chainId,
-      epoch: () => port.explain().epoch,
-      members: () => port.genesis.members,
-      key: secret.publicKey,
-      signStatement,
+    disk,
+    gateway: { publicKey: () => secret.publicKey, signStatement },
+    transport: {
+      self: null,
+      credentials: {
+        crypto: native,
+        chainId,
+        epoch: () => port.explain().epoch,
+        members: () => port.genesis.members,
+        key: secret.publicKey,
+        signStatement,
+      },
+      peers: new Map(),
+      events: { frame: () => {}, connected: () => {}, disconnected: () => {} },
+      overloaded: () => false,
     },
-    listen: config.listen,
-    peers: new Map(),
-    events: { frame: () => {}, connected: () => {}, disconnected: () => {} },
-    onClient: (socket) => gateway.accept(socket),
-    budget: gateway.budget,
-    options: limits.transport,
-    overloaded: () => false,
-    meter: metrics,
-    log: logger,
+    http: { signer: null },
   });
-  let http: HttpApi | null = null;
-  const close = async () => {
-    gateway.drain();
-    http?.drain();
-    gateway.close();
-    await http?.close();
-    await transport.close();
-    await disk.close();
-    metrics.close();
-  };
-  try {
-    if (config.http !== null)
-      http = await HttpApi.listen({
-        listen: config.http,
-        limits: limits.http,
-        replica: port,
-        gateway,
-        meter: metrics,
-        metrics,
-        genesisDocument,
-        epochs,
-        node: { version: version(), startedAt: Date.now(), observer: config.member },
-        signer: null,
-        onError: (error, route) => logger.error({ route, error: String(error) }, 'the HTTP door failed to answer'),
-      });
-  } catch (error) {
-    await close();
-    throw error;
-  }
+  resources.defer(() => services.drain());
   const { height, epoch } = port.explain();
-  logger.info({ listen: `ws://${config.listen.host}:${transport.port}`, epoch, height }, 'observing');
-  return close;
+  logger.info({ listen: services.addresses.listen, epoch, height }, 'observing');
 }
 
 interface Following {

@@ -9,8 +9,10 @@ import { decodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
 import { isRefusal } from '../../protocol/wire/codec.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
+import { openStore } from '../../storage/open.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
+import type { NodeContext } from '../services/services.ts';
 import { blocksUpTo } from './accepted-chain.ts';
 import { readEpochs } from './epochs.ts';
 import { forkedHistory } from './history-error.ts';
@@ -29,6 +31,14 @@ export interface OwnLogOptions {
 export interface OwnLog {
   readonly log: LogStore;
   readonly recovered: RecoveredLog;
+}
+
+/** Opens the log in the node's data directory. The node's resources close it. */
+export async function openNodeLog(context: NodeContext, floor: LogPosition | null): Promise<OwnLog> {
+  const kv = context.resources.use(await openStore(context.config.logDir));
+  const own = await openOwnLog(kv, { ...context, floor });
+  context.resources.use(own.log);
+  return own;
 }
 
 /** @throws StorageError; HistoryError history-fork: a recovery has left out what is decided here */

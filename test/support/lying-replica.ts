@@ -6,7 +6,7 @@
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis, passphraseSource } from '../../daemon/config.ts';
 import { loadKeys } from '../../daemon/epochs/node-keys.ts';
-import { startNode } from '../../daemon/node.ts';
+import { MemberNode } from '../../daemon/node.ts';
 import type { Lane, PeerTransport } from '../../daemon/ports.ts';
 import { createLogs } from '../../daemon/telemetry/logging.ts';
 import { signBytes } from '../../keys/keypair.ts';
@@ -101,7 +101,7 @@ const end = (code: number): never => {
   flush();
   process.exit(code);
 };
-const node = await startNode(config, await loadKeys(config, logger), logger, {
+const node = await MemberNode.start(config, await loadKeys(config, logger), logger, {
   core: (core) => liar.deceive(core),
   peers: (transport) => {
     mouth = new Mouth(transport);

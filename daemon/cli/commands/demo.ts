@@ -1,7 +1,6 @@
 // `synod demo`: the command of daemon/demo, which tells the whole story on one machine.
 
 import { Command } from 'commander';
-import type { Protocol } from '../../../protocol/base/modes.ts';
 import type { DemoOptions } from '../../demo/options.ts';
 import { duration, protocolOption, replicasOf, wholeNumber } from '../options.ts';
 

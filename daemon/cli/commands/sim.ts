@@ -2,7 +2,7 @@
 
 import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { isByzantine, membersMin, type Protocol, protocols, quorumsAmong } from '../../../protocol/base/modes.ts';
+import { isByzantine, membersMin, protocols, quorumsAmong } from '../../../protocol/base/modes.ts';
 import type { SeedRange, SimOptions } from '../../sim/options.ts';
 import { usageError } from '../errors.ts';
 import { wholeNumber } from '../options.ts';

@@ -6,7 +6,7 @@ import { native } from '../../../crypto/native.ts';
 import { GuardError, KeyError } from '../../../keys/errors.ts';
 import { asEpoch, type Epoch } from '../../../protocol/base/types.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis } from '../../config.ts';
-import type { RunningNode } from '../../node.ts';
+import type { Between } from '../../epochs/epoch-run.ts';
 import { asksToEnd, inWords, onSignals } from '../../signals.ts';
 import { createLogs } from '../../telemetry/logging.ts';
 import { deferred } from '../deferred.ts';
@@ -83,7 +83,7 @@ async function start(configFile: string, { observe: asObserver, withParent }: Op
 
   try {
     // Loaded only here: the other commands need neither the database nor the sockets.
-    const { startNode } = await import('../../node.ts');
+    const { MemberNode } = await import('../../node.ts');
     const { loadKeys, placeIn } = await import('../../epochs/node-keys.ts');
     const { EpochOver } = await import('../../epochs/epochs.ts');
     const { askBeforeStart } = await import('../../epochs/epoch-scout.ts');
@@ -118,7 +118,8 @@ async function start(configFile: string, { observe: asObserver, withParent }: Op
     /** [EPO-32] Nobody in reach has the blocks that lead out of the epoch: its members may still have to decide them. */
     let stays = false;
     for (;;) {
-      const node: RunningNode | Epoch = await startNode(config, keys, logger, { stays }).catch(laterEpochOf);
+      const between: Between = { stays };
+      const node = await MemberNode.start(config, keys, logger, between).catch(laterEpochOf);
       if (typeof node === 'number') {
         // The log ends before this epoch. The replica follows the others there, without a vote.
         stays = !(await follow(node));

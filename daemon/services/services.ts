@@ -1,0 +1,112 @@
+// The parts that members and observers both have: metrics, the disk watch, the client API, the listening socket and the HTTP API.
+// Attach a part that every node needs in `openServices`, and give it to `resources` for closing.
+
+import { mkdir } from 'node:fs/promises';
+import { native } from '../../crypto/native.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
+import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
+import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
+import type { Logger, PeerEvents, ReplicaPort } from '../ports.ts';
+import { Metrics } from '../telemetry/metrics.ts';
+import { Transport, type TransportEpoch } from '../transport/peers.ts';
+import { version } from '../version.ts';
+import type { DiskWatch } from './disk.ts';
+import { Resources } from './resources.ts';
+import { socketLimits } from './sockets.ts';
+
+/** The things that a node has before it opens its log. */
+export interface NodeContext extends LoadedGenesis {
+  readonly config: NodeConfig;
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+  readonly resources: Resources;
+}
+
+/** Reads the genesis document and creates the data directory. The caller must close `resources`. */
+export async function openContext(config: NodeConfig, logger: Logger): Promise<NodeContext> {
+  const loaded = loadGenesis(native, config.genesis);
+  if ('refused' in loaded) throw new Error(`${loaded.file}: ${loaded.field}: ${loaded.problem}`);
+  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
+  const resources = new Resources();
+  return { ...loaded, config, logger, resources, metrics: resources.use(new Metrics()) };
+}
+
+/** The parts that a member or an observer brings. */
+export interface Role {
+  readonly replica: ReplicaPort;
+  readonly epochs: EpochChain;
+  readonly disk: DiskWatch;
+  readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
+  readonly transport: TransportEpoch & { readonly events: PeerEvents; readonly overloaded: () => boolean };
+  readonly http: Pick<HttpApiOptions, 'signer' | 'evidence'>;
+}
+
+export interface Services {
+  readonly gateway: Gateway;
+  readonly transport: Transport;
+  readonly addresses: { readonly listen: string; readonly http: string | null };
+  /** Refuses new requests, waits for `finish`, and then disconnects the clients. The ports stay open until `resources` closes. */
+  drain(finish?: () => Promise<void>): Promise<void>;
+}
+
+export async function openServices(context: NodeContext, role: Role): Promise<Services> {
+  const { config, logger, metrics, resources } = context;
+  const { replica, epochs, disk } = role;
+  metrics.watch(replica);
+  replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
+  const limits = socketLimits(config, replica.genesis.members.length, logger);
+  const gateway = resources.use(
+    new Gateway({
+      ...role.gateway,
+      replica,
+      meter: metrics,
+      epochs,
+      named: new Set(Object.values(config.clients)),
+      limits: limits.gateway,
+    }),
+  );
+  const transport = resources.use(
+    await Transport.open({
+      ...role.transport,
+      listen: config.listen,
+      onClient: (socket) => gateway.accept(socket),
+      budget: gateway.budget,
+      options: limits.transport,
+      meter: metrics,
+      log: logger,
+    }),
+  );
+  const observer = role.transport.self === null ? { observer: config.member } : {};
+  const http =
+    config.http &&
+    resources.use(
+      await HttpApi.listen({
+        ...role.http,
+        listen: config.http,
+        limits: limits.http,
+        replica,
+        gateway,
+        meter: metrics,
+        metrics,
+        genesisDocument: context.document,
+        epochs,
+        node: { version: version(), startedAt: Date.now(), ...observer },
+        onError: (error, route) => logger.error({ route, error: String(error) }, 'the HTTP API failed to answer'),
+      }),
+    );
+  return {
+    gateway,
+    transport,
+    addresses: {
+      listen: `ws://${config.listen.host}:${transport.port}`,
+      http: http === null ? null : `http://${config.http?.host}:${http.port}`,
+    },
+    async drain(finish) {
+      gateway.drain();
+      http?.drain();
+      await finish?.();
+      gateway.close();
+    },
+  };
+}
