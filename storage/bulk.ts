@@ -8,7 +8,7 @@ import { type Bytes, concat } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
 import { BodyFile, makeStage, type Part, readParts } from './body-file.ts';
-import { readError, syncDirectory, UnderWay, writeError } from './files.ts';
+import { directoryBytes, readError, syncDirectory, UnderWay, writeError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
 import { BODY_KEY_BYTES, column, damaged, keys, placeOf, seal, unseal } from './layout.ts';
 
@@ -134,7 +134,7 @@ class BulkStore implements KeyValueStore {
   }
 
   sizeBytes(): Promise<number> {
-    return this.#engine.sizeBytes();
+    return directoryBytes(this.#directory);
   }
 
   close(): Promise<void> {

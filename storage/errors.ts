@@ -8,7 +8,7 @@
  * - `storage-format-older`: written by an earlier one, with another layout; the same fields.
  * - `storage-locked`: another process has the directory open.
  * - `storage-not-writable`: the directory cannot be created or written.
- * - `storage-backend-unavailable`: this Node cannot load the engine that wrote the directory; fields `backend`, `reason`, `advice`.
+ * - `storage-backend-unavailable`: this Node cannot load the engine that wrote the directory; fields `backend`, `reason`.
  * - `storage-open-failed`: the engine does not open, for another reason.
  * - `storage-write-failed`: a write or its sync failed (disk full included); fatal, since nobody knows what is durable now.
  * - `storage-read-failed`: the engine reports an error on reading that is not damage.

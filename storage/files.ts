@@ -30,6 +30,8 @@ export async function directoryBytes(directory: string): Promise<number> {
     // A file may go between the listing and the look: a compaction removes what it replaced.
     const found = await stat(join(directory, name)).catch(() => undefined);
     if (found?.isFile()) total += found.size;
+    // A converted log has its engine in a folder. Other folders, such as lost+found, may be unreadable.
+    else if (found?.isDirectory()) total += await directoryBytes(join(directory, name)).catch(() => 0);
   }
   return total;
 }

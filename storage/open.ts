@@ -1,5 +1,5 @@
-// Which engine a directory has. RocksDB where this Node can load its binding, LevelDB elsewhere; and once a directory has one it
-// keeps it: the two share names of files and of comparators, and each would take the other's directory for its own and spoil it.
+// Which engine a directory has. A new directory gets RocksDB if this Node can load its binding, and otherwise LevelDB.
+// Only convert.ts changes the engine. The two name their files alike, so each would take the other's files for its own and spoil them.
 
 import { open, readdir, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -19,7 +19,13 @@ export interface StoreOptions {
   readonly bulkBytesMin?: number;
 }
 
-/** The directory's memory of its engine: one line, written before the engine writes anything. */
+export interface EnginePlace {
+  readonly backend: Backend;
+  /** The folder of the engine's files: the log's directory, or after a conversion a folder in it with the engine's name. */
+  readonly folder: string;
+}
+
+/** The file that names the engine. A slash after the name says that the engine has its own folder. */
 const MARK = 'BACKEND';
 
 /** From this major version of Node on, rocksdb 5.2.1 aborts the process when it is loaded. setup.mjs says the same. */
@@ -31,34 +37,59 @@ const ROCKS_NODE_END = 22;
  */
 export async function openStore(directory: string, options: StoreOptions = {}): Promise<KeyValueStore> {
   await makeDirectory(directory);
-  const found = await backendOf(directory);
+  const place = await findEngine(directory);
+  const found = place?.backend;
   const { backend } = options;
   if (found !== undefined && backend !== undefined && backend !== found)
     throw new StorageError('storage-open-failed', { directory, reason: `it was made by ${found}, not by ${backend}` });
   const chosen = found ?? backend ?? ((await rocksMissing()) === undefined ? 'rocksdb' : 'classic-level');
-  if (chosen === 'rocksdb') {
-    const missing = await rocksMissing();
-    if (missing !== undefined) throw unavailable(directory, missing);
-  }
-  await remember(directory, chosen);
-  const engine = await (chosen === 'rocksdb' ? openRocks(directory) : openClassic(directory));
-  return await withBulk({ engine, directory, bytesMin: options.bulkBytesMin });
+  await assertAvailable(directory, chosen);
+  const wanted = place ?? { backend: chosen, folder: directory };
+  // Before the first use, so that not even a power cut leaves files of an unknown engine.
+  if (!(await namesIn(directory)).includes(MARK)) await writeMark(directory, wanted);
+  return await withBulk({ engine: await lockEngine(directory, wanted), directory, bytesMin: options.bulkBytesMin });
 }
 
-/** Undefined for a directory that has none yet. Throws `storage-damaged` where its mark and its files contradict each other. */
-async function backendOf(directory: string): Promise<Backend | undefined> {
-  const names = await attempt(directory, () => readdir(directory));
-  const byFiles = backendByFiles(names);
-  // RocksDB's directory has IDENTITY from its beginning on.
-  if (!names.includes(MARK))
-    return byFiles ?? (names.some((name) => /^MANIFEST-/.test(name)) ? 'classic-level' : undefined);
-  const text = (await attempt(directory, () => readFile(join(directory, MARK), 'utf8'))).trim();
-  if ((text !== 'rocksdb' && text !== 'classic-level') || (byFiles !== undefined && byFiles !== text)) {
-    const why = `${MARK} says ${JSON.stringify(text.slice(0, 40))}, the files ${byFiles ?? 'nothing'}`;
-    throw new StorageError('storage-damaged', { kind: 'engine', directory, why });
+export const openEngine = ({ backend, folder }: EnginePlace): Promise<KeyValueStore> =>
+  backend === 'rocksdb' ? openRocks(folder) : openClassic(folder);
+
+/** [LOG-17] Opens the engine that `findEngine` has named. Throws `storage-locked` if a conversion has replaced it meanwhile. */
+export async function lockEngine(directory: string, place: EnginePlace): Promise<KeyValueStore> {
+  const engine = await openEngine(place);
+  try {
+    if ((await findEngine(directory))?.folder === place.folder) return engine;
+    throw new StorageError('storage-locked', { directory, reason: 'the log was converted a moment ago' });
+  } catch (error) {
+    await engine.close();
+    throw error;
   }
-  return text;
 }
+
+/** Returns undefined if the directory has no engine yet. Throws `storage-damaged` if its mark and its files contradict each other. */
+export async function findEngine(directory: string): Promise<EnginePlace | undefined> {
+  const damaged = (why: string) => new StorageError('storage-damaged', { kind: 'engine', directory, why });
+  const names = await namesIn(directory);
+  if (!names.includes(MARK)) {
+    if (names.some(isBackend)) throw damaged(`${MARK} is missing`);
+    // RocksDB's directory has IDENTITY from its beginning on.
+    const backend =
+      backendByFiles(names) ?? (names.some((name) => /^MANIFEST-/.test(name)) ? 'classic-level' : undefined);
+    return backend && { backend, folder: directory };
+  }
+  const text = (await attempt(directory, () => readFile(join(directory, MARK), 'utf8'))).trim();
+  const says = `${MARK} says ${JSON.stringify(text.slice(0, 40))}`;
+  const backend = text.replace(/\/$/, '');
+  if (!isBackend(backend)) throw damaged(says);
+  if (backend !== text && !names.includes(backend)) throw damaged(`${says}, and that folder is missing`);
+  const folder = backend === text ? directory : join(directory, backend);
+  const byFiles = backendByFiles(await namesIn(folder));
+  if (byFiles !== undefined && byFiles !== backend) throw damaged(`${says}, the files ${byFiles}`);
+  return { backend, folder };
+}
+
+export const isBackend = (name: string): name is Backend => name === 'rocksdb' || name === 'classic-level';
+
+const namesIn = (directory: string): Promise<string[]> => attempt(directory, () => readdir(directory));
 
 /** By the names that only one of the two gives to its files; undefined where there is none of them. */
 function backendByFiles(names: readonly string[]): Backend | undefined {
@@ -66,14 +97,13 @@ function backendByFiles(names: readonly string[]): Backend | undefined {
   return names.some((name) => /^\d+\.ldb$/.test(name)) ? 'classic-level' : undefined;
 }
 
-/** Before the first use: a directory whose engine nobody knows must not come to be, not even by a power cut. */
-async function remember(directory: string, backend: Backend): Promise<void> {
+/** Names the directory's engine, atomically and durably. */
+export async function writeMark(directory: string, { backend, folder }: EnginePlace): Promise<void> {
   const path = join(directory, MARK);
   await attempt(directory, async () => {
-    if ((await readdir(directory)).includes(MARK)) return;
     const file = await open(`${path}.new`, 'w', 0o600);
     try {
-      await file.writeFile(`${backend}\n`);
+      await file.writeFile(`${backend}${folder === directory ? '' : '/'}\n`);
       await file.sync();
     } finally {
       await file.close();
@@ -106,12 +136,8 @@ export function loadsRocks(nodeVersion: string): boolean {
   return Number.parseInt(nodeVersion, 10) < ROCKS_NODE_END;
 }
 
-/** Not the advice to begin with an empty directory: the floor in the sign-state refuses a log below what was signed for. */
-function unavailable(directory: string, reason: string): StorageError {
-  return new StorageError('storage-backend-unavailable', {
-    backend: 'rocksdb',
-    directory,
-    reason,
-    advice: 'use Node 20',
-  });
+/** Throws `storage-backend-unavailable` if this Node cannot load the engine. */
+export async function assertAvailable(directory: string, backend: Backend): Promise<void> {
+  const reason = backend === 'rocksdb' ? await rocksMissing() : undefined;
+  if (reason !== undefined) throw new StorageError('storage-backend-unavailable', { backend, directory, reason });
 }

@@ -64,6 +64,7 @@ tap.test('help, version, usage', async (t) => {
     'backup',
     'restore',
     'repair',
+    'convert-log',
     'verify',
     'evidence',
     'audit',

@@ -272,7 +272,7 @@ t.test('an engine that this Node cannot load is refused, and nothing is changed'
     const path = await directory(t);
     await mkdir(path);
     await writeFile(join(path, name), 'rocksdb\n');
-    const refusal = { code: 'storage-backend-unavailable', fields: { backend: 'rocksdb', advice: 'use Node 20' } };
+    const refusal = { code: 'storage-backend-unavailable', fields: { backend: 'rocksdb' } };
     await t.rejects(openStore(path), refusal, name);
     t.same(await readdir(path), [name]);
   }

@@ -154,7 +154,8 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
     '`synod repair CONFIG --log` moves the log aside; the replica then takes everything from its peers. One replica after another.',
   'storage-locked': 'Is the replica running already?',
   'storage-backend-unavailable':
-    'Use Node 20. An empty data directory is no way out: the sign-state refuses a log older than what was signed.',
+    'Run `synod convert-log CONFIG` once under Node 20. The log then opens under every Node.\n' +
+    '  Or, with pbft only: `synod repair CONFIG --log` moves the log aside, and the replica catches up from its peers. Repair one member at a time.',
   'storage-not-writable': 'Check owner, mode and free space of dataDir.',
   'storage-write-failed': 'Check the disk and its free space, then start again.',
 };

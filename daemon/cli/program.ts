@@ -21,6 +21,7 @@ const loaders = new Map<string, () => Promise<Command>>([
   ['backup', async () => (await import('./commands/backup.ts')).backupCommand()],
   ['restore', async () => (await import('./commands/restore.ts')).restoreCommand()],
   ['repair', async () => (await import('./commands/repair.ts')).repairCommand()],
+  ['convert-log', async () => (await import('./commands/convert-log.ts')).convertLogCommand()],
   ['recover', async () => (await import('./commands/recover.ts')).recoverCommand()],
   ['verify', async () => (await import('./commands/verify.ts')).verifyCommand()],
   ['evidence', async () => (await import('./commands/evidence.ts')).evidenceCommand()],

@@ -1,0 +1,137 @@
+// Moves a log from one engine to the other, inside its directory. The copy grows in a folder beside the old engine.
+// One rename of the file BACKEND switches to the copy, so a kill leaves either the old log or the new one.
+// The files of bodies (bulk.ts) belong to neither engine and stay as they are.
+
+import { createHash } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { readdir, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { withBulk } from './bulk.ts';
+import { StorageError } from './errors.ts';
+import { syncDirectory } from './files.ts';
+import type { KeyValueStore, KvEntry, KvOp } from './kv.ts';
+import { type LogOptions, openLogStore } from './log-store.ts';
+import {
+  assertAvailable,
+  type Backend,
+  type EnginePlace,
+  findEngine,
+  isBackend,
+  lockEngine,
+  openEngine,
+  writeMark,
+} from './open.ts';
+
+const BATCH_BYTES_MAX = 4 << 20;
+const BATCH_RECORDS_MAX = 16_384;
+/** The highest keys, those of bulk.ts, have five bytes. */
+const everyKey = { gte: Uint8Array.of(0), lt: new Uint8Array(6).fill(0xff) };
+const engineFile = /^(CURRENT|IDENTITY|LOCK|LOG(\.old.*)?|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|\d+\.(log|sst|ldb|dbtmp))$/;
+
+export type Progress =
+  | { readonly phase: 'copying' | 'verifying'; readonly records: number; readonly bytes: number }
+  | { readonly phase: 'switching' | 'cleaning' };
+
+export interface ConvertOptions extends Pick<LogOptions, 'sha256' | 'chainId'> {
+  readonly to: Backend;
+  readonly progress: (progress: Progress) => void;
+}
+
+/**
+ * [LOG-17] Returns the engine that the log had before, or undefined if there is no log. Removes what an interrupted conversion has left.
+ * @throws StorageError; `storage-locked` if a node or another conversion has the log open
+ */
+export async function convertLog(directory: string, options: ConvertOptions): Promise<Backend | undefined> {
+  const from = existsSync(directory) ? await findEngine(directory) : undefined;
+  if (from === undefined) return undefined;
+  await assertAvailable(directory, from.backend);
+  await assertAvailable(directory, options.to);
+  const source = await lockEngine(directory, from);
+  let target: KeyValueStore | undefined;
+  try {
+    await removeAllBut(directory, from);
+    if (from.backend === options.to) return from.backend;
+    // The oldest directories have no mark, and with two engines they need one.
+    await writeMark(directory, from);
+    const to = { backend: options.to, folder: join(directory, options.to) };
+    try {
+      await verify(directory, to, await copy(source, to, options), options);
+      // Both engines are locked during the switch.
+      target = await openEngine(to);
+    } catch (error) {
+      // If the disk is full, the replica needs this space back.
+      await removeAllBut(directory, from);
+      throw error;
+    }
+    await syncDirectory(to.folder);
+    options.progress({ phase: 'switching' });
+    await writeMark(directory, to);
+    await source.close();
+    options.progress({ phase: 'cleaning' });
+    await removeAllBut(directory, to);
+    return from.backend;
+  } finally {
+    await source.close();
+    await target?.close();
+  }
+}
+
+/** Returns the digest of the records that were copied. */
+async function copy(source: KeyValueStore, to: EnginePlace, { progress }: ConvertOptions): Promise<string> {
+  const target = await openEngine(to);
+  try {
+    return await scan(source, async (batch, count) => {
+      await target.write(batch.map((entry): KvOp => ({ type: 'put', ...entry })));
+      progress({ phase: 'copying', ...count });
+    });
+  } finally {
+    await target.close();
+  }
+}
+
+/** Opens the copy again. Throws unless it has exactly the copied records and opens as a log of this chain. */
+async function verify(directory: string, to: EnginePlace, digest: string, options: ConvertOptions): Promise<void> {
+  const { sha256, chainId, progress } = options;
+  const engine = await openEngine(to);
+  try {
+    if ((await scan(engine, async (_, count) => progress({ phase: 'verifying', ...count }))) !== digest)
+      throw new StorageError('storage-write-failed', { directory, reason: 'the copy differs from the log' });
+    const kv = await withBulk({ engine, directory, bytesMin: undefined });
+    const { log } = await openLogStore(kv, { sha256, chainId, floor: null, retainBlocks: 'all' });
+    await log.close();
+  } finally {
+    await engine.close();
+  }
+}
+
+/** Gives all records to `take` in batches, and returns their SHA-256. */
+async function scan(
+  engine: KeyValueStore,
+  take: (batch: KvEntry[], count: { records: number; bytes: number }) => Promise<void>,
+): Promise<string> {
+  const hash = createHash('sha256');
+  const batch: KvEntry[] = [];
+  let [records, bytes, taken] = [0, 0, 0];
+  for await (const { key, value } of engine.range(everyKey)) {
+    hash.update(`${key.length},${value.length};`).update(key).update(value);
+    batch.push({ key, value });
+    records += 1;
+    bytes += key.length + value.length;
+    if (bytes - taken < BATCH_BYTES_MAX && batch.length < BATCH_RECORDS_MAX) continue;
+    taken = bytes;
+    await take(batch.splice(0), { records, bytes });
+  }
+  await take(batch, { records, bytes });
+  return hash.digest('hex');
+}
+
+/** Removes the files of every other engine. The caller holds the lock of the engine that stays. */
+async function removeAllBut(directory: string, { folder }: EnginePlace): Promise<void> {
+  // A killed conversion may have renamed the mark without syncing it.
+  await syncDirectory(directory);
+  for (const name of await readdir(directory)) {
+    const path = join(directory, name);
+    const isUnused = isBackend(name) ? path !== folder : folder !== directory && engineFile.test(name);
+    if (isUnused) await rm(path, { recursive: true, force: true });
+  }
+}
