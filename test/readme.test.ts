@@ -4,11 +4,12 @@ import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import t from 'tap';
+import { projectPath } from '../daemon/own-files.ts';
 import { Program, synod } from './support/program.ts';
 
 t.setTimeout(0);
 
-const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
+const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 const readme = read('README.md');
 
 /** Returns the arguments with which the README calls this command. */

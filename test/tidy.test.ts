@@ -4,8 +4,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import t from 'tap';
-import { badLines, deadReferences, isMarkdown, measure, RATE_MAX } from './support/english.ts';
 import { projectPath } from '../daemon/own-files.ts';
+import { badLines, deadReferences, isMarkdown, measure, RATE_MAX } from './support/english.ts';
 
 const root = projectPath('.');
 const linesMax = 500;
@@ -124,6 +124,28 @@ t.test('imports inside protocol/ run one way', async (t) => {
       if (topOf(target) === 'protocol' && layerOf(target) > layerOf(path)) broken.push(`${path} imports ${target}`);
   }
   t.strictSame(broken, [], 'a layer imports only the layers before it');
+});
+
+t.test('the folders of daemon/ import each other in no circle, not even for a type', async (t) => {
+  // The commands stand above demo/ and sim/. The other files of cli/ are tools for all three.
+  const partOf = (path: string) =>
+    /^daemon\/cli\/(commands\/|program\.ts)/.test(path) ? 'commands' : path.split('/')[1];
+  let edges = sources
+    .filter(({ folder }) => folder === 'daemon')
+    .flatMap(({ path, imports }) =>
+      imports.map(({ target }) => ({ path, target, from: partOf(path), to: partOf(target) })),
+    )
+    .filter(({ target, from, to }) => target.startsWith('daemon/') && from !== to);
+  for (let before = -1; edges.length !== before; ) {
+    before = edges.length;
+    const importing = new Set(edges.map(({ from }) => from));
+    const imported = new Set(edges.map(({ to }) => to));
+    edges = edges.filter(({ from, to }) => imported.has(from) && importing.has(to));
+  }
+  t.strictSame(
+    edges.map(({ path, target }) => `${path} imports ${target}`),
+    [],
+  );
 });
 
 t.test('protocol/ and all it imports run in any JavaScript engine', async (t) => {

@@ -42,6 +42,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
     backup: async () => (await import('./commands/backup.ts')).backupCommand(),
     restore: async () => (await import('./commands/restore.ts')).restoreCommand(),
     repair: async () => (await import('./commands/repair.ts')).repairCommand(),
+    'convert-log': async () => (await import('./commands/convert-log.ts')).convertLogCommand(),
     recover: async () => (await import('./commands/recover.ts')).recoverCommand(),
   },
 };

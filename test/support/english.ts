@@ -4,8 +4,9 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { projectPath } from '../../daemon/own-files.ts';
 
-const root = fileURLToPath(new URL('../../..', import.meta.url));
+const root = projectPath('.');
 
 /** Offending sentences in 1,000 words, for each rule. The limit is above zero because the patterns also match some good sentences. */
 export const RATE_MAX = 0.1;
