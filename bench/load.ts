@@ -7,8 +7,7 @@ import { type Client, ClientError, connect } from '../client/index.ts';
 import { findNetwork } from '../daemon/cli/network.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { Histogram, type Quantiles } from './histogram.ts';
-import type { Report } from './task.ts';
-import { pause } from './task.ts';
+import { pause, type Report } from './task.ts';
 
 export interface LoadTask {
   readonly kind: 'load';

@@ -1,8 +1,7 @@
 // From what a replica sends about a bundle to what is believed of it. The certificate of a block is checked once, however many
 // bundles of this client stand in the block.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { equalBytes } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { BoundedCache } from '../crypto/cache.ts';
 import { leafHash, verifyRange } from '../crypto/merkle.ts';
 import type { Crypto } from '../crypto/provider.ts';

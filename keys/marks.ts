@@ -3,8 +3,7 @@
 // The places are PBFT's (Castro and Liskov 1999, section 4); a protocol with other places (a Paxos promise, a Raft vote) adds
 // a field here, an arm to `mark`, and its bytes to sign-state.ts. Every rule errs towards silence: a refused vote costs time.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { equalBytes, toHex } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { assert, unreachable } from '../protocol/base/assert.ts';
 import { GUARDED_HEIGHTS_MAX } from '../protocol/base/bounds.ts';
 import type { VotePhase, VotePlace } from '../protocol/base/certificate.ts';

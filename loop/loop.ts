@@ -5,12 +5,10 @@
 //        ▲                                                                       │
 //        └────── own votes, once they are durable and signed ────────────────────┘
 
-import type { Height, Millis, ReplicaId } from '../protocol/base/types.ts';
-import { asHeight, asMillis } from '../protocol/base/types.ts';
+import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Core, Input, Ready, Stall } from '../protocol/core.ts';
-import type { Proven } from '../protocol/engine/crash-proof.ts';
-import { type Witness, withProofs } from '../protocol/engine/crash-proof.ts';
+import { type Proven, type Witness, withProofs } from '../protocol/engine/crash-proof.ts';
 import type { Arrived, PeerInbox } from './inbox.ts';
 import { LOOP_LIMITS } from './limits.ts';
 

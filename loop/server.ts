@@ -1,12 +1,10 @@
 // What this replica gives to peers that are behind, read from its log. It needs nothing of the core: every answer carries its proof. The log may
 // answer with promises, as the real one does, or at once, as a simulated one.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { equalBytes } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { leafHash } from '../crypto/merkle.ts';
 import { MerkleTree } from '../crypto/tree.ts';
-import type { Hash, Height } from '../protocol/base/types.ts';
-import { asHeight } from '../protocol/base/types.ts';
+import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import type { Block, Sha256 } from '../protocol/chain/block.ts';
 import type { BlockBytes, StoredBlock, StoredCheckpoint } from '../protocol/chain/log-records.ts';
 import { STATE_CHUNKS } from '../protocol/engine/ledger.ts';

@@ -3,8 +3,7 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { assert } from './base/assert.ts';
-import type { Hash, Millis, ReplicaId } from './base/types.ts';
-import { asHeight, asView } from './base/types.ts';
+import { asHeight, asView, type Hash, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
 import type { Evidence, Input, Ready, Stall } from './core.ts';
 import type { Ledger } from './engine/ledger.ts';
@@ -12,8 +11,7 @@ import { Outbox } from './engine/outbox.ts';
 import { stalledMs } from './engine/stalls.ts';
 import type { Peer, SharedState } from './engine/state.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
-import type { Part } from './recording/state-snapshot.ts';
-import { loadSnapshot, snapshotOf } from './recording/state-snapshot.ts';
+import { loadSnapshot, type Part, snapshotOf } from './recording/state-snapshot.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
 /** The inputs that each protocol handles in its own way. */

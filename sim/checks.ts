@@ -1,8 +1,7 @@
 // The checks: what must hold at every moment, whatever fails. They see all that honest replicas say and decide, over all their lives, and
 // they reckon for themselves: nothing here believes a replica's own counting.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { equalBytes, toHex } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { heightsMax } from '../keys/marks.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
 import { proofOf } from '../protocol/base/modes.ts';
@@ -13,8 +12,7 @@ import { sessionKey } from '../protocol/engine/client-sessions.ts';
 import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
 import type { Explanation } from '../protocol/explanation.ts';
 import { controlIn, type EpochProof } from '../protocol/verify/epoch-chain.ts';
-import type { VerifyContext } from '../protocol/verify/verify.ts';
-import { verifyCertificate, verifyCheckpoint, verifyMessage } from '../protocol/verify/verify.ts';
+import { type VerifyContext, verifyCertificate, verifyCheckpoint, verifyMessage } from '../protocol/verify/verify.ts';
 import { decodeCheckpointCertificate, isRefusal } from '../protocol/wire/codec.ts';
 import type { NewView, ReplicaMessage, Signed, ViewChange, Vote } from '../protocol/wire/replica-messages.ts';
 import { BallotChecks, inEpoch } from './ballot-checks.ts';

@@ -1,13 +1,11 @@
 // Clients: bundles in sequence, sent again and again, to whoever is up, until somebody shows that they are decided.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { toHex } from '../crypto/bytes.ts';
+import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { leafHash } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
 import { asHash, asHeight } from '../protocol/base/types.ts';
-import type { SignedBundle } from '../protocol/chain/bundle.ts';
-import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
+import { bundleSigningBytes, type SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { encodeBundlePayload } from '../protocol/wire/codec.ts';
 import type { Dice } from './random.ts';

@@ -1,7 +1,6 @@
 // The clocks of one replica, as in daemon/replica/clock.ts: a monotonic one, which may run fast or slow, and a wall clock, which may be set.
 
-import type { Millis } from '../protocol/base/types.ts';
-import { asMillis } from '../protocol/base/types.ts';
+import { asMillis, type Millis } from '../protocol/base/types.ts';
 import type { Timeline } from './timeline.ts';
 
 export class SimClock {

@@ -1,14 +1,12 @@
 // A whole cluster in one thread and in virtual time: the real cores, the real rules of the vote guard, the real certificates and sessions; and
 // simulated disks, clocks and links between them. Everything comes from one seed, so a failing run is replayed by its seed alone.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { toHex } from '../crypto/bytes.ts';
+import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
 import { InvariantViolation } from '../protocol/base/assert.ts';
-import type { Height, ReplicaId } from '../protocol/base/types.ts';
-import { asHeight, asReplicaId } from '../protocol/base/types.ts';
+import { asHeight, asReplicaId, type Height, type ReplicaId } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { Audience, Decided, Ready } from '../protocol/core.ts';
@@ -19,15 +17,12 @@ import type { ReplicaMessage, Signed, Verified } from '../protocol/wire/replica-
 import { CheckFailure, Checks, fail } from './checks.ts';
 import { KnownEpochs } from './epochs.ts';
 import { ClusterEvent, type ClusterRefusal } from './events.ts';
-import type { Reaches } from './hosts.ts';
-import { Hosts, isAmong } from './hosts.ts';
+import { Hosts, isAmong, type Reaches } from './hosts.ts';
 import { deserved, memberIn, nodeOf } from './membership.ts';
-import type { Faults, Tamper, Weather } from './network.ts';
-import { Network } from './network.ts';
+import { type Faults, Network, type Tamper, type Weather } from './network.ts';
 import type { ClusterOptions } from './options.ts';
 import { Dice, seedOf } from './random.ts';
-import type { CrashPoint, Interrupted, Surroundings } from './replica.ts';
-import { SimReplica } from './replica.ts';
+import { type CrashPoint, type Interrupted, SimReplica, type Surroundings } from './replica.ts';
 import { Seals } from './seals.ts';
 import { servingOf } from './serving.ts';
 import { settingOf } from './setting.ts';

@@ -3,8 +3,7 @@
 
 import { toHex } from '../crypto/bytes.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
-import type { View } from '../protocol/base/types.ts';
-import { asEpoch, asReplicaId, asView } from '../protocol/base/types.ts';
+import { asEpoch, asReplicaId, asView, type View } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { ReplicaMessage, ViewChange, Vote } from '../protocol/wire/replica-messages.ts';
 import type { Cluster } from './cluster.ts';

@@ -1,12 +1,10 @@
 // A model of one replica's log (LOG-6 to LOG-10) that answers at once, inside one moment of virtual time. A crash leaves the records of completed
 // writes. real-log.ts holds the model and the real log against each other.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { equalBytes } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import type { ServedLog } from '../loop/server.ts';
 import { assert } from '../protocol/base/assert.ts';
-import type { Hash, Height, View } from '../protocol/base/types.ts';
-import { asHash, asHeight } from '../protocol/base/types.ts';
+import { asHash, asHeight, type Hash, type Height, type View } from '../protocol/base/types.ts';
 import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/chain/log-records.ts';
 import { STATE_CHUNKS } from '../protocol/engine/ledger.ts';
 

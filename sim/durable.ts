@@ -1,9 +1,7 @@
 // What a crash now would leave on the two disks of a replica holds what its pledges promise.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { equalBytes } from '../crypto/bytes.ts';
-import type { Marks } from '../keys/marks.ts';
-import { checkpointsMax } from '../keys/marks.ts';
+import { type Bytes, equalBytes } from '../crypto/bytes.ts';
+import { checkpointsMax, type Marks } from '../keys/marks.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
 import { decodeCertificate, isRefusal } from '../protocol/wire/codec.ts';

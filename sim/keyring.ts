@@ -1,8 +1,7 @@
 // The sign-state files of one replica: one for each key that it has had. Keys come with epochs, and what one of them signed stays binding for
 // whoever comes back under it.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { toHex } from '../crypto/bytes.ts';
+import { type Bytes, toHex } from '../crypto/bytes.ts';
 import type { Epoch, Hash } from '../protocol/base/types.ts';
 import { SimGuard } from './guard.ts';
 

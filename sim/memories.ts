@@ -3,8 +3,7 @@
 
 import type { Cluster } from './cluster.ts';
 import { SimDisk } from './disk.ts';
-import type { Fault, ForgettingFault } from './faults.ts';
-import { brokenForEver } from './faults.ts';
+import { brokenForEver, type Fault, type ForgettingFault } from './faults.ts';
 import type { KeyFiles } from './keyring.ts';
 import type { SimReplica } from './replica.ts';
 

@@ -1,8 +1,7 @@
 // The plan that a seed draws before its run begins: the cluster, the clients and the faults.
 
 import { WINDOW_MAX } from '../protocol/base/bounds.ts';
-import type { Protocol } from '../protocol/base/modes.ts';
-import { hasLeader, isByzantine, quorumsAmong } from '../protocol/base/modes.ts';
+import { hasLeader, isByzantine, type Protocol, quorumsAmong } from '../protocol/base/modes.ts';
 import type { GenesisDocument } from '../protocol/chain/genesis.ts';
 import { drawChanges, withChanges } from './changes.ts';
 import type { Habits } from './clients.ts';

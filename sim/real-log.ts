@@ -2,8 +2,7 @@
 // So a run notes every write, crash, start and read of every disk, with the answer of the model (disk.ts). Then the real log goes through the same
 // history, and must give the same answers. docs/adr/0014-one-loop.md gives the reasons.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { equalBytes } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { assert } from '../protocol/base/assert.ts';
 import type { Hash, Height } from '../protocol/base/types.ts';

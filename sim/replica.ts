@@ -1,8 +1,7 @@
 // One replica: the real core, and around it the real loop (loop/), with a simulated network and disk, in a process that ends whenever the
 // simulation wants it to. What a planted bug may override is `protected`.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { ascii, equalBytes } from '../crypto/bytes.ts';
+import { ascii, type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { type Answer, isRequest, type Request } from '../loop/kinds.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
@@ -25,8 +24,7 @@ import type { QuarantineStart, Recovery } from '../protocol/engine/start.ts';
 import { type EpochDocument, genesisEpoch } from '../protocol/epoch/document.ts';
 import { tracesIn } from '../protocol/pbft/quarantine.ts';
 import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../protocol/wire/replica-messages.ts';
-import type { Held } from './checks.ts';
-import { fail } from './checks.ts';
+import { fail, type Held } from './checks.ts';
 import { SimClock } from './clock.ts';
 import { SimDisk } from './disk.ts';
 import type { Content, SimGuard } from './guard.ts';

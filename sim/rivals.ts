@@ -4,12 +4,10 @@
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { asReplicaId, asWallTime } from '../protocol/base/types.ts';
-import type { Block } from '../protocol/chain/block.ts';
-import { blockHash, encodeHeader } from '../protocol/chain/block.ts';
+import { type Block, blockHash, encodeHeader } from '../protocol/chain/block.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
-import type { Extension } from '../protocol/engine/ledger.ts';
-import { Ledger } from '../protocol/engine/ledger.ts';
+import { type Extension, Ledger } from '../protocol/engine/ledger.ts';
 import type { CertifiedBlock } from '../protocol/wire/replica-messages.ts';
 
 export class Rivals {

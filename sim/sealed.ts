@@ -3,8 +3,7 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';
-import type { ReplicaMessage, Signed, Verified } from '../protocol/wire/replica-messages.ts';
-import { asVerified } from '../protocol/wire/replica-messages.ts';
+import { asVerified, type ReplicaMessage, type Signed, type Verified } from '../protocol/wire/replica-messages.ts';
 
 export interface Seal {
   /** The very object; another one with its signature may say anything. */

@@ -4,8 +4,7 @@ import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
-import type { Genesis, GenesisDocument } from '../protocol/chain/genesis.ts';
-import { parseGenesis } from '../protocol/chain/genesis.ts';
+import { type Genesis, type GenesisDocument, parseGenesis } from '../protocol/chain/genesis.ts';
 import { keyPair, standInKey } from './signatures.ts';
 
 export interface Setting {

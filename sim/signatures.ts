@@ -2,12 +2,10 @@
 // message: it binds the key to the bytes like a signature, nobody without the secret can make one, and it costs a fiftieth. Everything
 // above is the same: the real verifier (protocol/verify/verify.ts) checks both through the port of crypto/provider.ts.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { ascii, equalBytes } from '../crypto/bytes.ts';
+import { ascii, type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
-import type { SimulationKey } from '../keys/simulation-key.ts';
-import { simulationKey } from '../keys/simulation-key.ts';
+import { type SimulationKey, simulationKey } from '../keys/simulation-key.ts';
 
 interface Registered {
   readonly real: SimulationKey;

@@ -12,8 +12,7 @@ import {
   sparseInclusionProof,
 } from '../crypto/sparse-tree.ts';
 import { asHash, asHeight, type Height } from '../protocol/base/types.ts';
-import type { Place } from '../protocol/chain/block.ts';
-import { decodeHeader, logLeafData } from '../protocol/chain/block.ts';
+import { decodeHeader, logLeafData, type Place } from '../protocol/chain/block.ts';
 import { damaged, decodeHeaderRecord, keys, placeOf, unseal } from './layout.ts';
 import { type ReaderContext, readDecidedRange } from './reader.ts';
 

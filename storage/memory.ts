@@ -1,8 +1,7 @@
 // The store in memory, for the simulator and the tests: a disk that outlives its process and breaks the way it is told to. It has
 // no clock and no randomness of its own; whoever plans the faults decides.
 
-import type { Bytes } from '../crypto/bytes.ts';
-import { compareBytes } from '../crypto/bytes.ts';
+import { type Bytes, compareBytes } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';

@@ -9,8 +9,7 @@ import { asWallTime } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
 import { SimClient } from '../sim/clients.ts';
-import type { Cluster } from '../sim/cluster.ts';
-import { calm } from '../sim/cluster.ts';
+import { type Cluster, calm } from '../sim/cluster.ts';
 import { spoilt } from '../sim/rivals.ts';
 import {
   begin,

@@ -2,8 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import t from 'tap';
-import type { Bytes } from '../crypto/bytes.ts';
-import { concat, equalBytes, toHex } from '../crypto/bytes.ts';
+import { type Bytes, concat, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { InvariantViolation } from '../protocol/base/assert.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
@@ -13,10 +12,8 @@ import type { Block, BlockHeader } from '../protocol/chain/block.ts';
 import { blockHash, bodyHash, decodeHeader, encodeHeader, HEADER_BYTES, logLeafData } from '../protocol/chain/block.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { GenesisDocument } from '../protocol/chain/genesis.ts';
-import type { ClientSession } from '../protocol/engine/client-sessions.ts';
-import { bucketOf, SESSION_BUCKETS, sessionKey } from '../protocol/engine/client-sessions.ts';
-import type { Extension } from '../protocol/engine/ledger.ts';
-import { Ledger, STATE_CHUNKS } from '../protocol/engine/ledger.ts';
+import { bucketOf, type ClientSession, SESSION_BUCKETS, sessionKey } from '../protocol/engine/client-sessions.ts';
+import { type Extension, Ledger, STATE_CHUNKS } from '../protocol/engine/ledger.ts';
 import { Tally, VoteBox } from '../protocol/engine/votes.ts';
 import { decodeStoredBlock, encodeBody, encodeStoredBlock, isRefusal } from '../protocol/wire/codec.ts';
 import { SimClient } from '../sim/clients.ts';

@@ -3,8 +3,7 @@
 
 import t from 'tap';
 import type { Cluster } from '../sim/cluster.ts';
-import type { Faults } from '../sim/network.ts';
-import { fair } from '../sim/network.ts';
+import { type Faults, fair } from '../sim/network.ts';
 import { shirk } from '../sim/progress.ts';
 import { begin, boundsOf, everywhere, orders, others, started, text, views } from './support/cluster-world.ts';
 import { heard, Solo, T, viewChange, vote } from './support/solo.ts';

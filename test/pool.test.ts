@@ -3,11 +3,9 @@
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import type { Millis } from '../protocol/base/types.ts';
-import { asHash, asHeight, asMillis, asReplicaId, asWallTime } from '../protocol/base/types.ts';
+import { asHash, asHeight, asMillis, asReplicaId, asWallTime, type Millis } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
-import type { Extension } from '../protocol/engine/ledger.ts';
-import { Ledger } from '../protocol/engine/ledger.ts';
+import { type Extension, Ledger } from '../protocol/engine/ledger.ts';
 import { Pool } from '../protocol/engine/pool.ts';
 import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
 import { encodeBundlePayload } from '../protocol/wire/codec.ts';

@@ -14,8 +14,7 @@ import { decodeHardState, encodeHardState } from '../protocol/raft/hard-state.ts
 import { EntryLog, isUpToDate } from '../protocol/raft/log.ts';
 import { Raft } from '../protocol/raft/raft.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';
-import type { ReplicaMessage, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
-import { asVerified } from '../protocol/wire/replica-messages.ts';
+import { asVerified, type ReplicaMessage, type ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../sim/checks.ts';
 import { SimClient } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';

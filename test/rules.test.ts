@@ -2,18 +2,15 @@
 // clusters under the same rules are in rules-cluster.test.ts, the ledger's and the pool's rules in ledger.test.ts and pool.test.ts.
 
 import t from 'tap';
-import type { Bytes } from '../crypto/bytes.ts';
-import { equalBytes, toHex } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { InvariantViolation } from '../protocol/base/assert.ts';
 import { WINDOW_MAX } from '../protocol/base/bounds.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
-import type { Millis } from '../protocol/base/types.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime, type Millis } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
-import type { Extension } from '../protocol/engine/ledger.ts';
-import { Ledger } from '../protocol/engine/ledger.ts';
+import { type Extension, Ledger } from '../protocol/engine/ledger.ts';
 import { encodePayload, LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { CheckpointVote, PbftMessage, PrePrepare, Status, ViewChange } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from '../sim/clients.ts';

@@ -3,8 +3,7 @@
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
-import type { Service } from '../sim/clients.ts';
-import { PatientClient } from '../sim/clients.ts';
+import { PatientClient, type Service } from '../sim/clients.ts';
 import { Cluster } from '../sim/cluster.ts';
 import { Dice } from '../sim/random.ts';
 import { standInKey } from '../sim/signatures.ts';

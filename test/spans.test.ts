@@ -20,8 +20,7 @@ import { clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { saveKey } from '../keys/keystore.ts';
 import { asEpoch, asHash, asHeight, asView, asWallTime, type Epoch } from '../protocol/base/types.ts';
-import type { Place } from '../protocol/chain/block.ts';
-import { encodeHeader } from '../protocol/chain/block.ts';
+import { encodeHeader, type Place } from '../protocol/chain/block.ts';
 import { Observer } from '../protocol/engine/observer.ts';
 import { genesisEpoch } from '../protocol/epoch/document.ts';
 import {

@@ -2,16 +2,14 @@
 // one from its log (loop/server.ts). Whole clusters do it in rules-cluster.test.ts.
 
 import t from 'tap';
-import type { Bytes } from '../crypto/bytes.ts';
-import { equalBytes, toHex } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { inclusionProof, leafHash, verifyInclusion } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import { Server } from '../loop/server.ts';
 import { asHeight, asReplicaId } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';
 import type { LogRecord } from '../protocol/chain/log-records.ts';
-import type { Extension } from '../protocol/engine/ledger.ts';
-import { Ledger, STATE_CHUNKS } from '../protocol/engine/ledger.ts';
+import { type Extension, Ledger, STATE_CHUNKS } from '../protocol/engine/ledger.ts';
 import {
   encodeBody,
   encodeCertificate,

@@ -7,8 +7,7 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
 import { signersOf } from '../../protocol/verify/epoch-chain.ts';
-import type { EpochDocument } from '../../protocol/verify/verify.ts';
-import { verifyCertificate } from '../../protocol/verify/verify.ts';
+import { type EpochDocument, verifyCertificate } from '../../protocol/verify/verify.ts';
 import type { Found } from './memory-file.ts';
 
 /** The certificates in one file. */

@@ -2,8 +2,7 @@
 // chain" and "Transactions"; pre-segwit serialization). Read strictly: minimal compact sizes, nothing left over. The Merkle
 // root in the header is what makes the block a test of ordering: it fixes every byte and the place of every transaction.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { concat } from '../../crypto/bytes.ts';
+import { type Bytes, concat } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
 
 export interface BitcoinBlock {

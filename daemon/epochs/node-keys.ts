@@ -11,8 +11,7 @@ import { readOnce } from '../../keys/passphrase.ts';
 import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { checkpointSigningBytes } from '../../protocol/verify/verify.ts';
-import type { NodeConfig } from '../config.ts';
-import { passphraseSource } from '../config.ts';
+import { type NodeConfig, passphraseSource } from '../config.ts';
 import type { Logger } from '../ports.ts';
 
 export interface OwnKey {

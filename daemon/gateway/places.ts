@@ -1,8 +1,7 @@
 // [WIRE-39] The proof that a block lies below the end of its epoch. Old keys may have been stolen since, so a client that knows the end does not believe a
 // certificate of that epoch alone. The proof is made out of the log when the block is served.
 
-import type { Place } from '../../protocol/chain/block.ts';
-import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
+import { type BlockHeader, decodeHeader, type Place } from '../../protocol/chain/block.ts';
 import { type EpochChain, placeForm } from '../../protocol/verify/verify.ts';
 import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';

@@ -3,16 +3,14 @@
 
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
-import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
-import { asHash, asHeight, asMillis } from '../../protocol/base/types.ts';
+import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { costOf } from '../../protocol/engine/pool-limits.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/engine/search.ts';
 import type { Candidate } from '../../protocol/explanation.ts';
 import type { Account } from '../budget/budget.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
-import type { Diagnosis, Report } from '../why/diagnosis.ts';
-import { diagnose, isBetweenViews } from '../why/diagnosis.ts';
+import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../why/diagnosis.ts';
 import { marginForm } from '../why/margin.ts';
 import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../why/place.ts';
 import { bundleWords, heightWords } from '../why/place.ts';

@@ -5,8 +5,7 @@
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
 import { decodeMsgpack, encodeMsgpack, type WireValue } from '../../protocol/base/msgpack.ts';
-import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
-import { asHash, asReplicaId } from '../../protocol/base/types.ts';
+import { asHash, asReplicaId, type Hash, type ReplicaId } from '../../protocol/base/types.ts';
 import { crc32 } from '../../storage/checksum.ts';
 
 export const RECORDING_VERSION = 1;

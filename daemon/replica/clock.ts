@@ -1,8 +1,7 @@
 // The replica's two clocks (STALL-5). Timers run by the monotonic one, which nobody can set. The wall clock is for the time in blocks: what it shows is
 // passed on as it is, for the core knows what the others' show (BLK-9).
 
-import type { Millis } from '../../protocol/base/types.ts';
-import { asMillis } from '../../protocol/base/types.ts';
+import { asMillis, type Millis } from '../../protocol/base/types.ts';
 
 export class Clock {
   readonly #readWall: () => number;

@@ -3,15 +3,12 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';
-import type { Fault } from '../../sim/faults.ts';
-import { describeFault } from '../../sim/faults.ts';
+import { describeFault, type Fault } from '../../sim/faults.ts';
 import { drawPlan } from '../../sim/plan.ts';
 import { simulateWithLog } from '../../sim/real-log.ts';
 import type { Failure, Outcome, SimulationOptions } from '../../sim/run.ts';
-import type { Shrunk } from '../../sim/shrink.ts';
-import { shrink } from '../../sim/shrink.ts';
-import type { Totals } from '../../sim/tally.ts';
-import { Tally } from '../../sim/tally.ts';
+import { type Shrunk, shrink } from '../../sim/shrink.ts';
+import { Tally, type Totals } from '../../sim/tally.ts';
 import { EXIT, usageError } from '../cli/errors.ts';
 import { note, paletteFor, writeLine } from '../cli/output.ts';
 import type { SimOptions } from './options.ts';

@@ -2,8 +2,7 @@
 // about, and since when; what only follows from another cause is left out. Words are made of it in words.ts; network.ts puts the
 // diagnoses of several replicas together.
 
-import type { Height, Millis, ReplicaId, View } from '../../protocol/base/types.ts';
-import { asMillis, plus } from '../../protocol/base/types.ts';
+import { asMillis, type Height, type Millis, plus, type ReplicaId, type View } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../protocol/explanation.ts';
 import { type Margin, marginOf, voteless } from './margin.ts';
 

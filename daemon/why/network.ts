@@ -1,8 +1,7 @@
 // What is wrong with a network, from what several of its replicas say about themselves. What one of them blames on another is left out
 // where the other says itself what it lacks: the first cause remains. Data in, data out.
 
-import type { Millis, ReplicaId } from '../../protocol/base/types.ts';
-import { asReplicaId, plus } from '../../protocol/base/types.ts';
+import { asReplicaId, type Millis, plus, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import type { Action, Cause, CauseCode, Diagnosis, ReplicaCause, ReplicaState, Report } from './diagnosis.ts';
 import {

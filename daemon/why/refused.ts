@@ -1,7 +1,6 @@
 // The last verdicts against bundles at this replica: the core forgets what it refuses, and `synod explain` is asked afterwards.
 
-import type { Hash, Millis } from '../../protocol/base/types.ts';
-import { asMillis } from '../../protocol/base/types.ts';
+import { asMillis, type Hash, type Millis } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import type { ReplicaPort } from '../ports.ts';
 

@@ -1,8 +1,7 @@
 // The words of a diagnosis: data in, text out. One sentence for each cause and each action, without its final stop; the codes stand
 // beside them and are what programs read. [WHY-5] Names and kinds that came from elsewhere are made printable here.
 
-import type { Millis, ReplicaId } from '../../protocol/base/types.ts';
-import { asReplicaId } from '../../protocol/base/types.ts';
+import { asReplicaId, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import { printable } from '../transport/log.ts';
 import type { Action, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';

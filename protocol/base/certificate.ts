@@ -4,8 +4,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutWriter } from './layout.ts';
-import type { Epoch, Hash, Height, ReplicaId, View } from './types.ts';
-import { asView } from './types.ts';
+import { asView, type Epoch, type Hash, type Height, type ReplicaId, type View } from './types.ts';
 
 export type VotePhase = 'prepare' | 'commit';
 /**

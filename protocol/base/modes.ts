@@ -2,8 +2,7 @@
 // The cores themselves are made in cores.ts.
 
 import type { ProofPhase } from './certificate.ts';
-import type { Quorums } from './quorum.ts';
-import { byzantineQuorums, crashQuorums } from './quorum.ts';
+import { byzantineQuorums, crashQuorums, type Quorums } from './quorum.ts';
 import type { Member, ReplicaId } from './types.ts';
 
 /** The word in the genesis document. */

@@ -1,10 +1,8 @@
 // The block at height 0, which everyone computes from the genesis document: what the block at height 1 names as its parent.
 
 import { merkleRoot } from '../../crypto/merkle.ts';
-import type { Hash } from '../base/types.ts';
-import { asEpoch, asHash, asHeight, asReplicaId, asWallTime } from '../base/types.ts';
-import type { Block, BlockHeader, Sha256 } from './block.ts';
-import { blockHash, bodyHash, encodeHeader } from './block.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asWallTime, type Hash } from '../base/types.ts';
+import { type Block, type BlockHeader, blockHash, bodyHash, encodeHeader, type Sha256 } from './block.ts';
 import type { Genesis } from './genesis.ts';
 
 /** [BLK-2] Height 0, computed by everyone from the genesis document; nobody signs it. */

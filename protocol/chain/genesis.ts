@@ -2,15 +2,12 @@
 // holds byte for byte the same; its hash is the chain id, so two chains never mistake each other's signatures.
 
 import { z } from 'zod';
-import type { Bytes } from '../../crypto/bytes.ts';
-import { concat, fromHex } from '../../crypto/bytes.ts';
+import { type Bytes, concat, fromHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { WINDOW_MAX } from '../base/bounds.ts';
 import { domainTag } from '../base/layout.ts';
-import type { Protocol } from '../base/modes.ts';
-import { membersMin, protocols } from '../base/modes.ts';
-import type { Hash, Member, Millis, Policy } from '../base/types.ts';
-import { asHash, asMillis, asReplicaId } from '../base/types.ts';
+import { membersMin, type Protocol, protocols } from '../base/modes.ts';
+import { asHash, asMillis, asReplicaId, type Hash, type Member, type Millis, type Policy } from '../base/types.ts';
 import type { Sha256 } from './block.ts';
 
 /** Limits and timing of an epoch. Every replica must hold the same, so they stand in the genesis document, not in a config file. */

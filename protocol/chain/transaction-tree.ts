@@ -4,8 +4,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { MerkleTree, type Steps } from '../../crypto/tree.ts';
 import { asHash } from '../base/types.ts';
-import type { BodyMarks, Sha256 } from './block.ts';
-import { bodyHash } from './block.ts';
+import { type BodyMarks, bodyHash, type Sha256 } from './block.ts';
 import type { SignedBundle } from './bundle.ts';
 
 /** As long as the list of bundles lives: a value, the block that comes of all of it, and its receipts share one list. */

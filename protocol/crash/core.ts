@@ -8,8 +8,7 @@ import { asReplicaId, hexOf, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Core, Stall } from '../core.ts';
-import type { CertifiedState } from '../engine/deliver.ts';
-import { adoptState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
+import { adoptState, type CertifiedState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
 import { handOn } from '../engine/forward.ts';
 import type { Extension } from '../engine/ledger.ts';
@@ -24,8 +23,7 @@ import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { explainBundle, explainHeight, explainOf } from './explain.ts';
 import { beginHandOver, handOver, type Lead } from './leadership-transfer.ts';
 import type { Reading } from './reads.ts';
-import type { CrashState } from './state.ts';
-import { heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
+import { type CrashState, heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
 import { chained, makeValue } from './value.ts';
 
 export abstract class CrashCore extends Shell implements Core {

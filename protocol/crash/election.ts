@@ -1,8 +1,7 @@
 // Who leads, as one replica hears it, and when it may run itself: the same for every protocol with a leader. Time is given in; nothing is random,
 // for a core is a function of its inputs (GEN-2).
 
-import type { Millis, ReplicaId, View } from '../base/types.ts';
-import { asMillis, asView } from '../base/types.ts';
+import { asMillis, asView, type Millis, type ReplicaId, type View } from '../base/types.ts';
 import type { CrashState } from './state.ts';
 
 export class Election {

@@ -2,8 +2,7 @@
 // waits until its successor holds all that it has proposed, and tells it to run at once. Where it differs: with that word it leads no more, and says so in its status, so
 // whoever heard it until then answers the successor like any candidate. A word that is lost costs an election, without the silence before it.
 
-import type { Millis, ReplicaId } from '../base/types.ts';
-import { asReplicaId } from '../base/types.ts';
+import { asReplicaId, type Millis, type ReplicaId } from '../base/types.ts';
 import type { CrashState } from './state.ts';
 
 /** What a leader does for it, by its protocol. */

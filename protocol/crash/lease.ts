@@ -4,8 +4,7 @@
 // It rests on clocks alone: monotonic ones, which go on while the process does not, and of which none gains more than a ninth on another. So it counts at the holder from when it
 // was asked for, and at the acceptor from when that was heard; the holder counts on nine tenths of it. After a restart an acceptor knows no more whom it has granted what.
 
-import type { Millis, ReplicaId } from '../base/types.ts';
-import { plus } from '../base/types.ts';
+import { type Millis, plus, type ReplicaId } from '../base/types.ts';
 
 /** Whole milliseconds of two clocks are off by less than so much. */
 const ROUNDING_MS = 2;

@@ -1,8 +1,7 @@
 // What the next slot is to carry: the same for whoever proposes, in every protocol of the family.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
-import type { Height } from '../base/types.ts';
-import { asHeight } from '../base/types.ts';
+import { asHeight, type Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { CrashState } from './state.ts';

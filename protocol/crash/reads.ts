@@ -5,8 +5,7 @@
 // Reads that come while a question is under way wait for the next one: an answer must have been given after the read was asked. A question is named by when it was asked, so that
 // nobody takes the answer to an earlier one for it, nor one that an earlier life of this replica was given.
 
-import type { Height, Millis, ReplicaId, View } from '../base/types.ts';
-import { asReplicaId, plus } from '../base/types.ts';
+import { asReplicaId, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { ReadMessage, ReadQuery, ReadReply } from '../wire/replica-messages.ts';
 import { countedMs } from './lease.ts';

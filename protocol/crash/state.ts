@@ -3,16 +3,14 @@
 
 import { horizonAbove } from '../base/bounds.ts';
 import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
-import type { Hash, Height, Millis, ReplicaId } from '../base/types.ts';
-import { asHeight } from '../base/types.ts';
+import { asHeight, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
 import type { Extension, Ledger } from '../engine/ledger.ts';
 import { Outbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
-import type { CoreOptions } from '../engine/start.ts';
-import { startOf } from '../engine/start.ts';
+import { type CoreOptions, startOf } from '../engine/start.ts';
 import type { Peer, SharedState } from '../engine/state.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import type { Status } from '../wire/replica-messages.ts';

@@ -3,10 +3,8 @@
 // the same function that builds a Byzantine block makes the chained one of it, after the same filter (blueprint: one log for all).
 // So a value has a block's bytes, bounds and hash on the wire and in the log, and nothing that knows blocks needs to know values.
 
-import type { Epoch, Height, ReplicaId, WallTime } from '../base/types.ts';
-import { asHash } from '../base/types.ts';
-import type { Block, BlockHeader, Sha256 } from '../chain/block.ts';
-import { blockHash, encodeHeader } from '../chain/block.ts';
+import { asHash, type Epoch, type Height, type ReplicaId, type WallTime } from '../base/types.ts';
+import { type Block, type BlockHeader, blockHash, encodeHeader, type Sha256 } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { bodyMarks } from '../chain/transaction-tree.ts';
 import type { Extension, Ledger } from '../engine/ledger.ts';

@@ -1,15 +1,12 @@
 // Catch-up: how a replica that is behind gets what the others decided, block by block or from a checkpoint, believing nothing that
 // carries no certificate. Shared by every protocol on this log. Castro and Liskov, OSDI 1999, sections 4.4 and 6.2 (state transfer).
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
-import type { Hash, Height, Hex, Millis, ReplicaId } from '../base/types.ts';
-import { asHeight, plus } from '../base/types.ts';
-import type { Block, BlockHeader, Sha256 } from '../chain/block.ts';
-import { blockHash, decodeHeader } from '../chain/block.ts';
+import { asHeight, type Hash, type Height, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
+import { type Block, type BlockHeader, blockHash, decodeHeader, type Sha256 } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import type { CoreEvent, Outgoing } from '../core.ts';
@@ -28,8 +25,7 @@ import type {
   Verified,
 } from '../wire/replica-messages.ts';
 import type { Checkpoints } from './checkpoints.ts';
-import type { Ledger } from './ledger.ts';
-import { STATE_CHUNKS } from './ledger.ts';
+import { type Ledger, STATE_CHUNKS } from './ledger.ts';
 
 type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
 

@@ -3,8 +3,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import type { Quorums } from '../base/quorum.ts';
-import type { Epoch, Height, ReplicaId } from '../base/types.ts';
-import { asHeight } from '../base/types.ts';
+import { asHeight, type Epoch, type Height, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import type { CoreEvent, Evidence } from '../core.ts';

@@ -1,12 +1,10 @@
 // Client sessions: what makes execution exactly-once and keeps a client's order. Deduplication is replicated state, not a cache
 // (blueprint, section 4): the same on every replica at the same height, part of every checkpoint's digest.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { compareBytes, concat, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, compareBytes, concat, toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
-import type { Height } from '../base/types.ts';
-import { asHeight } from '../base/types.ts';
+import { asHeight, type Height } from '../base/types.ts';
 import type { Sha256 } from '../chain/block.ts';
 import type { Bundle } from '../chain/bundle.ts';
 import type { Parameters } from '../chain/genesis.ts';

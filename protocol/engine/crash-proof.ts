@@ -2,8 +2,7 @@
 // cores have no key, and such a word binds nobody to anything, so the caller of a core puts it in, in one place for all protocols.
 
 import type { Certificate } from '../base/certificate.ts';
-import type { Epoch, Hash, Height, ReplicaId } from '../base/types.ts';
-import { asView } from '../base/types.ts';
+import { asView, type Epoch, type Hash, type Height, type ReplicaId } from '../base/types.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import type { Decided, Ready } from '../core.ts';
 import { encodeCertificate } from '../wire/codec.ts';

@@ -1,8 +1,7 @@
 // The one way of a block into history, whatever protocol decided it: on the ledger, in the log, to the application, out of the pool. And the
 // other way to a new head: a state taken from peers.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
@@ -13,8 +12,7 @@ import type { LogRecord } from '../chain/log-records.ts';
 import type { Admission, Decided, EpochEnd } from '../core.ts';
 import { encodeCertificate, encodeCheckpointCertificate, encodeCheckpointPlace } from '../wire/codec.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
-import type { Checkpoints } from './checkpoints.ts';
-import { checkpointOf, logTreeOf } from './checkpoints.ts';
+import { type Checkpoints, checkpointOf, logTreeOf } from './checkpoints.ts';
 import { opensMost } from './client-sessions.ts';
 import type { Extension, Ledger } from './ledger.ts';
 import type { Pool } from './pool.ts';

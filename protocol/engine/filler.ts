@@ -1,11 +1,9 @@
 // A quarantine ends only above new blocks (REC-4), and on a quiet chain nobody makes any. So a replica in quarantine submits transactions that mean
 // nothing, as a client of its own, until there are enough blocks. This file says when, and what they look like.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { domainTag } from '../base/layout.ts';
-import type { Height } from '../base/types.ts';
-import { asHeight } from '../base/types.ts';
+import { asHeight, type Height } from '../base/types.ts';
 import type { Bundle } from '../chain/bundle.ts';
 import type { Explanation } from '../explanation.ts';
 

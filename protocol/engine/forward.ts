@@ -1,7 +1,6 @@
 // Bundles on their way to whoever proposes: REQ-1, for every protocol that has one such replica at a time.
 
-import type { Millis, ReplicaId } from '../base/types.ts';
-import { plus } from '../base/types.ts';
+import { type Millis, plus, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import type { Outgoing } from '../core.ts';

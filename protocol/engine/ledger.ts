@@ -1,14 +1,12 @@
 // The replicated state after the last decided block, and the one function that says whether a block may follow: the same for
 // a proposal, for a block taken from a peer, and for the replay at start. Pure: same chain, same verdicts, on every replica.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { Frontier, leafHash, merkleRoot } from '../../crypto/merkle.ts';
 import { assert } from '../base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { isByzantine } from '../base/modes.ts';
-import type { Hash, Height, ReplicaId, WallTime } from '../base/types.ts';
-import { asHash, asHeight } from '../base/types.ts';
+import { asHash, asHeight, type Hash, type Height, type ReplicaId, type WallTime } from '../base/types.ts';
 import type { Block, BlockHeader, BodyMarks, Sha256 } from '../chain/block.ts';
 import { blockHash, encodeHeader, logLeafData } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';

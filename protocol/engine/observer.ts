@@ -1,14 +1,12 @@
 // A replica that does not vote: decided blocks in, what the log must remember out. It runs the same ledger as every core, so a member's core starts
 // from its log as from any other; and it crosses epochs, whoever their members are.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { asEpoch, type Hash, type Height } from '../base/types.ts';
-import type { Block, Sha256 } from '../chain/block.ts';
-import { blockHash, decodeHeader } from '../chain/block.ts';
+import { type Block, blockHash, decodeHeader, type Sha256 } from '../chain/block.ts';
 import { type Genesis, storedParameters } from '../chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../chain/log-records.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';

@@ -2,13 +2,11 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import type { Hash, Hex, Millis } from '../base/types.ts';
-import { plus } from '../base/types.ts';
+import { type Hash, type Hex, type Millis, plus } from '../base/types.ts';
 import type { AdmissionCode, SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
-import type { SessionKey } from './client-sessions.ts';
-import { BLOCK_OPENINGS_MAX, sessionKey, validBlocksMax } from './client-sessions.ts';
+import { BLOCK_OPENINGS_MAX, type SessionKey, sessionKey, validBlocksMax } from './client-sessions.ts';
 import type { Extension, Ledger } from './ledger.ts';
 import type { Blocks, Client, Entry, Queue, Waiting } from './pool-entry.ts';
 import { costOf, POOL_LIMITS } from './pool-limits.ts';

@@ -7,8 +7,7 @@ import type { Epoch, Height, ReplicaId, View } from '../base/types.ts';
 import type { Sha256 } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
-import type { EpochDocument } from '../epoch/document.ts';
-import { genesisOf } from '../epoch/document.ts';
+import { type EpochDocument, genesisOf } from '../epoch/document.ts';
 import { Ledger } from './ledger.ts';
 import type { Inheritance } from './recover.ts';
 

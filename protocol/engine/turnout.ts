@@ -1,8 +1,7 @@
 // Counts which of the others vote. A vote beyond a quorum is thrown away unread (LOOP-2), so certificates and counted votes cannot tell. The
 // core therefore takes in every vote at some places, also a late one. Its signature is checked like that of any other vote.
 
-import type { Height, Hex, Millis, ReplicaId, View } from '../base/types.ts';
-import { hexOf, plus } from '../base/types.ts';
+import { type Height, type Hex, hexOf, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { TurnoutView } from '../explanation.ts';
 import type { Status, Vote } from '../wire/replica-messages.ts';
 

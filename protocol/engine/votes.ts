@@ -1,7 +1,6 @@
 // Where votes are counted, and the only place. The protocols ask for a certificate; they never write `>= 2*f+1`.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Certificate, VotePhase } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
 import type { Epoch, Hash, Height, ReplicaId, View } from '../base/types.ts';

@@ -2,8 +2,7 @@
 // wrong for a while. So every status says what its sender's wall clock shows, and a clock that differs from the others' counts for nothing.
 
 import type { Quorums } from '../base/quorum.ts';
-import type { Millis, ReplicaId, WallTime } from '../base/types.ts';
-import { asWallTime } from '../base/types.ts';
+import { asWallTime, type Millis, type ReplicaId, type WallTime } from '../base/types.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { ClockView } from '../explanation.ts';
 

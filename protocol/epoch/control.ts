@@ -1,14 +1,12 @@
 // Control transactions: what ends an epoch and says what the next one is. To the log a transaction like any other, told by its first 16
 // bytes; here its form and its signatures, which need no state to be checked. Whether it may end the epoch at hand is successor.ts' to say.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { compareBytes, concat } from '../../crypto/bytes.ts';
+import { type Bytes, compareBytes, concat } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { decodeMsgpack, encodeMsgpack, type WireValue } from '../base/msgpack.ts';
-import type { Epoch, Hash, Height, Policy } from '../base/types.ts';
-import { asHash } from '../base/types.ts';
+import { asHash, type Epoch, type Hash, type Height, type Policy } from '../base/types.ts';
 import { HEADER_BYTES, type Sha256 } from '../chain/block.ts';
 import { ADDRESS_PATTERN, NAME_PATTERN, type Parameters, parameterNames } from '../chain/genesis.ts';
 import { own } from '../wire/bytes.ts';

@@ -2,16 +2,14 @@
 // Everybody computes it: that of epoch 0 from the genesis document, every later one from the one before and the control transaction that
 // ended it (successor.ts). Its hash stands in every header of the epoch, so replicas that differed in it could not decide one block.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { concat } from '../../crypto/bytes.ts';
+import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { domainTag } from '../base/layout.ts';
 import { type Protocol, protocols, quorumsOf } from '../base/modes.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import type { Epoch, Hash, Height, Member, Policy } from '../base/types.ts';
 import { asEpoch, asHash, asHeight, asReplicaId } from '../base/types.ts';
-import type { Sha256 } from '../chain/block.ts';
-import { memberSetHash } from '../chain/block.ts';
+import { memberSetHash, type Sha256 } from '../chain/block.ts';
 import {
   ADDRESS_PATTERN,
   type Genesis,

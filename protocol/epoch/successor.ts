@@ -5,8 +5,7 @@
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
-import type { Hash, Height, Member } from '../base/types.ts';
-import { asEpoch, asReplicaId } from '../base/types.ts';
+import { asEpoch, asReplicaId, type Hash, type Height, type Member } from '../base/types.ts';
 import { decodeHeader, type Sha256 } from '../chain/block.ts';
 import { parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';

@@ -3,8 +3,7 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import type { Epoch, Hash, Height, ReplicaId, View } from '../base/types.ts';
-import { asHeight, asView } from '../base/types.ts';
+import { asHeight, asView, type Epoch, type Hash, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import { encodeBody } from '../wire/codec.ts';
@@ -17,8 +16,7 @@ import type {
   Verified,
   WorkingSet,
 } from '../wire/replica-messages.ts';
-import type { HardState } from './hard-state.ts';
-import { encodeHardState } from './hard-state.ts';
+import { encodeHardState, type HardState } from './hard-state.ts';
 
 export interface AcceptorHost {
   readonly epoch: Epoch;

@@ -3,8 +3,7 @@
 // a leader that misses one of them takes a new ballot, completes what is open with any majority, auxiliaries included, and has a working set noted that has no failed main.
 
 import { mainsOf } from '../base/modes.ts';
-import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
-import { asHeight, plus } from '../base/types.ts';
+import { asHeight, type Hash, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Audience, Input, Ready } from '../core.ts';
 import { nextOf, waitOf } from '../crash/explain.ts';
 import { isWell } from '../crash/leadership-transfer.ts';

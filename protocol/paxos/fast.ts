@@ -25,8 +25,7 @@ import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance } from './explain.ts';
 import type { Cast } from './learner.ts';
 import { MultiPaxos } from './multi.ts';
-import type { Bound, Report } from './proposer.ts';
-import { highest } from './proposer.ts';
+import { type Bound, highest, type Report } from './proposer.ts';
 
 /** A ballot has two rounds: an even number for the fast one, and the next one for the classic. */
 const roundOf = (ballot: View, fast: boolean): View => asView(2 * ballot + (fast ? 0 : 1));

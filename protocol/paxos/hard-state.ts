@@ -2,8 +2,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
-import type { Epoch, View } from '../base/types.ts';
-import { asEpoch, asHeight, asReplicaId, asView } from '../base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView, type Epoch, type View } from '../base/types.ts';
 import type { WorkingSet } from '../wire/replica-messages.ts';
 
 export interface HardState {

@@ -27,10 +27,8 @@ import type {
 import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance, waitsOf } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
-import type { Cast, IsQuorum } from './learner.ts';
-import { Learner } from './learner.ts';
-import type { Bound, Promises, Report } from './proposer.ts';
-import { highest, Proposer } from './proposer.ts';
+import { type Cast, type IsQuorum, Learner } from './learner.ts';
+import { type Bound, highest, type Promises, Proposer, type Report } from './proposer.ts';
 
 export class MultiPaxos extends CrashCore {
   protected readonly acceptor = this.makeAcceptor();

@@ -1,8 +1,7 @@
 // The proposer: Lamport, Paxos Made Simple (2001), section 2.2. It gets promises from a majority, learns from them which values it must propose,
 // and proposes those; then whatever it likes. It keeps nothing on disk: after a restart it takes a new number (section 2.5).
 
-import type { Hash, Height, ReplicaId, View } from '../base/types.ts';
-import { asHeight, asView } from '../base/types.ts';
+import { asHeight, asView, type Hash, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { AcceptedPlace, PaxosPromise } from '../wire/replica-messages.ts';
 

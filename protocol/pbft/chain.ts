@@ -10,8 +10,7 @@ import type { Extension } from '../engine/ledger.ts';
 import { encodeBody } from '../wire/codec.ts';
 import { compareVotes } from './accuse.ts';
 import { noticeOwnVote } from './own-signatures.ts';
-import type { State } from './state.ts';
-import { hexOf } from './state.ts';
+import { hexOf, type State } from './state.ts';
 import { noteDecided } from './timeouts.ts';
 
 /** [PBFT-P-1] The block joins the chain; its prepare leaves when the block is durable. [PBFT-CU-4] None for what is known to be decided. */

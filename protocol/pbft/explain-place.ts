@@ -1,14 +1,12 @@
 // How far one height, or one bundle, has come at this replica: in data, for `synod explain`. [WHY-1] Nothing here changes anything.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import type { Hash, Height, ReplicaId } from '../base/types.ts';
-import { plus } from '../base/types.ts';
+import { type Hash, type Height, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { findTransaction } from '../engine/search.ts';
 import type { BundleExplanation, Candidate, HeightExplanation } from '../explanation.ts';
-import type { State } from './state.ts';
-import { acceptedAt, hexOf } from './state.ts';
+import { acceptedAt, hexOf, type State } from './state.ts';
 
 export function explainHeight(s: State, height: Height): HeightExplanation {
   const candidates = height > s.ledger.height ? candidatesAt(s, height) : [];

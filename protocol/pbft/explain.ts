@@ -2,16 +2,14 @@
 // One height and one bundle are explained in explain-place.ts.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
-import type { Height, Millis, ReplicaId } from '../base/types.ts';
-import { asHeight, asView, plus } from '../base/types.ts';
+import { asHeight, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import { explainDisks } from '../engine/disk-low.ts';
 import { explainStalls } from '../engine/stalls.ts';
 import { explainClock } from '../engine/wall-clock.ts';
 import type { CatchUpView, ClockView, Explanation, PaceView, Wait } from '../explanation.ts';
 import { timeProblemOf } from './normal-case.ts';
 import { boundOf, type Quarantine } from './quarantine.ts';
-import type { State } from './state.ts';
-import { isPrimary, parentOf, primaryOf, tip } from './state.ts';
+import { isPrimary, parentOf, primaryOf, type State, tip } from './state.ts';
 import { timeoutOf } from './timeouts.ts';
 import { askersOf } from './view-change.ts';
 

@@ -3,8 +3,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
-import type { Epoch, ReplicaId, View } from '../base/types.ts';
-import { asEpoch, asReplicaId, asView } from '../base/types.ts';
+import { asEpoch, asReplicaId, asView, type Epoch, type ReplicaId, type View } from '../base/types.ts';
 import { encodePayload } from '../wire/codec.ts';
 import type { State } from './state.ts';
 

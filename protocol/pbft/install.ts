@@ -1,8 +1,7 @@
 // A state taken from peers: PBFT-CU-3. Every chunk has been proved against the digest that a quorum signed.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import type { CertifiedState } from '../engine/deliver.ts';
-import { adoptState } from '../engine/deliver.ts';
+import { adoptState, type CertifiedState } from '../engine/deliver.ts';
 import { forgetUndecided, giveUpChain } from './chain.ts';
 import type { State } from './state.ts';
 

@@ -3,18 +3,15 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import type { Certificate } from '../base/certificate.ts';
-import { isLater } from '../base/certificate.ts';
-import type { Hex } from '../base/types.ts';
-import { asHeight } from '../base/types.ts';
+import { type Certificate, isLater } from '../base/certificate.ts';
+import { asHeight, type Hex } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { NewView, Verified } from '../wire/replica-messages.ts';
 import { compareNewView } from './accuse.ts';
 import { accept, decideFetched, noteCommitCertificate, noteProposed, remember } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
 import { noticeOwnViewChange, noticeOwnVote } from './own-signatures.ts';
-import type { State } from './state.ts';
-import { hexOf, primaryOf } from './state.ts';
+import { hexOf, primaryOf, type State } from './state.ts';
 import { type ActiveView, activeView, type Base } from './view.ts';
 import { replaceView } from './view-change.ts';
 

@@ -6,16 +6,14 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { ACCEPTED_INTERVALS, ACCEPTED_MAX, PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { isLater } from '../base/certificate.ts';
-import type { Height, View } from '../base/types.ts';
-import { asHeight, next, plus } from '../base/types.ts';
+import { asHeight, type Height, next, plus, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { BlockProblem } from '../engine/ledger.ts';
 import { blockClock, timeProblem } from '../engine/wall-clock.ts';
 import type { PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, countedVote } from './accuse.ts';
 import { accept, decide, noteCommitCertificate } from './chain.ts';
-import type { State } from './state.ts';
-import { acceptedAt, hexOf, horizonOf, parentOf, primaryOf, tip } from './state.ts';
+import { acceptedAt, hexOf, horizonOf, parentOf, primaryOf, type State, tip } from './state.ts';
 import { startViewChange } from './view-change.ts';
 
 /** A block of this size is worth its votes at any depth. */

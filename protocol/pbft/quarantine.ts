@@ -2,8 +2,7 @@
 // any more. Castro and Liskov, "Proactive recovery in a Byzantine-fault-tolerant system" (OSDI 2000), section 4, estimate the highest
 // sequence number of a recovering replica from its peers in the same way; why the bounds below hold is docs/adr/0006-amnesia.md.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { horizonAbove } from '../base/bounds.ts';
 import type { Epoch, Height, Millis, ReplicaId, View } from '../base/types.ts';
@@ -13,8 +12,7 @@ import type { QuarantineStart } from '../engine/start.ts';
 import type { FetchStanding, Standing, Verified } from '../wire/replica-messages.ts';
 import { decodeHardState } from './hard-state.ts';
 import { pledgeAccepted } from './new-view.ts';
-import type { State } from './state.ts';
-import { isPrimary, peerOf } from './state.ts';
+import { isPrimary, peerOf, type State } from './state.ts';
 
 export interface Quarantine {
   readonly nonce: Bytes;

@@ -2,22 +2,18 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import type { ReplicaId } from '../base/types.ts';
-import { next, plus } from '../base/types.ts';
+import { next, plus, type ReplicaId } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import type { Extension } from '../engine/ledger.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, known, recoverLedger } from '../engine/recover.ts';
 import type { Recovery } from '../engine/start.ts';
-import type { WireContext } from '../wire/codec.ts';
-import { decodePayload } from '../wire/codec.ts';
+import { decodePayload, type WireContext } from '../wire/codec.ts';
 import { asVerified } from '../wire/replica-messages.ts';
 import { noteCommitCertificate } from './chain.ts';
-import type { HardState } from './hard-state.ts';
-import { decodeHardState } from './hard-state.ts';
+import { decodeHardState, type HardState } from './hard-state.ts';
 import { baseOf } from './new-view.ts';
 import { beginQuarantine } from './quarantine.ts';
-import type { State } from './state.ts';
-import { hexOf, isPrimary, peerOf } from './state.ts';
+import { hexOf, isPrimary, peerOf, type State } from './state.ts';
 import { activeView, changingView } from './view.ts';
 import { startViewChange } from './view-change.ts';
 

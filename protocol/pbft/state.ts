@@ -3,8 +3,7 @@
 
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
-import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
-import { asReplicaId } from '../base/types.ts';
+import { asReplicaId, type Hash, type Height, type Millis, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Extension } from '../engine/ledger.ts';
 import type { Peer as SharedPeer, SharedState } from '../engine/state.ts';

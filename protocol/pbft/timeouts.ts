@@ -2,8 +2,7 @@
 // fails. After minutes of trouble one silent primary would then cost minutes. So timeouts come back with the network, and the longest are rare.
 
 import type { Height, Millis, View } from '../base/types.ts';
-import type { State } from './state.ts';
-import { seesQuorum } from './state.ts';
+import { type State, seesQuorum } from './state.ts';
 
 /** The timeout is T doubled so often, at most. */
 const DOUBLINGS_MAX = 8;

@@ -1,8 +1,7 @@
 // Time: heartbeats, the timers that end a view, retransmission, forwarding. All against `s.now`; nothing here reads a clock.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
-import type { Millis, ReplicaId } from '../base/types.ts';
-import { asView, next, plus } from '../base/types.ts';
+import { asView, type Millis, next, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Stall } from '../core.ts';
 import { sweep } from '../engine/deliver.ts';
@@ -11,8 +10,7 @@ import { ownWall } from '../engine/wall-clock.ts';
 import { baseOf } from './new-view.ts';
 import { fetchWithheld } from './normal-case.ts';
 import { onQuarantineTime } from './quarantine.ts';
-import type { State } from './state.ts';
-import { isPrimary, primaryOf, seesQuorum, tip } from './state.ts';
+import { isPrimary, primaryOf, type State, seesQuorum, tip } from './state.ts';
 import { noteFailedView, noteHeartbeat, timeoutOf } from './timeouts.ts';
 import { followTheLonely, startViewChange } from './view-change.ts';
 

@@ -1,14 +1,12 @@
 // Leaving a view: Castro and Liskov, OSDI 1999, section 4.4, with one prepared certificate instead of a set of slots (ADR 1).
 
 import { assert } from '../base/assert.ts';
-import type { ReplicaId, View } from '../base/types.ts';
-import { asView, next } from '../base/types.ts';
+import { asView, next, type ReplicaId, type View } from '../base/types.ts';
 import type { NewView, ReplicaPledge, Status, Verified, ViewChange } from '../wire/replica-messages.ts';
 import { compareViewChange, voteOfProposal } from './accuse.ts';
 import { giveUpChain } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
-import type { Peer, State } from './state.ts';
-import { isPrimary, peerOf, primaryOf } from './state.ts';
+import { isPrimary, type Peer, peerOf, primaryOf, type State } from './state.ts';
 import { changingView, type ViewState } from './view.ts';
 
 /** [PBFT-VC-1] [PBFT-VC-2] Stops voting below `view` and asks for it; the request leaves when that promise is durable. */

@@ -3,8 +3,7 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../base/types.ts';
 import type { PrePrepare, Status, Vote } from '../wire/replica-messages.ts';
-import type { State } from './state.ts';
-import { horizonOf } from './state.ts';
+import { horizonOf, type State } from './state.ts';
 
 /** [LOOP-2] Up to a quorum of votes that count, and no vote of what is over; but whatever contradicts one that was counted (ACC-1). */
 export function wantsVote(

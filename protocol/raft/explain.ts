@@ -1,7 +1,6 @@
 // What a Raft server waits for (crash/explain.ts). [WHY-1] Nothing here changes anything.
 
-import type { Height, ReplicaId, View } from '../base/types.ts';
-import { next } from '../base/types.ts';
+import { type Height, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
 import { latest, nextOf, openSince, waitForLeader, waitForProposal, waitOf } from '../crash/explain.ts';
 import type { CrashState } from '../crash/state.ts';

@@ -3,8 +3,7 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import type { Height, View } from '../base/types.ts';
-import { asHeight, asView } from '../base/types.ts';
+import { asHeight, asView, type Height, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import { encodeBody } from '../wire/codec.ts';

@@ -1,7 +1,6 @@
 // What a Raft leader knows of the others' logs: Ongaro and Ousterhout (2014), figure 2, nextIndex and matchIndex.
 
-import type { Height, Millis, ReplicaId } from '../base/types.ts';
-import { asHeight, next } from '../base/types.ts';
+import { asHeight, type Height, type Millis, next, type ReplicaId } from '../base/types.ts';
 
 export class Progress {
   /** Up to where each log, the leader's own too, is known to be the leader's, durably. */

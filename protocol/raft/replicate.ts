@@ -1,7 +1,6 @@
 // How a leader's log reaches its followers: section 5.3 of the paper. What each of them lacks is sent without waiting for answers (progress.ts).
 
-import type { Height, ReplicaId } from '../base/types.ts';
-import { asHeight, plus } from '../base/types.ts';
+import { asHeight, type Height, plus, type ReplicaId } from '../base/types.ts';
 import type { Audience } from '../core.ts';
 import type { CrashState } from '../crash/state.ts';
 import type { AppendEntries } from '../wire/replica-messages.ts';

@@ -1,8 +1,7 @@
 // What a Raft server knows beside its log (log.ts), what is decided (crash/state.ts) and who is heard (crash/election.ts): Ongaro and Ousterhout
 // (2014), figure 2. Nothing here is durable by itself.
 
-import type { Height, ReplicaId, View } from '../base/types.ts';
-import { asHeight, asView } from '../base/types.ts';
+import { asHeight, asView, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Appended, Verified } from '../wire/replica-messages.ts';
 import type { HardState } from './hard-state.ts';
 

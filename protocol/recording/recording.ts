@@ -16,8 +16,7 @@ import {
   type WireContext,
 } from '../wire/codec.ts';
 import { GrowingScribe } from '../wire/cursor.ts';
-import type { ReplicaMessage, ReplicaPledge, Signed } from '../wire/replica-messages.ts';
-import { asVerified } from '../wire/replica-messages.ts';
+import { asVerified, type ReplicaMessage, type ReplicaPledge, type Signed } from '../wire/replica-messages.ts';
 import { decodeSnapshot, encodeSnapshot } from './snapshot.ts';
 
 /** One call of a core. */

@@ -3,8 +3,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import type { Hex, Millis } from '../base/types.ts';
-import { hexOf } from '../base/types.ts';
+import { type Hex, hexOf, type Millis } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import { SESSION_BYTES } from '../engine/client-sessions.ts';
 import type { Ledger } from '../engine/ledger.ts';

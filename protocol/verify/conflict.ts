@@ -2,8 +2,7 @@
 // the guard's (keys/marks.ts). One vote is enough if its block stands on the end of its epoch. wire/evidence.ts makes such a proof portable.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import type { VotePlace } from '../base/certificate.ts';
-import { isLater } from '../base/certificate.ts';
+import { isLater, type VotePlace } from '../base/certificate.ts';
 import type { Epoch, Hash, Height, View } from '../base/types.ts';
 import type { PbftPledge, Signed, ViewChange, Vote } from '../wire/replica-messages.ts';
 

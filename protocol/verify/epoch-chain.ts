@@ -2,8 +2,7 @@
 // members have certified it, with the control transaction that it holds; whoever knows the epoch computes the next one from it. Whoever
 // knows the genesis document so comes to know every epoch, believing nobody.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';

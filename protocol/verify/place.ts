@@ -7,8 +7,7 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import type { Hash, Height } from '../base/types.ts';
-import type { Place } from '../chain/block.ts';
-import { LOG_LEAF_BYTES, parentInLogLeaf, type Sha256 } from '../chain/block.ts';
+import { LOG_LEAF_BYTES, type Place, parentInLogLeaf, type Sha256 } from '../chain/block.ts';
 
 /** The block that ended an epoch. */
 export interface EpochEnd {

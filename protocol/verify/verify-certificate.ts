@@ -3,8 +3,7 @@
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { type Certificate, type SignatureOf, voteSigningBytes } from '../base/certificate.ts';
-import type { Protocol } from '../base/modes.ts';
-import { checkpointQuorum, isByzantine, proofOf } from '../base/modes.ts';
+import { checkpointQuorum, isByzantine, type Protocol, proofOf } from '../base/modes.ts';
 import { type Seen, verifyOnce } from '../base/seen.ts';
 import { asHeight, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
 import { type BlockHeader, memberSetHash, type Place } from '../chain/block.ts';

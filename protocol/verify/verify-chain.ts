@@ -2,13 +2,11 @@
 // below it (BLK-7), so blocks without one wait here until one comes (docs/wire.md, "Following"). If the end of the epoch is known, a
 // certificate is not enough, and blocks wait for a place or for the end itself (EPO-28).
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { asEpoch, type Epoch, type Hash, type Height } from '../base/types.ts';
-import type { Place } from '../chain/block.ts';
-import { type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
+import { type BlockHeader, blockHash, decodeHeader, type Place } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { EpochDocument } from '../epoch/document.ts';

@@ -1,8 +1,7 @@
 // What stands between a peer's frame and the core: the sender is a member, the signature is its own, and every certificate inside
 // holds (WIRE-18 to WIRE-22). What depends on the state of the protocol is the core's to judge.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { type Certificate, type ProofPhase, voteSigningBytes } from '../base/certificate.ts';
 import { isByzantine, proofOf } from '../base/modes.ts';
 import { verifyOnce } from '../base/seen.ts';

@@ -7,8 +7,7 @@ import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion, verifyRange } from '../../crypto/merkle.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
-import type { OfProtocol, Trust } from '../base/modes.ts';
-import { proofOf, quorumsOf } from '../base/modes.ts';
+import { type OfProtocol, proofOf, quorumsOf, type Trust } from '../base/modes.ts';
 import type { Seen } from '../base/seen.ts';
 import {
   asEpoch,
@@ -21,8 +20,7 @@ import {
   type Height,
   type WallTime,
 } from '../base/types.ts';
-import type { Place } from '../chain/block.ts';
-import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES, LOG_LEAF_BYTES } from '../chain/block.ts';
+import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES, LOG_LEAF_BYTES, type Place } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import { isControl } from '../epoch/control.ts';
 import type { BundleReceipt } from '../wire/client-messages.ts';

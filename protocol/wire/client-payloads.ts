@@ -2,8 +2,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeMsgpack, encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
-import type { Place } from '../chain/block.ts';
-import { HEADER_BYTES, LOG_LEAF_BYTES } from '../chain/block.ts';
+import { HEADER_BYTES, LOG_LEAF_BYTES, type Place } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import { own } from './bytes.ts';
 import {

@@ -1,7 +1,6 @@
 // Blocks on the wire, [header, body], and in the store. Body: [[bundle payload, signature], ...] (docs/wire.md, "Blocks").
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { Frontier } from '../../crypto/merkle.ts';
 import { asHash } from '../base/types.ts';
 import {

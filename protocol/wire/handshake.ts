@@ -10,8 +10,7 @@
 // Every one of these is a signed frame. The transcript names both keys and both hellos, so an auth made for one peer convinces no
 // other (no relay), and the direction keeps it from being sent back to its maker (no reflection).
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { concat, equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';

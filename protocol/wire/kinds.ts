@@ -1,7 +1,6 @@
 // The kinds of frames and their numbers (docs/wire.md, "Kinds"). A number is never used again for another kind.
 
-import type { Protocol } from '../base/modes.ts';
-import { isByzantine } from '../base/modes.ts';
+import { isByzantine, type Protocol } from '../base/modes.ts';
 import type { ClientMessage, GatewayMessage } from './client-messages.ts';
 import type { ReplicaMessage } from './replica-messages.ts';
 

@@ -4,8 +4,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { HORIZON_MAX, WINDOW_MAX } from '../base/bounds.ts';
 import { encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
-import type { ReplicaId } from '../base/types.ts';
-import { asReplicaId } from '../base/types.ts';
+import { asReplicaId, type ReplicaId } from '../base/types.ts';
 import { Scribe, uintBytes } from './cursor.ts';
 import { blockBytesOnWire, writeBlock } from './encode-block.ts';
 import type { Fields } from './fields.ts';

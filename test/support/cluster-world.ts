@@ -1,8 +1,7 @@
 // Whole clusters in virtual time for tests that drive them by hand: what they begin with, what they ask of it, and how long it may take.
 
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
-import type { Millis } from '../../protocol/base/types.ts';
-import { asHeight } from '../../protocol/base/types.ts';
+import { asHeight, type Millis } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Input, Ready } from '../../protocol/core.ts';
 import { SimClient } from '../../sim/clients.ts';

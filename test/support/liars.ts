@@ -4,8 +4,7 @@
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
-import type { ReplicaId } from '../../protocol/base/types.ts';
-import { asHash, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
+import { asHash, asMillis, asReplicaId, asView, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Core, Input } from '../../protocol/core.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';

@@ -6,8 +6,7 @@ import { CheapPaxos } from '../../protocol/paxos/cheap.ts';
 import type { Cast } from '../../protocol/paxos/learner.ts';
 import { MultiPaxos } from '../../protocol/paxos/multi.ts';
 import { SimReplica } from '../../sim/replica.ts';
-import type { PlantedBug } from './planted.ts';
-import { patched } from './planted.ts';
+import { type PlantedBug, patched } from './planted.ts';
 
 const { configure } = Acceptor.prototype;
 // The methods are the class's own; TypeScript shows them to subclasses alone.

@@ -6,8 +6,7 @@ import { Acceptor } from '../../protocol/paxos/acceptor.ts';
 import { FastPaxos } from '../../protocol/paxos/fast.ts';
 import { highest } from '../../protocol/paxos/proposer.ts';
 import { SimReplica } from '../../sim/replica.ts';
-import type { PlantedBug } from './planted.ts';
-import { patched } from './planted.ts';
+import { type PlantedBug, patched } from './planted.ts';
 
 // The methods are the class's own; TypeScript shows them to subclasses alone.
 const fast = FastPaxos as unknown as { readonly prototype: Record<string, unknown> };

@@ -6,8 +6,7 @@ import { Acceptor } from '../../protocol/paxos/acceptor.ts';
 import { Learner } from '../../protocol/paxos/learner.ts';
 import { Proposer } from '../../protocol/paxos/proposer.ts';
 import { SimReplica } from '../../sim/replica.ts';
-import type { PlantedBug } from './planted.ts';
-import { patched, SpeaksTooSoon } from './planted.ts';
+import { type PlantedBug, patched, SpeaksTooSoon } from './planted.ts';
 
 const { prepare, accept, restore } = Acceptor.prototype;
 const { onPromise } = Proposer.prototype;

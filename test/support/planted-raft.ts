@@ -4,8 +4,7 @@ import { asHeight } from '../../protocol/base/types.ts';
 import { EntryLog } from '../../protocol/raft/log.ts';
 import { Progress } from '../../protocol/raft/progress.ts';
 import { SimReplica } from '../../sim/replica.ts';
-import type { PlantedBug } from './planted.ts';
-import { patched, SpeaksTooSoon } from './planted.ts';
+import { type PlantedBug, patched, SpeaksTooSoon } from './planted.ts';
 
 const { heldBy } = Progress.prototype;
 const end = Object.getOwnPropertyDescriptor(EntryLog.prototype, 'end')!.get!;

@@ -23,12 +23,10 @@ import { Pace } from '../../protocol/pbft/pace.ts';
 import type { State } from '../../protocol/pbft/state.ts';
 import { firstSpan, openFrame } from '../../protocol/verify/verify.ts';
 import { decodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
-import type { ReplicaMessage, Signed, Verified } from '../../protocol/wire/replica-messages.ts';
-import { asVerified } from '../../protocol/wire/replica-messages.ts';
+import { asVerified, type ReplicaMessage, type Signed, type Verified } from '../../protocol/wire/replica-messages.ts';
 import type { CheckName } from '../../sim/checks.ts';
 import { SimReplica } from '../../sim/replica.ts';
-import type { Outcome, SimulationOptions } from '../../sim/run.ts';
-import { simulate } from '../../sim/run.ts';
+import { type Outcome, type SimulationOptions, simulate } from '../../sim/run.ts';
 
 export interface PlantedBug {
   readonly name: string;

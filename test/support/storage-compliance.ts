@@ -3,8 +3,7 @@
 // tap runs *.test.js only.
 
 import type { Test } from 'tap';
-import type { Bytes } from '../../crypto/bytes.ts';
-import { ascii, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { ascii, type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { InvariantViolation } from '../../protocol/base/assert.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime, type Hash } from '../../protocol/base/types.ts';

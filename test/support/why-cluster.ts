@@ -1,9 +1,7 @@
 // What `synod why` says of a whole cluster in virtual time, to be held against the faults that were injected.
 
-import type { Cause } from '../../daemon/why/diagnosis.ts';
-import { diagnose } from '../../daemon/why/diagnosis.ts';
-import type { Asked } from '../../daemon/why/network.ts';
-import { diagnoseNetwork, networkSpeech } from '../../daemon/why/network.ts';
+import { type Cause, diagnose } from '../../daemon/why/diagnosis.ts';
+import { type Asked, diagnoseNetwork, networkSpeech } from '../../daemon/why/network.ts';
 import { causeWords, speechOf } from '../../daemon/why/words.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { SimClient } from '../../sim/clients.ts';

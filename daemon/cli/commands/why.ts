@@ -7,8 +7,7 @@ import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts
 import { asReplicaId, type ReplicaId } from '../../../protocol/base/types.ts';
 import { type Explanation, phases, waitKinds } from '../../../protocol/explanation.ts';
 import { printable } from '../../transport/log.ts';
-import type { Cause, Diagnosis, Report } from '../../why/diagnosis.ts';
-import { diagnose } from '../../why/diagnosis.ts';
+import { type Cause, type Diagnosis, diagnose, type Report } from '../../why/diagnosis.ts';
 import { marginForm } from '../../why/margin.ts';
 import { type Asked, diagnoseNetwork, type NetworkDiagnosis, networkSpeech } from '../../why/network.ts';
 import {

@@ -5,7 +5,6 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { describeExit, LocalCluster, type LogEntry, type ReplicaExit } from '../../../daemon/cli/cluster.ts';
 import { findNetwork, type Network } from '../../../daemon/cli/network.ts';
 import { CONFIG_FILE, createNetwork, localReplicas } from '../../../daemon/cli/network-files.ts';
