@@ -1,6 +1,6 @@
-// A chain in a file, for audits and archives: what `synod export` writes and `synod verify` reads. A tag of 16 bytes, the chain id, the links that lead to
-// the first block's epoch, then one record for each block: the payload of a `follow-blocks` message with that block alone and its certificate
-// (docs/wire.md). Read and written block by block: memory does not grow with the chain.
+// The chain file that `synod export` writes and `synod verify` reads, for audits and archives. It holds a 16-byte tag, the chain id, the
+// epoch proofs up to the first block's epoch, and one record for each block. That record is the payload of a `follow-blocks` message with
+// the block and its certificate (docs/wire.md). Blocks are streamed, so memory does not grow with the chain.
 
 import { createReadStream } from 'node:fs';
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';
@@ -18,14 +18,14 @@ import { LeadingProofs } from '../proofs/file-proofs.ts';
 
 const tag = domainTag('synod-v1:chain');
 const PREFIX_BYTES = 16 + 32;
-/** What a record is, in the first of the four bytes in front of it; its length in the other three. */
+/** Each record has a prefix: one byte for its type, and three for its length. */
 const SORTS = { block: 0, link: 1 } as const;
 const RECORD_BYTES_MAX = { block: FRAME_BYTES_MAX, link: EPOCH_PROOF_BYTES_MAX } as const;
 
 /** Does a file with these first bytes claim to be a chain? */
 export const isChainFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
 
-/** Writes beside the place and moves there when complete: a chain file is whole or absent. */
+/** Writes a temporary file and renames it, so a chain file is complete or absent. */
 export class ChainFileWriter {
   readonly #file: FileHandle;
   readonly #path: string;
@@ -45,7 +45,7 @@ export class ChainFileWriter {
     return writer;
   }
 
-  /** [WIRE-37] What proves the epoch of the first block: before it, in order. */
+  /** [WIRE-37] Writes an epoch proof. The proofs precede the first block, in order. */
   async link(link: Bytes): Promise<void> {
     await this.#record('link', link);
   }
@@ -79,22 +79,22 @@ export class ChainFileWriter {
   }
 }
 
-/** Codes: `chain-file-malformed`, `chain-file-other-chain`, those of links, and those of following. */
+/** Codes: `chain-file-malformed`, `chain-file-other-chain`, and those of epoch proofs and of following. */
 export interface ChainFileProblem {
   readonly refused: string;
   readonly problem: string;
 }
 
-/** Says which blocks of a file are proven. It is made when the first block comes. */
+/** Creates the verifier for a file when its first block is read. */
 export type OpenVerifier = (
   epochs: EpochChain,
   first: BlockHeader,
 ) => Pick<ChainVerifier, 'feed' | 'pending' | 'unplaced'>;
 
 /**
- * Yields the blocks in order; the last value says why it stopped, if it stopped early. [WIRE-41] Nothing is proven before the end has come without such a
- * value: in an epoch that has ended, the last blocks of a file may show that the first ones are forged.
- * @param epochs those that the file proves are added
+ * Yields the blocks in order, and a final problem if it stops early. [WIRE-41] Nothing is proven until the file ends without a problem. In
+ * an ended epoch, the last blocks may show that the first ones are forged.
+ * @param epochs receives the epochs that the file proves
  */
 export async function* readChainFile(
   path: string,
@@ -103,7 +103,7 @@ export async function* readChainFile(
   open: OpenVerifier = verifierFrom,
 ): AsyncGenerator<ProvenBlock | ChainFileProblem> {
   const malformed = (problem: string): ChainFileProblem => ({ refused: 'chain-file-malformed', problem });
-  // Of an epoch that is not known yet: its own limits are the verifier's to keep.
+  // The epoch is not known yet. The verifier enforces its limits.
   const parameters = storedParameters(genesis.parameters);
   const context = { sha256: native.sha256, parameters };
   const links = new LeadingProofs(epochs);
@@ -116,11 +116,11 @@ export async function* readChainFile(
       if (equalBytes(record.bytes.subarray(16), genesis.chainId)) continue;
       return yield {
         refused: 'chain-file-other-chain',
-        problem: 'the file is of another chain than the genesis document',
+        problem: 'the file and the genesis document belong to different chains',
       };
     }
     if (record.sort === 'link') {
-      if (verifier !== undefined) return yield malformed(`a link behind block ${height}`);
+      if (verifier !== undefined) return yield malformed(`an epoch proof after block ${height}`);
       const problem = links.take(record.bytes);
       if (problem !== null) return yield problem;
       continue;
@@ -130,13 +130,13 @@ export async function* readChainFile(
     const block = message.kind === 'follow-blocks' && message.blocks.length === 1 ? message.blocks[0] : undefined;
     const header = block === undefined ? undefined : decodeHeader(block.headerBytes);
     if (block === undefined || header === undefined) return yield malformed(`not one block after block ${height}`);
-    // Headers alone would hold as a chain, and pass for an archive that has lost what it is kept for.
+    // Headers alone would verify, so an archive without its transactions would pass.
     if (block.bundles === null) return yield malformed(`a block without its body after block ${height}`);
-    // An audit reads forged files, too, with the true links in front.
+    // An audit also reads forged files that begin with genuine epoch proofs.
     const isNeeded =
       links.count === 0 || links.count === header.epoch || (links.count > header.epoch && isRecovered(epochs, links));
     if (verifier === undefined && open === verifierFrom && !isNeeded)
-      return yield malformed(`${links.count} links in front of a block of epoch ${header.epoch}`);
+      return yield malformed(`${links.count} epoch proofs before a block of epoch ${header.epoch}`);
     verifier ??= open(epochs, header);
     const proven = verifier.feed(block);
     if ('refused' in proven) return yield { ...proven, problem: `${proven.field} at block ${header.height}` };
@@ -149,7 +149,7 @@ export async function* readChainFile(
     yield { refused: 'place-unproven', problem: `block ${height} is of an epoch that has ended since` };
 }
 
-/** [WIRE-37] No block proves the epoch that the last link leads to. */
+/** [WIRE-37] True if the last epoch proof is a recovery, which no block proves. */
 const isRecovered = (epochs: EpochChain, { count }: LeadingProofs): boolean =>
   epochs.endOf(asEpoch(count - 1))?.recovery !== undefined;
 
@@ -181,7 +181,7 @@ async function* records(path: string): AsyncGenerator<Record> {
       const start = first ? 0 : 4;
       const sort = first ? 'block' : sortOf(held[0]!); // four bytes are here
       const length = first ? PREFIX_BYTES : held.readUIntBE(1, 3);
-      if (sort === undefined) return yield { problem: 'a record of no known sort' };
+      if (sort === undefined) return yield { problem: 'a record of an unknown type' };
       if (length > RECORD_BYTES_MAX[sort]) return yield { problem: `a record of ${length} bytes` };
       if (held.length < start + length) break;
       // A copy: proven blocks must not pin the chunk.

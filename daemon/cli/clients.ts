@@ -1,4 +1,4 @@
-// The client SDK as the commands use it: connected to a network, closed again whatever happens, with Ctrl-C as one way to end.
+// Runs the client SDK for a command: connects to a network, and always closes the client, also on Ctrl-C.
 
 import { type Client, type ClientOptions, connect } from '../../client/index.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
@@ -26,7 +26,7 @@ export async function openClient({ network, key, options }: ClientUse): Promise<
       const replica = network.replicas.find((each) => each.name === name);
       const given =
         replica?.isGiven === true ? { url: replica.url, said: address } : givenByConfig(epochs, name, replica?.url);
-      // [EPO-25] In the first epoch the caller says whom to use.
+      // [EPO-25] In the first epoch the caller chooses the replicas.
       const url = addressOf(epochs.last.epoch > 0 ? address : undefined, given);
       return url === undefined ? [] : [{ name, url }];
     }),
@@ -65,7 +65,7 @@ export async function withClient<T>(use: ClientUse, work: (client: Client) => Pr
   }
 }
 
-/** The value, or a complaint after so long. */
+/** Returns the value, or throws a complaint after `ms`. */
 export async function within<T>(ms: number, promise: Promise<T>, late: () => Complaint): Promise<T> {
   let timer: NodeJS.Timeout | undefined;
   const timeout = new Promise<never>((_, reject) => {

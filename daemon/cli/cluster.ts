@@ -1,5 +1,5 @@
-// Replicas of one network as child processes of this one, for `dev` and `demo`. Each is a real `synod start`: nothing here is
-// simulated. However this process ends, none of them stays: they stop when their standard input ends.
+// Runs replicas as child processes, for `dev` and `demo`. Each is a real `synod start`. They stop when their standard input closes, so none
+// outlives this process.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createWriteStream } from 'node:fs';
@@ -7,22 +7,22 @@ import { createInterface } from 'node:readline';
 import { modulePath } from '../own-files.ts';
 
 const program = modulePath('daemon/main.ts');
-/** Above the drain time of a replica; whoever is not gone by then is killed. */
+/** Longer than a replica's drain time. A replica that still runs then is killed. */
 const stopMsMax = 15_000;
 
 export interface ClusterMember {
   readonly name: string;
   readonly config: string;
-  /** What runs it, in front of its config file; default: `synod start`. */
+  /** The arguments before the config file. Default: `synod start`. */
   readonly program?: readonly string[];
-  /** Its log is appended there as well; null: nowhere. */
+  /** If not null, the replica's log is also appended to this file. */
   readonly logFile: string | null;
 }
 
 export interface ClusterEvents {
-  /** A line of the replica's log, parsed; null where it is no JSON. */
+  /** Receives a line of the replica's log. `entry` is null if the line is not JSON. */
   line?(name: string, entry: LogEntry | null, text: string): void;
-  /** Unasked ends are for the listener to judge. */
+  /** The listener decides how to handle an unexpected exit. */
   exit?(name: string, exit: ReplicaExit): void;
 }
 
@@ -38,7 +38,7 @@ export interface ReplicaExit {
   readonly signal: NodeJS.Signals | null;
   /** We ended it: by stop or by kill. */
   readonly asked: boolean;
-  /** The end of its standard error: what a failed start says. */
+  /** The end of standard error, which explains a failed start. */
   readonly stderr: string;
   /** The last error in its log, in one line. */
   readonly lastError: string | null;
@@ -75,7 +75,7 @@ export class LocalCluster {
       stdio: ['pipe', 'pipe', 'pipe'],
       detached: true,
     });
-    // The replica went away first: what we would still tell it does not matter.
+    // Write errors do not matter once the replica has exited.
     child.stdin?.on('error', () => undefined);
     let stderr = '';
     let lastError: string | null = null;
@@ -120,7 +120,7 @@ export class LocalCluster {
     return this.#running.get(name)?.child.pid;
   }
 
-  /** SIGKILL, as a crash would have it; resolves when the process is gone. */
+  /** Simulates a crash with SIGKILL. Resolves when the process has exited. */
   async kill(name: string): Promise<void> {
     const running = this.#running.get(name);
     if (running === undefined) return;

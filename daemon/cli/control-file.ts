@@ -1,5 +1,5 @@
-// A change of the epoch on its way from operator to operator: a JSON file that everybody can read, whose one field that counts is the payload that
-// they sign. Whoever gets it shows it first (`synod control show`), adds a signature, and hands it on; files that were signed apart are combined.
+// The JSON file in which operators exchange an epoch change. Only the signed payload is authoritative. Each operator reviews the file
+// (`synod control show`), signs it and passes it on. Separately signed copies can be combined.
 
 import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
@@ -19,7 +19,7 @@ const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
 const schema = z.strictObject({
   synod: z.literal('control'),
   version: z.literal(1),
-  /** For people, as the next two: what counts stands in the payload, and must agree. */
+  /** This field and the next two are for people. They must agree with the payload. */
   chainId: hex(32),
   epoch: count,
   changes: z.array(z.string()),
@@ -49,7 +49,7 @@ export function readControlFile(file: string): Control {
     }),
   );
   if ('refused' in control) throw malformed(file, `${control.field}: ${control.refused}`);
-  // Somebody who reads the file and not the payload is not to be misled.
+  // The readable fields must not mislead a person who does not decode the payload.
   if (toHex(control.body.chainId) !== chainId || control.body.epoch !== epoch)
     throw malformed(file, 'chainId and epoch are not those of the payload');
   return control;
@@ -83,7 +83,7 @@ export async function writeControlFile(
   await writeFile(file, `${JSON.stringify(json, null, 2)}\n`, { flag: replace ? 'w' : 'wx' });
 }
 
-/** The signatures and joins of several copies of one change; of two joins of one key the later. */
+/** Merges the signatures and joins of several copies of one change. If a key has two joins, keeps the later. */
 export function combineControls(controls: readonly Control[]): Control | { readonly differs: number } {
   const [first, ...rest] = controls;
   if (first === undefined) return { differs: 0 };
@@ -98,7 +98,7 @@ export function combineControls(controls: readonly Control[]): Control | { reado
   return inOrder({ ...first, signatures: [...signatures.values()], joins: [...joins.values()] });
 }
 
-/** The change of this payload, its signatures and joins in the order of the wire. */
+/** Returns the change with its signatures and joins in wire order. */
 export function inOrder(control: Pick<Control, 'payload' | 'signatures' | 'joins'>): Control {
   const ordered = decodeControl(native.sha256, encodeControl(control));
   if ('refused' in ordered) throw new Error(`control: ${ordered.refused} ${ordered.field}`);

@@ -1,4 +1,4 @@
-// Whose HTTP doors are asked, for `why` and `explain`: of one replica by its config, of a network by its directory, or by address.
+// Finds the HTTP endpoints for `why` and `explain`: from a replica's config, a network's directory, or given addresses.
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
@@ -16,14 +16,14 @@ export interface EndpointOptions {
 }
 
 export interface Endpoint {
-  /** Null: asked by its address, so the answer must tell. */
+  /** Null if only the address was given. The answer then supplies the name. */
   readonly name: string | null;
-  /** Null: its config is not here, or names no door. */
+  /** Null if the config is missing or names no HTTP API. */
   readonly http: string | null;
 }
 
 export interface Endpoints {
-  /** What the files at hand say; null: asked by address. */
+  /** From local files; null if only addresses were given. */
   readonly members: readonly string[] | null;
   readonly chainId: string | null;
   readonly doors: readonly Endpoint[];
@@ -43,7 +43,7 @@ export function addEndpointOptions(command: Command): Command {
 }
 
 export const httpOption = (): Option =>
-  new Option('--http <url>', 'ask this HTTP door, such as http://127.0.0.1:8000; may be repeated').argParser(httpUrl);
+  new Option('--http <url>', 'ask this HTTP API, such as http://127.0.0.1:8000; may be repeated').argParser(httpUrl);
 
 function httpUrl(text: string, before: readonly string[] = []): readonly string[] {
   const url = URL.canParse(text) ? new URL(text) : null;
@@ -75,17 +75,17 @@ const known = (genesis: { readonly members: readonly { readonly name: string }[]
 });
 
 const problems: Readonly<Record<string, string>> = {
-  'no-door': 'its config names no HTTP door, or is not here',
+  'no-door': 'its config names no HTTP API, or is not here',
   timeout: 'no answer in time',
   econnrefused: 'nobody listens there',
   enotfound: 'no such host',
-  'not-json': 'what answers there is no replica of synod',
-  'not-synod': 'what answers there is no replica of synod, or of another version',
-  'too-large': 'what answers there is no replica of synod',
+  'not-json': 'the server there is not a synod replica',
+  'not-synod': 'the server there is not a synod replica, or of another version',
+  'too-large': 'the server there is not a synod replica',
   'other-chain': 'a replica of another network answers there',
   'other-replica': 'another replica of this network answers there',
   busy: 'it is busy; ask again',
 };
 
-/** `code` is one word of ours or of the system; never a stranger's. */
+/** `code` comes from synod or the system, never from a remote server. */
 export const problemWords = (code: string): string => problems[code] ?? 'the connection failed';

@@ -1,5 +1,5 @@
-// What a change of the epoch will do, before anybody signs it: sizes before and after, what failures are borne, who must be there, and what would
-// be refused. Pure: it looks at the epoch, the change and what the replicas said of themselves.
+// Predicts the effect of an epoch change before it is signed: sizes, tolerated failures, required members and refusals. Pure: uses only the
+// epoch, the change and the replicas' reports.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -19,7 +19,7 @@ import {
   signaturesNeeded,
 } from '../../protocol/verify/verify.ts';
 
-/** What a replica says of itself. */
+/** A replica's reported height. */
 export interface Standing {
   readonly name: string;
   /** Null: it did not answer. */
@@ -33,14 +33,14 @@ export interface Later {
   readonly standings: readonly Standing[];
 }
 
-/** How a replica whose key is new comes nearer, by what it and the members said twice. */
+/** The catch-up progress of a replica with a new key, from two samples. */
 export interface CatchUp {
   readonly name: string;
   /** In blocks; null: it was not asked, did not answer, or no member did. */
   readonly distance: number | null;
   /** Blocks a second by which the distance shrinks; null: not known. */
   readonly gain: number | null;
-  /** Until it is as close as it must be; null: not known, or it does not gain. */
+  /** The time until the replica is close enough. Null if unknown, or if the distance does not shrink. */
   readonly seconds: number | null;
   readonly asked: 'answers' | 'silent' | 'no-door' | 'no-member-answers';
 }
@@ -57,20 +57,20 @@ type Authority = ReturnType<typeof signaturesNeeded>;
 
 export interface EpochPlan {
   readonly epoch: number;
-  /** [REC-21] It is accepted by each member for itself, and ordered by none. */
+  /** [REC-21] Each member accepts a recovery locally; it is never ordered. */
   readonly isRecovery: boolean;
   readonly changes: readonly string[];
   readonly before: Sizes;
-  /** Null: the change is refused whoever signs it, and `refusals` says why. */
+  /** Null if the change is refused even with all signatures; see `refusals`. */
   readonly after: Sizes | null;
   readonly parameters: readonly { readonly name: string; readonly before: number; readonly after: number }[];
   readonly signatures: { readonly have: readonly string[]; readonly need: number };
-  /** How many operators end an epoch, of how many, where the change leads to other numbers or is one of the policy. */
+  /** The required and total numbers of operators. Null unless the change affects them or the policy. */
   readonly policy: { readonly before: Authority; readonly after: Authority } | null;
-  /** Replica keys that are new, and how far behind the height the holder was when it signed; null: it has not. */
+  /** New replica keys, and how far behind each holder was when it signed (null if it has not signed). */
   readonly joins: readonly { readonly name: string; readonly behind: number | null; readonly behindMax: number }[];
   readonly catchUp: readonly CatchUp[];
-  /** What would be refused now, in the order of the checks; the first counts. */
+  /** The current refusals, in the order of the checks. The first one applies. */
   readonly refusals: readonly { readonly code: string; readonly field: string; readonly problem: string }[];
   /** Of the next epoch's members, those that were asked. */
   readonly live: {
@@ -78,11 +78,11 @@ export interface EpochPlan {
     readonly silent: readonly string[];
     readonly unknown: readonly string[];
   } | null;
-  /** What an operator should know before signing. */
+  /** Facts that an operator should know before signing. */
   readonly warnings: readonly string[];
 }
 
-/** @param height of the block that it might stand in */
+/** @param height of the block that might contain the change */
 export function planOf(
   epoch: EpochDocument,
   control: Control,
@@ -94,7 +94,7 @@ export function planOf(
   // [REC-21]
   const isRecovery = recoveryIn(control.body) !== null;
   const asIs = judge(epoch, control, height);
-  // Signed by whoever must: then it shows what is wrong with the change itself, and what it leads to.
+  // Assume all signatures, to find the effects and problems of the change itself.
   const signed = 'refused' in asIs ? judgeAny(epoch, complete(epoch, control, height), height) : asIs;
   const successor = 'refused' in signed ? null : signed;
   const refusals = ['refused' in signed ? signed : null, 'refused' in asIs ? asIs : null]
@@ -129,7 +129,7 @@ function judge(epoch: EpochDocument, control: Control, height: Height) {
 const judgeAny = (epoch: EpochDocument, control: Control, height: Height) =>
   recoveryIn(control.body) === null ? judgeControl(epoch, control, height) : judgeRecovery(epoch, control);
 
-/** The same change as if every operator and every new key had signed: for the judge alone, which looks at no signature. */
+/** Adds dummy signatures of every operator and new key. Only for the judge, which verifies no signature. */
 function complete(epoch: EpochDocument, control: Control, height: Height): Control {
   const signature = new Uint8Array(64);
   const old = new Set(epoch.members.map(({ publicKey }) => toHex(publicKey)));
@@ -140,7 +140,7 @@ function complete(epoch: EpochDocument, control: Control, height: Height): Contr
         : [],
     ),
   );
-  // A key that a later change of the same transaction takes out again needs none.
+  // A key needs no signature if a later change in the same transaction removes it.
   const needed = [...fresh.values()].filter((key) => isKept(control.body.changes, key));
   return {
     ...control,
@@ -225,7 +225,7 @@ function catchUpsOf(
   });
 }
 
-/** From it to the highest that another member states; null: one of the two is missing. */
+/** Returns how far the replica is behind the highest other member. Null if either height is unknown. */
 function distanceOf({ members }: EpochDocument, name: string, standings: readonly Standing[]): number | null {
   const own = standings.find((standing) => standing.name === name)?.height ?? null;
   const heights = standings.flatMap((standing) =>
@@ -252,7 +252,7 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
   if (nextF < f) warnings.push(`afterwards ${nextF} may fail, not ${f} as now`);
   const lies = isByzantine(successor.protocol);
   const least = (lies ? 3 : 2) * nextF + 1;
-  if (n !== least) warnings.push(`${n} members bear no more failures than ${least} do`);
+  if (n !== least) warnings.push(`${n} members tolerate no more failures than ${least} do`);
   if (isByzantine(epoch.protocol) && !lies)
     warnings.push(
       'from then on no member may lie: one that does can fork the chain, and receipts say so, also of later epochs',
@@ -261,7 +261,7 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
   const kept = n - fresh.length;
   if (kept < quorum)
     warnings.push(
-      `the ${kept} that stay are no quorum of ${n}: nothing is ordered until ${quorum - kept} of the new ones take part`,
+      `the ${kept} that stay are not a quorum of ${n}: nothing is ordered until ${quorum - kept} of the new ones take part`,
     );
   const silent = live?.silent.length ?? 0;
   if (live !== null && live.answer.length < quorum)
@@ -276,14 +276,14 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
   // ADR 10, "Who signs what".
   if (need <= nextF)
     warnings.push(
-      `${need} of the operators can change everything, and ${nextF} of the members may be faulty: with fewer than ${nextF + 1} signatures those that are borne can take the network over`,
+      `${need} of the operators can change everything, and ${nextF} of the members may be faulty: with fewer than ${nextF + 1} signatures the faulty members can take the network over`,
     );
   if (operators - need < 1)
     warnings.push('the next change will need every operator: one lost operator key ends all changes');
   return warnings;
 }
 
-/** What the code of a refusal does not say to somebody who has not met it. */
+/** Explains refusal codes that are not obvious. */
 const refusedWarnings = (refusals: EpochPlan['refusals']): string[] =>
   refusals.some(({ code }) => code === 'control-policy')
     ? ['more signatures than there would be operators: nobody could ever change the network again']
@@ -319,19 +319,18 @@ export function changeInWords(change: Change): string {
 const list = (names: readonly string[]) => (names.length === 0 ? 'nobody' : names.join(', '));
 const authority = ({ need, operators }: Authority) => `${need} of ${operators}`;
 const sizes = ({ protocol, n, f, quorum, members }: Sizes) =>
-  `${protocol}, ${n} members, quorum ${quorum}, bears ${f} ${isByzantine(protocol) ? 'faulty' : 'silent'}: ${members.join(', ')}`;
+  `${protocol}, ${n} members, quorum ${quorum}, tolerates ${f} ${isByzantine(protocol) ? 'faulty' : 'silent'}: ${members.join(', ')}`;
 
 const rate = (blocks: number) => (blocks < 10 ? blocks.toFixed(1) : blocks.toFixed(0));
 
 function catchUpInWords({ name, distance, gain, seconds, asked }: CatchUp, behindMax: number): string {
   if (asked === 'no-door')
-    return `${name} was not asked how far it has come, so when it is close is not known: no door of it is known (--http)`;
-  if (asked === 'silent')
-    return `${name} does not say how far it has come, so when it is close is not known: no answer`;
+    return `${name} was not asked how far it has come, so its catch-up time is unknown: its HTTP address is unknown (--http)`;
+  if (asked === 'silent') return `${name} does not say how far it has come, so its catch-up time is unknown: no answer`;
   if (distance === null) return `how far ${name} has to come is not known: no other member answers`;
   const pace =
     gain === null
-      ? 'it did not answer twice, so what it gains is not known'
+      ? 'it did not answer twice, so its speed is unknown'
       : gain > 0
         ? `it gains ${rate(gain)} a second`
         : gain < 0
@@ -339,14 +338,13 @@ function catchUpInWords({ name, distance, gain, seconds, asked }: CatchUp, behin
           : 'it does not gain';
   const end =
     gain === null
-      ? 'when it is close is not known'
+      ? 'its catch-up time is unknown'
       : seconds === null
-        ? 'so it will not be close'
+        ? 'so it will not catch up'
         : `close in ${Math.ceil(seconds)} s`;
   return `${name} is ${distance} blocks behind, ${behindMax} may be${seconds === 0 ? ': it is close' : `; ${pace}; ${end}`}`;
 }
 
-/** For people. */
 export function planInWords(plan: EpochPlan): string[] {
   const { before, after, signatures, policy, joins, catchUp, refusals, live, warnings, parameters, isRecovery } = plan;
   return [
@@ -384,7 +382,7 @@ export function planInWords(plan: EpochPlan): string[] {
       ? [
           isRecovery
             ? 'it may be accepted as it is (`synod recover accept`)'
-            : 'it may stand in the next block as it is',
+            : 'it can be ordered in the next block as it is',
         ]
       : refusals.map(({ code, field, problem }) => `refused as it is: ${field}: ${problem} [${code}]`)),
   ];

@@ -7,7 +7,7 @@ import { EpochChain } from '../../protocol/verify/verify.ts';
 import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../proofs/epochs-file.ts';
 import { Complaint, EXIT } from './errors.ts';
 
-/** What is known with this file; without one, the epoch of the genesis document. */
+/** Returns the epochs that the file proves, or only the genesis epoch if there is no file. */
 export function loadEpochs(genesis: Genesis, file: string | undefined): EpochChain {
   if (file === undefined) return new EpochChain({ genesis, crypto: native });
   const { size } = statSync(file);
@@ -20,7 +20,7 @@ export function loadEpochs(genesis: Genesis, file: string | undefined): EpochCha
     code: chain.refused,
     sentence: `not proved: ${file}: ${chain.problem}`,
     remedy:
-      'Take the epochs of a replica of this network (GET /v1/epochs at its HTTP door), and the right genesis document.',
+      'Take the epochs of a replica of this network (GET /v1/epochs at its HTTP API), and the right genesis document.',
     exit: EXIT.notProved,
   });
 }

@@ -11,7 +11,7 @@ import { HistoryError } from '../epochs/history-error.ts';
 /** Documented in docs/operations.md. */
 export const EXIT = {
   ok: 0,
-  /** It was asked rightly and could not be done; `why`: not healthy, or nobody answers. */
+  /** The request was valid but failed. For `why`: not healthy, or no replica answers. */
   failure: 1,
   /** A wrong argument, config, genesis document or key file: nothing was attempted. */
   usage: 2,
@@ -49,7 +49,7 @@ export class Complaint extends Error {
   }
 }
 
-export const usageError = (sentence: string, remedy = '`synod --help` shows what there is.'): Complaint =>
+export const usageError = (sentence: string, remedy = '`synod --help` lists the commands.'): Complaint =>
   new Complaint({ code: 'usage', sentence, remedy, exit: EXIT.usage });
 
 const remedies: Record<ConfigProblem['refused'], string> = {
@@ -60,7 +60,7 @@ const remedies: Record<ConfigProblem['refused'], string> = {
   'config-genesis': 'Make the config agree with the genesis document.',
 };
 
-/** The value, or the problem thrown as a complaint. */
+/** Returns the value, or throws the problem as a complaint. */
 export function orComplain<T extends object>(value: T | ConfigProblem): T {
   if (!isProblem(value)) return value;
   throw new Complaint({
@@ -77,21 +77,21 @@ const keySentences: Record<KeyErrorCode | GuardErrorCode, string> = {
   'key-seed-invalid': 'the secret in the key file has the wrong length',
   'key-file-exists': 'there is a file already, and a key is never overwritten',
   'key-file-missing': 'there is no such key file',
-  'key-file-mode': 'others than its owner may read or write the key file',
+  'key-file-mode': 'users other than its owner may read or write the key file',
   'key-file-owner': 'the key file belongs to another user',
-  'key-file-invalid': 'this is no key file',
+  'key-file-invalid': 'this is not a key file',
   'key-file-io': 'the system refused access to the key or passphrase file',
   'key-passphrase': 'the passphrase is wrong, or the key file is damaged',
   'key-passphrase-missing': 'the key is sealed and no passphrase was given',
   'key-mismatch': 'the secret in the key file does not belong to the public key in it',
-  'key-without-sign-state': 'the key that is to follow has no sign-state file beside it, so it could not vote',
+  'key-without-sign-state': 'the next key has no sign-state file beside it, so it could not vote',
   'key-not-member': 'the key is not the one that the epoch has for this member',
-  'not-a-member': 'this replica is no member in the epoch at hand',
+  'not-a-member': 'this replica is not a member in the current epoch',
   'guard-missing': 'there is no sign-state file, so it is not known what this key has signed',
   'guard-damaged': 'the sign-state file is damaged, so it is not known what this key has signed',
   'guard-copied': 'the sign-state file is a copy, or was put back: what this key has signed since is not in it',
-  'guard-sealed': 'this epoch was sealed for a recovery, so the replica votes no more in it',
-  'guard-memory-lost': 'not all of what this key has promised is known any more, and here nothing makes up for it',
+  'guard-sealed': 'this epoch was sealed for a recovery, so the replica no longer votes in it',
+  'guard-memory-lost': 'some promises of this key are lost, and this protocol cannot recover from that',
   'guard-wrong-owner': 'the sign-state file belongs to another key or another chain',
   'guard-epoch-passed': 'the sign-state file has seen a later epoch',
   'guard-locked': "another process uses this replica's sign-state file",
@@ -107,7 +107,8 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'key-file-owner': 'Run as its owner.',
   'key-not-member':
     "Check `key`, `nextKey` and `member` in the config, and that the genesis document is this network's.",
-  'not-a-member': 'It was removed, or has not come yet: `synod start --observe` follows the others until it is one.',
+  'not-a-member':
+    'It was removed, or has not been added yet: `synod start --observe` follows the chain until it is a member.',
   'key-passphrase':
     'One passphrase opens both `key` and `nextKey` of a replica: if theirs differ, `synod keys unseal FILE` and `synod keys seal FILE` change one.',
   'key-without-sign-state':
@@ -119,7 +120,8 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'guard-damaged': '`synod repair CONFIG --readmit` brings the replica back, at first without its vote.',
   'guard-copied':
     'If the replica it was copied from still runs, stop here. If it ended before the copy and has not run since, `synod repair CONFIG --moved`. Else `synod repair CONFIG --readmit` brings it back, at first without its vote.',
-  'guard-sealed': 'Accept the recovery: `synod recover accept CONFIG FILE`. Nothing else leads on.',
+  'guard-sealed':
+    'Accept the recovery: `synod recover accept FILE --config CONFIG`. There is no other way to continue.',
   'guard-memory-lost':
     'Do not start this replica with this key again. Give it a new one (`synod member rotate`), start it with `--observe`, and let the other operators sign.',
   'guard-locked': 'Is the replica running already? One key must never run twice.',
@@ -131,7 +133,7 @@ const storageSentences: Record<StorageErrorCode, string> = {
   'storage-lost-writes': 'the log is older than what this replica has signed for',
   'storage-wrong-chain': 'the data directory belongs to another chain',
   'storage-format-newer': 'the log was written by a later version',
-  'storage-format-older': 'the log was written by an earlier version, which laid it out otherwise',
+  'storage-format-older': 'the log was written by an earlier version, which used another format',
   'storage-locked': 'another process has the log open',
   'storage-not-writable': 'the data directory cannot be written',
   'storage-backend-unavailable': 'the data directory was written by a database that this Node cannot load',
@@ -143,15 +145,15 @@ const storageSentences: Record<StorageErrorCode, string> = {
 
 const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-damaged':
-    '`synod repair CONFIG --log` moves the log aside; the replica then takes everything from its peers.',
+    '`synod repair CONFIG --log` moves the log aside; the replica then fetches everything from its peers.',
   'storage-lost-writes':
-    '`synod repair CONFIG --log` moves the log aside; the replica then takes everything from its peers.',
-  'storage-open-failed': 'Check owner, mode and free space of dataDir; `synod repair CONFIG` looks at what is there.',
-  'storage-read-failed': 'Check the disk; `synod repair CONFIG` looks at what is there.',
+    '`synod repair CONFIG --log` moves the log aside; the replica then fetches everything from its peers.',
+  'storage-open-failed': 'Check owner, mode and free space of dataDir; `synod repair CONFIG` checks the files.',
+  'storage-read-failed': 'Check the disk; `synod repair CONFIG` checks the files.',
   'storage-wrong-chain': 'Is dataDir right, and genesis.json that of this network?',
   'storage-format-newer': 'Install that version or a later one.',
   'storage-format-older':
-    '`synod repair CONFIG --log` moves the log aside; the replica then takes everything from its peers. One replica after another.',
+    '`synod repair CONFIG --log` moves the log aside; the replica then fetches everything from its peers. One replica after another.',
   'storage-locked': 'Is the replica running already?',
   'storage-backend-unavailable':
     'Run `synod convert-log CONFIG` once under Node 20. The log then opens under every Node.\n' +
@@ -160,7 +162,7 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-write-failed': 'Check the disk and its free space, then start again.',
 };
 
-/** May be over at the next try: a supervisor should try again. */
+/** These errors may be temporary, so a supervisor should retry. */
 const transientCodes: readonly string[] = ['guard-locked', 'guard-poisoned', 'key-file-io'];
 
 const clientExits: Readonly<Partial<Record<ClientErrorCode, number>>> = {
@@ -170,7 +172,7 @@ const clientExits: Readonly<Partial<Record<ClientErrorCode, number>>> = {
   'receipt-invalid': EXIT.notProved,
 };
 
-/** What to print on standard error, and the exit code. */
+/** Returns the text for standard error, and the exit code. */
 export function explainError(error: unknown): { readonly text: string; readonly exit: number } {
   if (error instanceof Complaint) {
     const remedy = error.remedy === '' ? '' : `\n  ${error.remedy}`;
@@ -199,11 +201,11 @@ export function explainError(error: unknown): { readonly text: string; readonly 
     return { text: `synod: ${error.message.replace(/^[a-z-]+: /, '')} [${error.code}]\n`, exit };
   }
   if (error instanceof CommanderError) {
-    // Help and version were printed where they belong.
+    // Help and version are already printed.
     if (error.exitCode === 0) return { text: '', exit: EXIT.ok };
     if (error.code === 'commander.help') return { text: '', exit: EXIT.usage };
     const sentence = error.message.replace(/^error: /, '').replaceAll('\n', ' ');
-    return { text: `synod: ${sentence} [usage]\n  \`synod --help\` shows what there is.\n`, exit: EXIT.usage };
+    return { text: `synod: ${sentence} [usage]\n  \`synod --help\` lists the commands.\n`, exit: EXIT.usage };
   }
   if (isSystemError(error)) {
     return { text: `synod: ${error.message} [${error.code.toLowerCase()}]\n`, exit: EXIT.failure };
@@ -220,7 +222,7 @@ function withFacts(sentence: string, fields: Readonly<Record<string, string | nu
   return facts.length === 0 ? sentence : `${sentence} (${facts.join(', ')})`;
 }
 
-/** The operating system said no: a missing file, a port in use, a full disk. Node's sentence names the path or the port. */
+/** True for an operating system error: a missing file, a port in use, a full disk. Node's message names the path or port. */
 function isSystemError(error: unknown): error is Error & { readonly code: string } {
   return error instanceof Error && 'syscall' in error && 'code' in error && typeof error.code === 'string';
 }

@@ -1,5 +1,5 @@
-// Several chain files read side by side, height by height, up to where they fork. Memory does not grow with the chains: only what lies
-// close above a fork or above the end of an epoch is kept, and the links of each file's epochs. Each file proves its epochs by itself: files of two histories may both hold.
+// Reads several chain files side by side until they fork. Memory does not grow with the chains: only epoch proofs, and blocks just above a
+// fork or an epoch's end, are kept. Each file proves its own epochs, so files of two histories may both be valid.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -24,7 +24,7 @@ import { Runs, Testimony } from './testimony.ts';
 const ABOVE_FORK_MAX = 256;
 
 export interface ReadChains {
-  /** What each file holds, as far as it was read: to its end, or to a little above the fork. */
+  /** The range read from each file: to its end, or to just above the fork. */
   readonly files: readonly { readonly file: string; readonly from: number; readonly to: number }[];
   readonly fork: Fork | null;
   /** Certificates close above the fork in files that begin higher up. */
@@ -70,7 +70,7 @@ class Cursor {
 
   async begin(): Promise<void> {
     await this.advance();
-    // One that begins in a later epoch and has no links, as older versions wrote it.
+    // Older versions wrote files that begin in a later epoch without epoch proofs.
     if (this.problem?.refused !== 'certificate-epoch' || this.epochs.links.length > 0 || this.#known === null) return;
     this.problem = null;
     this.epochs = this.#known();
@@ -83,7 +83,7 @@ class Cursor {
     this.current = null;
     if (done === true || value === undefined) return;
     if ('refused' in value) {
-      // A file that goes on after an end may lead to members that nobody can know. The blocks proven so far are enough.
+      // A file that continues after an epoch's end may lead to unknown members. The blocks proven so far are enough.
       if (!this.runs.goesOn) this.problem = value;
       return;
     }
@@ -104,13 +104,13 @@ class Cursor {
 
 export interface ChainContext {
   readonly genesis: Genesis;
-  /** What is known of the epochs, anew each time, for files that do not prove theirs; null: nothing. */
+  /** Returns a fresh copy of the known epochs, for files without epoch proofs. Null if none are known. */
   readonly known: (() => EpochChain) | null;
   /** Other proofs of epochs, beside the chain files. */
   readonly others: readonly Source[];
 }
 
-/** The problem names the file whose chain does not hold. */
+/** If a chain is invalid, the returned problem names its file. */
 export async function readChains(
   files: readonly string[],
   context: ChainContext,
@@ -168,7 +168,7 @@ async function aboveFork(
       if (cursor.current.certificate !== null) certificates.push(cursor.current.certificate);
       await cursor.advance();
     }
-    // What was taken in before is proven all the same, but a file that does not hold is no witness.
+    // The earlier blocks are still proven, but an invalid file is not used as evidence.
     if (cursor.problem !== null) return { file: cursor.file, ...cursor.problem };
     if (start === null) {
       others.push(...certificates.map((certificate) => ({ certificate, epochs: cursor.epochs })));
@@ -184,7 +184,7 @@ async function aboveFork(
     branch.sources.push(cursor.file);
     for (const certificate of certificates)
       if (!branch.certificates.some((known) => isSame(known, certificate))) branch.certificates.push(certificate);
-    // Files of one branch may part further up: then the headers are those of the longest.
+    // Files of one branch may diverge later. Keep the headers of the longest.
     if (headers.length > branch.headers.length) branch.headers = headers;
     branches.set(toHex(start.hash), branch);
   }
@@ -206,7 +206,7 @@ async function aboveFork(
       epochs,
     }),
   );
-  // Where the files meet only above the place at which their histories part, their links may show that place.
+  // If the files overlap only above the fork, their epoch proofs may locate it.
   const below = isMetBelow ? null : forkOfEpochs(cursors);
   const fork = { height: asHeight(height), branches: inOneEpoch(sorted) };
   return {
@@ -217,7 +217,7 @@ async function aboveFork(
   };
 }
 
-/** One branch may be in a later epoch already where the files meet: then the link out of the other's is where it parts from it. */
+/** If a branch is already in a later epoch, represents it by its proof of the earlier epoch's end. */
 function inOneEpoch(branches: readonly Branch[]): readonly Branch[] {
   const epoch = Math.min(...branches.map(({ certificates }) => certificates[0]?.epoch ?? 0)); // never empty
   return branches.map((branch) => {
@@ -230,7 +230,7 @@ function inOneEpoch(branches: readonly Branch[]): readonly Branch[] {
   });
 }
 
-/** [EPO-11] Two links that hold lead out of one epoch differently: a fork, even where no two files hold blocks of one height. */
+/** [EPO-11] Returns a fork if two valid proofs end one epoch differently, even if no two files share a height. */
 export function forkOfEpochs(sources: readonly Source[]): Fork | null {
   const last = Math.max(0, ...sources.map(({ epochs }) => epochs.last.epoch));
   for (let epoch = 0; epoch < last; epoch++) {
@@ -254,8 +254,8 @@ export function forkOfEpochs(sources: readonly Source[]): Fork | null {
 }
 
 /**
- * Returns the fork that a certified block makes if it lies above the certified end of its epoch. No two files need hold blocks of one height. The
- * audit finds out whether the block stands on that end.
+ * Returns the fork made by a certified block above the certified end of its epoch. The files need not share a height. The audit checks
+ * whether the block builds on that end.
  */
 export function forkAfterEnd(sources: readonly Source[], files: readonly ChainSource[]): Fork | null {
   for (const end of [...endsOf(sources).values()].flat())
@@ -272,7 +272,7 @@ export function forkAfterEnd(sources: readonly Source[], files: readonly ChainSo
   return null;
 }
 
-/** The blocks between a file's last block and the end of its epoch, if they are not at hand: nobody can tell whether the one leads to the other. */
+/** Returns the missing ranges between a file's last block and the end of its epoch. Without them, the two cannot be compared. */
 export function gapsBelowEnds(sources: readonly Source[], files: readonly ChainSource[]): Gap[] {
   const ends = [...endsOf(sources).values()].flat().map(({ certificates }) => certificates[0]!); // one of each end
   return files.flatMap(({ file, runs, to: last }) => {
@@ -283,7 +283,7 @@ export function gapsBelowEnds(sources: readonly Source[], files: readonly ChainS
   });
 }
 
-/** The highest block that files lead to from this height, each overlapping the one before. */
+/** Returns the highest block reachable from this height through overlapping files. */
 function reachedFrom(height: number, files: readonly ChainSource[]): number {
   const farther = files.find(({ from, to }) => from <= height && to > height);
   return farther === undefined ? height : reachedFrom(farther.to, files);
@@ -291,7 +291,7 @@ function reachedFrom(height: number, files: readonly ChainSource[]): number {
 
 export type Gap = Extract<Need, { readonly what: 'blocks' }> & { readonly file: string };
 
-/** The runs that stand on a block with a control transaction, and are of its epoch. The end may be known from another file. */
+/** Yields the runs that build on a block with a control transaction but stay in its epoch. The end may come from another file. */
 export function* continuationsIn(sources: readonly Source[], files: readonly ChainSource[]) {
   const ends = new Map<string, Continuation['end'] & Pick<Source, 'epochs'>>();
   for (const { epochs } of sources)
@@ -311,18 +311,18 @@ export function* continuationsIn(sources: readonly Source[], files: readonly Cha
     }
 }
 
-/** The last block of an epoch, as the link says it; null: it is not known how that one ended. */
+/** Returns an epoch's last block, from the epoch proof. Null if the end is unknown. */
 function endOf({ file, epochs }: Pick<Source, 'file' | 'epochs'>, epoch: number): Branch | null {
   const bytes = epochs.links[epoch];
   const link = bytes === undefined ? null : decodeEpochProof(bytes);
-  if (link === null || 'refused' in link) return null; // those of a chain do decode
+  if (link === null || 'refused' in link) return null; // verified proofs always decode
   const { certificate, headerBytes } = link;
   return { sources: [file], hash: certificate.hash, certificates: [certificate], headers: [headerBytes], epochs };
 }
 
 const spanOf = ({ file, from, to }: Cursor) => ({ file, from, to });
 
-/** The same votes: which signers a certificate has differs from file to file, and each of them counts. */
+/** True if both certificates hold the same votes. Signers differ between files, and each signer matters. */
 function isSame(a: Certificate, b: Certificate): boolean {
   return (
     a.view === b.view &&

@@ -1,4 +1,4 @@
-// Key files as the command line uses them: made, looked at, sealed, unsealed. The format is keys/keystore.ts's.
+// Creates, inspects, seals and unseals key files. keys/keystore.ts defines the format.
 
 import { readFileSync, renameSync, rmSync } from 'node:fs';
 import { z } from 'zod';
@@ -11,7 +11,7 @@ import { findPassphrase } from './passphrase.ts';
 
 const fileBytesMax = 8192;
 
-/** The public half, as the file states it: opening a sealed file would prove it. */
+/** Returns the public key that the file states. Only opening the file would verify it. */
 export function inspectKeyFile(path: string): { readonly publicKey: string; readonly sealed: boolean } {
   const schema = z.object({
     'synod-key': z.literal(1),
@@ -26,7 +26,7 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
   } catch (error) {
     if (error instanceof KeyError) throw error;
     const isMissing = error instanceof Error && 'code' in error && error.code === 'ENOENT';
-    // Whatever else the parsers say is not passed on: they quote what they read.
+    // Hide the parsers' messages, because they quote the file's content.
     throw new KeyError(isMissing ? 'key-file-missing' : 'key-file-invalid', { path });
   }
 }
@@ -42,7 +42,7 @@ export async function rewriteKeyFile(path: string, secret: SecretKey, passphrase
   const draft = `${path}.${process.pid}.new`;
   try {
     await writeKeyFile(draft, secret, passphrase);
-    // Never replace a key by what cannot be read back.
+    // Check that the new file is readable before it replaces the key.
     await loadKey({ path: draft, ...(passphrase === null ? {} : { passphrase: given(passphrase) }) });
     renameSync(draft, path);
   } finally {
@@ -50,7 +50,7 @@ export async function rewriteKeyFile(path: string, secret: SecretKey, passphrase
   }
 }
 
-/** A new file. Null: without a passphrase. */
+/** Creates a key file, unsealed if `passphrase` is null. */
 export async function writeKeyFile(path: string, secret: SecretKey, passphrase: string | null): Promise<void> {
   await saveKey(
     passphrase === null

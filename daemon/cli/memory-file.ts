@@ -1,6 +1,6 @@
-// The memory of one member, if others have lost theirs (`synod recover seal`): the latest certificates that it holds, with
-// the headers of their blocks. A JSON file that travels to whoever drafts the recovery. Nothing in it is believed but what certificates prove, and whether the
-// member has a memory at all: its operator answers for that.
+// The JSON file that `synod recover seal` writes: one member's latest certificates, with the headers of their blocks. The operator who
+// drafts the recovery trusts only the certificates, and the claim that the member has its sign-state. The member's operator is responsible
+// for that claim.
 
 import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
@@ -16,7 +16,7 @@ import { blocksUpTo } from '../epochs/accepted-chain.ts';
 import { Complaint, EXIT } from './errors.ts';
 import { bytesOf, readJsonFile } from './input-files.ts';
 
-/** A certificate, and the header of its block. Null: no log at hand leads there. */
+/** A certificate and its block's header, which is null if no available log leads to the block. */
 export interface Found {
   readonly certificate: Certificate;
   readonly header: Bytes | null;
@@ -24,15 +24,15 @@ export interface Found {
 
 export interface Memory {
   readonly chainId: string;
-  /** The links that lead to the epoch of its log, as bytes. */
+  /** The encoded epoch proofs up to the epoch of the log. */
   readonly links: readonly Bytes[];
   readonly member: string;
-  /** It knows what its key has signed in this epoch, and signs nothing there any more. False: an observer, or one that has forgotten. */
+  /** True if the member knows its votes in this epoch, and signs no more. False for an observer, or after a lost sign-state. */
   readonly isSealed: boolean;
   readonly found: readonly Found[];
 }
 
-/** A log, as far as it is read here. The simulator has another one. */
+/** The part of a log that this file reads. The simulator has its own implementation. */
 export interface LogAtHand {
   readonly log: Pick<LogStore, 'head' | 'lowest' | 'readDecided'>;
   readonly recovered: Pick<RecoveredLog, 'accepted'>;

@@ -20,10 +20,10 @@ export const GENESIS_FILE = 'genesis.json';
 export const CONFIG_FILE = 'config.json';
 export const REPLICA_KEY_FILE = 'replica.key';
 export const CLIENT_KEY_FILE = 'client.key';
-/** The operators' keys, one file for each member: away from the replicas, and from this machine, as soon as the network is made. */
+/** Holds one operator key for each member. Move the keys off this machine, and away from the replicas, once the network exists. */
 export const OPERATORS_DIRECTORY = 'operators';
 export const DATA_DIRECTORY = 'data';
-/** On a real host the HTTP door stands this far above the replica's port, on the loopback interface. */
+/** On a real host the HTTP API listens this far above the replica's port, on the loopback interface. */
 const HTTP_PORT_OFFSET = 1000;
 
 export interface NetworkPlan {
@@ -44,7 +44,7 @@ export interface PlannedReplica {
   readonly name: string;
   readonly listen: { readonly host: string; readonly port: number };
   readonly http: { readonly host: string; readonly port: number };
-  /** What the others dial. */
+  /** The address that peers connect to. */
   readonly url: string;
 }
 
@@ -58,7 +58,7 @@ export function localReplicas(count: number, host: string, basePort: number): Pl
   }));
 }
 
-/** Replicas on hosts of their own: they listen on every interface, their HTTP door on loopback only. */
+/** Replicas on hosts of their own: they listen on every interface, their HTTP API on loopback only. */
 export function remoteReplicas(hosts: readonly HostAndPort[]): PlannedReplica[] {
   return hosts.map(({ name, host, port }, index) => {
     if (port + HTTP_PORT_OFFSET > 65_535)
@@ -77,7 +77,7 @@ export interface CreatedNetwork {
   /** The config file of each replica, in the order of the members. */
   readonly configs: readonly string[];
   readonly clientKey: string;
-  /** Where the operators' keys lie. */
+  /** The directory of the operators' keys. */
   readonly operators: string;
 }
 
@@ -167,7 +167,7 @@ function configOf(
   } satisfies NodeConfigDocument);
 }
 
-/** "Has signed nothing yet": only here, where the key was made, is that certain. */
+/** Creates an empty sign-state. This is safe only for a key that was just generated. */
 export async function createSignState(path: string, secret: SecretKey, { chainId }: Genesis): Promise<void> {
   const guard = await openGuard({
     path,
@@ -182,7 +182,7 @@ export async function createSignState(path: string, secret: SecretKey, { chainId
   await guard.close();
 }
 
-/** Before anything is written, the rules that every replica will apply at its start. */
+/** Applies the replicas' startup checks before anything is written. */
 function checkedGenesis(document: Bytes): Genesis {
   const genesis = parseGenesis(native, document, new TextDecoder().decode(document));
   if (!('refused' in genesis)) return genesis;

@@ -1,5 +1,4 @@
-// Where a network is, for the commands that talk to one: its genesis document and the addresses of its replicas, from the
-// directory that `synod init` wrote or from options.
+// Finds a network's genesis document and replica addresses, from options or from the directory that `synod init` wrote.
 
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,21 +22,21 @@ export interface NetworkOptions {
 
 export interface KnownReplica {
   readonly name: string;
-  /** Where peers and clients connect. */
+  /** The address for peers and clients. */
   readonly url: string;
-  /** The HTTP door, as far as known. */
+  /** The HTTP API, as far as known. */
   readonly http: string | null;
-  /** On the command line, now; a config may be older than the present epoch. */
+  /** True if given on the command line. A config may be older than the current epoch. */
   readonly isGiven: boolean;
 }
 
 export interface Network {
   readonly genesis: Genesis;
-  /** What is known of the epochs, from a file or from the replicas' HTTP doors. */
+  /** The known epochs, from a file or from the replicas' HTTP APIs. */
   readonly epochs: EpochChain;
   readonly document: Bytes;
   readonly replicas: readonly KnownReplica[];
-  /** The client key of the directory, where there is one. */
+  /** The directory's client key, if any. */
   readonly clientKey: string | null;
 }
 
@@ -50,7 +49,7 @@ export function addNetworkOptions(command: Command): Command {
       'address of a replica, such as node-0=ws://10.0.0.1:7000; may be repeated',
       collected,
     )
-    .option('--epochs <file>', 'the epochs since the first, where no HTTP door is known to ask');
+    .option('--epochs <file>', 'a file of epoch proofs, if no HTTP API is known');
 }
 
 /** The file of the genesis document. */
@@ -69,7 +68,7 @@ export function findNetwork(options: NetworkOptions): Network {
     if (![...genesis.members, ...epochs.last.members].some((member) => member.name === name))
       throw usageError(
         `--replica ${name}: no member in the genesis document${epochs.last.epoch === 0 ? '' : `, or in epoch ${epochs.last.epoch}`}`,
-        'Whoever came later is known by --epochs FILE (GET /v1/epochs of a replica). Without one name any of the first members at an address: whoever answers there tells of the others.',
+        'For members that joined later, give --epochs FILE (GET /v1/epochs of a replica). Or give the name of any genesis member with an address: the replica there reports the others.',
       );
   const found = network === undefined ? [] : replicasOf(network, genesis);
   const replicas = [...given, ...found.filter(({ name }) => !given.some((other) => other.name === name))];
@@ -88,16 +87,16 @@ export function findNetwork(options: NetworkOptions): Network {
 function parseReplica(text: string): KnownReplica {
   const [, name, url] = /^([a-z0-9-]{1,32})=(wss?:\/\/\S+)$/.exec(text) ?? [];
   if (name === undefined || url === undefined || !URL.canParse(url))
-    throw usageError(`--replica ${text}: name=url is wanted, such as node-0=ws://10.0.0.1:7000`);
+    throw usageError(`--replica ${text}: name=url is required, such as node-0=ws://10.0.0.1:7000`);
   return { name, url, http: null, isGiven: true };
 }
 
-/** From the replicas' own configs; what the others dial counts, since a replica may listen on every interface. */
+/** Reads addresses from the configs. Prefers the address that peers dial, since a replica may listen on every interface. */
 function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
   const configs = readdirSync(directory, { withFileTypes: true })
     .filter((entry) => entry.isDirectory() && existsSync(join(directory, entry.name, CONFIG_FILE)))
     .map((entry): NodeConfig => orComplain(loadConfig(join(directory, entry.name, CONFIG_FILE))));
-  // Who came later has a config here, too, if this is where its files are.
+  // Members that joined later may also have a config here.
   const names = new Set([...genesis.members.map(({ name }) => name), ...configs.map(({ member }) => member)]);
   return [...names].flatMap((name): KnownReplica[] => {
     const own = configs.find((config) => config.member === name);
@@ -108,7 +107,7 @@ function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
   });
 }
 
-/** Where its HTTP door is asked; null: it has none. `url`: where it is dialled, for a door on every interface. */
+/** Returns the URL of the HTTP API, or null. If the API listens on every interface, the host comes from `url`. */
 export function httpOf({ http }: NodeConfig, url: string): string | null {
   if (http === null) return null;
   const isAny = http.host === '0.0.0.0' || http.host === '::';

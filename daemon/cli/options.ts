@@ -1,4 +1,4 @@
-// Parsers of command-line values: each says what it wanted when it did not get it.
+// Parsers of command-line values. Their errors state the expected form.
 
 import { InvalidArgumentError, Option } from 'commander';
 import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
@@ -21,7 +21,7 @@ export function duration(text: string): number {
   return Number(digits) * ({ ms: 1, s: 1000, m: 60_000 }[unit] ?? 1000);
 }
 
-/** For options that may stand several times. */
+/** For repeatable options. */
 export const collected = (text: string, before: readonly string[] = []): readonly string[] => [...before, text];
 
 export interface HostAndPort {
@@ -30,7 +30,7 @@ export interface HostAndPort {
   readonly port: number;
 }
 
-/** `[name=]host:port,...`; an IPv6 address stands in brackets. */
+/** Parses `[name=]host:port,...`, with IPv6 addresses in brackets. */
 export function hostList(text: string): readonly HostAndPort[] {
   return text.split(',').map((entry) => {
     const [, name = null, host, bracketed, digits] =
@@ -48,16 +48,16 @@ export function hostList(text: string): readonly HostAndPort[] {
 /** For URLs: IPv6 addresses in brackets. */
 export const urlHost = (host: string): string => (host.includes(':') ? `[${host}]` : host);
 
-/** The word in the genesis document of a new network. */
+/** Selects the protocol in the genesis document of a new network. */
 export const protocolOption = (): Option =>
   new Option('--protocol <name>', 'how replicas agree; all but pbft trust their members not to lie')
     .choices(protocols)
     .default('pbft');
 
 export const replicasHelp = (what: string): string =>
-  `${what}, up to 128, at least 4 for pbft, else 3 (default: as few as that)`;
+  `${what}, up to 128, at least 4 for pbft, else 3 (default: that minimum)`;
 
-/** As many as were asked for, or as few as the protocol needs. */
+/** Returns the requested number of replicas, or the protocol's minimum. */
 export function replicasOf({
   protocol,
   replicas,

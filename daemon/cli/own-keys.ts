@@ -1,5 +1,5 @@
-// The keys of a replica and their sign-state files, for those who mend or copy them. A sign-state belongs to a key and a chain (GRD-10), and a key file
-// says its public half without a passphrase: so nothing here needs a secret, nor the epoch that the replica is in.
+// Finds a replica's keys and sign-state files, for repair and backup. A sign-state belongs to a key and a chain (GRD-10), and public keys
+// are readable without a passphrase. So this file needs neither a secret nor the current epoch.
 
 import { existsSync } from 'node:fs';
 import { basename } from 'node:path';
@@ -19,14 +19,14 @@ export interface OwnKeyFiles {
   readonly path: string;
   /** Where its sign-state is, or belongs. */
   readonly signState: string;
-  /** How people are told of it: the name of the key file; empty where there is one key only. */
+  /** The key file's name, for messages. Empty if there is only one key. */
   readonly label: string;
 }
 
 export interface OwnFiles {
   readonly config: NodeConfig;
   readonly genesis: Genesis;
-  /** The key at hand, and the one that is to follow it. */
+  /** The current key, and the next key if any. */
   readonly keys: readonly OwnKeyFiles[];
 }
 
@@ -36,7 +36,7 @@ export async function ownFilesOf(configFile: string): Promise<OwnFiles> {
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   const first = genesis.members.find(({ name }) => name === config.member)?.publicKey;
   const stated = publicKeyIn(config.key);
-  // Whoever came later, or has another key by now, is not what the genesis document says.
+  // The genesis document does not describe members that joined later or changed their key.
   if (stated === undefined || (first !== undefined && equalBytes(stated, first) && !existsSync(config.epochsFile))) {
     const problem = checkAgainstGenesis(config, genesis);
     if (problem !== undefined) orComplain(problem);
@@ -53,14 +53,14 @@ export async function ownFilesOf(configFile: string): Promise<OwnFiles> {
   return { config, genesis, keys };
 }
 
-/** Undefined: there is no such file; a replica whose key is lost has nothing to come back with, but its files may be looked at. */
+/** Returns undefined if the file is missing. A replica without its key cannot return, but its files can be inspected. */
 function publicKeyIn(path: string): Bytes | undefined {
   return existsSync(path) ? fromHex(inspectKeyFile(path).publicKey) : undefined;
 }
 
 /**
- * Beside the key is what a start takes first (daemon/node.ts). That of the key in the genesis document is in the data directory, as `synod init` made it; that
- * of any other key is made beside the key, unless it lies in the data directory already.
+ * Returns the path of a key's sign-state. As at startup, a file beside the key has priority. `synod init` puts the genesis key's file in
+ * the data directory. For any other key the file goes beside the key, unless it is already in the data directory.
  */
 async function signStateOf(
   config: NodeConfig,
@@ -77,7 +77,7 @@ async function isOf(path: string, owner: SignStateOwner): Promise<boolean> {
   try {
     return (await inspectSignState(path, owner)) !== undefined;
   } catch (error) {
-    // Another key's, or nobody's that can be told: not to be taken for this one's.
+    // The file belongs to another key, or its owner is unknown.
     if (error instanceof GuardError && (error.code === 'guard-wrong-owner' || error.code === 'guard-damaged'))
       return false;
     throw error;

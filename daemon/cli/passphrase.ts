@@ -1,5 +1,5 @@
-// Where a passphrase comes from: a file, the environment, or the keyboard, unseen. Never from an argument, which every user of
-// the machine can read in the list of processes.
+// Reads a passphrase from a file, the environment or the keyboard (without echo). Never from an argument, which every user can read in the
+// process list.
 
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { passphraseSource } from '../config.ts';
@@ -7,13 +7,13 @@ import { usageError } from './errors.ts';
 
 export interface PassphraseQuestion {
   readonly file: string | undefined;
-  /** What it is for, as the prompt says. */
+  /** Shown in the prompt. */
   readonly purpose: string;
   /** A new passphrase is asked for twice. */
   readonly isNew: boolean;
 }
 
-/** Undefined: none was given and there is nobody to ask. */
+/** Returns undefined if no passphrase was given and there is no terminal. */
 export async function findPassphrase({ file, purpose, isNew }: PassphraseQuestion): Promise<string | undefined> {
   if (file !== undefined || process.env.SYNOD_PASSPHRASE) return readPassphrase(passphraseSource(file ?? null));
   if (!process.stdin.isTTY || !process.stderr.isTTY) return undefined;
@@ -27,7 +27,7 @@ export async function needPassphrase(question: PassphraseQuestion): Promise<stri
   const passphrase = await findPassphrase(question);
   if (passphrase !== undefined) return passphrase;
   throw usageError(
-    `${question.purpose} needs a passphrase and there is nobody to ask`,
+    `${question.purpose} needs a passphrase and there is no terminal to ask for it`,
     'Give --passphrase-file FILE or set SYNOD_PASSPHRASE.',
   );
 }

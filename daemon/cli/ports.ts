@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { Complaint } from './errors.ts';
 
-/** Below the range from which operating systems take ports for outgoing connections, so that none slips in between. */
+/** Below the ephemeral range, so that no outgoing connection takes a chosen port. */
 export const PORTS = [20_000, 31_900] as const;
 const attemptsMax = 50;
 

@@ -55,7 +55,7 @@ export async function run(args: readonly string[]): Promise<number> {
     // Commands that end with a verdict of their own (verify, demo) have set it.
     return typeof process.exitCode === 'number' ? process.exitCode : EXIT.ok;
   } catch (error) {
-    // `synod follow | head`: whoever read has what they wanted.
+    // `synod follow | head`: the reader has finished.
     if (error instanceof ReaderGone) return EXIT.ok;
     const { text, exit } = explainError(error);
     process.stderr.write(text);
@@ -66,9 +66,7 @@ export async function run(args: readonly string[]): Promise<number> {
 /** If the first argument names a command, only that command is loaded. */
 async function program(first: string | undefined): Promise<Command> {
   const all = new Command('synod')
-    .description(
-      'A Byzantine-tolerant Paxos daemon: one order for opaque transactions, with proofs anyone can check offline.',
-    )
+    .description('A Byzantine-tolerant Paxos daemon: a replicated log, with proofs anyone can check offline.')
     .version(version(), '-V, --version')
     .showHelpAfterError(false)
     .configureHelp({ showGlobalOptions: false })
@@ -76,7 +74,7 @@ async function program(first: string | undefined): Promise<Command> {
       'after',
       `
 Examples:
-  $ synod demo                            the whole story on this machine, in half a minute
+  $ synod demo                            a demonstration on this machine, in half a minute
   $ synod init net --unsealed             files for four replicas on this machine
   $ synod dev --dir net                   runs them all in this terminal
   $ echo hello | synod submit --network net --receipt hello.receipt

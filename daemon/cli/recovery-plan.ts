@@ -13,7 +13,7 @@ import type { Found } from './memory-file.ts';
 /** The certificates in one file. */
 export interface Evidence {
   readonly file: string;
-  /** The member whose memory this is, if it has sealed an epoch, and which. */
+  /** The member that wrote this file and the epoch that it sealed, if any. */
   readonly sealed: { readonly member: string; readonly epoch: number } | null;
   readonly found: readonly Found[];
 }
@@ -24,19 +24,19 @@ export interface Base {
 }
 
 export interface RecoveryPlan {
-  /** Null: no certificate of this epoch is found whose block is at hand. */
+  /** Null if no certificate of this epoch has an available block. */
   readonly base: Base | null;
-  /** Files with certificates that do not hold. */
+  /** Files with invalid certificates. */
   readonly refused: readonly { readonly file: string; readonly code: string }[];
   /** Members that remember what they have signed, and sign nothing more in this epoch. */
   readonly sealed: readonly string[];
-  /** So many must be sealed: then one of them has taken part in every decision, and the others are no quorum. */
+  /** If this many members are sealed, every decision involved one of them, and the others cannot form a quorum. */
   readonly sealedMin: number;
-  /** Certified blocks above the base, or beside it: no log at hand leads there. */
+  /** Certified blocks above or beside the base that no available log leads to. */
   readonly lost: readonly { readonly file: string; readonly height: number; readonly hash: string }[];
 }
 
-/** [REC-21] The base is the latest certificate, by view, then by height, whose block is at hand. */
+/** [REC-21] The base is the latest certificate, by view and then height, whose block is available. */
 export function planRecovery(
   epoch: EpochDocument,
   evidence: readonly Evidence[],

@@ -1,5 +1,4 @@
-// The HTTP door of a replica, read by `status`, `why`, `explain` and `demo`. Only the fields that are used here are looked at; the rest is the
-// door's own business (daemon/http/openapi.json).
+// Reads a replica's HTTP API for `status`, `why`, `explain` and `demo`. Checks only the fields in use; daemon/http/openapi.json has all.
 
 import { z } from 'zod';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -38,7 +37,7 @@ const statusSchema = z.object({
 
 export type ReplicaStatus = z.output<typeof statusSchema>;
 
-/** Null: no answer, not in time, or not what a replica answers. */
+/** Returns null if the answer is missing, late or malformed. */
 export async function fetchStatus(base: string, timeoutMs: number): Promise<ReplicaStatus | null> {
   const parsed = statusSchema.safeParse(await fetchJson(`${base}/v1/status`, timeoutMs));
   return parsed.success ? parsed.data : null;
@@ -49,7 +48,7 @@ const evidenceSchema = z.object({
   newViews: z.array(z.object({ id: z.string() })),
 });
 
-/** The witness files that the replica keeps; null: no answer, not in time, or not what a replica answers. */
+/** Returns the replica's witness files. Null if the answer is missing, late or malformed. */
 export async function fetchWitness(base: string, timeoutMs: number): Promise<readonly Uint8Array[] | null> {
   const parsed = evidenceSchema.safeParse(await fetchJson(`${base}/v1/evidence`, timeoutMs));
   if (!parsed.success) return null;
@@ -62,7 +61,7 @@ export async function fetchWitness(base: string, timeoutMs: number): Promise<rea
   return files;
 }
 
-/** The epochs that a replica can prove; null: no answer, or one that does not hold. */
+/** Returns the epochs that a replica can prove. Null if the answer is missing or invalid. */
 export async function fetchEpochs(base: string, genesis: Genesis, timeoutMs: number): Promise<EpochChain | null> {
   const bytes = await fetchBytes(`${base}/v1/epochs`, timeoutMs);
   if (bytes === null) return null;
@@ -70,13 +69,13 @@ export async function fetchEpochs(base: string, genesis: Genesis, timeoutMs: num
   return epochs instanceof EpochChain ? epochs : null;
 }
 
-/** Each link is proved, so any replica may tell of them, and whoever knows most is right. */
+/** Returns the longest epoch chain. Every proof is verified, so the source does not matter. */
 export const longestOf = (known: EpochChain, told: readonly (EpochChain | null)[]): EpochChain =>
   told.reduce<EpochChain>((a, b) => (b !== null && b.last.epoch > a.last.epoch ? b : a), known);
 
 const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.string() }) });
 
-/** Null: no answer. Without a code: it was taken in. */
+/** Returns null if there is no answer. An answer without a code means that the transaction was accepted. */
 export async function postTransaction(
   base: string,
   transaction: Uint8Array,
@@ -93,7 +92,7 @@ export async function postTransaction(
     const parsed = problemSchema.safeParse(await boundedJson(response));
     return parsed.success ? parsed.data.error : { code: 'failed', message: `status ${response.status}` };
   } catch {
-    return null; // away
+    return null; // unreachable
   }
 }
 
@@ -103,7 +102,7 @@ async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | 
     const bytes = response.ok ? await boundedBytes(response, fileBytesMax) : null;
     return bytes && new Uint8Array(bytes);
   } catch {
-    return null; // away
+    return null; // unreachable
   }
 }
 
@@ -112,10 +111,10 @@ async function fetchJson(url: string, timeoutMs: number): Promise<unknown> {
   return 'json' in answer ? answer.json : null;
 }
 
-/** More than the largest answer that is asked for here; a stranger's is not read to its end. */
+/** Larger than any expected answer. Reading stops at this limit. */
 const answerBytesMax = 8 << 20;
 
-/** `problem`: why there is none, as one word of Node's or of ours. */
+/** `problem`: a code from Node or synod that explains the missing answer. */
 export type Answer = { readonly status: number; readonly json: unknown } | { readonly problem: string };
 
 export async function fetchAnswer(url: string, timeoutMs: number): Promise<Answer> {

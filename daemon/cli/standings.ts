@@ -1,5 +1,4 @@
-// What replicas say of themselves at their HTTP doors, for the plan of a change: how far each is, twice where somebody has to catch up, and which
-// epochs they can prove.
+// Asks the replicas' HTTP APIs for heights and epoch proofs, to plan a change. Asks twice if a replica must catch up.
 
 import { toHex } from '../../crypto/bytes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -10,10 +9,10 @@ import { note } from './output.ts';
 import { fetchEpochs, fetchStatus } from './replica-http.ts';
 
 const askMs = 2_000;
-/** Between two looks at who catches up. */
+/** The time between the two samples. */
 const APART_MS = 1_000;
 
-/** A replica without a door that is known is left out: nobody can say that it is silent. */
+/** Omits replicas without a known HTTP address, because they may not be down. */
 export async function askStandings(doors: readonly Endpoint[], genesis: Genesis): Promise<readonly Standing[]> {
   const standings = await Promise.all(
     doors.map(async ({ name, http }): Promise<Standing | null> => {
@@ -22,7 +21,7 @@ export async function askStandings(doors: readonly Endpoint[], genesis: Genesis)
       const isOurs = status === null || status.chain.chainId === toHex(genesis.chainId);
       if (!isOurs) note(`${http}: a replica of another network answers there`);
       const height = status === null || !isOurs ? null : status.height;
-      // One that is asked by its address says itself who it is.
+      // A replica that was given by address reports its own name.
       if (name !== null) return { name, height };
       if (status === null) note(`${http}: no replica answers there`);
       return status === null || height === null ? null : { name: status.node.name, height };
@@ -31,7 +30,7 @@ export async function askStandings(doors: readonly Endpoint[], genesis: Genesis)
   return standings.filter((each) => each !== null);
 }
 
-/** `later`: a second look, where a key is new whose holder answers; null: there is nothing to see. */
+/** `later` is a second sample if the holder of a new key answers, otherwise null. */
 export async function askTwice(
   doors: readonly Endpoint[],
   genesis: Genesis,
@@ -46,6 +45,6 @@ export async function askTwice(
   return { standings, later: { seconds, standings: await askStandings(doors, genesis) } };
 }
 
-/** What each can prove; null: no answer, or one that does not hold. */
+/** Returns the epochs that each replica proves; null for a missing or invalid answer. */
 export const askEpochs = (doors: readonly Endpoint[], genesis: Genesis): Promise<readonly (EpochChain | null)[]> =>
   Promise.all(doors.map(({ http }) => (http === null ? null : fetchEpochs(http, genesis, askMs))));

@@ -1,5 +1,5 @@
-// A chain file as an audit reads it. A client asks whether a block may be believed. An audit asks who has signed it, so it also takes blocks that old
-// keys have certified after the end of their epoch.
+// Reads a chain file for an audit. A client asks whether a block can be trusted, but an audit asks who signed it. So an audit also accepts
+// blocks that old keys certified after their epoch ended.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -24,7 +24,7 @@ import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 export class Testimony {
   readonly #epochs: EpochChain;
   #verifier: ChainVerifier;
-  /** An audit asks for no place: it looks for blocks that have none. */
+  /** An audit requires no proof that a block is in the chain: it looks for blocks that are not. */
   readonly unplaced = false;
 
   constructor(epochs: EpochChain, first: BlockHeader) {
@@ -49,7 +49,7 @@ export class Testimony {
     if (last === undefined || last.certificate === null || control === null) return proven;
     const { headerBytes, certificate } = last;
     const next = this.#epochs.add(encodeEpochProof({ headerBytes, certificate, control }));
-    // A second end of the same epoch is no flaw of the file: it is what an audit looks for.
+    // A second end of the same epoch does not invalidate the file. The audit looks for exactly that.
     return 'refused' in next && next.refused !== 'epoch-fork' ? next : proven;
   }
 
@@ -77,21 +77,21 @@ const controlOf = (block: ProvenBlock | undefined): Bytes | null =>
 /** Headers that are kept of a run: enough to reach the first certificate above the end of an epoch (EVD-6). */
 const RUN_MAX = LINKS_MAX + 1;
 
-/** Blocks of one file, rising. */
+/** Blocks of one file, in ascending order. */
 export interface Run {
   readonly headers: Bytes[];
   readonly certificates: Certificate[];
 }
 
-/** The part of a file that an audit keeps: its first blocks, and those behind each block that may have ended an epoch. Its size does not grow with the file. */
+/** The blocks that an audit keeps: a file's first ones, and those after each possible end of an epoch. The size does not grow with the file. */
 export class Runs {
   readonly all: Run[] = [{ headers: [], certificates: [] }];
   /** The blocks with a control transaction. */
   readonly ends: Continuation['end'][] = [];
   #endedEpoch: Epoch | null = null;
-  /** The file has blocks of an epoch above one that has ended it. */
+  /** True if the file continues an epoch above the block that ended it. */
   goesOn = false;
-  /** Of the last block. */
+  /** The last block's epoch. */
   epoch: Epoch | null = null;
 
   add(block: ProvenBlock): void {

@@ -1,5 +1,5 @@
-// How many members would keep their votes if one more lost its memory. A replica in quarantine needs a quorum of others that remember (REC-3), so two
-// lost memories among four members wait for each other for ever. `restore` and `repair` refuse before that; `backup` warns.
+// Counts the members that could still vote if one more lost its sign-state. A quarantine ends only with a quorum of intact peers (REC-3),
+// so two quarantines among four members deadlock. `restore` and `repair` refuse to cause that; `backup` warns.
 
 import { existsSync } from 'node:fs';
 import { ClientError } from '../../client/errors.ts';
@@ -13,7 +13,7 @@ import type { OwnFiles } from './own-keys.ts';
 const ASK_MS = 3_000;
 const LOOK_MS = 50;
 
-/** What one other member has said; null: nothing in time. */
+/** Another member's answer; null after a timeout. */
 interface Other {
   readonly name: string;
   readonly quarantined: boolean | null;
@@ -24,7 +24,7 @@ interface Others {
   readonly quorum: number;
 }
 
-/** [REC-11] Why this member must not lose its memory now; null: enough others keep their votes, or it has none in the latest epoch that is known. */
+/** [REC-11] Returns why this member must not enter quarantine now. Null if enough others vote, or if it has no vote in the latest known epoch. */
 export async function votesProblem(files: OwnFiles): Promise<Complaint | null> {
   const { member } = files.config;
   const { last } = epochsOf(files);
@@ -43,7 +43,7 @@ const tooFew = (member: string, lost: readonly string[], quorum: number): Compla
     code: 'too-few-votes',
     sentence: `${lost.length === 0 ? 'no quorum is left' : `${lost.join(' and ')} cannot vote now`}: without ${member} too, fewer than ${quorum} members would vote, and nothing would be ordered any more`,
     remedy:
-      'Wait until that quarantine has ended (`synod why` says what it waits for), then give this command again. If its memory is lost for good as well, only operators can help: `synod recover --help`. --force does it now: the network may stand still for ever.',
+      'Wait until that quarantine has ended (`synod why` says what it waits for), then run this command again. If its sign-state is lost for good as well, only operators can help: `synod recover --help`. --force does it now: the network may stop permanently.',
   });
 
 const unknown = (member: string, silent: readonly string[], quorum: number): Complaint =>
@@ -51,14 +51,14 @@ const unknown = (member: string, silent: readonly string[], quorum: number): Com
     code: 'votes-unknown',
     sentence: `no answer from ${silent.join(', ')}: ${member} comes back only if ${quorum} others remember what they have signed`,
     remedy:
-      'Start them first, and give this command again. If you know that they have their sign-state files, and that no other member is being restored, add --force. If several memories are lost: `synod recover --help`.',
+      'Start them first, and run this command again. If you know that they have their sign-state files, and that no other member is being restored, add --force. If several sign-states are lost: `synod recover --help`.',
     exit: EXIT.unreachable,
   });
 
 export const epochsOf = ({ config: { epochsFile }, genesis }: OwnFiles) =>
   loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
 
-/** By the client API, at the addresses in this member's config and in the epochs: an operator has no other address of theirs. */
+/** Asks through the client API, at the addresses in the config and the epochs. An operator knows no other addresses. */
 async function askOthers(files: OwnFiles): Promise<Others> {
   const { config, genesis } = files;
   const epochs = epochsOf(files);
@@ -84,7 +84,7 @@ async function askOthers(files: OwnFiles): Promise<Others> {
   }
 }
 
-/** In the latest epoch that the client has learnt of. */
+/** Returns the other members of the latest epoch that the client knows. */
 function othersIn(client: Client, self: string): Others {
   const { last } = client.epochs;
   const status = client.status();

@@ -1,6 +1,6 @@
-// A Bitcoin block as it stands on the chain: 80 bytes of header, a count, the transactions (Bitcoin developer reference, "Block
-// chain" and "Transactions"; pre-segwit serialization). Read strictly: minimal compact sizes, nothing left over. The Merkle
-// root in the header is what makes the block a test of ordering: it fixes every byte and the place of every transaction.
+// Parses a Bitcoin block: 80 bytes of header, a count, the transactions (Bitcoin developer reference, "Block chain" and "Transactions";
+// pre-segwit serialization). Requires minimal compact sizes and no trailing bytes. The header's Merkle root fixes every byte and position
+// of the transactions, which makes the block a test of ordering.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
@@ -8,7 +8,7 @@ import type { Sha256 } from '../../crypto/provider.ts';
 export interface BitcoinBlock {
   /** As displayed: byte-reversed hex. */
   readonly hash: string;
-  /** 32 bytes as they stand in the header. */
+  /** 32 bytes, in header order. */
   readonly merkleRoot: Bytes;
   /** Each transaction's own bytes, in order. */
   readonly transactions: readonly Bytes[];
@@ -20,7 +20,7 @@ const HEADER_BYTES = 80;
 /** The smallest transaction: version, one input without script, one output without script, lock time. */
 const TRANSACTION_BYTES_MIN = 60;
 
-/** Bytes from outside: never throws. */
+/** Never throws, even on hostile input. */
 export function parseBitcoinBlock(sha256: Sha256, bytes: Bytes): BitcoinBlock | BitcoinProblem {
   const reader = new Reader(bytes);
   const header = reader.take(HEADER_BYTES);
@@ -115,7 +115,7 @@ class Reader {
     if (width === 2) return this.#minimal(this.#view.getUint16(at, true), 0xfd);
     if (width === 4) return this.#minimal(this.#view.getUint32(at, true), 0x1_0000);
     const value = this.#view.getBigUint64(at, true);
-    // No length in a block comes near: what does not fit a safe integer fails at the next `take` as well.
+    // No valid length is this large. A clamped value fails at the next `take`.
     return this.#minimal(
       value > BigInt(Number.MAX_SAFE_INTEGER) ? Number.MAX_SAFE_INTEGER : Number(value),
       0x1_0000_0000,

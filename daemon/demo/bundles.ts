@@ -3,7 +3,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 
-/** More than what surrounds the transactions in a bundle, and each of them (docs/wire.md, "Bundles"). */
+/** Upper bounds for the overhead of a bundle and of each transaction (docs/wire.md, "Bundles"). */
 const bundleOverheadBytes = 256;
 const transactionOverheadBytes = 8;
 

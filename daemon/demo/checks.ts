@@ -1,4 +1,4 @@
-// The checks at the end of the demo. Each is made with what came out of the system's doors, never with what went in.
+// The checks at the end of the demo. Each examines the output of the system's APIs, never the input.
 
 import { execFile } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -25,7 +25,7 @@ const program = modulePath('daemon/main.ts');
 const httpMsMax = 10_000;
 const verifyMsMax = 30_000;
 const headersPerRequest = 256;
-/** Until all are at the height of the one that was ahead. */
+/** The time allowed for all replicas to reach the highest one. */
 const levelMsMax = 10_000;
 
 export function checkReceipts(receipts: readonly Committed[], bundles: readonly (readonly Bytes[])[]): Check {
@@ -50,7 +50,7 @@ export function checkMerkleRoot({ transactions }: Follower, block: BitcoinBlock)
   const root = displayed(bitcoinMerkleRoot(native.sha256, transactions));
   const wanted = displayed(block.merkleRoot);
   return {
-    name: "the follower's stream folds to the Merkle root of the Bitcoin block",
+    name: "the follower's stream hashes to the Merkle root of the Bitcoin block",
     passed: root === wanted && transactions.length === block.transactions.length,
     detail: `${grouped(transactions.length)} transactions, ${root}${root === wanted ? '' : ` INSTEAD OF ${wanted}`}`,
   };
@@ -67,7 +67,7 @@ export function checkViewChange({ replica, oldView, viewChange }: Crash): Check 
   };
 }
 
-/** Where nobody leads, there is no view to leave. */
+/** For protocols without a leader, which have no view change. */
 export function checkWentOn({ replica, killedAt, restartedAt }: Crash, receipts: readonly Committed[]): Check {
   const without = receipts.filter(({ sentAt, committedAt }) => sentAt > killedAt && committedAt < restartedAt).length;
   return {
@@ -88,7 +88,7 @@ export function checkCatchUp({ replica, behind, caughtUpAt, restartedAt }: Crash
   };
 }
 
-/** Header bytes from every replica's HTTP door, hashed here, compared block by block. */
+/** Header bytes from every replica's HTTP API, hashed here, compared block by block. */
 export async function checkChains({ keepers }: Stage): Promise<Check> {
   const seen = await Promise.all(keepers.map(({ http }) => hashesOf(http)));
   // One may be a block ahead at the moment when it is asked, in basic-paxos most of all.
@@ -194,7 +194,7 @@ function runVerify(file: string, directory: string) {
   });
 }
 
-/** Where the receipt's process runs: the genesis document and nothing of the network. */
+/** Creates the directory for verifying the receipt. It holds only the genesis document. */
 export function auditorsDirectory(parent: string, document: Bytes): string {
   const directory = join(parent, 'auditor');
   mkdirSync(directory);

@@ -1,4 +1,4 @@
-// Figures of the demo, from what was measured, with what each of them means.
+// The demo's measurements and their descriptions.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { table } from '../cli/output.ts';
@@ -92,7 +92,7 @@ export function percentile(values: readonly number[], q: number): number {
   return sorted[Math.min(sorted.length - 1, Math.max(0, Math.ceil(q * sorted.length) - 1))] ?? Number.NaN;
 }
 
-/** The longest time between two neighbours of rising `times`, of those pairs that touch [from, to]. */
+/** Returns the longest gap in ascending `times` that overlaps [from, to]. */
 export function longestPause(times: readonly number[], from: number, to: number): number {
   let longest = 0;
   for (let i = 1; i < times.length; i++) {

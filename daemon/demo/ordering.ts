@@ -12,7 +12,7 @@ import type { Teller } from './teller.ts';
 const receiptMsMax = 60_000;
 const viewChangeMsMax = 30_000;
 const catchUpMsMax = 60_000;
-/** Of the transactions, when the killed replica is started again. */
+/** The killed replica restarts after this share of the transactions. */
 const restartShare = 0.75;
 
 export interface Plan {
@@ -30,7 +30,7 @@ export interface Committed {
 export interface Crash {
   readonly replica: string;
   readonly killedAt: number;
-  /** Committed at that moment, of the transactions submitted. */
+  /** The number of transactions committed at that moment. */
   readonly committedThen: number;
   readonly oldView: number;
   /** Null: no other replica entered a later view. */
@@ -42,7 +42,7 @@ export interface Crash {
   readonly caughtUpAt: number | null;
 }
 
-/** What a follower received, in its order. */
+/** The transactions that a follower received, in order. */
 export class Follower {
   readonly transactions: Bytes[] = [];
   blocks = 0;
@@ -52,7 +52,7 @@ export class Follower {
     for await (const { header, bundles } of client.follow({ from: 1 })) {
       this.blocks += 1;
       this.height = header.height;
-      // Copies: what the stream hands out are views into its buffers.
+      // Copy, because the stream returns views into its buffers.
       for (const bundle of bundles ?? [])
         for (const transaction of bundle.transactions) this.transactions.push(transaction.slice());
       if (this.transactions.length >= wanted) return;
@@ -60,7 +60,7 @@ export class Follower {
   }
 }
 
-/** Where the submitting stands; read by the panel. */
+/** The progress of submission, for the panel. */
 export class Progress {
   sent = 0;
   committed = 0;
@@ -128,7 +128,7 @@ export async function crashPrimary(stage: Stage, teller: Teller, progress: Progr
   const restartedAt = performance.now();
   cluster.start(replica);
   teller.say(`${yellow(`start ${replica} again`)} (pid ${cluster.pidOf(replica)}), about ${behind} blocks behind`);
-  // Behind by no more than what was decided between two looks at the others.
+  // The replica may lag by the blocks decided between two polls of the others.
   let others = watch.height(replica);
   const caughtUp = () => {
     const own = watch.of(replica);

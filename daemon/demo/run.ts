@@ -137,7 +137,7 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
     const startedAt = performance.now();
     const followed = follower.run(reader, total);
     const crashed = crashPrimary(stage, teller, progress, total);
-    // Whichever fails first is what the user hears; the others must not count as unhandled.
+    // The user sees the first failure. The others must not count as unhandled.
     for (const promise of [followed, crashed]) promise.catch(() => undefined);
     const submitted = submitAll(submitter, { bundles, paceMs: options.pace }, progress).then(() => performance.now());
     const [endedAt, crash] = await Promise.all([submitted, crashed]);

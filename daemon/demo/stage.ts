@@ -1,4 +1,4 @@
-// What the demo runs on: a directory, the files of a network, its replicas as processes, and the way to be rid of all of it.
+// Sets up and removes the demo's directory, network files and replica processes.
 
 import { mkdirSync, mkdtempSync, rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -19,7 +19,7 @@ export interface StageOptions {
   readonly directory: string | undefined;
   readonly keep: boolean;
   readonly onEvent: (event: LoggedEvent) => void;
-  /** A replica ended and nobody had asked it to. */
+  /** Called when a replica exits unexpectedly. */
   readonly onLoss: (complaint: Complaint) => void;
 }
 
@@ -28,7 +28,7 @@ export class Stage {
   readonly network: Network;
   readonly cluster: LocalCluster;
   readonly watch: Watch;
-  /** Aborted when the stage ends: whatever still waits gives up. */
+  /** Aborted when the stage ends, which cancels all waits. */
   readonly #ending = new AbortController();
   readonly #keep: boolean;
 
@@ -68,7 +68,7 @@ export class Stage {
     return new Stage(directory, findNetwork({ network: directory }), options);
   }
 
-  /** Those that keep the log: in Cheap Paxos not all do. */
+  /** The replicas that store the log. In Cheap Paxos not all do. */
   get keepers(): readonly KnownReplica[] {
     return this.network.replicas.slice(0, mainsOf(this.network.genesis).length);
   }
@@ -110,7 +110,7 @@ export class Stage {
   }
 }
 
-/** Below the working directory and not in the system's temporary one, which often lies in memory: then no write would be real. */
+/** Uses the working directory. The system's temporary directory is often in memory, so writes would not reach a disk. */
 function freshDirectory(): string {
   mkdirSync('data', { recursive: true });
   return join(mkdtempSync(resolve('data', 'demo-')), 'net');
@@ -118,7 +118,7 @@ function freshDirectory(): string {
 
 function removeDirectory(directory: string): void {
   rmSync(directory, { recursive: true, force: true });
-  // What `freshDirectory` made, and only if nothing else is in it.
+  // Remove the directories that `freshDirectory` created, if they are empty.
   for (const parent of [join(directory, '..'), join(directory, '..', '..')]) {
     try {
       if (/(^|[/\\])(demo-\w+|data)$/.test(resolve(parent))) rmdirSync(parent);

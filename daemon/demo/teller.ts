@@ -1,5 +1,5 @@
-// What the demo shows while it runs: lines that stay, and on a terminal a panel below them that is drawn again and again. Without
-// a terminal the panel's last line is printed once a second instead.
+// The demo's output: permanent lines and, on a terminal, a live panel below them. Without a terminal, the panel's last line is printed once
+// a second.
 
 import { type Palette, paletteFor } from '../cli/output.ts';
 
@@ -48,7 +48,7 @@ export class Teller {
     this.#timer = setInterval(() => this.#tick(), this.#live ? redrawMs : plainMs);
   }
 
-  /** The panel goes, its last state with it. */
+  /** Erases the panel. */
   hide(): void {
     clearInterval(this.#timer);
     this.#clear();
@@ -80,7 +80,7 @@ export class Teller {
   }
 }
 
-/** Cuts what is visible, not the colours. */
+/** Truncates the visible text, and keeps the colour codes. */
 function cut(line: string, width: number): string {
   let seen = 0;
   let out = '';

@@ -1,4 +1,4 @@
-// Watches the replicas from outside, as an operator would: their HTTP doors, asked again and again, and the events in their logs.
+// Watches the replicas from outside, as an operator would: polls their HTTP APIs and reads their logs.
 
 import type { LogEntry } from '../cli/cluster.ts';
 import type { KnownReplica } from '../cli/network.ts';
@@ -10,11 +10,11 @@ const answerMsMax = 1_000;
 export interface Sighting {
   /** Null: it does not answer. */
   readonly status: ReplicaStatus | null;
-  /** On the clock of performance.now(), when the answer was there. */
+  /** The arrival time of the answer, by performance.now(). */
   readonly at: number;
 }
 
-/** What a replica's log said, when we read it. */
+/** An event from a replica's log, with the time at which it was read. */
 export interface LoggedEvent {
   readonly replica: string;
   readonly type: string;
@@ -46,7 +46,7 @@ export class Watch {
     await this.#loops;
   }
 
-  /** Events of the core stand in the log with their type (daemon/replica/replica.ts). */
+  /** The log has the core's events with their type (daemon/replica/replica.ts). */
   logLine(replica: string, entry: LogEntry): void {
     const { type, view } = entry;
     if (typeof type !== 'string') return;

@@ -1,4 +1,4 @@
-// The files that `synod replay` is given: one segment of a flight recording, or a folder of them. Anybody may have sent them.
+// Reads the input of `synod replay`: one segment of a flight recording, or a folder of them. The files are untrusted.
 
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -17,7 +17,7 @@ export interface RecordingProblem {
   readonly problem: string;
 }
 
-/** The segments at a path, by rising number: of a file itself, of a folder of segments, or of a data directory with such a folder. */
+/** Returns the segments in ascending order. The path is a segment, a folder of segments, or a data directory. */
 export function segmentsAt(path: string, folderName: string): readonly string[] | RecordingProblem {
   const missing = (problem: string): RecordingProblem => ({ refused: 'recording-missing', file: path, problem });
   try {
@@ -42,12 +42,12 @@ function listing(folder: string): readonly string[] {
 
 export interface Recording extends Segment {
   readonly file: string;
-  /** As the epoch that it is of runs it. */
+  /** With the settings of the recording's epoch. */
   readonly genesis: Genesis;
   readonly document: EpochDocument;
 }
 
-/** One segment and the chain that it says it is of. */
+/** Reads one segment and the genesis document in it. */
 export function readRecording(file: string): Recording | RecordingProblem {
   const refuse = (refused: RecordingProblem['refused'], problem: string) => ({ refused, file, problem });
   let bytes: Uint8Array;

@@ -1,5 +1,4 @@
-// The same steps again: a core from the state that a segment begins with, given the inputs that were recorded. Everything it does is compared
-// with what was done then.
+// Restores a core from a segment's initial state, feeds it the recorded inputs, and compares every result with the recording.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -18,17 +17,17 @@ export interface StepName {
 
 export const stepText = ({ segment, step }: StepName): string => `${segment}.${step}`;
 
-/** Positive where `a` comes after `b`. */
+/** Positive if `a` comes after `b`. */
 export const compareSteps = (a: StepName, b: StepName): number => a.segment - b.segment || a.step - b.step;
 
 export interface ReplayedStep extends RecordedStep {
   readonly name: StepName;
-  /** Null: the core threw, as it did then. */
+  /** Null if the core threw, as in the recording. */
   readonly ready: Ready | null;
   readonly threw: string;
 }
 
-/** [FLR-5] The first thing that is not as it was. */
+/** [FLR-5] The first difference from the recording. */
 export interface Difference {
   /** Null: the state after the last step of the segment. */
   readonly name: StepName | null;
@@ -62,7 +61,7 @@ export class SegmentReplay {
     };
   }
 
-  /** The next step; null after the last one, where the state is compared as well. */
+  /** Replays the next step. After the last one, compares the state and returns null if it matches. */
   next(): ReplayedStep | Difference | RecordingProblem | null {
     const { steps, head, genesis, file, stop } = this.#recording;
     const record = steps[this.#done];
@@ -86,7 +85,7 @@ export class SegmentReplay {
     }
     if (record.digest === null) return { name, what: 'threw-not', problem: `the core threw then: ${record.threw}` };
     if (digestOf(ready) === record.digest) return { name, ...step, ready, threw: '' };
-    return { name, what: 'ready', problem: 'what the core wants done is not what it wanted then' };
+    return { name, what: 'ready', problem: 'the output of the core differs from the recording' };
   }
 
   #compareState(): Difference | null {
@@ -99,7 +98,7 @@ export class SegmentReplay {
     return this.#core.explain();
   }
 
-  /** SHA-256 of all that the core knows now. */
+  /** Returns the SHA-256 of the core's current state. */
   digest(): Uint8Array {
     return native.sha256(this.#core.snapshot());
   }

@@ -1,5 +1,5 @@
-// Steps of a replay in words: what came, and what the core made of it. Names of members are those of the genesis document; what a stranger may have
-// put into a recording is printed as data, never as text of its own.
+// Describes the inputs and effects of replayed steps. Member names come from the genesis document. Untrusted content of a recording is
+// printed only as data.
 
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
@@ -9,7 +9,7 @@ import { printable } from '../transport/log.ts';
 
 export type NameOf = (replica: ReplicaId) => string;
 
-/** One input or one effect: what it is, for programs, and in words. */
+/** One input or effect: its kind for programs, and a description for people. */
 export interface Told {
   readonly what: string;
   readonly words: string;
@@ -47,7 +47,7 @@ export function inputTold(input: Input, nameOf: NameOf): Told {
     case 'leading':
       return { what, view: input.view, words: `durable: it leads view ${input.view}` };
     case 'hand-over':
-      return { what, words: 'the operator takes it away soon: if it leads, another one is to lead' };
+      return { what, words: 'it shuts down soon: if it leads, it must transfer leadership' };
     case 'stalled':
       return { what, by: input.what, ms: input.ms, words: `held up by its own ${input.what} for ${input.ms} ms` };
     case 'wall':
@@ -61,13 +61,13 @@ export function inputTold(input: Input, nameOf: NameOf): Told {
   }
 }
 
-/** Of what has no words of its own. */
+/** The fallback for values without their own description. */
 function fieldsOf(name: string, value: object): string {
   const fields = Object.entries(value).filter(([key]) => key !== 'type');
   return printable([name, ...fields.map(([key, each]) => `${key} ${String(each)}`)].join(' '));
 }
 
-/** In the order in which a caller has to do it. */
+/** Describes the effects in the order in which a caller must perform them. */
 export function effectsTold(ready: Ready, nameOf: NameOf): Told[] {
   const to = (whom: Audience) =>
     whom === 'all' ? 'to all' : `to ${(typeof whom === 'number' ? [whom] : whom).map(nameOf).join(', ')}`;
@@ -107,7 +107,7 @@ export function effectsTold(ready: Ready, nameOf: NameOf): Told[] {
     told.push({
       what: 'resend',
       kind: each.signed.message.kind,
-      words: `sends again ${describeMessage(each.signed.message)} ${to(each.to)}`,
+      words: `retransmits ${describeMessage(each.signed.message)} ${to(each.to)}`,
     });
   if (ready.records.length > 0) told.push({ what: 'records', words: `writes ${recordWords(ready.records)}` });
   return told;
@@ -126,7 +126,7 @@ function eventWords(event: CoreEvent, nameOf: NameOf): string {
     case 'view-entered':
       return `enters view ${event.view} under ${nameOf(event.primary)}`;
     case 'handing-over':
-      return `hands over to ${nameOf(event.to)}`;
+      return `transfers leadership to ${nameOf(event.to)}`;
     case 'prepared':
       return `height ${event.height} is prepared in view ${event.view}`;
     case 'checkpoint-stable':

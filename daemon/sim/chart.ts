@@ -1,5 +1,5 @@
-// A message-sequence chart in text: a column for each replica, a line for each message with an arrow to everyone it goes to, and for each thing that a
-// replica does. Whoever reads it sees who waits for whom.
+// A message-sequence chart in text, which shows who waits for whom. Each replica has a column. Each action has a line, and so has each
+// message, with an arrow to every receiver.
 
 const TIME_WIDTH = 9;
 const COLUMN_WIDTH = 9;
@@ -8,7 +8,7 @@ export class Chart {
   readonly #names: readonly string[];
   readonly #write: (line: string) => void;
   readonly #down = new Set<number>();
-  /** The message that was said last, until something else happens: one line for all to whom it goes. */
+  /** The last message, buffered so that all its receivers share one line. */
   #open: { readonly ms: number; readonly from: number; readonly text: string; readonly to: Set<number> } | null = null;
 
   constructor(names: readonly string[], write: (line: string) => void) {
@@ -16,7 +16,7 @@ export class Chart {
     this.#write = write;
   }
 
-  /** What comes next, in words, and the names above their columns. */
+  /** Starts a section with a title and the column names. */
   section(words: string): void {
     this.#flush();
     this.#write('');
@@ -27,7 +27,7 @@ export class Chart {
     );
   }
 
-  /** One message to one replica; the same one to another at the same moment is the same line. */
+  /** Adds a message. Copies sent to other replicas at the same moment share its line. */
   said(ms: number, message: { readonly from: number; readonly to: number; readonly text: string }): void {
     const { from, to, text } = message;
     const open = this.#open;
@@ -37,7 +37,7 @@ export class Chart {
     this.#open = { ms, from, text, to: new Set([to]) };
   }
 
-  /** What a replica did, or what befell it. */
+  /** Adds an action or event of one replica. */
   did(ms: number, id: number, text: string, mark: '◆' | '✕' | '●' = '◆'): void {
     this.#flush();
     if (mark === '✕') this.#down.add(id);
@@ -67,7 +67,7 @@ export class Chart {
     return this.#down.has(id) ? ' ' : '│';
   }
 
-  /** `at`: what stands in a replica's column; `joins`: whether a line goes on from there to the next one. */
+  /** `at` returns the content of a replica's column. `joins` is true if a line continues to the next column. */
   #line(ms: number, at: (id: number) => string, text: string, joins: (id: number) => boolean = () => false): void {
     const columns = this.#names.map((_, i) => at(i) + (joins(i) ? '─' : ' ').repeat(COLUMN_WIDTH - 1));
     this.#write(`${ms.toFixed(0).padStart(TIME_WIDTH)}   ${columns.join('')} ${text}`);

@@ -1,5 +1,5 @@
-// `synod sim --explain`: how a protocol works, to watch: one decision, the crash of the leader and the next decision without it, and its return, in the
-// simulator's cluster of real cores, as a chart of messages (chart.ts). Nothing else goes wrong in it.
+// `synod sim --explain`: charts the messages of real cores in the simulator (chart.ts). Shows one decision, the leader's crash, the next
+// decision, and the leader's return. No other fault occurs.
 
 import { hasLeader, mainsOf, membersMin, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
 import { describeMessage } from '../../protocol/wire/describe.ts';
@@ -9,17 +9,17 @@ import { Cluster, calm } from '../../sim/cluster.ts';
 import { Chart } from './chart.ts';
 import { Picture } from './picture.ts';
 
-/** Of each message, and of each synced write. */
+/** The duration of each message and each synced write. */
 const STEP_MS = 10;
-/** Said whether or not anything is ordered. */
+/** Sent even if nothing is ordered. */
 const QUIET: ReadonlySet<ReplicaMessage['kind']> = new Set(['status', 'checkpoint']);
 const DEADLINE_MS = 60_000;
-/** Afterwards, for those who hear of it later. */
+/** Extra time for replicas that learn a decision later. */
 const AFTER_MS = 8 * STEP_MS;
 
 export interface ExplainOptions {
   readonly protocol: Protocol;
-  /** Default: as few as bear one fault. */
+  /** Default: the minimum that tolerates one fault. */
   readonly n?: number | undefined;
   /** Draws the first decision and the failover as SVG. */
   readonly svg?: boolean | undefined;
@@ -57,7 +57,7 @@ export function explainProtocol(
     const bundle = client.bundle([Buffer.from(`before ${i}`)]);
     cluster.submit(cluster.primary, bundle);
     cluster.until(() => mains.every((id) => cluster.has(id, bundle)), DEADLINE_MS);
-    // The last one not long before: what follows an idle time is said twice.
+    // Keep the last pause short, because messages after an idle period are retransmitted.
     cluster.run(i < 4 ? 700 : 60);
   }
   cluster.faults = { ...calm, delayMs: [STEP_MS, STEP_MS], writeMs: [STEP_MS, STEP_MS] };
@@ -65,7 +65,7 @@ export function explainProtocol(
 
   const { f, quorum } = quorumsOf(genesis);
   const leader = cluster.primary;
-  const other = mains.find((id) => id !== leader)!; // one bears a fault
+  const other = mains.find((id) => id !== leader)!; // a network that tolerates a fault has another main
   if (svg) {
     section(`A decision: node-${leader} proposes a block, and the replicas vote on it`);
     order(leader, 'first');
@@ -76,12 +76,12 @@ export function explainProtocol(
     return;
   }
   write(
-    `${protocol}: ${n} replicas, which bear ${f} that ${protocol === 'pbft' ? 'may do anything' : 'fall silent'}; a quorum is ${quorum}.`,
+    `${protocol}: ${n} replicas, which tolerate ${f} that ${protocol === 'pbft' ? 'may do anything' : 'fall silent'}; a quorum is ${quorum}.`,
   );
   write(
-    `A message takes ${STEP_MS} ms, a synced write too. ● says something to ▶ and ◀; ◆ does something. Statuses and checkpoints are left out, and what keeps`,
+    `A message takes ${STEP_MS} ms, a synced write too. ● sends a message to ▶ and ◀; ◆ does something. Statuses and checkpoints are left out, and so are`,
   );
-  write('a leader known while nothing is ordered.');
+  write('the heartbeats of a leader while nothing is ordered.');
   section(
     hasLeader({ protocol })
       ? `A decision, asked of node-${leader}, which leads.`
@@ -104,7 +104,7 @@ export function explainProtocol(
   chart.end();
 }
 
-/** All that is said and done from now on, onto the chart. */
+/** Adds all further messages and events to the chart. */
 function listen(cluster: Cluster, chart: Chart | Picture, ms: () => number): void {
   cluster.tamper = (from, to, message) => {
     if (!QUIET.has(message.kind) && !isBeat(message)) chart.said(ms(), { from, to, text: describeMessage(message) });
@@ -119,8 +119,8 @@ function listen(cluster: Cluster, chart: Chart | Picture, ms: () => number): voi
   };
 }
 
-/** `view-entered {"view":1,"primary":1}` without the signs of JSON. */
+/** Removes the JSON punctuation from `view-entered {"view":1,"primary":1}`. */
 const inWords = (event: string): string => event.replace(/[{}"]/g, '').replace(/:/g, ' ').replace(/,/g, ', ');
 
-/** Says that a leader is there, and nothing else. */
+/** True for a leader's heartbeat. */
 const isBeat = (message: ReplicaMessage): boolean => message.kind === 'append-entries' && message.entry === null;

@@ -10,7 +10,7 @@ export interface SimOptions {
   readonly f?: number;
   readonly ms: number;
   readonly realSignatures?: true;
-  /** Undefined: drawn, one life in three. */
+  /** If undefined, the seed decides: one run in three. */
   readonly changes?: boolean;
   readonly faults?: readonly number[];
   readonly shrink: boolean;

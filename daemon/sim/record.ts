@@ -1,5 +1,4 @@
-// `synod sim --record`: what the core of each simulated replica was given, in the files that `synod replay` reads: a folder for each replica, and
-// a segment for each of its lives.
+// `synod sim --record`: records the inputs of each simulated core for `synod replay`. Each replica gets a folder, and each start a segment.
 
 import { closeSync, mkdirSync, openSync, readdirSync, writevSync } from 'node:fs';
 import { join } from 'node:path';
@@ -18,16 +17,16 @@ import { type Ending, encodeEnd, encodeHead, encodeState, encodeStepRecord, enco
 import { segmentName } from '../recorder/segment-files.ts';
 import { version } from '../version.ts';
 
-/** Then the next segment begins: one is read whole. */
+/** The size limit of a segment, which a replay reads into memory. */
 const SEGMENT_BYTES = 64 << 20;
 
 interface Recorded {
   readonly Replica: typeof SimReplica;
-  /** The run is over: segments that are open get their end. */
+  /** Closes the open segments after the run. */
   end(): void;
 }
 
-/** Replicas of this life that are recorded. @throws Complaint where there are files already, or a system error */
+/** Returns recording replicas for this run. @throws Complaint if the directory is not empty, or a system error */
 export function recordTo(directory: string, life: SimulationOptions): Recorded {
   mkdirSync(directory, { recursive: true });
   if (readdirSync(directory).length > 0) throw usageError(`--record: ${directory} is not empty`, 'Give a new folder.');
@@ -56,7 +55,7 @@ export function recordTo(directory: string, life: SimulationOptions): Recorded {
     write(replica, [encodeHead(head), ...encodeState(snapshot)], 0);
   };
   const write = (replica: SimReplica, parts: readonly Bytes[], steps: number) => {
-    const segment = running.get(replica)!; // of one that runs
+    const segment = running.get(replica)!; // the replica is running
     segment.bytes += writevSync(segment.fd, parts);
     segment.steps += steps;
   };

@@ -1,5 +1,5 @@
-// What `synod sim --resume` writes down: a line that says what was asked, then a line for each seed that is done. It only grows, so that
-// whatever ends the run, the lines before stand; a last line that was cut off is left out.
+// The file of `synod sim --resume`: a line of options, then a line for each finished seed. It is append-only, so earlier lines survive any
+// interruption. A truncated last line is dropped.
 
 import { appendFileSync, existsSync, readFileSync, statSync, truncateSync } from 'node:fs';
 import { z } from 'zod';
@@ -14,7 +14,7 @@ const headSchema = z.strictObject({
   synodSim: z.literal(1),
   protocol: z.enum(protocols),
   n: z.int().nullable(),
-  /** Left out by an older version, which drew it. */
+  /** Absent in files of older versions, which drew it from the seed. */
   f: z.int().nullable().default(null),
   ms: z.int(),
   realSignatures: z.boolean().nullable(),
@@ -50,7 +50,7 @@ export class ResumeFile {
   /** By seed. */
   readonly done: ReadonlyMap<number, Outcome>;
 
-  /** @throws Complaint where the file is of another run, or no such file at all */
+  /** @throws Complaint if the file has other options, or is not a resume file */
   constructor(path: string, head: ResumeHead) {
     this.#path = path;
     const done = new Map<number, Outcome>();

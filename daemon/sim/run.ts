@@ -1,4 +1,4 @@
-// `synod sim`: seeds to lives, lives to a verdict. The simulator has no clock; the one here only says how fast it went.
+// `synod sim`: runs the seeds and reports a verdict. The simulator uses no real clock; the clock here only measures its speed.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -17,7 +17,7 @@ import { ResumeFile } from './resume-file.ts';
 import { simulateAll } from './workers.ts';
 
 const DEFAULT_SEEDS = { from: 1, to: 100 };
-/** Lives that one failure may cost to be made small, and failures that are: the first ones are enough to begin with. */
+/** Limits on the runs spent to shrink one failure, and on the failures shrunk. The first few are enough to start debugging. */
 const SHRINK_RUNS_MAX = 200;
 const FAILURES_SHRUNK_MAX = 3;
 const FAILURES_SHOWN_MAX = 20;
@@ -98,7 +98,7 @@ async function runOne(life: SimulationOptions, options: SimOptions): Promise<num
       'Give the options that the seed failed with.',
     );
   const began = performance.now();
-  // Straight out: a trace is long, and whoever reads it wants its beginning.
+  // Print at once: a trace is long, and the reader wants its beginning.
   const onLine = options.trace === true ? (line: string) => void process.stdout.write(`${line}\n`) : undefined;
   const record = options.record === undefined ? null : recordTo(options.record, life);
   const outcome = await simulateWithLog({
@@ -122,7 +122,7 @@ async function runOne(life: SimulationOptions, options: SimOptions): Promise<num
   return found.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
-/** Of all traces, by seed: the same for every way in which the range was cut into runs and spread over processes. */
+/** Returns the digest of all traces, ordered by seed. It does not depend on how the work was split. */
 function digestOf(digests: ReadonlyMap<number, string>): string {
   const lines = [...digests].sort(([a], [b]) => a - b).map(([seed, digest]) => `${seed} ${digest}\n`);
   return toHex(native.sha256(encodeUtf8(lines.join('')))).slice(0, 32);
@@ -138,7 +138,7 @@ interface Finding {
   readonly shrunk: Shrunk | null;
   /** The command with the shrunk faults alone. */
   readonly replayShrunk: string | null;
-  /** Those that are left; all of them where it was not shrunk. */
+  /** The faults left after shrinking, or all if the failure was not shrunk. */
   readonly faults: readonly (Fault & { readonly number: number })[];
 }
 
@@ -146,7 +146,7 @@ async function findingOf(life: SimulationOptions, outcome: Outcome, mayShrink: b
   const failure = outcome.failure!; // asked for failures only
   let shrunk: Shrunk | null = null;
   if (mayShrink) {
-    note(`seed ${life.seed} fails: looking for the faults that it takes`);
+    note(`seed ${life.seed} fails: looking for the faults that cause the failure`);
     shrunk = await shrink(life, failure, {
       runsMax: SHRINK_RUNS_MAX,
       onRun: (runs, faults) => {
@@ -183,10 +183,10 @@ function replayOf({ seed, n, f, ms, realSignatures, changes, only, protocol = 'p
 interface Report {
   readonly totals: Totals;
   readonly wallMs: number;
-  /** Without what an earlier run did. */
+  /** Excludes resumed seeds. */
   readonly simulatedHere: number;
   readonly found: readonly Finding[];
-  /** Of the trace; of a range: of all of them. */
+  /** The digest of the trace, or of all traces in a range. */
   readonly digest: string;
 }
 
@@ -232,7 +232,7 @@ async function report(options: SimOptions, { totals, wallMs, simulatedHere, foun
 
 const round = (value: number): number => Number(value.toPrecision(3));
 
-/** On standard error: a line that is written over on a terminal, and one now and then elsewhere. */
+/** Shows progress on standard error: one updated line on a terminal, otherwise occasional lines. */
 class Progress {
   readonly #total: number;
   readonly #began: number;

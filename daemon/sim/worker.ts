@@ -1,4 +1,4 @@
-// A process that lives one life after the other, as its parent asks. It ends with its parent.
+// A process that simulates the runs that its parent requests, one at a time. It exits with its parent.
 
 import { simulateWithLog } from '../../sim/real-log.ts';
 import type { SimulationOptions } from '../../sim/run.ts';

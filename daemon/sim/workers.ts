@@ -7,12 +7,12 @@ import { Complaint } from '../cli/errors.ts';
 import { moduleUrl } from '../own-files.ts';
 
 /**
- * Most of what a life allocates is soon garbage: with the default of 16 MB a fifth of its time goes to collecting it (measured on seeds 1 to 24), and
- * with 64 from the beginning a life takes 7 % less than with up to 32 (seeds 13 to 32).
+ * Most allocations of a run are short-lived. With the default of 16 MB, garbage collection takes a fifth of the time (seeds 1 to 24). With
+ * 64 from the start, a run takes 7 % less time than with up to 32 (seeds 13 to 32).
  */
 const YOUNG_MEGABYTES = 64;
 
-/** In no particular order; `done` is called once for each. Rejects where a process ends before its answer. */
+/** Simulates the runs in any order, and calls `done` once for each. Rejects if a process exits before it answers. */
 export async function simulateAll(
   lives: Iterator<SimulationOptions>,
   { jobs, done }: { readonly jobs: number; readonly done: (outcome: Outcome, life: SimulationOptions) => void },
@@ -20,7 +20,7 @@ export async function simulateAll(
   if (jobs === 1) {
     for (let next = lives.next(); next.done !== true; next = lives.next()) {
       done(await simulateWithLog(next.value), next.value);
-      // Signals and output in between.
+      // Let signals and output be handled between runs.
       await new Promise((resolve) => setImmediate(resolve));
     }
     return;
@@ -28,7 +28,7 @@ export async function simulateAll(
   await askAll(moduleUrl('daemon/sim/worker.ts'), lives, {
     jobs,
     nameOf: ({ seed }) => `seed ${seed}`,
-    // What that program answers with.
+    // The worker answers with an Outcome.
     done: (answer, life) => done(answer as Outcome, life),
   });
 }

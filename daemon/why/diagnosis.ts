@@ -1,30 +1,29 @@
-// What keeps one replica from doing its work, from its own explain(): data in, data out. A cause carries a stable code, whom it is
-// about, and since when; what only follows from another cause is left out. Words are made of it in words.ts; network.ts puts the
-// diagnoses of several replicas together.
+// Finds what blocks one replica, from its own explain(). No I/O. A cause has a stable code, the members concerned and a start time. Causes
+// that only follow from another are omitted. words.ts makes the sentences; network.ts combines several diagnoses.
 
 import { asMillis, type Height, type Millis, plus, type ReplicaId, type View } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../protocol/explanation.ts';
 import { type Margin, marginOf, voteless } from './margin.ts';
 
-/** What a replica tells about itself: its explain(), and whether it is shutting down. */
+/** A replica's explain(), and whether it is shutting down. */
 export interface Report {
   readonly explanation: Explanation;
   readonly draining: boolean;
-  /** How long the synced write that is under way has taken, in ms; 0: none is. */
+  /** The age of the synced write in progress, in ms; 0 if there is none. */
   readonly writingMs: number;
 }
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
 
-/** `who`: whom the cause is about, by rising id; `since`: null where that is not known. Codes are stable (docs/operations.md). */
+/** `who`: the members concerned, by ascending id. `since`: null if unknown. Codes are stable (docs/operations.md). */
 export type Cause = ReplicaCause | NetworkCause;
 
-/** What a replica can tell from what it hears alone. */
+/** Causes that one replica can detect alone. */
 export type ReplicaCause =
   | About<'draining'>
   /**
-   * It votes for nothing, for what its key has signed is not known (REC-1); who: itself. Standing: of the other members `have` have answered, and
-   * `need` must; from: those that have not. Readmission: a block at `height` or above must be decided. View: the others must enter `view`.
+   * This replica (`who`) does not vote, because it may have forgotten votes (REC-1). Standing: `have` of `need` peers have answered, and
+   * `from` have not. Readmission: a block at `height` or above must be decided. View: the others must enter `view`.
    */
   | (About<'quarantine'> & {
       readonly stage: 'standing' | 'readmission' | 'view';
@@ -34,32 +33,32 @@ export type ReplicaCause =
       readonly need: number;
       readonly from: readonly ReplicaId[];
     })
-  /** Too few answer for a quorum; who: those that do not. */
+  /** Too few members answer for a quorum. `who`: the silent ones. */
   | (About<'no-quorum'> & Counted)
   /**
-   * No view is active. Asked: too few have asked for it; who: those that answer and have not. Opening: its primary has not opened it; who:
-   * that one. Nobody is named at first. Where members are trusted: Leader: it hears none, as `have` of them say; who: itself, where others hear one.
-   * Promise, vote: who owns the view runs for leader. Noted: it leads, and its working set is not noted. Who: those that answer and have not.
+   * No view is active. `who` is empty at first. Asked: too few request the view. Opening: its primary (`who`) has not opened it.
+   * In crash-fault mode: Leader: `have` replicas hear no leader; `who` is this replica, if others hear one. Promise, vote: an election is
+   * running. Noted: the leader's working set is not noted yet. In the remaining stages `who` are reachable members that have not acted.
    */
   | (About<'view-change'> & Counted & { readonly view: View; readonly stage: ElectionStage | 'asked' | 'opening' })
   /**
-   * Cheap Paxos: nobody leads before one of the latest working set promises (CHP-2); who: all of it. From: those of it that answer, and have not;
-   * none: they are down.
+   * Cheap Paxos: a new leader needs a promise from one member of the latest working set, `who` (CHP-2). `from`: its reachable members that
+   * have not promised; empty if all are down.
    */
   | (About<'working-set'> & { readonly from: readonly ReplicaId[] })
-  /** It is behind, and gains; who: itself; from: whom it has asked. */
+  /** This replica (`who`) is behind and makes progress. `from`: the peers that it has asked. */
   | (About<'catching-up'> & Behind)
-  /** It is behind, and has gained nothing for a while; who: itself; from: those that are ahead and answer. */
+  /** This replica (`who`) is behind and has made no progress for a while. `from`: reachable peers that are ahead. */
   | (About<'behind'> & Behind)
-  /** A certified block is not here; who: itself; from: those that signed for it and answer. */
+  /** This replica (`who`) lacks a certified block. `from`: the reachable signers. */
   | (About<'block-missing'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
-  /** Its own vote is not said, for it is not durable yet; who: itself. */
+  /** This replica (`who`) cannot send its vote, which is not durable yet. */
   | (About<'disk-slow'> & { readonly height: Height; readonly view: View; readonly what: Wait['what'] | 'write' })
   /** These members say that their disks are nearly full. Up to `lowMax` of them are only a warning. */
   | (About<'disk-low'> & { readonly lowMax: number })
-  /** [WHY-6] Its wall clock is so far ahead of the others'; negative: behind them. Who: itself. Blocks are dated by the others' meanwhile (BLK-9). */
+  /** [WHY-6] The wall clock of this replica (`who`) is `offMs` ahead (negative: behind). The other clocks date the blocks meanwhile (BLK-9). */
   | (About<'clock-off'> & { readonly offMs: number })
-  /** The next block is so far ahead of the clocks that nobody votes for it; negative: behind them. Who: the primary. */
+  /** The next block's time is `offMs` ahead of the clocks (negative: behind), so it gets no votes. `who`: the primary. */
   | (About<'proposal-misdated'> & { readonly height: Height; readonly offMs: number })
   /** An accepted block is short of votes; who: those that answer and have not voted. */
   | (About<'votes-missing'> & Counted & { readonly height: Height; readonly phase: 'prepare' | 'promise' | 'commit' })
@@ -68,36 +67,36 @@ export type ReplicaCause =
   /** The window is used up until a checkpoint is signed by a quorum; who: those that answer and have not signed it. */
   | (About<'checkpoint-missing'> & Counted & { readonly height: Height })
   | (About<'primary-silent'> & { readonly view: View })
-  /** The primary is late with what it was given; who: it. `percent` of the time with work in hand it was not. */
+  /** The primary (`who`) proposes late. `percent`: the share of its busy time in which it was not late. */
   | (About<'primary-slow'> & {
       readonly view: View;
       readonly percent: number;
       readonly lateMs: number;
       readonly lateMsMax: number;
     })
-  /** Its own event loop or disk held it up; who: itself; since: when that ended. */
+  /** The event loop or disk of this replica (`who`) stalled. `since`: the end of the stall. */
   | (About<'stalled'> & { readonly what: 'loop' | 'disk'; readonly ms: number })
-  /** [WHY-9] The primary has proposed two blocks for one height; who: it. From: those that vote for another block than this replica. */
+  /** [WHY-9] The primary (`who`) has proposed two blocks for one height. `from`: the peers that vote for the other block. */
   | (About<'two-proposals'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
   /** [WHY-9] These have signed two statements that contradict each other. The proof is kept, and they are still members. */
   | About<'proven-faulty'>
-  /** [WHY-8] These answer, and their votes are not heard. */
+  /** [WHY-8] These members answer, but their votes do not arrive. */
   | About<'not-voting'>
   /** A quorum answers without these. */
   | (About<'member-away'> & Counted);
 
-/** What an election waits for: its kinds of Wait. */
+/** The kinds of Wait in an election. */
 type ElectionStage = 'leader' | 'promise' | 'vote' | 'noted';
 
-/** What shows only when several are asked. */
+/** Causes that appear only when several replicas are asked. */
 export type NetworkCause =
-  /** Its HTTP door does not answer, and its peers hear it. */
+  /** The replica's HTTP API does not answer, but its peers receive its messages. */
   | About<'door-silent'>
-  /** They run, and the others that run go on without them, for they do not hear a quorum. */
+  /** These replicas run but reach no quorum. The others continue without them. */
   | (About<'cut-off'> & Counted)
-  /** Enough run for a quorum, and the links between them do not make one. */
+  /** Enough replicas run, but no quorum of them is connected. */
   | (About<'split'> & Counted & { readonly groups: readonly (readonly ReplicaId[])[] })
-  /** Both hear a quorum, and not each other. */
+  /** Both replicas reach a quorum, but not each other. */
   | (About<'link-down'> & { readonly pairs: readonly (readonly [ReplicaId, ReplicaId])[] })
   /** None of those that were asked answers. */
   | About<'unreachable'>;
@@ -110,7 +109,7 @@ interface About<Code extends string> {
   readonly since: Millis | null;
 }
 
-/** Of `of` members `have` are there, have voted or have asked, and `need` are needed. */
+/** `have` out of `of` members are reachable, have voted or have asked; `need` are required. */
 interface Counted {
   readonly have: number;
   readonly need: number;
@@ -124,7 +123,7 @@ interface Behind {
   readonly chunks: { readonly have: number; readonly need: number } | null;
 }
 
-/** The smallest thing that helps. Any `count` of `who`; `wait`: it mends itself. */
+/** The smallest fix, applied to any `count` of `who`. `wait`: the problem resolves itself. */
 export interface Action {
   readonly code: 'start' | 'connect' | 'look' | 'disk' | 'free' | 'clock' | 'submit' | 'replace' | 'wait';
   readonly who: readonly ReplicaId[];
@@ -133,16 +132,16 @@ export interface Action {
 
 export interface Diagnosis {
   readonly state: ReplicaState;
-  /** What must be mended first stands first; empty: nothing is wrong. */
+  /** The most urgent cause comes first. Empty if nothing is wrong. */
   readonly causes: readonly ReplicaCause[];
-  /** Whether this replica can serve: caught up, in an active view, with a quorum. What /readyz answers. */
+  /** True if this replica can serve: caught up, in an active view, with a quorum. /readyz returns this. */
   readonly ready: boolean;
   readonly action: Action | null;
   /** [WHY-8] */
   readonly margin: Margin;
 }
 
-/** Causes with which a replica is not ready; the others are about the network at large, which a load balancer cannot choose. */
+/** Causes that make a replica not ready. The others affect the whole network, so a load balancer cannot avoid them. */
 const notReadyCodes: readonly CauseCode[] = [
   'draining',
   'quarantine',
@@ -167,17 +166,17 @@ export function diagnose(report: Report): Diagnosis {
   };
 }
 
-/** [WHY-2] Connected, and heard within two view timeouts: a connection may be the last to notice. */
+/** [WHY-2] True if the peer is connected and sent a message within two view timeouts. A dead connection may still look open. */
 export function answers({ at, baseTimeoutMs }: Explanation, { connected, heardAt }: PeerView): boolean {
   return connected && heardAt !== null && at - heardAt <= 2 * baseTimeoutMs;
 }
 
-/** What is waited for longer is worth a word: after a whole timeout the view may be given up. */
+/** Longer waits are reported, because the view may be abandoned after a whole timeout. */
 const patienceMs = ({ baseTimeoutMs }: Explanation): number => baseTimeoutMs / 2;
 
 const betweenViews: readonly Wait['what'][] = ['view-change', 'new-view', 'leader', 'promise', 'vote'];
 
-/** Of who votes in no view: what it waits for. The view that it speaks of is the one that it asks for, and its primary is none yet. */
+/** Returns the wait of a replica without an active view. Its view is the requested one, whose primary does not lead yet. */
 export const waitBetweenViews = ({ phase, waits }: Explanation): Wait | undefined =>
   phase === 'quarantine' ? undefined : waits.find(({ what }) => betweenViews.includes(what));
 
@@ -200,10 +199,10 @@ function causesOf(report: Report): ReplicaCause[] {
   const { explanation } = report;
   const { at, self, waits, peers } = explanation;
   const away = peers.filter((peer) => !answers(explanation, peer)).map(({ replica }) => replica);
-  // [REC-1] Before anything else: whatever is mended first, it does not vote.
+  // [REC-1] A quarantine comes first: no other repair lets the replica vote.
   let causes: ReplicaCause[] = quarantineOf(explanation);
   const noQuorum = noQuorumOf(explanation, away);
-  // [WHY-3] Its own disk comes first, but for a quorum, or a working set, that is not there.
+  // [WHY-3] The local disk comes next, unless a quorum or a working set is missing.
   const ownDisk = ownDiskOf(report);
   if (noQuorum !== null) return [...causes, noQuorum, ...(ownDisk === null ? [] : [ownDisk])];
   if (ownDisk !== null) causes.push(ownDisk);
@@ -221,13 +220,13 @@ function causesOf(report: Report): ReplicaCause[] {
     // [WHY-9] Those that voted for another block are honest, or liars that another cause names.
     const silent = missing.filter((id) => !otherwise.includes(id));
     const cause = twoProposalsOf(explanation, wait) ?? causeOf(explanation, wait, present(silent), late);
-    // One block of several in flight stands for all: they wait for the same.
+    // One block in flight represents all, because they wait for the same thing.
     if (cause !== null && !causes.some(({ code }) => code === cause.code)) causes.push(cause);
   }
-  // [CHP-2] No election succeeds without it, whatever else there is.
+  // [CHP-2] No election succeeds without the working set.
   const set = causes.find(({ code }) => code === 'working-set');
   if (set !== undefined) causes = [set, ...causes.filter((each) => each !== set && each.code !== 'view-change')];
-  // A block that is asked for by its hash says more than the height that it holds back.
+  // A missing block is a more precise cause than being behind.
   const behind = causes.some(({ code }) => code === 'block-missing') ? null : behindOf(explanation, away);
   if (behind !== null) causes.push(behind);
   const isBlamed = (id: ReplicaId) => causes.some(({ code, who }) => code !== 'clock-off' && who.includes(id));
@@ -253,7 +252,7 @@ function causesOf(report: Report): ReplicaCause[] {
 /** [WHY-11] True if so many disks are low that only control transactions are ordered. */
 export const isDiskStop = (cause: Cause): boolean => cause.code === 'disk-low' && cause.who.length > cause.lowMax;
 
-/** Adds low disks as the last cause. If they stop the chain, they stand first, since even a quarantine ends only with new blocks. */
+/** Adds low disks as the last cause. If they stop the chain, they come first, since even a quarantine ends only with new blocks. */
 function withLowDisks({ disks: { low, lowMax } }: Explanation, causes: ReplicaCause[]): ReplicaCause[] {
   if (low.length === 0) return causes;
   const cause: ReplicaCause = { code: 'disk-low', who: low, since: null, lowMax };
@@ -291,7 +290,7 @@ function noQuorumOf(explanation: Explanation, away: readonly ReplicaId[]): Repli
   return { code: 'no-quorum', who: away, since: quorumLostAt(explanation, away), ...count };
 }
 
-/** When the last but so many of them fell silent that a quorum was left. */
+/** Returns the time at which too many peers had become silent for a quorum. */
 function quorumLostAt({ peers, quorum }: Explanation, away: readonly ReplicaId[]): Millis | null {
   const times = peers.filter(({ replica }) => away.includes(replica)).map(({ heardAt }) => heardAt);
   const short = quorum - (peers.length + 1 - away.length);
@@ -322,7 +321,7 @@ function ownDiskOf({ explanation, writingMs }: Report): ReplicaCause | null {
   return { code: 'disk-slow', who: [self], since, height, view, what };
 }
 
-/** Of the two kinds the longer one, where it lasted for half a timeout and ended less than two timeouts ago. */
+/** Returns the longer of the loop and disk stalls, if it lasted half a timeout and ended less than two timeouts ago. */
 function stalledOf(explanation: Explanation): ReplicaCause | null {
   const { at, self, stalls, baseTimeoutMs } = explanation;
   let longest: ReplicaCause | null = null;
@@ -344,14 +343,14 @@ function clockOffOf({ self, clock }: Explanation): ReplicaCause | null {
     : { code: 'clock-off', who: [self], since: null, offMs };
 }
 
-/** Half of what it takes to give the primary up: before that it may have been a moment. */
+/** Reports a slow primary at half the delay that causes a view change. A shorter delay may be temporary. */
 function primarySlowOf({ pace, primary, view }: Explanation): ReplicaCause | null {
   if (pace === null || pace.lateMs <= pace.lateMsMax / 2) return null;
   const { percent, lateMs, lateMsMax, owedSince } = pace;
   return { code: 'primary-slow', who: [primary], since: owedSince, view, percent, lateMs, lateMsMax };
 }
 
-/** How long nothing may be gained: peers are asked in turn, each for one timeout. */
+/** The tolerated time without progress. Peers are asked in turn, each for one timeout. */
 const GAIN_TIMEOUTS_MAX = 4;
 
 function behindOf(explanation: Explanation, away: readonly ReplicaId[]): ReplicaCause | null {
@@ -364,13 +363,13 @@ function behindOf(explanation: Explanation, away: readonly ReplicaId[]): Replica
     const from = ahead.map(({ replica }) => replica);
     return { code: 'behind', who: [self], from, since, height, to, chunks };
   }
-  // Blocks of the window are on their way by votes; more than that is a gap to be caught up.
+  // Blocks within the window arrive through voting. A larger gap needs catch-up.
   const near = to <= height + window && (since === null || at - since <= baseTimeoutMs);
   if (phase !== 'catching-up' && near) return null;
   return { code: 'catching-up', who: [self], from: catchUp?.asked ?? [], since, height, to, chunks };
 }
 
-/** `who`: those of `wait.missing` that answer. Null: nothing is wrong yet, or others are to blame that another cause names. */
+/** `who`: the reachable members of `wait.missing`. Returns null if nothing is wrong yet, or if another cause explains the wait. */
 function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[], late: boolean): ReplicaCause | null {
   const { at, self, view, pool, peers, baseTimeoutMs } = explanation;
   const { what, height, since, have, need } = wait;
@@ -381,12 +380,12 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
     case 'new-view':
       return { code: 'view-change', stage: 'opening', who: late ? who : [], since, view: wait.view, ...count };
     case 'leader': {
-      // Nobody is to blame where enough hear none; else it is, once the others have had their time to notice.
+      // If too few others miss the leader, blame this replica, once the others have had time to notice.
       const isAlone = have < need && who.length > 0 && at - since > 2 * baseTimeoutMs;
       const cause = { code: 'view-change', stage: what, since, view: wait.view, ...count } as const;
       return late ? { ...cause, who: isAlone ? [self] : [] } : null;
     }
-    // A leader may take another view for its own reasons, and has it in a moment.
+    // A leader may move to another view by itself, which takes only a moment.
     case 'promise':
     case 'vote':
     case 'noted':
@@ -398,7 +397,7 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
     case 'lead':
       return null; // its own disk
     case 'working-set': {
-      // One that is back has had its time when it was asked long enough ago.
+      // A member that has returned is late only if it was asked long enough ago.
       const run = explanation.waits.find((each) => each.what === 'promise');
       const isLate = run !== undefined && at - run.since > patienceMs(explanation);
       return isLate || who.length === 0 ? { code: what, who: wait.missing, since, from: who } : null;
@@ -420,7 +419,7 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
   }
 }
 
-/** What mends the first cause, for the others often go with it. A quarantine waits for answers, and those who are away give none. */
+/** Returns the fix for the first cause, which often removes the others. A quarantine needs answers, which absent members cannot give. */
 export function actionOf(causes: readonly Cause[]): Action | null {
   const [first, ...others] = causes;
   if (first === undefined) return null;

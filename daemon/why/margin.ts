@@ -1,4 +1,4 @@
-// How many more replicas may fail: counted from those that vote, not from those that answer. Data in, data out.
+// Counts how many more replicas may fail, from those that vote rather than those that answer. No I/O.
 
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../protocol/explanation.ts';
@@ -7,7 +7,7 @@ import type { ReplicaCause } from './diagnosis.ts';
 export interface Margin {
   /** The members that vote, by rising id. If votes are not counted, those that answer (crash-fault mode). */
   readonly voting: readonly ReplicaId[];
-  /** With so many fewer there is still a quorum. */
+  /** This many more may fail without losing the quorum. */
   readonly mayFail: number;
   readonly members: number;
   /** False in crash-fault mode. */
@@ -26,7 +26,7 @@ const votelessCodes: readonly ReplicaCause['code'][] = [
   'disk-slow',
 ];
 
-/** [WHY-8] As one replica hears it. `causes`: what it says of itself. */
+/** [WHY-8] Returns the margin as one replica sees it. `causes`: that replica's own causes. */
 export function marginOf(
   explanation: Explanation,
   answering: readonly PeerView[],
@@ -46,18 +46,18 @@ export const marginFor = (
 
 export const countsVotes = ({ peers }: Explanation): boolean => peers.some(({ votes }) => votes !== null);
 
-/** For programs: docs/operations.md. */
+/** The JSON form (docs/operations.md). */
 export const marginForm = <Name>({ voting, mayFail, members }: Margin, nameOf: (id: ReplicaId) => Name) => ({
   voting: voting.map(nameOf),
   members,
   mayFail,
 });
 
-/** [WHY-8] True if no vote of it was heard for longer than a view timeout. */
+/** [WHY-8] True if no vote of this peer has arrived for longer than a view timeout. */
 const isSilent = ({ at, baseTimeoutMs }: Explanation, { votes }: PeerView): boolean =>
   votes !== null && votes.silentSince !== null && at - votes.silentSince > baseTimeoutMs;
 
-/** [WHY-8] Those that answer and do not vote. If they are too many for a quorum, it is this replica that stands elsewhere. */
+/** [WHY-8] Returns the peers that answer but do not vote. If they leave no quorum, this replica is the one out of step. */
 export function voteless(explanation: Explanation, answering: readonly PeerView[]): readonly PeerView[] {
   const { phase, peers, quorum } = explanation;
   const silent = answering.filter((peer) => isSilent(explanation, peer));

@@ -1,5 +1,5 @@
-// What is wrong with a network, from what several of its replicas say about themselves. What one of them blames on another is left out
-// where the other says itself what it lacks: the first cause remains. Data in, data out.
+// Diagnoses a network from the reports of several replicas. No I/O. If a blamed replica reports a problem of its own, only that root cause
+// is kept.
 
 import { asReplicaId, type Millis, plus, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
@@ -25,23 +25,23 @@ export interface Asked {
 
 export interface NetworkDiagnosis {
   readonly state: 'idle' | 'ordering' | 'view-change' | 'stopped' | 'unreachable';
-  /** By weight: what stops the network first. `by`: who says so; empty: it follows from all answers together. */
+  /** The most severe cause comes first. `by`: the reporting replicas; empty if the cause follows from all answers together. */
   readonly causes: readonly { readonly cause: Cause; readonly by: readonly ReplicaId[] }[];
   readonly action: Action | null;
   /** [WHY-8] */
   readonly margin: Margin;
-  /** Each that was asked; null: no answer. */
+  /** Every replica that was asked. The diagnosis is null if it did not answer. */
   readonly replicas: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis | null }[];
-  /** Who answered, and stands elsewhere than most: in another state, in another view, or by more than a window lower. */
+  /** Replicas that differ from most: in another state or view, or more than a window behind. */
   readonly differing: readonly ReplicaId[];
 }
 
-/** One that answered. Its times are moved to a common clock: all were asked at one moment. */
+/** A replica that answered. Its times are shifted to a common clock, since all were asked at once. */
 interface Witness {
   readonly replica: ReplicaId;
   readonly explanation: Explanation;
   readonly diagnosis: Diagnosis;
-  /** Whom it hears, itself included. */
+  /** The replicas that it receives from, including itself. */
   readonly hears: ReadonlySet<ReplicaId>;
 }
 
@@ -68,7 +68,7 @@ export function diagnoseNetwork({
   const all = Array.from({ length: members }, (_, id) => asReplicaId(id));
   const network = linksOf({ all, quorum, asked, witnesses });
   const own = ownCauses(witnesses, network);
-  // [REC-1] [CHP-2] Before anything else: more than f without a vote stop a network, although all of them answer; and so does the lack of a working set.
+  // [REC-1] [CHP-2] These come first: more than f quarantines, or a missing working set, stop a network even if a quorum answers.
   const first = own.filter(({ cause }) => firstCodes.includes(cause.code));
   const disks = own.filter(({ cause }) => cause.code === 'disk-low');
   const isFull = disks.some(({ cause }) => isDiskStop(cause)); // WHY-11
@@ -90,7 +90,7 @@ export function diagnoseNetwork({
   };
 }
 
-/** [WHY-8] As it says itself, and as most of the others hear it. A proof against it counts, whoever has it. */
+/** [WHY-8] True if the replica votes, according to itself and most others. False if any replica has evidence against it. */
 function isVoting(id: ReplicaId, witnesses: readonly Witness[], { out }: Links): boolean {
   if (out.has(id) || witnesses.some(({ explanation }) => explanation.proven.includes(id))) return false;
   const saysSo = ({ diagnosis }: Witness) => diagnosis.margin.voting.includes(id);
@@ -101,7 +101,7 @@ function isVoting(id: ReplicaId, witnesses: readonly Witness[], { out }: Links):
 
 const firstCodes: readonly CauseCode[] = ['quarantine', 'working-set'];
 
-/** Whom the lack of a working set names is away for a better reason to start it. */
+/** Removes from `member-away` the members that a missing working set already names. */
 function lessAway(cause: Cause, set: readonly ReplicaId[]): Cause[] {
   if (cause.code !== 'member-away') return [cause];
   const who = cause.who.filter((id) => !set.includes(id));
@@ -141,7 +141,7 @@ interface Links {
   readonly causes: readonly Cause[];
   /** Nothing can be ordered. */
   readonly stopped: boolean;
-  /** Nobody hears these, or they hear no quorum: what others lack from them needs no further cause. */
+  /** Replicas that are unreachable or reach no quorum. Their missing messages need no further cause. */
   readonly out: ReadonlySet<ReplicaId>;
   readonly inQuorum: ReadonlySet<ReplicaId>;
 }
@@ -193,7 +193,7 @@ function linksOf({
   return { causes, stopped, out, inQuorum };
 }
 
-/** When the `nth` last of them fell silent; null: it was never heard. */
+/** Returns when the `nth` last of these replicas became silent. Null if it was never heard. */
 function silentSince(who: readonly ReplicaId[], witnesses: readonly Witness[], nth: number): Millis | null {
   const times = who.map((id) => lastHeardBy(witnesses, id));
   return times.sort((a, b) => (b ?? 0) - (a ?? 0))[nth - 1] ?? null;
@@ -207,7 +207,7 @@ function lastHeardBy(witnesses: readonly Witness[], id: ReplicaId): Millis | nul
   return latestOf(times);
 }
 
-/** Since when these lack a quorum: what the first of them says. */
+/** Returns the earliest reported time of losing the quorum. */
 function lostSince(witnesses: readonly Witness[]): Millis | null {
   const times = witnesses.flatMap(({ diagnosis }) =>
     diagnosis.causes.flatMap(({ code, since }) => (code === 'no-quorum' && since !== null ? [since] : [])),
@@ -217,7 +217,7 @@ function lostSince(witnesses: readonly Witness[]): Millis | null {
 
 const hearEachOther = (a: Witness, b: Witness): boolean => a.hears.has(b.replica) && b.hears.has(a.replica);
 
-/** Those that hear each other, directly or through others; the largest group first. */
+/** Returns the groups of directly or indirectly connected replicas, the largest first. */
 function groupsOf(witnesses: readonly Witness[]): ReplicaId[][] {
   const left = new Set(witnesses);
   const groups: ReplicaId[][] = [];
@@ -246,11 +246,11 @@ function brokenPairs(witnesses: readonly Witness[]): [ReplicaId, ReplicaId][] {
 
 // ---- what they say of themselves and of each other --------------------------------------------------------------------
 
-/** Told of the links better than any of them can. */
+/** The analysis of connections reports these better than a single replica can. */
 const linkCodes: readonly CauseCode[] = ['no-quorum', 'member-away'];
-/** What a replica has by itself, whatever the others do. */
+/** Local causes, independent of other replicas. */
 const selfCodes: readonly CauseCode[] = ['draining', 'quarantine', 'disk-slow', 'stalled', 'clock-off'];
-/** Whoever has one of these cannot vote or propose. */
+/** A replica with one of these causes cannot vote or propose. */
 const lackingCodes: readonly CauseCode[] = [
   ...selfCodes.filter((code) => code !== 'clock-off'),
   'proposal-misdated',
@@ -291,10 +291,10 @@ function ownCauses(witnesses: readonly Witness[], links: Links): { cause: Cause;
 const isStage = (cause: Cause, ...stages: readonly string[]): boolean =>
   cause.code === 'view-change' && stages.includes(cause.stage);
 const isRunning = (cause: Cause): boolean => isStage(cause, 'promise', 'vote');
-/** Of a replica without a leader, where members are trusted. */
+/** True if the cause means that a replica has no leader, in crash-fault mode. */
 const isElection = (cause: Cause): boolean => isRunning(cause) || isStage(cause, 'leader');
 
-/** [WHY-4] Who is named for a link that is down lacks its leader for that; and who waits for one need not say so where another runs. */
+/** [WHY-4] True if this cause only follows from another: a reported broken connection, a missing working set, or a running election. */
 function isFollowing(cause: Cause, { replica }: Witness, witnesses: readonly Witness[], { causes }: Links): boolean {
   if (causes.some(({ code, who }) => code === 'link-down' && who.includes(replica))) return true;
   if (witnesses.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'working-set'))) return true;
@@ -302,7 +302,7 @@ function isFollowing(cause: Cause, { replica }: Witness, witnesses: readonly Wit
   return isWaiting && witnesses.some(({ diagnosis }) => diagnosis.causes.some(isRunning));
 }
 
-/** [WHY-4] A view change that is under way and that nobody holds up: what a replica says that it lacks is the reason for it, or there will be none. */
+/** [WHY-4] True if a replica reports that it cannot vote or propose. That explains a view change which no member delays. */
 const somebodyLacks = (witnesses: readonly Witness[]): boolean =>
   witnesses.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => lackingCodes.includes(code)));
 
@@ -319,7 +319,7 @@ function keyOf(cause: ReplicaCause, who: readonly ReplicaId[]): string {
   if (unitedCodes.includes(cause.code)) return cause.code;
   // Fields that only some of them have.
   const some: { code: string; view?: number; height?: number; to?: number; phase?: string; stage?: string } = cause;
-  const view = some.stage === 'leader' ? undefined : some.view; // each has another one that was last
+  const view = some.stage === 'leader' ? undefined : some.view; // each replica may have a different last view
   return [cause.code, who, view, some.height, some.to, some.phase, some.stage].join(' ');
 }
 
@@ -331,7 +331,7 @@ function merged(
   return { who: [...new Set([...before.who, ...who])].sort(byId), since: earlier };
 }
 
-/** [WHY-4] Whether the one that is blamed says itself what it lacks. */
+/** [WHY-4] True if the blamed replica reports a problem of its own that explains this cause. */
 function isExplained(cause: ReplicaCause, blamed: ReplicaId, witnesses: readonly Witness[]): boolean {
   const other = witnesses.find(({ replica }) => replica === blamed);
   if (other === undefined) return false;
@@ -344,7 +344,7 @@ function isExplained(cause: ReplicaCause, blamed: ReplicaId, witnesses: readonly
     case 'votes-missing':
       if (witnesses.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'two-proposals'))) return true;
       if (has(...lackingCodes, 'block-missing', 'proposal-missing', 'view-change')) return true;
-      // Nobody commits what nobody has seen prepared.
+      // A replica cannot commit a block before it is prepared.
       return (
         cause.phase === 'commit' && causes.some((each) => each.code === 'votes-missing' && each.phase === 'prepare')
       );
@@ -353,7 +353,7 @@ function isExplained(cause: ReplicaCause, blamed: ReplicaId, witnesses: readonly
     case 'view-change':
       if (has(...lackingCodes)) return true;
       if (isStage(cause, 'leader')) return false;
-      // Who runs itself, or follows a leader, does not vote.
+      // A candidate, or a follower of a leader, does not vote.
       if (isRunning(cause)) return causes.some(isRunning) || !isBetweenViews(other.explanation);
       return asksInVain && (cause.stage === 'opening' || other.explanation.view < cause.view);
     case 'checkpoint-missing':
@@ -387,7 +387,7 @@ function differing(witnesses: readonly Witness[]): ReplicaId[] {
     .map(({ replica }) => replica);
 }
 
-/** For sentences about the whole: ages from the common moment, each replica as whoever heard it last has it. */
+/** Returns the Speech for a network. Ages count from the common moment, and use the latest contact that any replica had. */
 export function networkSpeech(asked: readonly Asked[], nameOf: Speech['nameOf']): Speech {
   const witnesses = witnessesOf(asked);
   const at = witnesses[0]?.explanation.at;

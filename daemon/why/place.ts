@@ -1,4 +1,4 @@
-// How far one height, or one bundle, has come, and why no further: facts in, sentences out, for `synod explain` and /v1/explain.
+// Describes the progress of one height or bundle and what it waits for, for `synod explain` and /v1/explain. No I/O.
 
 import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
@@ -7,10 +7,10 @@ import { printable } from '../transport/log.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import { age, causeWords, counted, named, type Speech } from './words.ts';
 
-/** What the log says of a decided block. */
+/** A decided block, as read from the log. */
 export interface DecidedFacts {
   readonly hash: Hash;
-  /** Of its proposer's clock. */
+  /** By the proposer's clock. */
   readonly time: Millis;
   readonly proposer: ReplicaId;
   readonly bundles: number;
@@ -27,17 +27,17 @@ export interface HeightFacts {
   readonly lowest: Height;
   readonly quorum: number;
   readonly members: number;
-  /** Whether members are trusted: then values are accepted, and nobody is faulty where there are two. */
+  /** True in crash-fault mode. Values are then "accepted", and two rival values prove no fault. */
   readonly trusted: boolean;
-  /** Of the replica that says it: what keeps an undecided block from going on. */
+  /** The diagnosis of the answering replica, which explains why a block is undecided. */
   readonly diagnosis: Diagnosis;
 }
 
 export interface BundleFacts {
   readonly stage: BundleStage;
-  /** Where it was asked for by a transaction's digest: its place in the bundle. */
+  /** The transaction's index in the bundle, if the query was a transaction's digest. */
   readonly transaction: number | null;
-  /** Of the block that it is in, and there of its first transaction, or of the one that was asked for. */
+  /** The height of the bundle's block. `index` is the position there of the requested transaction, or of the bundle's first. */
   readonly height: Height | null;
   readonly index: number | null;
   readonly pool: Pooled | null;
@@ -66,7 +66,7 @@ export function heightWords(facts: HeightFacts, speech: Speech): string {
   const { height, stage, candidates, view } = explanation;
   switch (stage) {
     case 'pruned':
-      return `block ${height} is decided, and kept no more: the lowest that is kept is ${lowest}`;
+      return `block ${height} is decided, but no longer stored: the lowest stored block is ${lowest}`;
     case 'decided':
       return decided === null ? `block ${height} is decided` : decidedWords(height, decided, speech);
     case 'committed':
@@ -118,7 +118,7 @@ export function bundleWords(facts: BundleFacts, speech: Speech): string {
   const it = transaction === null ? 'this bundle' : `this transaction, number ${transaction} of its bundle,`;
   switch (stage) {
     case 'unknown':
-      return 'neither a bundle nor a transaction of this digest waits here, is in an undecided block or among the blocks that were looked into, or was refused of late';
+      return 'neither a bundle nor a transaction of this digest waits here, is in an undecided block or among the searched blocks, or was refused recently';
     case 'expired':
       return `${it} has expired${ago(refused, speech)}: its last height has passed, and no block that is kept here holds it`;
     case 'refused':
@@ -145,24 +145,24 @@ function pooledWords(facts: BundleFacts, pool: Pooled, speech: Speech): string {
       : primary === self
         ? `; ${speech.nameOf(self)} is the primary and has not proposed it`
         : pool.forwardedAt === null
-          ? `; not handed on to ${speech.nameOf(primary)}, the primary`
-          : `; handed on to ${speech.nameOf(primary)}, the primary, ${age(speech.at - pool.forwardedAt)} ago`;
+          ? `; not forwarded to ${speech.nameOf(primary)}, the primary`
+          : `; forwarded to ${speech.nameOf(primary)}, the primary, ${age(speech.at - pool.forwardedAt)} ago`;
   return `${waits}${first}${handed}${because(facts, speech)}`;
 }
 
 const ago = (refused: BundleFacts['refused'], speech: Speech): string =>
   refused === null ? '' : ` ${age(speech.at - refused.at)} ago`;
 
-/** What keeps this replica as a whole from going on, where something does. */
+/** Returns the cause that blocks this replica, if any. */
 function because({ diagnosis }: { readonly diagnosis: Diagnosis }, speech: Speech): string {
   const cause = diagnosis.causes.find(({ code }) => code !== 'member-away');
   return cause === undefined ? '' : `. Why not yet: ${causeWords(cause, speech)} [${printable(cause.code)}]`;
 }
 
-/** Verdicts in words; those that are no refusal stand here only to be complete. */
+/** Verdicts in words. Those that are not refusals are listed only for completeness. */
 export const refusals: Record<AdmissionCode | 'bundle-invalid', string> = {
-  pooled: 'it was taken',
-  known: 'it waits already',
+  pooled: 'it was accepted',
+  known: 'it is already in the pool',
   'disk-low': 'the disks of too many members were nearly full; it may be sent again',
   'pool-full': 'too many bundles waited; it may be sent again',
   'client-quota': 'too many bundles of this client waited; it may be sent again',
@@ -170,8 +170,8 @@ export const refusals: Record<AdmissionCode | 'bundle-invalid', string> = {
   'sequence-gap': 'the bundle before it in its session is neither decided nor waiting here',
   'sequence-taken': 'another bundle of its session with this number waits',
   expired: 'its last height has passed',
-  'valid-until-too-far': 'it wants to be valid for longer than the chain allows',
+  'valid-until-too-far': 'it would be valid for longer than the chain allows',
   'sessions-full': 'the chain has no room for another session',
-  'control-refused': 'it would change the epoch, and this epoch cannot end so',
+  'control-refused': 'it would change the epoch, and this change is not valid in this epoch',
   'bundle-invalid': 'it was made under limits of an earlier epoch, and goes beyond those of this one',
 };

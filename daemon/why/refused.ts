@@ -20,7 +20,7 @@ export class RecentRefusals {
     this.#unsubscribe = replica.subscribe({
       admission: (digest, code) => {
         if (code !== 'pooled' && code !== 'known') this.#keep(digest, { code, at: asMillis(Date.now()) });
-        // Refused for a moment, and taken now.
+        // The bundle may have been refused earlier, but is accepted now.
         else if (this.#verdicts.size > 0) this.#verdicts.delete(keyOf(digest));
       },
     });

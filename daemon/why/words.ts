@@ -1,5 +1,5 @@
-// The words of a diagnosis: data in, text out. One sentence for each cause and each action, without its final stop; the codes stand
-// beside them and are what programs read. [WHY-5] Names and kinds that came from elsewhere are made printable here.
+// Turns a diagnosis into text: one sentence for each cause and action, without the full stop. Programs read the codes instead. [WHY-5]
+// Untrusted names and kinds are made printable here.
 
 import { asReplicaId, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../protocol/explanation.ts';
@@ -8,12 +8,12 @@ import type { Action, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
 import { isDiskStop, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
 
-/** What the sentences are made with. */
+/** The context for building sentences. */
 export interface Speech {
   nameOf(replica: ReplicaId): string;
   /** Ages are counted from here. */
   readonly at: Millis;
-  /** When a replica was last heard by whoever says this; null: never. */
+  /** Returns when the last message from this replica arrived; null if none has. */
   heardAt(replica: ReplicaId): Millis | null;
 }
 
@@ -48,7 +48,7 @@ export function headline(diagnosis: Diagnosis, explanation: Explanation, speech:
     return isAtWork && goesOn(first)
       ? `degraded: ${causeWords(first, speech)}; ${mayFailWords(margin)}`
       : `${states[state]}: ${causeWords(first, speech)}`;
-  const votes = explanation.peers.length === 0 ? '' : `${marginWords(margin)}; `; // empty: it is no member
+  const votes = explanation.peers.length === 0 ? '' : `${marginWords(margin)}; `; // empty for a non-member
   return `healthy: ${votes}${states[state]} ${standingWords(explanation, speech)}${aheadWords(explanation)}`;
 }
 
@@ -87,7 +87,7 @@ function aheadWords(explanation: Explanation | null): string {
   return aheadMs === 0 ? '' : `; the chain is ${age(aheadMs)} ahead of the clocks, and goes on`;
 }
 
-/** Where it stands: `at height 9 in view 2 under east`. */
+/** Returns the replica's position: `at height 9 in view 2 under east`. */
 export function standingWords(explanation: Explanation, speech: Speech): string {
   const { height, view, primary } = explanation;
   const between = waitBetweenViews(explanation);
@@ -104,11 +104,11 @@ export function causeWords(cause: Cause, speech: Speech): string {
     case 'draining':
       return `${who()} is shutting down`;
     case 'quarantine': {
-      const lost = `${who()} votes for nothing${lasting}, for what its key has signed is not known`;
+      const lost = `${who()} has not voted${lasting}, because it does not know what its key has signed`;
       if (cause.stage === 'view') return `${lost}; it votes again when the others have entered view ${cause.view}`;
       return cause.stage === 'readmission'
         ? `${lost}; it votes again when block ${cause.height} is decided`
-        : `${lost}; ${cause.have} of the ${cause.need} replicas that must say what they can prove have done so, missing ${named(cause.from, speech)}`;
+        : `${lost}; ${cause.have} of the ${cause.need} required replicas have reported their progress, missing ${named(cause.from, speech)}`;
     }
     case 'no-quorum':
       return `${cause.have} of ${cause.of} replicas answer, ${cause.need} are needed; ${lastHeard(cause.who, speech)}`;
@@ -130,14 +130,14 @@ export function causeWords(cause: Cause, speech: Speech): string {
     }
     case 'catching-up': {
       const asks = cause.from.length === 0 ? '' : `, asks ${named(cause.from, speech)}`;
-      const gained = cause.since === null ? '' : `, gained something ${age(speech.at - cause.since)} ago`;
+      const gained = cause.since === null ? '' : `, last made progress ${age(speech.at - cause.since)} ago`;
       return `${who()} is catching up: at height ${cause.height} of ${cause.to}${chunksOf(cause)}${asks}${gained}`;
     }
     case 'behind': {
       const stuck = `${who()} is behind: at height ${cause.height} of ${cause.to}${chunksOf(cause)}, and nothing has come${lasting}`;
       const ahead = `${answer(cause.from)} and ${cause.from.length === 1 ? 'is' : 'are'} ahead`;
       return cause.from.length === 0
-        ? `${stuck}; nobody who is ahead answers`
+        ? `${stuck}; no replica that is ahead answers`
         : `${stuck}; ${named(cause.from, speech)} ${ahead}`;
     }
     case 'block-missing': {
@@ -171,11 +171,11 @@ export function causeWords(cause: Cause, speech: Speech): string {
     case 'primary-silent':
       return `${who()}, the primary of view ${cause.view}, has not been heard${lasting}`;
     case 'primary-slow':
-      return `${who()}, the primary of view ${cause.view}, orders ${cause.percent} % of what it could: it was late for ${age(cause.lateMs)}, and after ${age(cause.lateMsMax)} its replacement is asked for`;
+      return `${who()}, the primary of view ${cause.view}, orders ${cause.percent} % of what it could: it was late for ${age(cause.lateMs)}, and after ${age(cause.lateMsMax)} a view change is requested`;
     case 'stalled':
       return cause.what === 'disk'
         ? `the disk of ${who()} itself took ${age(cause.ms)}${ago(cause.since, speech)}: it blames nobody for that time`
-        : `${who()} itself stood still for ${age(cause.ms)}${ago(cause.since, speech)} (event loop): it blames nobody for that time`;
+        : `${who()} itself stalled for ${age(cause.ms)}${ago(cause.since, speech)} (event loop): it blames nobody for that time`;
     case 'two-proposals':
       return `${who()}, the primary, has proposed two blocks for height ${cause.height}: ${named(cause.from, speech)} ${cause.from.length === 1 ? 'votes' : 'vote'} for another one`;
     case 'proven-faulty':
@@ -185,7 +185,7 @@ export function causeWords(cause: Cause, speech: Speech): string {
     case 'member-away':
       return `${lastHeard(cause.who, speech)}; ${cause.have} of ${cause.of} answer, ${cause.need} are needed`;
     case 'door-silent':
-      return `the HTTP door of ${who()} does not answer, and the peers hear ${cause.who.length === 1 ? 'it' : 'them'}`;
+      return `the HTTP API of ${who()} does not answer, and the peers hear ${cause.who.length === 1 ? 'it' : 'them'}`;
     case 'cut-off':
       return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not hear a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
     case 'split': {
@@ -201,7 +201,7 @@ export function causeWords(cause: Cause, speech: Speech): string {
   }
 }
 
-/** Where members are trusted: what a leader, or whoever would be one, waits for. */
+/** Describes what a leader or candidate waits for, in crash-fault mode. */
 function electionWords(
   { stage, who, view, have, need, of }: Extract<Cause, { code: 'view-change' }>,
   lasting: string,
@@ -211,16 +211,16 @@ function electionWords(
     who.length === 0 ? '' : `; ${named(who, speech)} ${answer(who)} and ${has(who)} not ${done}`;
   const owner = speech.nameOf(asReplicaId(view % of));
   if (stage === 'noted')
-    return `nothing new is ordered before the working set of view ${view} is noted by all of it, and by ${need} of ${of} replicas${lasting}: ${have} ${have === 1 ? 'has' : 'have'} done so${lack('noted it')}`;
+    return `nothing new is ordered before the working set of view ${view} is noted by all its members, and by ${need} of ${of} replicas${lasting}: ${have} ${have === 1 ? 'has' : 'have'} done so${lack('noted it')}`;
   if (stage === 'leader') {
     const said = `${have} of ${of} replicas ${have === 1 ? 'says' : 'say'}`;
     if (who.length > 0)
       return `${named(who, speech)} hears no leader${lasting}, and others do: ${said} so, ${need} must for another to be elected`;
-    const next = have >= need ? 'enough for one of them to run' : `${need} must for one to be elected`;
+    const next = have >= need ? 'enough to start an election' : `${need} must for one to be elected`;
     return `no leader is heard${lasting}: ${said} so, ${next}`;
   }
   const [votes, done] = stage === 'vote' ? ['votes', 'voted'] : ['promises', 'promised'];
-  return `no leader is elected: ${owner} runs in view ${view} and has ${have} of ${of} ${votes}${lasting}, ${need} are needed${lack(done)}`;
+  return `no leader is elected: ${owner} is a candidate in view ${view} and has ${have} of ${of} ${votes}${lasting}, ${need} are needed${lack(done)}`;
 }
 
 function own({ what, height, view }: Extract<Cause, { code: 'disk-slow' }>): string {
@@ -255,13 +255,13 @@ export function actionWords({ code, who, count }: Action, speech: Speech): strin
   const anyOf = count >= who.length ? all : count === 1 ? named(who, speech, 'or') : `any ${count} of ${all}`;
   switch (code) {
     case 'start':
-      return `start ${anyOf}; where one runs already, it hangs or its network is broken`;
+      return `start ${anyOf}; if one is already running, it hangs or its network is broken`;
     case 'connect':
-      return `mend the network between ${anyOf} and the others`;
+      return `repair the network between ${anyOf} and the others`;
     case 'look':
       return `look at the log of ${anyOf}`;
     case 'disk':
-      return `look at the disk of ${all}: a vote leaves only when it is durable`;
+      return `look at the disk of ${all}: a vote is sent only when it is durable`;
     case 'free':
       return `free some space on ${anyOf}: enlarge the volume, delete other files, or lower \`retainMiB\``;
     case 'clock':
@@ -269,17 +269,17 @@ export function actionWords({ code, who, count }: Action, speech: Speech): strin
     case 'replace':
       return `replace ${all}: add another member first, then remove ${who.length === 1 ? 'this one' : 'these'} (\`synod member add\`, \`synod member remove\`)`;
     case 'submit':
-      return 'submit transactions if none come by themselves: the blocks that they make bring its vote back';
+      return 'submit transactions if the network is idle: new blocks end the quarantine';
     case 'wait':
-      return 'nothing yet: it goes on by itself, or another cause will show';
+      return 'nothing yet: this will resolve itself, or another cause will appear';
   }
 }
 
-/** The same for a network: what is common to its replicas. `first`: the cause that weighs most; null: none. `margin`: null if it is not known. */
+/** Returns the headline for a network. `first`: the most severe cause, or null. `margin`: null if unknown. */
 export function networkHeadline(
   state: 'idle' | 'ordering' | 'view-change' | 'stopped' | 'unreachable',
   first: Cause | null,
-  /** That of the replica that is furthest; null: none answered. */
+  /** From the most advanced replica; null if none answered. */
   explanation: Explanation | null,
   speech: Speech,
   margin: Margin | null = null,
@@ -298,7 +298,7 @@ export function networkHeadline(
     : `${states[state]}, not healthy: ${cause}${state === 'view-change' ? '' : aheadWords(explanation)}`;
 }
 
-/** What was last heard from one peer, and when; and [WHY-8] at how many of the last places its votes were heard. */
+/** Describes a peer's last message, and [WHY-8] how many of its recent votes arrived. */
 export function peerWords(peer: PeerView, speech: Speech): string {
   const { replica, connected, heardAt, heard, height, view, votes } = peer;
   const share = votes === null || votes.of === 0 ? '' : `, ${votes.heard} of ${votes.of} votes heard`;
@@ -324,7 +324,7 @@ export function waitWords(
   return `${what} for ${where}: ${have} of ${need} needed, missing ${named(missing, speech)}, ${lasting}`;
 }
 
-/** So many names are spelled out. */
+/** At most this many names are listed. */
 const NAMES_MAX = 12;
 
 export function named(
@@ -349,7 +349,7 @@ function lastHeard(who: readonly ReplicaId[], speech: Speech): string {
   return texts.join(', ');
 }
 
-/** A span of time, as exact as anyone needs. */
+/** Formats a duration, rounded for people. */
 export function age(ms: number): string {
   if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`;
   if (ms < 120_000) return `${(ms / 1_000).toFixed(1)} s`;

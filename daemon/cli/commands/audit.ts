@@ -1,5 +1,5 @@
-// `synod audit`: after agreement was broken, or evidence has appeared: who did it. From exported chains and witness files and the genesis
-// document alone; no network, no replica.
+// `synod audit`: names the culprits after a fork or other evidence. Works offline, from exported chains, witness files and the genesis
+// document.
 
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { Command } from 'commander';
@@ -57,14 +57,17 @@ export function auditCommand(): Command {
     .description('name the members that broke the protocol, from exported chains and witness files, offline')
     .argument('<files...>', 'chain files (`export`) and witness files (`evidence --out`) of several replicas')
     .requiredOption('--genesis <file>', 'the genesis.json of the network, from a source that you trust')
-    .option('--epochs <file>', 'the epochs since the first: for files without links, and to show where an epoch ended')
+    .option(
+      '--epochs <file>',
+      'the epochs since the first: for files without epoch proofs, and to show where an epoch ended',
+    )
     .option('--out <file>', 'write the proofs to a new witness file, for `verify`')
     .option('--json', 'for programs')
     .addHelpText(
       'after',
       `
 Exit codes: 0 nothing is proved against anybody, 5 members are proved guilty (of a fork: at least f+1), 6 the chains fork
-and too few can be named with what was given, 3 a file does not hold. Members are named as they were in the epoch of what they did.
+and too few can be named from these files, 3 a file is invalid. Members are named as they were in the epoch of their offence.
 
 Examples:
   $ synod audit north.chain south.chain --genesis genesis.json
@@ -78,10 +81,10 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
   if (!isByzantine(genesis.protocol))
     throw usageError(
       `${options.genesis}: the members of a ${genesis.protocol} chain are trusted`,
-      'There are no votes to hold against anybody: audit is for pbft chains.',
+      'There are no signed votes to check: audit is for pbft chains.',
     );
   if (options.out !== undefined && existsSync(options.out))
-    throw usageError(`--out ${options.out}: there is such a file already`, 'Give a new path.');
+    throw usageError(`--out ${options.out}: the file already exists`, 'Give a new path.');
   const chains: string[] = [];
   const witnesses: string[] = [];
   for (const file of files) {
@@ -120,7 +123,7 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
   process.exitCode = { clean: EXIT.ok, guilty: EXIT.guilty, 'too-few': EXIT.tooFew }[report.verdict];
 }
 
-/** Whoever of these knows most. */
+/** Returns the longest epoch chain among the sources. */
 const longest = (genesis: Genesis, sources: readonly Source[]): EpochChain =>
   sources.reduce(
     (best, { epochs }) => (epochs.last.epoch > best.last.epoch ? epochs : best),
@@ -131,7 +134,7 @@ const longest = (genesis: Genesis, sources: readonly Source[]): EpochChain =>
 function endsOf({ links }: EpochChain): Certificate[] {
   return links.flatMap((bytes) => {
     const link = decodeEpochProof(bytes);
-    return 'refused' in link ? [] : [link.certificate]; // those of a chain do decode
+    return 'refused' in link ? [] : [link.certificate]; // verified proofs always decode
   });
 }
 
@@ -143,7 +146,7 @@ interface OpenedWitness extends Source {
   readonly witness: Witness | WitnessProblem;
 }
 
-/** The file as it proves itself, by its own links. */
+/** Verifies a file against its own epoch proofs. */
 function openWitness(file: string, genesis: Genesis): OpenedWitness {
   if (statSync(file).size > WITNESS_BYTES_MAX) throw notHeld(file, 'witness-file-malformed', 'larger than any');
   const bytes = readFileSync(file);
@@ -151,7 +154,7 @@ function openWitness(file: string, genesis: Genesis): OpenedWitness {
   return { file, bytes, epochs, witness: readWitness(bytes, genesis, native, epochs) };
 }
 
-/** A file without links, as older versions wrote it, holds if any other source proves its epochs. */
+/** Older versions wrote files without epoch proofs. Such a file is valid if another source proves its epochs. */
 function heldBy(
   { file, bytes, epochs, witness }: OpenedWitness,
   genesis: Genesis,
@@ -166,10 +169,10 @@ function heldBy(
   throw notHeld(file, witness.refused, witness.problem);
 }
 
-/** In a file that proves itself: where two histories have members of their own, those of the history that proves most. */
+/** Writes a self-contained witness file. If two histories have different members, uses the history that proves most. */
 function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): void {
   const all = culprits.flatMap(({ proofs }) => proofs.map(({ piece }) => piece));
-  if (all.length === 0) return note(`${out}: not written, for nothing is proved`);
+  if (all.length === 0) return note(`${out}: not written, because nothing is proved`);
   const held = (epochs: EpochChain | undefined) =>
     all.filter((piece) => !('refused' in verifyEvidence(piece, { genesis, crypto: native, epochs })));
   const chains = [...new Set(culprits.map(({ epochs }) => epochs))];
@@ -214,7 +217,7 @@ function inWords({ files, fork, gaps }: Found, { epoch, n, culprits, verdict, f,
       const isEnd = certificate.height < fork.height;
       const by = signersOf(branch).join(', ');
       lines.push(`  block ${toHex(branch.hash)} in ${branch.sources.join(', ')}`);
-      const what = isEnd ? `stands on the end of epoch ${epoch}, decided` : 'decided';
+      const what = isEnd ? `builds on the end of epoch ${epoch}, decided` : 'decided';
       lines.push(`    ${what}${at} in view ${certificate.view} by ${by}`);
     }
   } else if (files.length > 1) lines.push('where they overlap they are one chain');
@@ -222,7 +225,7 @@ function inWords({ files, fork, gaps }: Found, { epoch, n, culprits, verdict, f,
   for (const { epoch: when, member, proofs } of culprits) {
     const [first, ...more] = proofs;
     const besides = more.length === 0 ? '' : `, and ${more.length} more`;
-    // Under this key: in another epoch the name may have had another one.
+    // Show the key, because the member may have had a different one in another epoch.
     const whose = when === 0 ? '' : ` (epoch ${when}, key ${toHex(member.publicKey)})`;
     if (first !== undefined) lines.push(`  ${member.name}${whose} ${offenceInWords(first.conflict)}${besides}`);
   }
@@ -246,10 +249,10 @@ function inWords({ files, fork, gaps }: Found, { epoch, n, culprits, verdict, f,
 function needInWords(need: Need): string {
   const { from, to } = need;
   if (need.what === 'blocks')
-    return `where the histories part is known by certificates alone: give chain files that hold the blocks ${from} to ${to}, of both`;
+    return `only certificates show where the histories diverge: give chain files that hold the blocks ${from} to ${to}, of both`;
   const { given } = need;
   const views = from === to ? `view ${to}` : `views ${from} to ${to}`;
-  const why = `who signed the earlier commit had to show it when asking for a later view: give the new-views of ${views}, as every replica keeps them (\`synod evidence --out\`)`;
+  const why = `the signers of the earlier commit had to show it when asking for a later view: give the new-views of ${views}, as every replica keeps them (\`synod evidence --out\`)`;
   if (given.length === 0) return why;
   const isAll = given.length === to - from + 1;
   return `${why}; at hand: ${given.join(', ')}${isAll ? ', which do not lead to the later block: ask replicas that hold it for theirs' : ''}`;

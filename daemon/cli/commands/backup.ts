@@ -1,5 +1,5 @@
-// `synod backup`: what a replica needs to come back on another disk, and nothing that could make it vote twice. The marks of what its
-// key has signed are as old as the copy from the moment it is made, so a backup holds none: it holds a sign-state in quarantine.
+// `synod backup`: copies the files that a replica needs on another disk, and nothing that could make it vote twice. Copied marks would be
+// outdated at once, so a backup holds a sign-state in quarantine instead.
 
 import {
   chmodSync,
@@ -31,7 +31,7 @@ import { note, writeLine } from '../output.ts';
 import { type OwnKeyFiles, ownFilesOf } from '../own-keys.ts';
 import { votesProblem } from '../votes.ts';
 
-/** In a copy. */
+/** The file's name in a backup. */
 const NEXT_KEY_FILE = 'next.key';
 
 interface Options {
@@ -41,16 +41,16 @@ interface Options {
 
 export function backupCommand(): Command {
   return new Command('backup')
-    .description('copy a replica so that it can come back, and can never vote twice')
+    .description('back up a replica, so that it can be restored without voting twice')
     .argument('<config>', 'its config.json')
     .requiredOption('--out <dir>', 'a new or empty directory')
     .option('--with-log', 'the log too; the replica must be stopped')
     .addHelpText(
       'after',
       `
-The copy is a replica's directory: config, genesis document, what proves the epochs since, its keys (sealed if they are sealed), the evidence
-it has kept, and for each key a sign-state in quarantine, never the replica's own. \`synod restore\` puts it in its place: it votes for nothing until what the key may have signed since is
-past, and the quarantine ends by itself. Restore one member at a time: a quorum of the others must have their votes meanwhile. Without --with-log the replica may run meanwhile; the log comes back from its peers.
+The copy is a replica's directory: config, genesis document, epoch proofs, its keys (sealed if they are sealed), the evidence
+it has kept, and for each key a sign-state in quarantine, never the replica's own. \`synod restore\` restores it. The replica then does not vote until its forgotten votes are
+obsolete. The quarantine ends by itself. Restore one member at a time: a quorum of the others must be able to vote meanwhile. Without --with-log the replica may run meanwhile; the log comes back from its peers.
 
 Keep it as safe as the key that is in it.
 
@@ -73,7 +73,7 @@ async function backup(configFile: string, { out, withLog }: Options): Promise<vo
     copyFileSync(config.genesis, join(draft, GENESIS_FILE));
     const recoveries = recoveriesFile(config.genesis);
     if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
-    // What proves the epochs since the first: without it a member of a later one would not know that it is one.
+    // Without the epoch proofs, a member of a later epoch would not know that it is a member.
     if (existsSync(config.epochsFile)) copyFileSync(config.epochsFile, data.epochsFile);
     for (const { path, signState, owner } of keys) {
       const copy = join(draft, path === config.key ? REPLICA_KEY_FILE : NEXT_KEY_FILE);
@@ -94,32 +94,32 @@ async function backup(configFile: string, { out, withLog }: Options): Promise<vo
   if (problem !== null) note(`do not restore it now: ${problem.message} [${problem.code}]`);
 }
 
-/** The fields as they stand in the file; only what names a copied file points to the copy. */
+/** Returns the original config, with the paths of copied files changed to the copies. */
 function configOf({ file, passphraseFile, nextKey }: NodeConfig): string {
   const document: unknown = JSON.parse(readFileSync(file, 'utf8'));
   const next = nextKey === null ? {} : { nextKey: NEXT_KEY_FILE };
   const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY };
   const moved = passphraseFile === null ? own : { ...own, passphraseFile };
-  // An object: the config schema has taken it.
+  // The config schema has checked that this is an object.
   return `${JSON.stringify({ ...(document as object), ...moved }, null, 2)}\n`;
 }
 
-/** Whole files of their own, so that a replica which runs may write more of them meanwhile; what is not whole yet is left out. */
+/** Copies the complete evidence files. Each piece has its own file, so the replica may write more meanwhile. */
 function copyEvidence({ evidenceDir }: NodeConfig, to: string): void {
   if (!existsSync(evidenceDir)) return;
   mkdirSync(to, { mode: 0o700 });
   for (const name of readdirSync(evidenceDir).filter((each) => each.endsWith(WITNESS_SUFFIX))) {
     try {
-      // The time of the file is when the piece was kept.
+      // The file's time records when the piece was stored.
       cpSync(join(evidenceDir, name), join(to, name), { preserveTimestamps: true });
     } catch (error) {
-      // An old new-view goes when there are enough newer ones.
+      // The replica deletes an old new-view when it has enough newer ones.
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     }
   }
 }
 
-/** Under the locks of the sign-states: a log that is being written would be copied torn. @throws GuardError guard-locked, guard-missing */
+/** Holds the sign-state locks, because the copy of an active log would be torn. @throws GuardError guard-locked, guard-missing */
 async function copyLog({ logDir }: NodeConfig, keys: readonly OwnKeyFiles[], to: string): Promise<void> {
   const opened: { close(): Promise<void> }[] = [];
   try {

@@ -1,4 +1,4 @@
-// `synod control`: a change of the epoch on its way from operator to operator: look at it, sign it, put copies together.
+// `synod control`: shows, signs, combines and submits an epoch change that operators pass to each other.
 
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
@@ -29,7 +29,7 @@ import { note, writeLine } from '../output.ts';
 import { fetchEpochs, longestOf, postTransaction } from '../replica-http.ts';
 import { askEpochs, askTwice } from '../standings.ts';
 
-/** Where the epoch at hand is known from, and whom to ask. */
+/** The sources for the current epoch, and the replicas to ask. */
 export interface EpochOptions extends NetworkOptions {
   readonly epochs?: string;
   readonly http?: readonly string[];
@@ -42,7 +42,7 @@ export interface EpochAtHand {
   readonly epoch: EpochDocument;
   /** Null: nobody was asked. */
   readonly standings: readonly Standing[] | null;
-  /** Asked once more, where somebody has to catch up. */
+  /** A second sample, if a replica must catch up. */
   readonly later: Later | null;
 }
 
@@ -53,15 +53,15 @@ export function addEpochOptions(command: Command): Command {
     .option('--genesis <file>', 'genesis.json of the network')
     .option('--network <dir>', 'directory that `synod init` wrote: its genesis.json, and its replicas are asked')
     .addOption(httpOption())
-    .option('--epochs <file>', 'the epochs since, where the first has ended and no replica can be asked')
+    .option('--epochs <file>', 'a file of epoch proofs, if the first epoch has ended and no replica can be asked')
     .option(
       '--height <height>',
-      'the height to judge for (default: above what the replicas say, or 1)',
+      'the height at which to check the change (default: above the reported heights, or 1)',
       wholeNumber(1),
     );
 }
 
-/** Without a network or a door nothing is asked: an operator's own machine may reach none. */
+/** Returns the current epoch. Asks no replica without --network or --http, because an operator's machine may be offline. */
 export async function epochAtHand(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochAtHand> {
   const { genesis: file, network, epochs, http = [], height } = options;
   if ((file === undefined) === (network === undefined))
@@ -93,30 +93,28 @@ export const heightOf = ({ standings }: EpochAtHand, { height }: Pick<EpochOptio
   height === undefined ? nextHeight(standings) : asHeight(height);
 
 export function controlCommand(): Command {
-  const control = new Command('control')
-    .description('a change of the epoch: look at it, sign it, put copies together')
-    .addHelpText(
-      'after',
-      `
-\`synod member\` and \`synod param\` write such a file. It travels from operator to operator; each looks at it, signs and hands it on, or
+  const control = new Command('control').description('show, sign, combine or submit an epoch change').addHelpText(
+    'after',
+    `
+\`synod member\` and \`synod param\` write such a file. It travels from operator to operator; each reviews it, signs it and passes it on, or
 sends back a copy, and copies are combined. Operator keys stay where they are.
 
 Examples:
   $ synod control show add-east.json --genesis net/genesis.json
   $ synod control sign add-east.json --key operators/north.key --genesis net/genesis.json
   $ synod control combine add-east.json copy-of-south.json --out add-east-signed.json`,
-    );
+  );
   addEpochOptions(
     control
       .command('show')
-      .description('what it changes, who has signed, and whether it would be refused; exit code 3 if it would')
+      .description('show the change, who has signed, and whether it would be refused; exit code 3 if it would')
       .argument('<file>')
       .option('--json', 'for programs'),
   ).action(show);
   addEpochOptions(
     control
       .command('sign')
-      .description("add an operator's signature; it is shown first")
+      .description("add an operator's signature, after showing the change")
       .argument('<file>', 'changed in place, unless --out is given')
       .requiredOption('--key <file>', "the operator's key")
       .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
@@ -125,14 +123,14 @@ Examples:
   addNetworkOptions(
     control
       .command('submit')
-      .description('hand it to the replicas, and wait for the end of the epoch')
+      .description('send the change to the replicas, and wait for the end of the epoch')
       .argument('<file>')
-      .option('--http <url>', "a replica's HTTP door, such as http://127.0.0.1:8000 (default: those of --network)")
+      .option('--http <url>', "a replica's HTTP API, such as http://127.0.0.1:8000 (default: those of --network)")
       .option('--timeout <time>', 'how long to wait', duration, 30_000),
   ).action(submit);
   control
     .command('combine')
-    .description('the signatures of several copies of one change in one file')
+    .description('merge the signatures from several copies of one change into one file')
     .argument('<files...>')
     .requiredOption('--out <file>', 'a new file')
     .action(combine);
@@ -145,7 +143,7 @@ async function show(file: string, options: EpochOptions): Promise<void> {
   await showPlan(control, atHand, options);
 }
 
-/** Ends with exit code 3 where the change would be refused as it is. */
+/** Prints the plan. Sets exit code 3 if the change would be refused as it is. */
 export async function showPlan(control: Control, atHand: EpochAtHand, options: EpochOptions): Promise<void> {
   const plan = planOf(atHand.epoch, control, heightOf(atHand, options), atHand.standings, atHand.later);
   if (options.json === true) await writeLine(JSON.stringify(plan));
@@ -165,7 +163,7 @@ async function sign(file: string, options: SignOptions): Promise<void> {
   const { epoch } = atHand;
   const plan = planOf(epoch, control, heightOf(atHand, options), atHand.standings, atHand.later);
   for (const line of planInWords(plan)) note(line);
-  // With every signature that it needs it would be refused all the same.
+  // The change would be refused even with all signatures.
   if (plan.after === null) throw refused(plan.refusals[0]);
   const signer = operatorSigner(await openKeyFile(options.key, options.passphraseFile), epoch.chainId);
   const { publicKey } = signer;
@@ -213,7 +211,7 @@ async function combine(files: readonly string[], { out }: { readonly out: string
   const controls = files.map(readControlFile);
   const combined = combineControls(controls);
   if ('differs' in combined)
-    throw usageError(`${files[combined.differs]} is another change than ${files[0]}`, 'Combine copies of one file.');
+    throw usageError(`${files[combined.differs]} is not the same change as ${files[0]}`, 'Combine copies of one file.');
   await writeControlFile(out, combined, combined.body.changes.map(changeInWords), false);
   await writeLine(`${combined.signatures.length} signatures and ${combined.joins.length} joins in ${out}`);
 }
@@ -223,7 +221,7 @@ interface SubmitOptions extends NetworkOptions {
   readonly timeout: number;
 }
 
-/** A client has no part in it: a replica signs the bundle, and the change carries the signatures that count. */
+/** Needs no client key: a replica signs the bundle, and the change carries the operators' signatures. */
 async function submit(file: string, options: SubmitOptions): Promise<void> {
   const control = readControlFile(file);
   const { genesis, doors } = doorsOf(options);
@@ -235,9 +233,9 @@ async function submit(file: string, options: SubmitOptions): Promise<void> {
       if (epochs !== null && epochs.last.epoch > control.body.epoch) return reportEnd(epochs, control);
       const answer = await postTransaction(door, encodeControl(control), askMs);
       if (answer === null) continue;
-      last = answer.code === null ? 'taken in, and not decided yet' : `${answer.message} [${answer.code}]`;
+      last = answer.code === null ? 'accepted, but not decided yet' : `${answer.message} [${answer.code}]`;
       if (answer.code !== 'control-refused') continue;
-      // By a replica that stands in this very epoch, then as now; one that is behind, or ahead, may say what it likes.
+      // Trust a refusal only if the replica was in this epoch both before and after the request.
       const after = await fetchEpochs(door, genesis, askMs);
       const stays = epochs?.last.epoch === control.body.epoch && after?.last.epoch === control.body.epoch;
       if (stays) throw notTaken(last);
@@ -255,21 +253,21 @@ function doorsOf({ http, ...options }: SubmitOptions) {
   const { genesis, replicas } = findNetwork(options);
   const doors = replicas.flatMap((replica) => (replica.http === null ? [] : [replica.http]));
   if (doors.length === 0)
-    throw usageError('no HTTP door is known', 'Give --network DIR, or --genesis FILE and --http URL.');
+    throw usageError('no HTTP API is known', 'Give --network DIR, or --genesis FILE and --http URL.');
   return { genesis, doors: http === undefined ? doors : [http.replace(/\/$/, '')] };
 }
 
-/** The certified link says which change ended the epoch: another one may have come first. */
+/** Reports which change ended the epoch, according to the epoch proof. Another change may have come first. */
 async function reportEnd(epochs: EpochChain, { body, digest }: Control): Promise<void> {
   const { epoch, start, members } = epochs.at(asEpoch(body.epoch + 1))!; // a later one is known
-  const link = decodeEpochProof(epochs.links[body.epoch]!); // which has led there
+  const link = decodeEpochProof(epochs.links[body.epoch]!); // the proof of that epoch
   const end = 'refused' in link ? link : decodeControl(native.sha256, link.control);
   assert(!('refused' in end), 'a link that was checked holds');
   if (!equalBytes(end.digest, digest))
     throw new Complaint({
       code: 'control-overtaken',
       sentence: `another change ended epoch ${body.epoch}, at height ${start.height}: ${end.body.changes.map(changeInWords).join('; ')}`,
-      remedy: `This one is worthless now: make it anew for epoch ${epochs.last.epoch}, the present one, and have it signed anew.`,
+      remedy: `This change is obsolete: create it again for epoch ${epochs.last.epoch}, the present one, and have it signed again.`,
       exit: EXIT.failure,
     });
   await writeLine(`epoch ${epoch} began at height ${start.height}: ${members.map(({ name }) => name).join(', ')}`);

@@ -26,7 +26,10 @@ export function devCommand(): Command {
     .description('run a network on this machine, all logs in this terminal')
     .addOption(protocolOption())
     .option('--replicas <n>', replicasHelp('for a new network'), wholeNumber(3, 128))
-    .option('--dir <dir>', 'its directory: as it is, or made; without: a temporary one, removed at the end')
+    .option(
+      '--dir <dir>',
+      'the directory of the network, created if needed (default: a temporary one, removed at the end)',
+    )
     .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
     .addHelpText(
       'after',
@@ -109,7 +112,7 @@ const lastWords = (error: unknown): Complaint =>
   new Complaint({ code: 'output', sentence: error instanceof Error ? error.message : 'standard output failed' });
 
 function announce(directory: string, replicas: readonly KnownReplica[]): void {
-  for (const { name, url, http } of replicas) note(`${name}  ${url}  ${http ?? 'no HTTP door'}`);
+  for (const { name, url, http } of replicas) note(`${name}  ${url}  ${http ?? 'no HTTP API'}`);
   note(`try: synod status --network ${directory}    end with Ctrl-C`);
 }
 

@@ -1,4 +1,4 @@
-// `synod evidence`: what the replicas of a network have seen members do wrong, checked here: no replica is believed.
+// `synod evidence`: collects the offences that replicas have seen. Verifies each locally and trusts no replica.
 
 import { existsSync, writeFileSync } from 'node:fs';
 import { Command, Option } from 'commander';
@@ -35,7 +35,7 @@ interface Options extends NetworkOptions {
 
 export function evidenceCommand(): Command {
   const command = new Command('evidence')
-    .description('what members were seen to do wrong, as far as it is proved')
+    .description('list the proven offences of members')
     .addOption(
       new Option('--config <file>', "a replica's config.json: read its own files, whether or not it runs").conflicts([
         'network',
@@ -49,7 +49,7 @@ export function evidenceCommand(): Command {
     .addHelpText(
       'after',
       `
-Asks each replica's HTTP door where it is known (--network). A door that only its own host can reach is read there, with --config.
+Asks each replica's HTTP API if its address is known (--network). If the API is reachable only locally, use --config on that host.
 Each piece is checked against the genesis document before it is shown. Exit code 4 if no replica answers.
 
 Examples:
@@ -61,7 +61,7 @@ Examples:
   return addNetworkOptions(command).action(evidence);
 }
 
-/** What one source gave, each record checked. */
+/** The verified records from one source. */
 interface Given {
   readonly from: string;
   readonly records: readonly { readonly record: WitnessRecord; readonly witness: Witness }[];
@@ -75,11 +75,11 @@ interface Found {
 
 async function evidence(options: Options): Promise<void> {
   if (options.out !== undefined && existsSync(options.out))
-    throw usageError(`--out ${options.out}: there is such a file already`, 'Give a new path.');
+    throw usageError(`--out ${options.out}: the file already exists`, 'Give a new path.');
   const { genesis, epochs, given } = options.config === undefined ? await ofNetwork(options) : await ofConfig(options);
   const { records, found, views } = gather(given);
   if (options.out !== undefined) {
-    if (records.length === 0) note(`${options.out}: not written, for nothing is kept`);
+    if (records.length === 0) note(`${options.out}: not written, because nothing is kept`);
     else writeFileSync(options.out, encodeProvenWitness(genesis, records, { epochs, crypto: native }), { flag: 'wx' });
   }
   if (options.json === true) {
@@ -111,7 +111,7 @@ async function evidence(options: Options): Promise<void> {
 
 interface Source {
   readonly genesis: Genesis;
-  /** Those that are known, and proved by what was given. */
+  /** The known epochs, including those that the sources prove. */
   readonly epochs: EpochChain;
   readonly given: Given[];
 }
@@ -132,7 +132,7 @@ async function ofNetwork(options: Options): Promise<Source> {
   const given: Given[] = [];
   for (const { name, http } of replicas) {
     const files = http === null ? null : await fetchWitness(http, options.timeout);
-    if (http === null) note(`${name}: its HTTP door is not known; run this with --config on its host`);
+    if (http === null) note(`${name}: its HTTP API is not known; run this with --config on its host`);
     else if (files === null) note(`${name}: no answer from ${http}`);
     if (files !== null) given.push(checked(name, { genesis, epochs }, files));
   }
@@ -140,12 +140,12 @@ async function ofNetwork(options: Options): Promise<Source> {
   throw new Complaint({
     code: 'no-replica-answers',
     sentence: `none of ${replicas.length} replicas answered`,
-    remedy: 'Are they running? A replica that is down, or on another host, is read there with --config.',
+    remedy: 'Are they running? If a replica is down or on another host, use --config on its host.',
     exit: EXIT.unreachable,
   });
 }
 
-/** What does not hold is named and left out: a replica may lie, and a file may be damaged. */
+/** Reports and skips invalid records: a replica may lie, and a file may be damaged. */
 function checked(from: string, { genesis, epochs }: Omit<Source, 'given'>, files: readonly Bytes[]): Given {
   const records: Given['records'][number][] = [];
   for (const file of files) {
@@ -163,14 +163,14 @@ function checked(from: string, { genesis, epochs }: Omit<Source, 'given'>, files
         break;
       }
       const witness = readWitness(encodeWitness(genesis.chainId, [record]), genesis, native, epochs);
-      if ('refused' in witness) note(`${from}: left out what does not hold: ${witness.problem} [${witness.refused}]`);
+      if ('refused' in witness) note(`${from}: skipped an invalid record: ${witness.problem} [${witness.refused}]`);
       else records.push({ record, witness });
     }
   }
   return { from, records };
 }
 
-/** Each piece and each new-view once, whoever gave it. */
+/** Merges the pieces and new-views of all sources, without duplicates. */
 function gather(given: readonly Given[]) {
   const records = new Map<string, WitnessRecord>();
   const found = new Map<string, Found>();

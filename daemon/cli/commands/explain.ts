@@ -1,5 +1,5 @@
-// `synod explain`: how far a height, a bundle or a transaction has come, and why no further. Each replica answers for itself
-// (/v1/explain); what most know stands first, then whoever knows less.
+// `synod explain`: shows the progress of a height, bundle or transaction. Each replica answers for itself (/v1/explain), and the most
+// advanced answer comes first.
 
 import { Command, InvalidArgumentError } from 'commander';
 import { z } from 'zod';
@@ -11,7 +11,7 @@ import { fetchAnswer } from '../replica-http.ts';
 
 export function explainCommand(): Command {
   const command = new Command('explain')
-    .description('how far a block, a bundle or a transaction has come, and why no further')
+    .description('show the progress of a block, bundle or transaction, and what it waits for')
     .argument('<place>', 'a height, or the SHA-256 of a bundle or a transaction in hex', placeOf)
     .addHelpText(
       'after',
@@ -35,7 +35,7 @@ function placeOf(text: string): string {
   throw new InvalidArgumentError('a height from 1, or 64 characters of hex.');
 }
 
-/** How much whoever says so knows: the later, the more. */
+/** In order of increasing knowledge. */
 const stages = [
   'unknown',
   'refused',
@@ -50,7 +50,7 @@ const stages = [
 
 const textCharsMax = 4_096;
 
-/** From outside: what is printed is bounded and made printable; the rest goes on to JSON as it came. */
+/** Untrusted input. Printed fields are bounded and made printable; the rest passes unchanged to the JSON output. */
 const answerSchema = z.looseObject({
   replica: z.object({ name: z.string().max(64) }),
   stage: z.enum(stages),
@@ -78,7 +78,7 @@ async function explain(place: string, options: EndpointOptions): Promise<void> {
     throw new Complaint({
       code: 'no-replica-answers',
       sentence: told.map(({ name, problem }) => `${name}: ${problemWords(problem ?? '')}`).join('; '),
-      remedy: '`synod why` asks the same doors.',
+      remedy: '`synod why` asks the same endpoints.',
       exit: EXIT.unreachable,
     });
   if (options.json !== true) await print(best, answered, told);

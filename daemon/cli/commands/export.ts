@@ -29,7 +29,7 @@ interface Options extends NetworkOptions {
 }
 
 const progressMs = 1_000;
-/** Of one read of a log. */
+/** The limit for one read from the log. */
 const readBytesMax = 4 << 20;
 
 export function exportCommand(): Command {
@@ -37,7 +37,7 @@ export function exportCommand(): Command {
     .description('write decided blocks with their proofs to a chain file')
     .requiredOption('--out <file>', 'the chain file; it appears when it is complete')
     .addOption(
-      new Option('--config <file>', "a stopped replica's config.json: what its own log holds").conflicts([
+      new Option('--config <file>', "a stopped replica's config.json: export from its log").conflicts([
         'network',
         'genesis',
         'replica',
@@ -48,8 +48,8 @@ export function exportCommand(): Command {
     .addHelpText(
       'after',
       `
-The file may hold a few blocks above --to: up to the first one whose own certificate covers it. Where it begins in a later epoch
-it holds the links that prove that one, so that the genesis document is enough to verify it.
+The file may hold a few blocks above --to: up to the first one whose own certificate covers it. If it begins in a later epoch,
+it includes the epoch proofs, so that the genesis document is enough to verify it.
 
 Examples:
   $ synod export --network net --out net.chain
@@ -70,7 +70,7 @@ async function exportChain(options: Options): Promise<void> {
   });
 }
 
-/** One replica's own chain, which the others may not share, from the log of a replica that does not run. */
+/** Exports the log of a stopped replica. Its chain may differ from that of the others. */
 async function exportLog(config: string, options: Options): Promise<void> {
   const { genesis: genesisFile, logDir, epochsFile, member } = orComplain(loadConfig(config));
   const { genesis } = orComplain(loadGenesis(native, genesisFile));
@@ -84,7 +84,7 @@ async function exportLog(config: string, options: Options): Promise<void> {
   const { sha256 } = native;
   const kv = await openStore(logDir);
   try {
-    // Nothing is voted for here, so nothing need be known of what was signed.
+    // An export does not vote, so it needs no sign-state.
     const { log } = await openLogStore(kv, { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' });
     const reader = new LogReader({ log, wire: { sha256, parameters: genesis.parameters }, epochs });
     const to = lastBlock(options, log.head);
@@ -98,7 +98,7 @@ async function exportLog(config: string, options: Options): Promise<void> {
   }
 }
 
-/** What the log holds from a height on, up to the last block that has a certificate. */
+/** Yields the blocks from a height up to the last one that has a certificate. */
 async function* certifiedBlocks(reader: LogReader, from: number): AsyncGenerator<FollowedBlock> {
   let waiting: FollowedBlock[] = [];
   for (let next = from; ; ) {
@@ -131,13 +131,13 @@ function lastBlock(options: Options, head: number): number {
 
 interface ExportedChain {
   readonly genesis: Genesis;
-  /** Those that are known by the time that the first block is here. */
+  /** Returns the epochs that are known when the first block arrives. */
   readonly epochs: () => EpochChain;
   readonly to: number;
   readonly blocks: AsyncIterable<FollowedBlock>;
 }
 
-/** Up to the first certificate at or above `to`, or to the end of the blocks. */
+/** Writes blocks up to the first certificate at or above `to`, or until they end. */
 async function writeChain(out: string, { genesis, epochs, to, blocks }: ExportedChain): Promise<void> {
   const file = await ChainFileWriter.create(out, genesis);
   try {
@@ -157,7 +157,7 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
         noted = performance.now();
         note(`block ${last} of ${to}`);
       }
-      // A log that does not hold the end of the epoch has no place to give.
+      // A log without the end of the epoch cannot prove a block's place in it.
       if (last >= to && (endsWell(block, header, epochs()) || (block.certificate !== null && last > to + LINKS_MAX)))
         break;
     }
@@ -177,13 +177,13 @@ function endsWell({ certificate, place }: FollowedBlock, { epoch, height }: Bloc
   return certificate !== null && (end === undefined || end.height === height || place != null);
 }
 
-/** [WIRE-37] What proves the epoch of the first block; all later ones are proved by the blocks, but for those that a recovery has started. */
+/** [WIRE-37] Returns the proofs up to the first block's epoch. The blocks prove later epochs, except those that a recovery started. */
 function linksFor({ height, epoch }: BlockHeader, epochs: EpochChain): readonly Bytes[] {
   const links = linksTo(epochs, asEpoch(Math.max(epoch, epochs.lastRecovered)));
   if (links !== null) return links;
   throw new Complaint({
     code: 'epochs-unknown',
-    sentence: `block ${height} is of epoch ${epoch}, and the links that prove it are known to epoch ${epochs.last.epoch} only`,
-    remedy: 'Give --epochs FILE: GET /v1/epochs at the HTTP door of a replica that runs.',
+    sentence: `block ${height} is of epoch ${epoch}, and epoch proofs are known up to epoch ${epochs.last.epoch} only`,
+    remedy: 'Give --epochs FILE: GET /v1/epochs at the HTTP API of a replica that runs.',
   });
 }

@@ -1,4 +1,4 @@
-// `synod follow`: the decided blocks as they come, verified, in order, each once, and from where it stopped the last time.
+// `synod follow`: prints verified blocks in order, each once. Can resume from a saved position.
 
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { Command, InvalidArgumentError } from 'commander';
@@ -24,7 +24,7 @@ interface Options extends NetworkOptions {
   readonly state?: string;
 }
 
-/** The place is written this often; a crash may repeat what was printed since. */
+/** The position is saved this often. After a crash, blocks printed since then may be repeated. */
 const saveMs = 200;
 const previewCharsMax = 96;
 
@@ -32,10 +32,10 @@ export function followCommand(): Command {
   const command = new Command('follow')
     .description('print decided blocks as they come, each once')
     .option('--from <place>', 'oldest, newest or a height (default: newest)', parseFrom)
-    .option('--to <height>', 'end there (default: go on for ever)', wholeNumber(1))
+    .option('--to <height>', 'the last height (default: never stop)', wholeNumber(1))
     .option('--headers-only', 'without transactions')
     .option('--json', 'one JSON object a line, transactions in base64')
-    .option('--state <file>', 'remember the last block there, and go on after it the next time')
+    .option('--state <file>', 'save the position in this file, and resume from it next time')
     .addHelpText(
       'after',
       `
@@ -157,7 +157,7 @@ class PlaceSaver {
   }
 }
 
-/** A replica's number is good for one epoch; that of a proven block is known. */
+/** Replica ids are valid for one epoch. The epoch of a proven block is always known. */
 const proposerOf = ({ header }: FollowedBlock, epochs: EpochChain): string | undefined =>
   epochs.at(header.epoch)?.members[header.proposer]?.name;
 
@@ -191,7 +191,7 @@ function textOf(block: FollowedBlock, epochs: EpochChain): string {
   return [head, ...transactions.map((transaction, index) => `  ${index}  ${preview(transaction)}`)].join('\n');
 }
 
-/** Printable text as it is, anything else as hex: a transaction must not steer the terminal. */
+/** Returns printable text unchanged and anything else as hex, so that a transaction cannot control the terminal. */
 function preview(transaction: Bytes): string {
   const text = new TextDecoder().decode(transaction.subarray(0, previewCharsMax * 4)).trimEnd();
   const isText = /^[^\p{C}\uFFFD]*$/u.test(text);

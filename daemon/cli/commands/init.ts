@@ -77,12 +77,14 @@ async function init(directory: string, options: Options): Promise<void> {
     replicas,
     parameters: parametersOf(options.param ?? []),
     passphrase,
-    // On other hosts the file lies elsewhere: their operators write it into the config.
+    // On other hosts the path differs, so their operators add it to the config.
     passphraseFile: hosts === undefined && passphrase !== null ? (options.passphraseFile ?? null) : null,
     logFormat: 'json',
   });
   const { n, f, quorum } = quorumsOf(genesis);
-  const bears = isByzantine(protocol) ? `bears ${f} faulty` : `bears ${f} silent; its members are trusted not to lie`;
+  const bears = isByzantine(protocol)
+    ? `tolerates ${f} faulty`
+    : `tolerates ${f} silent; its members are trusted not to lie`;
   await writeLine(
     `chain ${toHex(genesis.chainId)} "${genesis.name}": ${protocol}, ${n} replicas, quorum ${quorum}, ${bears}`,
   );
@@ -92,9 +94,7 @@ async function init(directory: string, options: Options): Promise<void> {
     await writeLine(`  ${relative('.', config)}  ${replica.url}  http://${replica.http.host}:${replica.http.port}`);
   }
   await writeLine(`  ${relative('.', clientKey)}  the key of a first client`);
-  await writeLine(
-    `  ${relative('.', operators)}  the operators' keys: whoever has a quorum of them changes the network`,
-  );
+  await writeLine(`  ${relative('.', operators)}  the operators' keys: a quorum of them can change the network`);
   await writeLine(`all keys are ${passphrase === null ? 'kept without a passphrase' : 'sealed under the passphrase'}`);
   await writeLine(
     hosts === undefined
@@ -109,7 +109,7 @@ async function passphraseOf({ unsealed, passphraseFile }: Options): Promise<stri
   if (passphrase !== undefined) return passphrase;
   throw usageError(
     'the new keys need a passphrase',
-    'Give --passphrase-file FILE, set SYNOD_PASSPHRASE, or say --unsealed (for tests on one machine).',
+    'Give --passphrase-file FILE, set SYNOD_PASSPHRASE, or use --unsealed (for tests on one machine).',
   );
 }
 
@@ -118,7 +118,7 @@ function parametersOf(params: readonly string[]): Record<string, number> {
   return Object.fromEntries(
     params.map((param) => {
       const [, name, value] = /^([A-Za-z]+)=(\d+)$/.exec(param) ?? [];
-      if (name === undefined) throw usageError(`--param ${param}: name=number is wanted, such as viewTimeoutMs=1000`);
+      if (name === undefined) throw usageError(`--param ${param}: name=number is required, such as viewTimeoutMs=1000`);
       return [name, Number(value)];
     }),
   );

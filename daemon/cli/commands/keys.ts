@@ -1,4 +1,4 @@
-// `synod keys`: makes key files, shows the public half, puts a passphrase on and takes it off.
+// `synod keys`: creates key files, shows public keys, and adds or removes passphrases.
 
 import { Command, Option } from 'commander';
 import { toHex } from '../../../crypto/bytes.ts';
@@ -43,17 +43,20 @@ Examples:
   );
   keys
     .command('generate')
-    .description('a new key in a new file; prints its public half')
+    .description('write a new key to a new file, and print the public key')
     .argument('<file>')
     .option(...fromFile)
     .addOption(new Option('--unsealed', 'keep it without a passphrase').conflicts('passphraseFile'))
-    .option('--sign-state <genesis>', 'for a replica of this network: its empty sign-state file too, beside the key')
+    .option(
+      '--sign-state <genesis>',
+      'for a replica of this network: also create an empty sign-state file beside the key',
+    )
     .action(generate);
   keys
     .command('show')
-    .description('the public half, and whether the file is sealed')
+    .description('print the public key, and whether the file is sealed')
     .argument('<file>')
-    .option('--check', 'open the file too, to prove that it can be opened and that the halves belong together')
+    .option('--check', 'open the file too, to prove that it can be opened and that the public and secret keys match')
     .option('--json', 'for programs')
     .option(...fromFile)
     .action(show);
@@ -65,7 +68,7 @@ Examples:
     .action(sealFile);
   keys
     .command('unseal')
-    .description('take the passphrase off')
+    .description('remove the passphrase')
     .argument('<file>')
     .option(...fromFile)
     .action(unsealFile);
@@ -101,5 +104,5 @@ async function sealFile(file: string, { passphraseFile }: SealOptions): Promise<
 async function unsealFile(file: string, { passphraseFile }: SealOptions): Promise<void> {
   if (!inspectKeyFile(file).sealed) throw usageError(`${file} is not sealed`, 'There is nothing to do.');
   await rewriteKeyFile(file, await openKeyFile(file, passphraseFile), null);
-  await writeLine(`${file} is not sealed any more: whoever reads it can sign with it`);
+  await writeLine(`${file} is not sealed any more: anyone who reads it can sign with it`);
 }

@@ -1,5 +1,5 @@
-// `synod member` and `synod param`: write a change of the epoch into a file, or say what it would do. Nothing here talks to a replica but to ask where
-// it stands: operators sign the file (`synod control`), and whoever likes submits it.
+// `synod member` and `synod param`: write an epoch change to a file, or show its effect. They ask replicas only for their status. Operators
+// then sign the file (`synod control`), and anyone may submit it.
 
 import { existsSync } from 'node:fs';
 import { Argument, Command } from 'commander';
@@ -24,15 +24,15 @@ interface ChangeOptions extends EpochOptions {
   readonly plan?: true;
 }
 
-/** How long a change is good, in blocks from now, unless said otherwise: at some blocks a second, for days. */
+/** The default validity of a change, in blocks: several days at a few blocks a second. */
 const VALID_BLOCKS = 1_000_000;
 
-/** What every command that writes a change takes. */
+/** Adds the options shared by all commands that write a change. */
 function changing(command: Command): Command {
   return addEpochOptions(command)
-    .option('--valid-until <height>', 'the last height at which it may stand', wholeNumber(1))
+    .option('--valid-until <height>', 'the last height at which the change is valid', wholeNumber(1))
     .option('--out <file>', 'the new file')
-    .option('--plan', 'write nothing: say what it would do, and whether it would be refused')
+    .option('--plan', 'write nothing: show what it would do, and whether it would be refused')
     .option('--json', 'with --plan: for programs');
 }
 
@@ -44,7 +44,7 @@ export function memberCommand(): Command {
     .addHelpText(
       'after',
       `
-Each command writes a file that operators sign (\`synod control\`). A new replica, or a new key, signs last, when its replica is close
+Each command writes a file that operators sign (\`synod control\`). A new replica, or a new key, signs last, when its replica has nearly caught up
 (\`synod member promote\`).
 
 Examples:
@@ -59,11 +59,11 @@ Examples:
   changing(
     member
       .command('add')
-      .description('a new member')
+      .description('add a member')
       .argument('<name>')
       .requiredOption('--key <key>', `its replica: ${keyArgument}`)
-      .option('--operator <key>', `its operator: ${keyArgument}; without, it has no say in changes`)
-      .option('--address <url>', 'where the others dial it, such as ws://10.0.0.5:7000'),
+      .option('--operator <key>', `its operator: ${keyArgument}; without one, the member cannot sign changes`)
+      .option('--address <url>', 'the address that its peers connect to, such as ws://10.0.0.5:7000'),
   ).action((name: string, options: ChangeOptions & { key: string; operator?: string; address?: string }) =>
     write(options, [
       {
@@ -75,7 +75,7 @@ Examples:
       },
     ]),
   );
-  changing(member.command('remove').description('one member fewer').argument('<name>')).action(
+  changing(member.command('remove').description('remove a member').argument('<name>')).action(
     (name: string, options: ChangeOptions) => write(options, [{ change: 'remove-member', name: nameOf(name) }]),
   );
   changing(
@@ -98,13 +98,17 @@ Examples:
     return write(options, [{ change: 'replace-operator-key', name: nameOf(name), operatorKey }]);
   });
   changing(
-    member.command('address').description('where the others dial it').argument('<name>').argument('<url>', 'or "none"'),
+    member
+      .command('address')
+      .description('change the address of a member')
+      .argument('<name>')
+      .argument('<url>', 'or "none"'),
   ).action((name: string, url: string, options: ChangeOptions) =>
     write(options, [{ change: 'change-address', name: nameOf(name), address: url === 'none' ? null : addressOf(url) }]),
   );
   member
     .command('promote')
-    .description('sign, with the key that is new in it, that its replica is there and how far it has come')
+    .description('sign a change with its new key, to confirm the height that the new replica has reached')
     .argument('<file>', 'the change; written in place')
     .requiredOption('--key <file>', "the new replica's key file")
     .requiredOption('--at <height>', 'the height that its replica has reached', wholeNumber(0))
@@ -128,7 +132,10 @@ Examples:
     (given: readonly string[], options: ChangeOptions) => write(options, given.map(parameterOf)),
   );
   changing(
-    param.command('policy').description('how many operators must sign a change').argument('<number>', 'or "quorum"'),
+    param
+      .command('policy')
+      .description('set how many operators must sign a change')
+      .argument('<number>', 'or "quorum"'),
   ).action((number: string, options: ChangeOptions) => {
     if (number !== 'quorum' && !/^[1-9]\d{0,2}$/.test(number)) throw usageError('policy: a number from 1, or "quorum"');
     return write(options, [
@@ -138,7 +145,7 @@ Examples:
   changing(
     param
       .command('protocol')
-      .description('what the members run from then on, and with it what they bear')
+      .description('change the protocol, and with it the faults that the network tolerates')
       .addArgument(new Argument('<protocol>', 'docs/operations.md compares them').choices(protocols)),
   ).action((protocol: Protocol, options: ChangeOptions) => write(options, [{ change: 'set-protocol', protocol }]));
   return param;
@@ -146,8 +153,8 @@ Examples:
 
 async function write(options: ChangeOptions, changes: readonly Change[]): Promise<void> {
   const { out, plan } = options;
-  if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is wanted');
-  if (out !== undefined && existsSync(out)) throw usageError(`${out} is there already`, 'Give a new file.');
+  if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
+  if (out !== undefined && existsSync(out)) throw usageError(`${out} already exists`, 'Give a new file.');
   const atHand = await epochAtHand(options, plan === true ? changes : []);
   const { epoch } = atHand;
   const height = heightOf(atHand, options);
@@ -161,7 +168,7 @@ async function write(options: ChangeOptions, changes: readonly Change[]): Promis
   const draft = inOrder({ payload, signatures: [], joins: [] });
   if (plan === true) return showPlan(draft, atHand, options);
   const { after, refusals, signatures } = planOf(epoch, draft, height, atHand.standings);
-  // No signature will help it.
+  // The change would be refused even with all signatures.
   if (after === null) throw refused(refusals[0]);
   if (out === undefined) return;
   await writeControlFile(out, draft, changes.map(changeInWords), false);
@@ -203,7 +210,7 @@ function addressOf(url: string): string {
   throw usageError(`--address ${JSON.stringify(url)}: such as ws://10.0.0.5:7000 or wss://host:7000`);
 }
 
-/** Of a key file the public half as it states it. */
+/** Returns a public key, given as hex or as the path of a key file. */
 export function keyOf(text: string): Bytes {
   const hex = /^[0-9a-f]{64}$/.test(text) ? text : inspectKeyFile(text).publicKey;
   const key = fromHex(hex) ?? new Uint8Array(0);
@@ -214,9 +221,9 @@ export function keyOf(text: string): Bytes {
 
 function parameterOf(text: string): Change {
   const [, given, value] = /^([A-Za-z]+)=(\d{1,15})$/.exec(text) ?? [];
-  if (given === undefined) throw usageError(`${text}: name=number is wanted, such as viewTimeoutMs=1000`);
+  if (given === undefined) throw usageError(`${text}: name=number is required, such as viewTimeoutMs=1000`);
   const parameter = parameterNames.find((name) => name === given);
   if (parameter === undefined)
-    throw usageError(`${given} is no parameter`, `The parameters are ${parameterNames.join(', ')}.`);
+    throw usageError(`${given} is not a parameter`, `The parameters are ${parameterNames.join(', ')}.`);
   return { change: 'set-parameter', parameter, value: Number(value) };
 }

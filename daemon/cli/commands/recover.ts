@@ -1,5 +1,5 @@
-// `synod recover`: a network whose quorum has lost its memory goes on, by the word of its operators (docs/adr/0013-recovery.md). What has survived is sealed
-// and collected, the operators sign where the epoch ends and who comes next, and every member is told the hash of that.
+// `synod recover`: lets operators restart a network that has lost its quorum of sign-states (docs/adr/0013-recovery.md). They seal and
+// collect the surviving state, sign the epoch's end and the next members, and give every member the hash of that recovery.
 
 import { existsSync, readFileSync } from 'node:fs';
 import { appendFile, mkdir } from 'node:fs/promises';
@@ -44,16 +44,16 @@ import { keyOf, nameOf } from './member.ts';
 
 export function recoverCommand(): Command {
   const recover = new Command('recover')
-    .description('more members have lost their memories than the network can bear: go on by the word of its operators')
+    .description('let the operators restart a network in which too many members have lost their sign-state')
     .addHelpText(
       'after',
       `
 Use it only if the network cannot go on otherwise: \`synod repair --readmit\` brings back one member at a time without it. The steps:
 
-  1. At each member that has its sign-state, and at each observer: stop it, and \`recover seal\`. It votes no more in this epoch, ever.
-  2. Each member that has lost its own gets a new key: \`synod restore BACKUP --to DIR --new-key\`. Without a backup: a config as before, and a key by
+  1. At each member that has its sign-state, and at each observer: stop it, and \`recover seal\`. It never votes in this epoch again.
+  2. Each member that has lost its sign-state gets a new key: \`synod restore BACKUP --to DIR --new-key\`. Without a backup: a config as before, and a key by
      \`synod keys generate FILE --sign-state GENESIS\`.
-  3. With all memories in one place: \`recover draft --plan\` shows what would be lost, \`--out\` writes the recovery.
+  3. With all files from step 1 in one place: \`recover draft --plan\` shows what would be lost, \`--out\` writes the recovery.
   4. A quorum of the operators signs it (\`synod control sign\`), and each new key (\`synod member promote --at 0\`).
   5. At each member: \`recover accept\`, then \`synod start\`.
 
@@ -70,7 +70,9 @@ Examples:
     .action(seal);
   recover
     .command('draft')
-    .description('where the epoch ends, and who goes on; exit code 3 if something that was certified would be lost')
+    .description(
+      'choose the last block of the epoch and the next members; exit code 3 if a certified block would be lost',
+    )
     .argument(
       '<files...>',
       'from `recover seal`; also receipts and chain files, which may prove more than the logs hold',
@@ -81,23 +83,23 @@ Examples:
       'a new replica key for a member: key file, or public key in hex; may be repeated',
       collected,
     )
-    .option('--plan', 'write nothing: say what would be lost, and what comes next')
+    .option('--plan', 'write nothing: show what would be lost, and what comes next')
     .option('--out <file>', 'the new file')
     .option('--force', 'write it even if something would be lost')
     .action(draft);
   recover
     .command('accept')
-    .description('believe in a recovery: a member goes on by it, and verifiers hold by it')
+    .description('make a member or a verifier trust a recovery')
     .argument('<file>', 'the recovery, signed')
-    .option('--config <file>', 'of a member, which is stopped')
+    .option('--config <file>', 'the config of a stopped member')
     .option('--genesis <file>', 'a genesis document that clients and verifiers use')
     .action(accept);
   return recover;
 }
 
-/** [REC-20] First the seal, then the file: what is written down cannot be overtaken by a vote. */
+/** [REC-20] Seals before writing the file, so that no later vote can make the file outdated. */
 async function seal(configFile: string, { out }: { readonly out: string }): Promise<void> {
-  if (existsSync(out)) throw usageError(`${out} is there already`, 'Give a new file.');
+  if (existsSync(out)) throw usageError(`${out} already exists`, 'Give a new file.');
   const files = await ownFilesOf(configFile);
   const { config, genesis } = files;
   const epochs = loadEpochs(genesis, existsSync(config.epochsFile) ? config.epochsFile : undefined);
@@ -140,7 +142,7 @@ async function seal(configFile: string, { out }: { readonly out: string }): Prom
   }
 }
 
-/** Null: this replica has no vote in the epoch, or has forgotten what it did with it. */
+/** Returns null if this replica has no vote in the epoch, or has forgotten its votes. */
 async function sealOwn(
   { config, keys }: OwnFiles,
   { epoch, members }: EpochDocument,
@@ -163,8 +165,8 @@ interface DraftOptions {
 /** [REC-21] */
 async function draft(files: readonly string[], options: DraftOptions): Promise<void> {
   const { out, plan: isPlan, force } = options;
-  if ((out === undefined) === (isPlan === undefined)) throw usageError('--out FILE or --plan is wanted');
-  if (out !== undefined && existsSync(out)) throw usageError(`${out} is there already`, 'Give a new file.');
+  if ((out === undefined) === (isPlan === undefined)) throw usageError('--out FILE or --plan is required');
+  if (out !== undefined && existsSync(out)) throw usageError(`${out} already exists`, 'Give a new file.');
   const { genesis } = orComplain(loadGenesis(native, options.genesis));
   const epochs = loadEpochs(genesis, undefined);
   const evidence: Evidence[] = [];
@@ -176,8 +178,8 @@ async function draft(files: readonly string[], options: DraftOptions): Promise<v
   if (base === null)
     throw new Complaint({
       code: 'recovery-without-base',
-      sentence: `no block of epoch ${epoch.epoch} is certified in these files and at hand in a log`,
-      remedy: 'If the first epoch has no block, make the network anew. Else find a log that has one.',
+      sentence: `no block of epoch ${epoch.epoch} is certified in these files and stored in a log`,
+      remedy: 'If the first epoch has no block, create a new network. Otherwise find a log that has one.',
       exit: EXIT.notProved,
     });
   const changes: Change[] = [
@@ -208,7 +210,7 @@ async function draft(files: readonly string[], options: DraftOptions): Promise<v
       code: 'recovery-loses',
       sentence: 'blocks that were decided may be lost',
       remedy:
-        'Look for more logs, receipts and exports, and seal every member that has its sign-state. --force writes it all the same.',
+        'Look for more logs, receipts and exports, and seal every member that has its sign-state. --force writes the recovery anyway.',
       exit: EXIT.notProved,
     });
   await writeControlFile(out, recovery, changes.map(changeInWords), false);
@@ -222,7 +224,7 @@ async function draft(files: readonly string[], options: DraftOptions): Promise<v
 
 function newKey(text: string): Change {
   const [, name, key] = /^([^=]+)=(.+)$/.exec(text) ?? [];
-  if (name === undefined || key === undefined) throw usageError(`--key ${text}: name=key is wanted`);
+  if (name === undefined || key === undefined) throw usageError(`--key ${text}: name=key is required`);
   return { change: 'replace-replica-key', name: nameOf(name), publicKey: keyOf(key) };
 }
 
@@ -232,7 +234,7 @@ function inWords(
 ): string[] {
   const forgotten = members.filter(({ name }) => !sealed.includes(name)).map(({ name }) => name);
   return [
-    ...refused.map(({ file, code }) => `ignored: a certificate in ${file} does not hold [${code}]`),
+    ...refused.map(({ file, code }) => `ignored: a certificate in ${file} is invalid [${code}]`),
     `sealed in epoch ${epoch}: ${sealed.join(', ') || 'nobody'}; not sealed: ${forgotten.join(', ') || 'nobody'}`,
     ...(base === null
       ? []
@@ -299,12 +301,12 @@ interface AcceptOptions {
   readonly genesis?: string;
 }
 
-/** [REC-23] Nothing else makes a replica or a verifier of this host believe it. */
+/** [REC-23] Makes a replica or verifier on this host trust the recovery. */
 async function accept(file: string, { config: configFile, genesis: genesisFile }: AcceptOptions): Promise<void> {
-  if ((configFile === undefined) === (genesisFile === undefined)) throw usageError('--config or --genesis is wanted');
+  if ((configFile === undefined) === (genesisFile === undefined)) throw usageError('--config or --genesis is required');
   const control = readControlFile(file);
   const files = configFile === undefined ? null : await ownFilesOf(configFile);
-  // A replica that runs would write over what is written here.
+  // A running replica would overwrite these files.
   for (const { signState, owner } of files?.keys ?? []) await inspectSignState(signState, owner);
   const path = files?.config.genesis ?? genesisFile ?? '';
   const { genesis } = orComplain(loadGenesis(native, path));
@@ -313,7 +315,7 @@ async function accept(file: string, { config: configFile, genesis: genesisFile }
   const epochsFile = files?.config.epochsFile;
   const epochs = loadEpochs(accepting, epochsFile !== undefined && existsSync(epochsFile) ? epochsFile : undefined);
   const next = epochs.add(linkOf(file, control));
-  // Of an epoch that is not known here. The others will prove it, and this one behind it.
+  // The recovery ends an epoch that is unknown here. The peers will prove that epoch, and then the recovery.
   const isLater = 'refused' in next && next.refused === 'certificate-epoch' && next.field === 'header.epoch';
   if ('refused' in next && !isLater) throw notSigned(file, next.refused, next.field);
   if (!known.some((hash) => equalBytes(hash, control.digest)))
@@ -338,7 +340,7 @@ function linkOf(file: string, control: Control): Uint8Array {
 const notSigned = (file: string, code: string, field: string): Complaint =>
   new Complaint({
     code,
-    sentence: `${file} is no recovery that may be accepted: ${field}`,
+    sentence: `${file} is not an acceptable recovery: ${field}`,
     remedy:
       'A quorum of the operators must have signed it, and each new key: `synod control show` says what is missing.',
     exit: EXIT.notProved,

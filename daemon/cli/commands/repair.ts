@@ -1,5 +1,5 @@
-// `synod repair`: what a replica's disk still holds, and the ways back when something of it is lost, or was moved. Nothing is ever deleted: what
-// is damaged is moved aside. The rules are REC-1 to REC-6 of docs/spec.md, the reasons docs/adr/0006-amnesia.md.
+// `synod repair`: checks a replica's files, and repairs it after a loss or a move. Damaged files are moved aside, never deleted. See REC-1
+// to REC-6 in docs/spec.md for the rules, and docs/adr/0006-amnesia.md for the reasons.
 
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, rename, rm } from 'node:fs/promises';
@@ -38,20 +38,20 @@ interface Options {
 
 export function repairCommand(): Command {
   return new Command('repair')
-    .description('look at the files of a stopped replica, and bring it back when some of them are lost')
+    .description('check the files of a stopped replica, and repair it if some are lost')
     .argument('<config>', 'its config.json')
     .option(
       '--log',
-      'move the log aside; the replica takes everything from its peers, with proofs, and keeps its marks',
+      'move the log aside; the replica fetches everything from its peers, with proofs, and keeps its marks',
     )
     .option(
       '--readmit',
-      'the sign-state is lost, or may be an old one: make one in quarantine; the replica votes for nothing until what it may have signed is past',
+      'the sign-state is lost, or may be an old one: make one in quarantine; the replica does not vote until its forgotten votes are obsolete',
     )
     .addOption(
       new Option(
         '--moved',
-        'the directory was moved here, and the sign-state in it is the only and newest one: it is at home here from now on',
+        'the directory was moved here, and the sign-state in it is the only and newest one: accept this location from now on',
       ).conflicts('readmit'),
     )
     .addOption(
@@ -64,23 +64,23 @@ export function repairCommand(): Command {
     .addHelpText(
       'after',
       `
-Without an option it says what is there and what to do, and changes nothing. It never deletes: what it replaces gets a new name
+Without an option it reports the state of the files and what to do, and changes nothing. It never deletes: a replaced file gets a new name
 beside its place. --log and --readmit together: log and sign-state are lost.
 
 --readmit: first make sure that no other process runs with this key, on any host, ever again: a copy that still votes is a
-second voter. Where a key is to follow (nextKey), both are put in quarantine. The quarantine ends by itself; \`synod status\` shows what it waits for.
-The other members are asked first: a quorum of them must have their votes meanwhile. So readmit one member after another.
+second voter. If the config has a nextKey, both keys are put in quarantine. The quarantine ends by itself; \`synod status\` shows what it waits for.
+The other members are asked first: a quorum of them must be able to vote meanwhile. So readmit one member after another.
 
 --undo: for a directory that was found again, or a volume that was not mounted. It works until the quarantine has ended. Put the files back under
 the names that \`--readmit\` gave them, if they are not there.
 
-Where the members are trusted (every protocol but pbft) neither --log nor --readmit is possible: what is lost there is made up for by nothing. Such a replica gets
+In crash-fault mode (every protocol but pbft) neither --log nor --readmit is possible: nothing can replace the lost data. Such a replica gets
 another key (\`synod member rotate\`).
 
 --moved: for a directory that was copied to another disk or host after the replica had ended, and whose original has not run since and never
-will. If it has, even once, these marks are old, and the replica would vote twice: then it is --readmit.
+will. If it has, even once, these marks are old, and the replica would vote twice: then use --readmit.
 
-Exit code 1 if something is wrong that this call did not mend.
+Exit code 1 if something is wrong that this call did not repair.
 
 Examples:
   $ synod repair net/node-3/config.json
@@ -110,21 +110,21 @@ async function repair(configFile: string, options: Options): Promise<void> {
   process.exitCode = EXIT.failure;
 }
 
-/** Of the latest epoch that is known here. Where that is not the one of the log, the start says what is the matter. */
+/** Returns the protocol of the latest known epoch. If the log is in another epoch, `synod start` reports any problem. */
 function protocolOf({ config: { epochsFile }, genesis }: OwnFiles): Protocol {
   return loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined).last.protocol;
 }
 
 interface Diagnosis {
-  /** The options that would mend it. */
+  /** The options that would repair the replica. */
   readonly advice: readonly string[];
-  /** What the operator should look at before: nothing may be lost at all. */
+  /** Checks for the operator to make first: perhaps nothing is lost. */
   readonly questions: readonly string[];
-  /** What `synod start` wants besides the config. */
+  /** Extra arguments for `synod start`. */
   readonly start: string;
 }
 
-/** Prints what is there. */
+/** Prints the state of the files. */
 async function diagnose(files: OwnFiles): Promise<Diagnosis> {
   const advice = new Set<string>();
   const questions = new Set<string>();
@@ -134,7 +134,7 @@ async function diagnose(files: OwnFiles): Promise<Diagnosis> {
     try {
       const found = await inspectSignState(signState, owner);
       if (found === undefined) throw new GuardError('guard-missing', { path: signState });
-      // As a start takes it: that of the key that has signed last.
+      // As at startup, use the floor of the key that signed last.
       if (found.floor.sequence > floor.sequence) floor = found.floor;
       if (existsSync(homeFileOf(signState))) await assertAtHome(signState);
       await writeLine(`${name}: ${signStateInWords(found)}`);
@@ -152,7 +152,7 @@ async function diagnose(files: OwnFiles): Promise<Diagnosis> {
     const { words, members } = await lookAtLog(files, floor);
     await writeLine(`log: ${words}`);
     const self = members.find(({ name }) => name === files.config.member);
-    // It comes to the epoch in which it is one as whoever observes does.
+    // The node must observe until it reaches the epoch in which it is a member.
     if (!files.keys.some(({ owner }) => self !== undefined && equalBytes(owner.publicKey, self.publicKey)))
       start = ' --observe';
   } catch (error) {
@@ -176,17 +176,17 @@ const questionsFor: Partial<Record<GuardErrorCode, (directory: string) => string
   'guard-missing': (directory) =>
     `is the volume of ${directory} mounted? Was the directory moved? If its files are somewhere, put them back: then nothing is lost`,
   'guard-copied': (directory) =>
-    `was ${directory} moved here, and has the replica not run at the old place since? Then say --moved instead`,
+    `was ${directory} moved here, and has the replica not run at the old place since? Then use --moved instead`,
 };
 
 function signStateInWords({ quarantined, sealed, hasSigned, view, epoch }: SignStateSummary): string {
   if (sealed) return 'sealed: votes no more in its epoch, until a recovery is accepted (`synod recover accept`)';
-  if (quarantined) return 'in quarantine: votes for nothing until it is readmitted';
+  if (quarantined) return 'in quarantine: does not vote until it is readmitted';
   if (!hasSigned) return 'sound, has signed nothing yet';
   return `sound, has signed up to view ${view}${epoch === 0 ? '' : ` of epoch ${epoch}`}`;
 }
 
-/** Opens the log as a start does, with all its checks; and the members of the epoch that it ends in. @throws StorageError */
+/** Opens the log with all startup checks. Returns a description, and the members of its last epoch. @throws StorageError */
 async function lookAtLog(
   { config: { logDir, retainBlocks }, genesis }: OwnFiles,
   floor: LogPosition,
@@ -219,31 +219,31 @@ async function lookAtLog(
   }
 }
 
-/** [REC-6] The floors of all its keys: the log that goes is one for all. */
+/** [REC-6] Resets the floors of all keys, because they share the replaced log. */
 async function replaceLog({ config: { logDir }, keys }: OwnFiles): Promise<void> {
   const places = keys.map(({ signState, owner }) => ({ path: signState, owner }));
   await giveUpLog(places, async () => {
     if (existsSync(logDir)) await moveAside(logDir);
   });
-  await writeLine('the replica begins with an empty log, and takes everything from its peers');
+  await writeLine('the replica begins with an empty log, and fetches everything from its peers');
 }
 
-/** [REC-8] A file that is missing, damaged or somebody else's is at home nowhere, and one that a process holds is not touched. */
+/** [REC-8] Accepts the new location of a sign-state. Refuses a file that is missing, damaged, locked or of another owner. */
 async function settle({ signState, owner }: OwnKeyFiles): Promise<void> {
   if ((await inspectSignState(signState, owner)) === undefined)
     throw new GuardError('guard-missing', { path: signState });
   await settleHere(signState);
-  await writeLine(`${signState}: at home here`);
+  await writeLine(`${signState}: new location accepted`);
 }
 
 /**
- * [REC-1] [REC-10] Files in quarantine in the place of whatever was there, for all keys: whoever has lost one cannot say that the others are the newest. The epoch
- * in a file that has signed nothing says nothing, and the one that the log names is written at the start.
+ * [REC-1] [REC-10] Replaces the sign-states of all keys with quarantined ones: if one is lost, the others may be outdated. The epoch in a
+ * new file has no meaning; the log's epoch is written at startup.
  */
 async function readmit(files: OwnFiles, isForced: boolean): Promise<void> {
   const { config, keys } = files;
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
-  // None of them, unless all can be had: a file that a process holds is not touched.
+  // Change no file if a process holds any of them.
   const found = new Map<OwnKeyFiles, SignStateSummary | null>();
   for (const key of keys) found.set(key, await soundMemoryAt(key));
   // [REC-11]
@@ -251,12 +251,12 @@ async function readmit(files: OwnFiles, isForced: boolean): Promise<void> {
   const problem = isLosing && !isForced ? await votesProblem(files) : null;
   if (problem !== null) throw problem;
   for (const [{ signState, owner }, before] of found) {
-    // A quarantine that was copied is one all the same, and at home wherever it is found.
+    // A copied quarantine is still a quarantine, and is valid in any location.
     if (before?.quarantined === true) {
       await rm(homeFileOf(signState), { force: true });
       continue;
     }
-    // [REC-12] Of a copy nobody knows whether it was the newest.
+    // [REC-12] A copy may not be the newest sign-state.
     const replaced = before !== null && (await isAtHome(signState)) ? before.digest : null;
     if (existsSync(signState)) await moveAside(signState, homeFileOf);
     // A crash may have left the note of a file that is aside.
@@ -266,7 +266,7 @@ async function readmit(files: OwnFiles, isForced: boolean): Promise<void> {
   }
 }
 
-/** [REC-12] Each key has a memory of its own, and some of them may have been lost before. */
+/** [REC-12] Undoes --readmit for each key separately, because some sign-states may have been lost earlier. */
 async function undo({ keys }: OwnFiles): Promise<void> {
   let isUndone = false;
   for (const { signState, owner } of keys) {
@@ -277,13 +277,13 @@ async function undo({ keys }: OwnFiles): Promise<void> {
   if (isUndone) return;
   throw new Complaint({
     code: 'nothing-to-undo',
-    sentence: 'no quarantine lasts here whose earlier sign-state is at hand',
+    sentence: 'there is no active quarantine whose earlier sign-state is available',
     remedy:
-      'Once a quarantine has ended, the earlier sign-state is old for ever. While it lasts, the file that `--readmit` moved aside must lie beside it, as it was.',
+      'Once a quarantine has ended, the earlier sign-state is permanently outdated. While it lasts, the file that `--readmit` moved aside must lie beside it, as it was.',
   });
 }
 
-/** Null: there is none, or it is damaged. A file that a process holds is not touched. @throws GuardError guard-locked, guard-lock-unavailable, guard-wrong-owner */
+/** Returns null if the file is missing or damaged. Leaves a locked file alone. @throws GuardError guard-locked, guard-lock-unavailable, guard-wrong-owner */
 async function soundMemoryAt({ signState, owner }: OwnKeyFiles): Promise<SignStateSummary | null> {
   try {
     return (await inspectSignState(signState, owner)) ?? null;
@@ -305,7 +305,7 @@ async function isAtHome(path: string): Promise<boolean> {
 
 const ASIDE = '.aside-';
 
-/** `noteOf`: names the note that belongs to a file. It goes second: a file aside without its note is never put back (REC-12). */
+/** `noteOf` returns the path of the file's note. The note moves second, because a file without its note is never put back (REC-12). */
 async function moveAside(path: string, noteOf?: (path: string) => string): Promise<void> {
   const stamp = new Date().toISOString().replace(/[-:.]/g, '');
   let aside = `${path}${ASIDE}${stamp}`;

@@ -1,4 +1,4 @@
-// `synod replay`: what a replica did, from its flight recording: the same core on the same inputs, offline and without keys, step by step.
+// `synod replay`: runs the same core on the inputs of a flight recording, step by step, offline and without keys.
 
 import { Command, InvalidArgumentError } from 'commander';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
@@ -28,21 +28,21 @@ interface Options {
 
 export function replayCommand(): Command {
   return new Command('replay')
-    .description("what a replica did, step by step, from its flight recorder's files: the same core on the same inputs")
+    .description("replay a replica step by step from its flight recorder's files: the same core on the same inputs")
     .argument('<path>', 'a segment (.flight), a folder of them, or the data directory of a replica')
     .option('--from <step>', 'the first step to print, such as 17.204', stepName)
     .option('--to <step>', 'the last step to replay', stepName)
     .option('--quiet', 'only the summary')
-    .option('--state', 'what the replica knows after the last step')
+    .option('--state', 'print the state of the replica after the last step')
     .option('--json', 'one JSON object for each step and one for the summary, for programs')
     .addHelpText(
       'after',
       `
-A step is named by its segment and its place there. Each line: the step, the replica's own time, what came in, and behind => what the
-core made of it and when it wanted to be called next. Nothing is sent, no key is read and nothing is written. The replica may run
+A step is named by its segment and its place there. Each line: the step, the replica's own time, the inputs, and after => what the
+core did and when it wanted to be called next. Nothing is sent, no key is read and nothing is written. The replica may run
 meanwhile. The files hold the transactions of clients: docs/operations.md, "The flight recorder", says how to send them.
 
-Exit codes: 0 every step did what it did then, 1 one did not (a bug of synod), 2 not a recording, damaged, or of another version.
+Exit codes: 0 every step matches the recording, 1 a step differs (a bug of synod), 2 not a recording, damaged, or of another version.
 
 Examples:
   $ synod replay net/node-0/data --quiet
@@ -68,7 +68,7 @@ async function replay(path: string, options: Options): Promise<void> {
   for (const [index, file] of files.entries()) {
     const recording = readRecording(file);
     if ('refused' in recording) {
-      // The oldest goes, and the newest begins, while a replica runs.
+      // A running replica deletes its oldest segment and starts new ones.
       const isRunning = recording.refused === 'recording-missing' || index === files.length - 1;
       if (files.length === 1 || !isRunning || recording.refused === 'recording-version') throw complaintOf(recording);
       await run.remark(`left out ${file}: ${printable(recording.problem)}`);
@@ -82,8 +82,8 @@ async function replay(path: string, options: Options): Promise<void> {
 const advice: Record<RecordingProblem['refused'], string> = {
   'recording-missing': 'Give a file or folder that the flight recorder wrote: DATADIR/recorder/*.flight.',
   'recording-malformed': 'Give a file or folder that the flight recorder wrote: DATADIR/recorder/*.flight.',
-  'recording-version': 'Replay it with the synod that wrote it: a core of another version does other things.',
-  'recording-damaged': 'Was it copied whole? Its checksums do not hold.',
+  'recording-version': 'Replay it with the synod that wrote it: a core of another version behaves differently.',
+  'recording-damaged': 'Was it copied completely? Its checksums do not match.',
 };
 
 const complaintOf = ({ refused, file, problem }: RecordingProblem): Complaint =>
@@ -101,7 +101,7 @@ interface Standing {
 
 type Found = Difference & { readonly file: string; readonly software: string };
 
-/** All segments of one call, and what there is to say at its end. */
+/** Replays all segments of one command, and prints the summary. */
 class Run {
   readonly #options: Options;
   #segments = 0;
@@ -122,7 +122,7 @@ class Run {
     this.#options = options;
   }
 
-  /** False: what was asked for is done, or something is not as it was. */
+  /** Returns false if the requested steps are done, or if a step differs from the recording. */
   async segment(recording: Recording): Promise<boolean> {
     const { from, to } = this.#options;
     const { head, file } = recording;
@@ -132,7 +132,7 @@ class Run {
       return await this.#replay(recording);
     } catch (error) {
       if (error instanceof Complaint || error instanceof ReaderGone) throw error;
-      // A state of the right fields may hold anything in them. The core's own steps are looked at apart (replay/replay.ts).
+      // A state with the right fields may still hold invalid values. replay/replay.ts handles errors in the core's steps.
       throw new Complaint({
         code: 'recording-malformed',
         sentence: `segment ${head.number} of ${file}: what it shows makes no sense: ${printable(String(error))}`,
@@ -207,7 +207,7 @@ class Run {
     await writeLine(plain(`${stepText(name)} ${clockOf(now)} view ${view} height ${height}: ${came}${effect}${next}`));
   }
 
-  /** @throws Complaint where a step differs, or a file is damaged */
+  /** @throws Complaint if a step differs, or a file is damaged */
   async conclude(): Promise<void> {
     const { from, json } = this.#options;
     const [first, last, now] = [this.#first, this.#last, this.#explanation];
@@ -215,7 +215,7 @@ class Run {
       if (this.#difference === null && this.#damage === null)
         throw usageError(
           'no step to replay',
-          'A recording of a moment, or --from and --to name steps that are not in it.',
+          'The recording is too short, or --from and --to name steps that are not in it.',
         );
     }
     if (json === true) await writeLine(jsonOf({ summary: this.#summary() }));
@@ -287,7 +287,7 @@ class Run {
   }
 }
 
-/** In the words of one line: JSON has them all. */
+/** The limit for one line of text. The JSON output is complete. */
 const SHOWN_MAX = 12;
 
 function wordsOf(told: readonly Told[]): string {
@@ -296,7 +296,7 @@ function wordsOf(told: readonly Told[]): string {
   return [...shown, ...(more > 0 ? [`and ${more} more`] : [])].join('; ');
 }
 
-/** Anybody may have written the number. */
+/** The number is untrusted. */
 const isoOf = (ms: number): string => (Math.abs(ms) <= 8.64e15 ? new Date(ms).toISOString() : String(ms));
 
 /** Local time of day, with milliseconds. */
@@ -306,7 +306,7 @@ function clockOf(ms: number): string {
   return `${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}.${String(at.getMilliseconds()).padStart(3, '0')}`;
 }
 
-// What stands in a recording is anybody's: printable ASCII, whatever prints it.
+// A recording is untrusted, so all output is limited to printable ASCII.
 
 const plain = (line: string): string => line.replace(/[^\x20-\x7e]/g, '?');
 

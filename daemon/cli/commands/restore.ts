@@ -1,4 +1,5 @@
-// `synod restore`: puts a backup in its place. It takes only what can never vote twice: a directory of its own, with a sign-state in quarantine for each key.
+// `synod restore`: restores a backup. To prevent double votes, it accepts only a self-contained directory with a quarantined sign-state for
+// each key.
 
 import {
   chmodSync,
@@ -27,7 +28,7 @@ import { type OwnFiles, ownFilesOf } from '../own-keys.ts';
 import { needPassphrase } from '../passphrase.ts';
 import { epochsOf, votesProblem } from '../votes.ts';
 
-/** Where a sign-state was at home: a copy is at home where it starts first. */
+/** This file records a sign-state's location. A restored copy records its own at the first start. */
 const HOME_SUFFIX = '.home';
 
 interface Options {
@@ -37,33 +38,33 @@ interface Options {
   readonly force?: true;
 }
 
-/** Beside the one that it takes the place of. */
+/** Stored beside the key that it replaces. */
 const NEW_KEY_FILE = 'new.key';
 
 export function restoreCommand(): Command {
   return new Command('restore')
-    .description('put a backup in its place, and nothing that could vote twice')
+    .description('restore a backup; refuses any copy that could vote twice')
     .argument('<backup>', 'a directory that `synod backup` wrote')
-    .requiredOption('--to <dir>', 'where the replica is to be: a new or empty directory')
-    .option('--passphrase-file <file>', 'what `passphraseFile` is to be; default: as it was, if that file is here')
+    .requiredOption('--to <dir>', 'the destination: a new or empty directory')
+    .option('--passphrase-file <file>', 'the new `passphraseFile` (default: the old one, if that file exists)')
     .option(
       '--new-key',
-      'give the replica another key, which has signed nothing: for a network that has lost too many memories (`synod recover`), or for `synod member rotate`',
+      'give the replica another key, which has signed nothing: for a network that has lost too many sign-states (`synod recover`), or for `synod member rotate`',
     )
     .option('--force', 'restore even if too few members would vote, or nobody can be asked')
     .addHelpText(
       'after',
       `
 First end the old process for good, on whatever host it runs: a second one with this key is a second voter. Then restore, and start. The
-replica votes for nothing until what its key may have signed since the backup is past; the quarantine ends by itself, and \`synod why\` says
+replica does not vote until any votes since the backup are obsolete; the quarantine ends by itself, and \`synod why\` says
 what it waits for.
 
 The other members are asked first: while the replica has no vote, a quorum of them must have theirs. So restore one member, wait until its
 quarantine has ended, then restore the next one.
 
-Any other copy of a replica is refused, for its sign-state may be older than what the key has signed: leave data/sign-state out of it, put it
-in its place, and say \`synod repair CONFIG --readmit\`. The backup itself stays as it is. Where the members are trusted (every protocol but
-pbft) a backup is there to be read: whoever has lost its marks there votes no more under its key.
+Any other copy of a replica is refused, because its sign-state may be older than what the key has signed: leave data/sign-state out of it, put it
+in its place, and run \`synod repair CONFIG --readmit\`. The backup itself stays as it is. In crash-fault mode (every protocol but
+pbft) a backup is only for reading: a replica that has lost its sign-state never votes with that key again.
 
 Examples:
   $ synod restore backup/node-3 --to net/node-3
@@ -82,7 +83,8 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
   for (const { signState, owner } of keys) {
     const found = isInside(from, signState) ? await inspectSignState(signState, owner) : undefined;
     if (found === undefined) throw refused(`${signState} is missing`);
-    if (!found.quarantined) throw refused(`${signState} is no backup's: it may be older than what the key has signed`);
+    if (!found.quarantined)
+      throw refused(`${signState} is not from a backup: it may be older than what the key has signed`);
   }
   refuseLinksIn(from);
   if (given !== undefined) await readPassphrase({ from: 'file', path: given });
@@ -112,7 +114,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
   const remote = [config.listen, ...(config.http === null ? [] : [config.http])].find(({ host }) => !isHere(host));
   if (remote !== undefined)
     await writeLine(
-      `first: change ${remote.host} in ${file}, which this host has not, and see \`synod member address\``,
+      `first: change ${remote.host} in ${file}, which is not an address of this host, and see \`synod member address\``,
     );
   if (process.getuid?.() === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
   if (secret !== null) {
@@ -132,18 +134,18 @@ function refuseLinksIn(directory: string): void {
   for (const entry of readdirSync(directory, { withFileTypes: true })) {
     const path = join(directory, entry.name);
     if (entry.isDirectory()) refuseLinksIn(path);
-    else if (!entry.isFile()) throw refused(`${path} is a link, or another thing than a file`);
+    else if (!entry.isFile()) throw refused(`${path} is a link, or not a regular file`);
   }
 }
 
-/** The fields as they stand in the backup. No path leads back into the backup, and none to a file that is not here. */
+/** Returns the restored config. No path in it points into the backup or to a missing file. */
 function configOf(from: string, { file, genesis, key, nextKey, dataDir, passphraseFile }: NodeConfig): string {
   const document: unknown = JSON.parse(readFileSync(file, 'utf8'));
   const here = (path: string | null) => (path === null ? undefined : relative(from, path));
   const own = { genesis: here(genesis), key: here(key), nextKey: here(nextKey), dataDir: here(dataDir) };
   const isOwn = passphraseFile !== null && isInside(from, passphraseFile);
   const passphrase = { passphraseFile: isOwn ? here(passphraseFile) : (passphraseFile ?? undefined) };
-  // An object: the config schema has taken it. What is undefined is left out.
+  // The config schema has checked that this is an object. Undefined fields are omitted.
   return `${JSON.stringify({ ...(document as object), ...own, ...passphrase }, null, 2)}\n`;
 }
 
@@ -155,7 +157,7 @@ function makePrivate(directory: string): void {
   }
 }
 
-/** In the last epoch that the backup knows. */
+/** True if the replica is a member in the backup's last epoch. */
 function isMember(files: OwnFiles): boolean {
   const { config, keys } = files;
   const { last } = epochsOf(files);
@@ -169,7 +171,7 @@ function isHere(host: string): boolean {
   return Object.values(networkInterfaces()).some((each) => each?.some(({ address }) => address === host));
 }
 
-/** Whether the path is there, and in the directory: also where it is a link. */
+/** True if the path exists and is inside the directory, after resolving symbolic links. */
 function isInside(directory: string, path: string): boolean {
   if (!existsSync(path)) return false;
   const way = relative(realpathSync(directory), realpathSync(path));
@@ -181,6 +183,6 @@ const refused = (problem: string): Complaint =>
     code: 'not-a-backup',
     sentence: `this is not what \`synod backup\` wrote: ${problem}`,
     remedy:
-      'Restore what `synod backup` wrote; or leave data/sign-state out, put the rest in its place and say `synod repair CONFIG --readmit`.',
+      'Restore what `synod backup` wrote; or leave data/sign-state out, put the rest in its place and run `synod repair CONFIG --readmit`.',
     exit: EXIT.usage,
   });

@@ -27,17 +27,17 @@ export function simCommand(): Command {
     )
     .option(
       '--f <n>',
-      'replicas that may be broken for ever, lie or forget at one time (default: all that n bears)',
+      'replicas that may be broken for ever, lie or forget at one time (default: as many as n tolerates)',
       wholeNumber(0, 15),
     )
     .option('--ms <ms>', 'simulated milliseconds in which faults come and go', wholeNumber(1_000, 3_600_000), 60_000)
-    .option('--real-signatures', 'Ed25519, and every message through its bytes (default: one seed in 16)')
-    .option('--changes', 'the operators change the epoch in every life (default: in one of three)')
-    .option('--no-changes', 'they do in none')
+    .option('--real-signatures', 'Ed25519, and encode and decode every message (default: one seed in 16)')
+    .option('--changes', 'the operators change the epoch in every run (default: in one of three)')
+    .option('--no-changes', 'the operators never change the epoch')
     .option('--faults <list>', 'only these faults of the seed, by number, such as 2,5,9; or none', faultList)
-    .option('--no-shrink', 'do not look for the few faults that a failure takes')
+    .option('--no-shrink', 'do not search for the fewest faults that cause a failure')
     .option('--jobs <n>', 'processes (default: one for each core)', wholeNumber(1, 256), availableParallelism())
-    .option('--resume <file>', 'writes down what is done, and leaves out what this file says is done')
+    .option('--resume <file>', 'record finished seeds in this file, and skip those already in it')
     .option('--trace', 'print everything that happens in one seed')
     .option('--record <dir>', 'a flight recording of every replica of one seed, for `synod replay DIR/node-0`')
     .option(
@@ -51,9 +51,9 @@ export function simCommand(): Command {
     .addHelpText(
       'after',
       `
-A seed is a life of a cluster: its size, clients, faults and the delay of every message come from it. Faults of many kinds come and
+A seed determines one run of a cluster: its size, clients, faults and the delay of every message come from it. Faults of many kinds come and
 go; then a quorum is healed, up to f replicas stay broken for ever, and the quorum must order everything that was submitted. A seed
-that fails is printed with the check that failed, the command that replays it, and the few faults that it takes. The same seed
+that fails is printed with the check that failed, the command that replays it, and the few faults that cause the failure. The same seed
 always goes the same way. docs/simulator.md says what is checked, and what is not modelled.
 Exit code 1 if a seed fails. Progress goes to standard error.
 
@@ -84,19 +84,19 @@ Examples:
       const { n = membersMin(options.protocol), f: wanted = 0 } = options;
       const { f: bears } = quorumsAmong(options.protocol, n);
       const least = (isByzantine(options.protocol) ? 3 : 2) * wanted + 1;
-      if (wanted > bears) throw usageError(`--f ${wanted}: ${n} replicas bear ${bears}; give --n ${least} or more`);
+      if (wanted > bears) throw usageError(`--f ${wanted}: ${n} replicas tolerate ${bears}; give --n ${least} or more`);
       // Loaded only here: nothing else needs it.
       const { runSim } = await import('../../sim/run.ts');
       process.exitCode = await runSim(options);
     });
 }
 
-/** Not a life of a seed, but one story for each protocol. */
+/** Shows a fixed scenario for the protocol instead of a seeded run. */
 async function explain({ protocol, n, svg, ...others }: SimOptions): Promise<void> {
   for (const flag of ['seed', 'seeds', 'f', 'realSignatures', 'changes', 'resume', 'trace', 'json'] as const)
     if (others[flag] !== undefined)
       throw usageError(
-        `--explain tells one story: leave out --${flag.replace(/[A-Z]/g, (a) => `-${a.toLowerCase()}`)}`,
+        `--explain shows a fixed scenario: leave out --${flag.replace(/[A-Z]/g, (a) => `-${a.toLowerCase()}`)}`,
       );
   const { explainProtocol } = await import('../../sim/explain.ts');
   const lines: string[] = [];

@@ -22,16 +22,16 @@ export function startCommand(): Command {
   return new Command('start')
     .description('run one replica until SIGTERM or SIGINT')
     .argument('<config>', 'its config.json')
-    .option('--observe', 'while it is no member: follow the others, until a change of the epoch makes it one')
+    .option('--observe', 'if the node is not a member, follow the chain until an epoch change adds it')
     .addOption(
-      // For `dev` and `demo`: a replica must not outlive whoever started it, however that one ended.
+      // For `dev` and `demo`: a replica must never outlive its parent process.
       new Option('--with-parent', 'stop when standard input ends').hideHelp(),
     )
     .addHelpText(
       'after',
       `
 Logs go to standard output. The first SIGTERM or SIGINT finishes what is in flight and ends with exit code 0, a second one ends
-at once. SIGHUP is ignored: to make a changed config count, restart the replica. Exit code 1: something fatal happened, the last log line says what.
+at once. SIGHUP is ignored: to apply a changed config, restart the replica. Exit code 1: something fatal happened, the last log line says what.
 
 Examples:
   $ synod start net/node-0/config.json
@@ -43,7 +43,7 @@ Examples:
 async function start(configFile: string, { observe: asObserver, withParent }: Options): Promise<void> {
   const config = orComplain(loadConfig(configFile));
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
-  // In a later epoch the members are others; the log says which.
+  // A later epoch may have other members, which the log names.
   const problem =
     existsSync(config.epochsFile) || asObserver === true ? undefined : checkAgainstGenesis(config, genesis);
   if (problem !== undefined) orComplain(problem);
@@ -88,7 +88,7 @@ async function start(configFile: string, { observe: asObserver, withParent }: Op
     const { EpochOver } = await import('../../epochs/epochs.ts');
     const { askBeforeStart } = await import('../../epochs/epoch-scout.ts');
     const keys = await loadKeys(config, logger);
-    /** False: it was ended before. */
+    /** Returns false if following ended before the goal. */
     const follow = async (until: 'member' | 'latest' | Epoch): Promise<boolean> => {
       const ending = new AbortController();
       const { promise: ended, resolve } = deferred<void>();
@@ -107,7 +107,7 @@ async function start(configFile: string, { observe: asObserver, withParent }: Op
       if (error instanceof EpochOver) return error.latest;
       // [REC-10] The marks are of a later epoch.
       if (error instanceof GuardError && error.code === 'guard-epoch-passed') return asEpoch(Number(error.fields.file));
-      // [REC-7] A restored replica has its present key only, and what proves the epoch of that key.
+      // [REC-7] A restored replica has only its current key, and the proofs of that key's epoch.
       if (error instanceof KeyError && existsSync(config.epochsFile)) {
         const { last } = loadEpochs(genesis, config.epochsFile);
         if (last.epoch > Number(error.fields.epoch) && !('refused' in placeIn(last, config, keys))) return last.epoch;
@@ -115,7 +115,7 @@ async function start(configFile: string, { observe: asObserver, withParent }: Op
       throw error;
     };
     await askBeforeStart(config, genesis, logger);
-    /** [EPO-32] Nobody in reach has the blocks that lead out of the epoch: its members may still have to decide them. */
+    /** [EPO-32] True if no reachable peer has the blocks that end the epoch. Its members may still have to decide them. */
     let stays = false;
     for (;;) {
       const between: Between = { stays };
@@ -130,10 +130,10 @@ async function start(configFile: string, { observe: asObserver, withParent }: Op
       const reason = await node.done;
       if (typeof reason === 'number') end(reason);
       if (stopping || typeof reason === 'number') return;
-      // Ended: the next start says why this is no member any more.
+      // The node has ended. The next start reports why it is no longer a member.
       stop = undefined;
       await node.stop();
-      // [EPO-19] Nobody answers it any more as the member that it was: it comes to the present as whoever observes does.
+      // [EPO-19] Peers no longer accept its old identity, so it catches up as an observer.
       if (reason === 'behind') stays = !(await follow(asObserver === true ? 'member' : 'latest'));
       if (stopping) return;
     }

@@ -1,4 +1,4 @@
-// `synod status`: where every replica stands, and what the ones that do not move wait for.
+// `synod status`: shows each replica's position, and what the stuck ones wait for.
 
 import { Command } from 'commander';
 import { openClient } from '../clients.ts';
@@ -15,13 +15,13 @@ interface Options extends NetworkOptions {
 
 export function statusCommand(): Command {
   const command = new Command('status')
-    .description('where every replica stands, and what it waits for')
+    .description('show the status of every replica, and what it waits for')
     .option('--json', 'for programs')
     .option('--timeout <time>', 'for each replica', duration, 3_000)
     .addHelpText(
       'after',
       `
-Asks each replica's HTTP door where it is known (--network), else the door for clients.
+Asks each replica's HTTP API if its address is known (--network), otherwise its gateway.
 Exit code 4 if no replica answers.
 
 Examples:
@@ -66,12 +66,12 @@ async function askHttp({ name, http }: KnownReplica, timeout: number): Promise<R
   return detail === null ? null : { name, address: http, status: detail, detail };
 }
 
-/** What the replicas claim to a client: needs f+1 of them, says less, works from anywhere. */
+/** Asks the gateways as a client. This needs f+1 replicas and gives less detail, but works from anywhere. */
 async function askDoor(network: Network, timeout: number): Promise<Map<string, Row>> {
   const rows = new Map<string, Row>();
   try {
     const client = await openClient({ network, options: { connectTimeoutMs: timeout } });
-    // The connection came up with f+1; the others get a moment of their own.
+    // The client connected with f+1 replicas. Give the others a moment.
     await new Promise((resolve) => setTimeout(resolve, Math.min(300, timeout)));
     for (const { name, url, claimedHeight, claimedView, lowest } of client.status())
       if (claimedHeight !== null && claimedView !== null)
@@ -92,7 +92,7 @@ function jsonOf({ name, address, status: standing, detail }: Row) {
   return { name, address, answers: standing !== null, ...(standing ?? {}), ...(detail ?? {}) };
 }
 
-/** [WHY-8] The share of a member's recent votes, as the median of the others has heard them. */
+/** [WHY-8] Returns the share of a member's recent votes that its peers received, as their median. */
 function votesOf(name: string, rows: readonly Row[]): string {
   const shares = rows.flatMap(({ detail }) => {
     const votes = detail?.peers.find((peer) => peer.name === name)?.votes ?? null;

@@ -1,4 +1,4 @@
-// `synod submit`: transactions from arguments, files or standard input into the order; waits for the proof of each.
+// `synod submit`: submits transactions from arguments, files or standard input, and waits for each receipt.
 
 import { createReadStream, readFileSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
@@ -26,21 +26,21 @@ interface Options extends NetworkOptions {
   readonly json?: true;
 }
 
-/** Sent and not yet answered: what an endless standard input may make us hold. */
+/** The limit of unanswered transactions, which bounds memory on endless input. */
 const unansweredMax = 8192;
 
 export function submitCommand(): Command {
   const command = new Command('submit')
-    .description('put transactions into the order')
+    .description('submit transactions to the log')
     .argument('[transaction...]', 'each argument is one transaction (UTF-8, or --hex)')
     .option('--file <file>', 'this whole file as one transaction; may be repeated', collected)
     .option('--lines', 'each line of the files or of standard input is a transaction')
-    .option('--hex', 'what is read is hex')
+    .option('--hex', 'the input is hex')
     .option('--key <file>', "the client's key (default: client.key of --network)")
     .option('--passphrase-file <file>', 'for a sealed key (or: SYNOD_PASSPHRASE)')
     .option('--receipt <file>', 'write the receipt of the one transaction to this file')
     .addOption(
-      new Option('--wait <what>', 'until one replica says that it holds it, or until it is proved to be ordered')
+      new Option('--wait <what>', 'until one replica accepts the transaction, or until it has a receipt')
         .choices(['accepted', 'committed'])
         .default('committed'),
     )
@@ -49,7 +49,7 @@ export function submitCommand(): Command {
     .addHelpText(
       'after',
       `
-Prints height, place in the block and SHA-256 of each transaction, in the order given, which is the order they will stand in.
+Prints height, place in the block and SHA-256 of each transaction, in the order given, which is their order in the chain.
 Without arguments and files it reads standard input.
 
 Examples:
@@ -157,7 +157,7 @@ async function* linesOf(input: Readable, hex: true | undefined, where: string): 
   let number = 0;
   for await (const line of createInterface({ input, crlfDelay: Infinity })) {
     number += 1;
-    // An empty line is no transaction: the chain has none of no bytes.
+    // Skip empty lines: the chain allows no empty transaction.
     if (line !== '') yield bytesOf(line, hex, `line ${number} of ${where}`);
   }
 }

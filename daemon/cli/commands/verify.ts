@@ -1,5 +1,4 @@
-// `synod verify`: what a receipt, a chain file or a witness file proves, from that file and the genesis document alone. No network and no replica, unless a
-// receipt is to be completed.
+// `synod verify`: checks a receipt, chain file or witness file against the genesis document. Works offline, except to complete a receipt.
 
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { Command } from 'commander';
@@ -39,12 +38,12 @@ interface Options extends NetworkOptions {
 
 export function verifyCommand(): Command {
   const command = new Command('verify')
-    .description('check a receipt, a chain file or evidence offline; exit code 3 if it does not hold')
+    .description('check a receipt, a chain file or evidence offline; exit code 3 if it is invalid')
     .argument('<file>', 'a receipt (`submit --receipt`), a chain file (`export`) or a witness file (`evidence`)')
-    .option('--complete', 'first ask the network for what a receipt lacks that was made before its epoch ended')
+    .option('--complete', 'if the epoch of a receipt has ended, first fetch the missing proof from the network')
     .option(
       '--recovery <hash>',
-      'a recovery that you accept, by its hash: its operators have told you; may be repeated',
+      'a recovery that you accept, by the hash that its operators gave you; may be repeated',
       collected,
     )
     .option('--json', 'for programs')
@@ -78,7 +77,7 @@ async function verify(file: string, options: Options): Promise<void> {
   await writeLine(options.json === true ? JSON.stringify({ valid: true, ...facts.fields }) : facts.text);
 }
 
-/** [WIRE-42] Puts the completed receipt in the place of the file. Returns the epochs against which it holds now. */
+/** [WIRE-42] Replaces the file with the completed receipt. Returns the epochs against which it is now valid. */
 async function complete(file: string, options: Options): Promise<EpochChain> {
   const receipt = parseReceipt(readReceipt(file));
   if ('refused' in receipt) throw notProved(file, receipt.refused, receipt.field);
@@ -165,7 +164,7 @@ async function verifyChain(file: string, genesis: Genesis, epochs: EpochChain): 
   const trust: Trust = epochs.trustUpTo(last);
   const recoveries = epochs.recoveriesUpTo(last);
   const anchor =
-    first === 1 ? 'from the genesis block on' : 'anchored by its own certificates, what lies below is not in it';
+    first === 1 ? 'from the genesis block on' : 'anchored by its own certificates, earlier blocks are not included';
   return {
     text: [
       `proved: blocks ${first} to ${height} of chain "${genesis.name}" ${toHex(genesis.chainId)},`,
@@ -193,7 +192,7 @@ async function verifyChain(file: string, genesis: Genesis, epochs: EpochChain): 
   };
 }
 
-/** [EVD-4] Who did what; or that the file holds statements alone, which prove nothing against anybody. */
+/** [EVD-4] Returns the culprits and their offences, or reports that the file holds only harmless statements. */
 function verifyWitness(file: string, genesis: Genesis, epochs: EpochChain): Facts {
   if (statSync(file).size > WITNESS_BYTES_MAX) throw notProved(file, 'witness-file-malformed', 'larger than any');
   const witness = readWitness(readFileSync(file), genesis, native, epochs);
@@ -224,9 +223,9 @@ function verifyWitness(file: string, genesis: Genesis, epochs: EpochChain): Fact
 }
 
 const unknownEpoch =
-  'It is of an epoch that it does not prove: give --epochs (GET /v1/epochs at the HTTP door of a replica).';
+  'It is of an epoch that it does not prove: give --epochs (GET /v1/epochs at the HTTP API of a replica).';
 const otherHistory =
-  'Do not believe it. It was signed with keys of an epoch that has ended, and is not in the history that ended it.';
+  'Do not trust it. It was signed with keys of an epoch that has ended, and is not in the history that ended it.';
 
 const remedies: Readonly<Record<string, string>> = {
   'certificate-epoch': unknownEpoch,
@@ -243,12 +242,12 @@ function notProved(file: string, code: string, detail: string): Complaint {
   return new Complaint({
     code,
     sentence: `not proved: ${file}${detail === '' ? '' : `: ${detail}`}`,
-    remedy: remedies[code] ?? 'Do not believe it. Is this the genesis document of the right network?',
+    remedy: remedies[code] ?? 'Do not trust it. Is this the genesis document of the right network?',
     exit: EXIT.notProved,
   });
 }
 
-/** [REC-23] Said wherever something is proved that rests on one. */
+/** [REC-23] Returns the warnings for a proof that depends on a recovery. */
 function recoveriesInWords(epochs: EpochChain, recoveries: readonly Hash[]): string[] {
   return epochs.documents.flatMap(({ epoch }) => {
     const end = epochs.endOf(epoch);
@@ -261,8 +260,8 @@ function recoveriesInWords(epochs: EpochChain, recoveries: readonly Hash[]): str
   });
 }
 
-/** [CFT-PR-1] Said wherever something is proved of such a chain. */
-const TRUSTED = 'no proof against a member that lies, for this chain trusts its members';
+/** [CFT-PR-1] Printed with every proof in crash-fault mode. */
+const TRUSTED = 'no proof against a member that lies, because this chain trusts its members';
 
 const namesOf = (members: readonly Member[], signatures: readonly { readonly replica: number }[]): string[] =>
   signatures.map(({ replica }) => members[replica]?.name ?? `#${replica}`);

@@ -1,5 +1,5 @@
-// `synod why`: what a replica, or a network, waits for, and the smallest thing that helps. Each door gives its explain() as data
-// (/v1/why); the diagnosis and its words are made here, so that several answers can be put together.
+// `synod why`: shows what a replica or network waits for, and the smallest fix. Each replica returns its explain() as data (/v1/why). The
+// diagnosis is made here, so that several answers can be combined.
 
 import { Command } from 'commander';
 import { z } from 'zod';
@@ -36,18 +36,20 @@ import { paletteFor, writeLine } from '../output.ts';
 import { fetchAnswer } from '../replica-http.ts';
 
 export function whyCommand(): Command {
-  const command = new Command('why').description('why nothing is ordered, or that all is well').addHelpText(
-    'after',
-    `
-Says in what state a replica is, what it waits for, on whom, since when, and the smallest thing that helps. Of several replicas: what
-is wrong with the network first, then who stands elsewhere. Asks HTTP doors only. Codes in brackets are stable: docs/operations.md.
-Exit code 0: healthy. 1: not, or not known since nobody answers. The JSON output is described there as well.
+  const command = new Command('why')
+    .description('explain why nothing is ordered, or confirm that all is well')
+    .addHelpText(
+      'after',
+      `
+Shows a replica's state, what it waits for, from whom, since when, and the smallest fix. For several replicas: what
+is wrong with the network first, then which replicas differ. Asks HTTP APIs only. Codes in brackets are stable: docs/operations.md.
+Exit code 0: healthy. 1: not healthy, or no replica answers. The JSON output is described there as well.
 
 Examples:
   $ synod why --network net
   $ synod why --config /etc/synod/config.json
   $ synod why --http http://10.0.0.1:8000 --http http://10.0.0.2:8000 --json`,
-  );
+    );
   return addEndpointOptions(command).action(why);
 }
 
@@ -58,7 +60,7 @@ const ids = z.array(id).max(128);
 const word = z.string().max(64);
 const progress = z.object({ have: count, need: count }).nullable();
 
-/** As protocol/core.ts has it; hashes in hex. From outside: every list and text has its bound. */
+/** The schemas mirror Explanation, with hashes in hex. The input is untrusted, so every list and string is bounded. */
 const stall = z.object({ at: time, ms: count }).nullable();
 
 const explanationSchema = z.object({
@@ -146,7 +148,7 @@ const whySchema = z.object({
   explanation: explanationSchema,
 });
 
-/** One door and what came of asking it. */
+/** One endpoint and the result of asking it. */
 interface Reached {
   readonly door: Endpoint;
   readonly chain: { readonly chainId: string; readonly members: readonly string[] } | null;
@@ -193,7 +195,7 @@ async function ask(door: Endpoint, { chainId, members }: Endpoints, timeout: num
   return { door, chain, self: asReplicaId(replica.replica), report, problem: null };
 }
 
-/** Asked by address alone: all must be of the network that the first one is of. */
+/** If replicas are given only by address, all must belong to the first one's network. */
 function checkedChain(reached: readonly Reached[]): readonly Reached[] {
   const chainId = reached.find(({ chain }) => chain !== null)?.chain?.chainId;
   return reached.map((each) =>
@@ -289,9 +291,7 @@ function oneLines(each: Reached, diagnosis: Diagnosis | null): string[] {
 }
 
 const startIt = (each: Reached): string[] =>
-  each.problem === 'econnrefused'
-    ? [`  do: start ${doorName(each)}, or look where its door is: http in its config`]
-    : [];
+  each.problem === 'econnrefused' ? [`  do: start ${doorName(each)}, or check its address: http in its config`] : [];
 
 // ---- a network ----------------------------------------------------------------------------------------------------------
 
@@ -304,13 +304,13 @@ async function tellNetwork(
     const replica = each.self ?? indexOf(members, each.door.name);
     return replica === null ? [] : [{ replica, report: each.report }];
   });
-  // As those say who answer: a genesis document need not be at hand.
+  // Use the reported quorum, because the genesis document may not be available.
   const said = asked.flatMap(({ report }) => (report === null ? [] : [report.explanation.quorum]))[0];
   const { quorum: guessed } = (members.length < 4 ? crashQuorums : byzantineQuorums)(members.length);
   const quorum = said ?? guessed;
   const network = diagnoseNetwork({ members: members.length, quorum, asked });
   const speech = networkSpeech(asked, nameIn(members));
-  // Asked by an address where nobody says who it is.
+  // Addresses at which no replica identified itself.
   const nameless = reached.filter((each) => each.self === null && indexOf(members, each.door.name) === null).length;
   const first = network.causes[0]?.cause ?? null;
   const told = networkHeadline(network.state, first, furthest(asked), speech, network.margin);
@@ -322,7 +322,7 @@ async function tellNetwork(
     words:
       nameless === 0
         ? told
-        : `${counted(nameless, 'door')} of ${reached.length} cannot be reached; the others: ${told}`,
+        : `${counted(nameless, 'endpoint')} of ${reached.length} cannot be reached; the others: ${told}`,
   };
   if (json === true) await writeLine(JSON.stringify(networkForm(whole, reached)));
   else for (const line of networkLines(whole, reached, members)) await writeLine(line);
@@ -374,12 +374,12 @@ const indexOf = (members: readonly string[], name: string | null): ReplicaId | n
   return index < 0 ? null : asReplicaId(index);
 };
 
-/** Who says so, where not all who answer do. */
+/** A cause and the replicas that report it. */
 type Said = NetworkDiagnosis['causes'][number];
 
 function saidBy({ cause, by }: Said, asked: readonly Asked[], speech: Speech): string {
   const answering = asked.filter(({ report }) => report !== null).length;
-  // What it says of itself needs no witness.
+  // A replica's report about itself needs no attribution.
   return by.length >= answering || by.every((replica) => cause.who.includes(replica))
     ? ''
     : ` (${by.length === 1 ? 'says' : 'say'} ${named(by, speech)})`;
