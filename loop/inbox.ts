@@ -1,6 +1,6 @@
-// What peers send, until it is an input of the core: queued within bounds, then decoded, wanted, verified. What cannot be is refused with a code; what
-// is of the next epoch waits for that. A vote that completes nothing yet waits here for those that do (LOOP-1): six steps of the core for a block became
-// three, and what nobody needs any more costs none.
+// Turns frames from peers into inputs of the core: queues them within bounds, decodes them, drops unwanted ones and verifies the rest.
+// Invalid frames are refused with a code, and frames of the next epoch are kept for it.
+// A vote waits here until it can complete a quorum (LOOP-1). This cuts the steps per block from six to three; unneeded votes cost no step.
 
 import { equalBytes } from '../crypto/bytes.ts';
 import type { Epoch, Hash, ReplicaId } from '../protocol/base/types.ts';
@@ -14,52 +14,52 @@ import { LOOP_LIMITS } from './limits.ts';
 export interface Arrived<Frame> {
   readonly from: ReplicaId;
   readonly frame: Frame;
-  /** Undefined: under the key that the peer has in the epoch at hand. */
+  /** The key that the peer authenticated with. Undefined if that is its key in the current epoch. */
   readonly key?: Uint8Array | undefined;
 }
 
-/** Why a frame holds no message of this epoch: it has a fault, or is of another epoch (null: of one that nobody can tell). */
+/** Why a frame yields no message: it is invalid, or belongs to another epoch (null if that epoch is unknown). */
 export type NotOpened = { readonly refused: string; readonly kind: string } | { readonly ofEpoch: Epoch | null };
 
 /** How frames become messages. In the daemon they are bytes, in the simulator messages that go by value. */
 export interface Opener<Frame> {
   readonly epoch: Epoch;
   sizeOf(frame: Frame): number;
-  /** Undefined: of no known kind. */
+  /** Returns undefined for an unknown kind. */
   kindOf(frame: Frame): string | undefined;
   open(arrived: Arrived<Frame>): Signed<ReplicaMessage> | NotOpened;
-  /** Checks signatures and certificates. Null: refused, and counted. */
+  /** Verifies signatures and certificates. On failure, counts the refusal and returns null. */
   check(signed: Signed<ReplicaMessage>, arrived: Pick<Arrived<Frame>, 'from' | 'key'>): Verified<ReplicaMessage> | null;
 }
 
 export interface InboxParts<Frame> {
   readonly core: Pick<Core, 'wants' | 'presses'>;
   readonly opener: Opener<Frame>;
-  /** In milliseconds, of any one clock. */
+  /** Milliseconds of any clock. */
   readonly now: () => number;
-  /** An honest peer would not have sent it. */
+  /** Called for a frame that an honest peer would not send. */
   readonly refused: (from: ReplicaId, code: string, kind: string) => void;
-  /** Of a peer that is behind: answered without the core. */
+  /** Called for a catch-up request, which is answered without the core. */
   readonly requested: (from: ReplicaId, request: Request) => void;
-  /** A peer has no room left. */
+  /** Called when a frame is dropped because its sender's share of the queue is full. */
   readonly dropped: () => void;
 }
 
-/** Small, and the most of what comes: opened when they come, to see whether a turn is due. */
+/** Small, frequent kinds. They are decoded on arrival, to see whether a turn is due. */
 const mayWait: Partial<Record<string, true>> = { prepare: true, commit: true, status: true };
 
 const nobody: ReadonlySet<ReplicaId> = new Set();
 
 export class PeerInbox<Frame> {
   readonly #parts: InboxParts<Frame>;
-  /** `signed`: what was opened when it came. */
+  /** `signed` is set if the frame was decoded on arrival. */
   #frames: (Arrived<Frame> & { readonly at: number; readonly signed: Signed<ReplicaMessage> | null })[] = [];
   #bytes = 0;
   readonly #framesOf = new Map<ReplicaId, number>();
-  /** Who has cast which vote: of those that wait, and while a turn takes them, of those that it has checked. */
+  /** The votes in the queue, and the votes that the current turn has verified. */
   readonly #waiting = new CastVotes();
   readonly #votes = new CastVotes();
-  /** [EPO-22] Of the next epoch, which its sender has begun already. */
+  /** [EPO-22] Frames from peers that have already begun the next epoch. */
   readonly #early = new Map<ReplicaId, { readonly frames: Arrived<Frame>[]; bytes: number }>();
 
   constructor(parts: InboxParts<Frame>) {
@@ -73,12 +73,12 @@ export class PeerInbox<Frame> {
   get bytes(): number {
     return this.#bytes;
   }
-  /** When the oldest of them came; null: none waits. */
+  /** When the oldest waiting frame arrived. Null if none waits. */
   get oldestAt(): number | null {
     return this.#frames[0]?.at ?? null;
   }
 
-  /** Returns whether a turn is due. Nobody takes more than a share of the queue: what is dropped here is said again. */
+  /** Queues a frame, and returns true if a turn is due. Frames beyond a peer's share are dropped; the peer will retransmit. */
   push(arrived: Arrived<Frame>): boolean {
     const { opener, now, dropped } = this.#parts;
     const { from, frame, key } = arrived;
@@ -104,7 +104,7 @@ export class PeerInbox<Frame> {
     return core.presses(message, sender, this.#waiting.like(message));
   }
 
-  /** Opened, if it is of a kind that may wait; null: it is not, or has a fault that the turn will find. */
+  /** Decodes a frame of a kind that may wait. Returns null for other kinds and for irregular frames, which the turn handles. */
   #glance(arrived: Arrived<Frame>): Signed<ReplicaMessage> | 'unwanted' | null {
     const { opener, core } = this.#parts;
     if (core.presses === undefined || mayWait[opener.kindOf(arrived.frame) ?? ''] === undefined) return null;
@@ -116,7 +116,7 @@ export class PeerInbox<Frame> {
     return core.wants(message, sender) ? signed : 'unwanted';
   }
 
-  /** As many as a turn has time for, into inputs. */
+  /** Turns as many frames into inputs as one turn has time for. */
   take(inputs: Input[]): void {
     const { opener, now } = this.#parts;
     const began = now();
@@ -138,7 +138,7 @@ export class PeerInbox<Frame> {
     this.#frames.splice(0, taken);
   }
 
-  /** All that waits, for the next epoch: what was kept for it first. */
+  /** Returns all waiting frames for the next epoch, starting with those that were kept for it. */
   leave(): readonly Arrived<Frame>[] {
     return [...[...this.#early.values()].flatMap(({ frames }) => frames), ...this.#frames];
   }
@@ -146,7 +146,7 @@ export class PeerInbox<Frame> {
   #open(arrived: Arrived<Frame>): Input | null {
     const { from, frame, key } = arrived;
     const { opener } = this.#parts;
-    // [EPO-23] All that it says under another key is of a later epoch, whether it says so or not, but for what it answers to this replica in this one.
+    // [EPO-23] Every frame under another key belongs to a later epoch, except answers to this replica's requests.
     if (key !== undefined && !isAnswer(opener.kindOf(frame))) return this.#keep(arrived);
     const signed = opener.open(arrived);
     if ('ofEpoch' in signed) return this.#ofOtherEpoch(arrived, signed.ofEpoch);
@@ -162,7 +162,7 @@ export class PeerInbox<Frame> {
     const { from } = arrived;
     const { message, sender } = signed;
     if (!core.wants(message, sender, isVote(message) ? this.#votes.like(message) : undefined)) return null;
-    // A statement of the moment is said by the one who says it; only pledges may be carried by others (PBFT-NV-5).
+    // Only pledges may be relayed (PBFT-NV-5). Other messages must come from their signer.
     if (sender !== from && !canBeCarried(message.kind)) return this.#refuse(from, 'not-the-sender', message.kind);
     const checked = opener.check(signed, arrived);
     if (checked === null) return null;
@@ -181,8 +181,8 @@ export class PeerInbox<Frame> {
   }
 
   /**
-   * [EPO-13] [EPO-22] Passed over, and nobody is blamed for it. What the next epoch begins with is kept until this replica has come so far: each peer
-   * has its own share of the room, and what finds none is said again.
+   * [EPO-13] [EPO-22] Keeps a frame of the next epoch, and ignores those of other epochs without blaming the sender.
+   * Each peer has its own share of the space, and retransmits what does not fit.
    */
   #ofOtherEpoch(arrived: Arrived<Frame>, epoch: Epoch | null): null {
     const { opener } = this.#parts;
@@ -206,7 +206,7 @@ export class PeerInbox<Frame> {
 /** The hash that each replica has voted for. Null: its vote may be spent on an unknown one. */
 type VotesAtPlace = Record<Vote['kind'], Map<ReplicaId, Hash | null>>;
 
-/** [LOOP-2] Who has cast which vote. As in the core, the first one of a replica at a place counts, and no other (PBFT-P-3). */
+/** [LOOP-2] The votes of each replica. As in the core, only a replica's first vote at a place counts (PBFT-P-3). */
 class CastVotes {
   /** By height, then by view. */
   readonly #places = new Map<number, Map<number, VotesAtPlace>>();

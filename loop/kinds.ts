@@ -1,4 +1,4 @@
-// What the loop needs to know of a message by its kind alone.
+// Classifies messages by kind, for the loop.
 
 import type { Height } from '../protocol/base/types.ts';
 import type {
@@ -14,7 +14,7 @@ import type {
   Vote,
 } from '../protocol/wire/replica-messages.ts';
 
-/** What a peer that is behind asks for, and what it gets. Needs nothing of the core. */
+/** Catch-up requests and their answers. The core is not needed to serve them. */
 export type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
 export type Answer = BlockData | Blocks | CheckpointProof | StateChunk;
 
@@ -32,10 +32,9 @@ const LANES: Partial<Record<ReplicaMessage['kind'], Lane>> = {
   'state-chunk': 'bulk',
   'checkpoint-proof': 'bulk',
 };
-/** Votes and other small frames overtake blocks and state. */
 export const laneOf = (kind: ReplicaMessage['kind']): Lane => LANES[kind] ?? 'vote';
 
-/** Pledges prove themselves whoever brings them. */
+/** True for pledges that any peer may relay, because their signatures prove them. */
 export function canBeCarried(kind: ReplicaMessage['kind']): boolean {
   return (
     kind === 'new-view' || kind === 'view-change' || kind === 'prepare' || kind === 'commit' || kind === 'checkpoint'
@@ -47,7 +46,7 @@ export function isRequest(message: ReplicaMessage): message is Request {
   return kind === 'fetch-block' || kind === 'fetch-blocks' || kind === 'fetch-checkpoint' || kind === 'fetch-state';
 }
 
-/** To a request: it proves itself by certificates of its epoch, or by a digest that is known. */
+/** True for answers to requests. Certificates or a known digest prove them. */
 export function isAnswer(kind: string | undefined): boolean {
   return kind === 'blocks' || kind === 'block-data' || kind === 'checkpoint-proof' || kind === 'state-chunk';
 }
@@ -56,7 +55,7 @@ export function isVote(message: ReplicaMessage): message is Vote {
   return message.kind === 'prepare' || message.kind === 'commit';
 }
 
-/** The height that a message proposes something for; null: it proposes nothing. */
+/** Returns the height of a proposal. Null for other messages. */
 export function proposedIn(message: ReplicaMessage): Height | null {
   if (message.kind === 'pre-prepare') return message.block.header.height;
   if (message.kind === 'append-entries') return message.entry?.value.header.height ?? null;

@@ -1,5 +1,5 @@
-// The loop around the core, without I/O: a turn takes all that has arrived, steps the core once, and sees to it that the caller's duties of
-// protocol/core.ts are done, in order. The daemon drives it with real sockets and files, the simulator with simulated ones.
+// The loop around the core, without I/O. A turn takes all that has arrived, steps the core once, and does the caller's duties of
+// protocol/core.ts. The daemon drives the loop with real sockets and files, the simulator with simulated ones.
 //
 //   frames, bundles ──▶ turn ──▶ core.step ──▶ deliver, then persister.ts: send at once ‖ persist, then sign and send
 //        ▲                                                                       │
@@ -22,21 +22,20 @@ export interface LoopParts<Frame> {
   readonly wallAheadMs: () => number;
   /** [DISK-2] Default: never. */
   readonly isDiskLow?: (() => boolean) | undefined;
-  /** [STALL-1] What has held this replica up since the last call. `lateMs`: how late this step is. */
+  /** [STALL-1] Returns this replica's stalls since the last call. `lateMs` is how late this step is. */
   readonly stalls: (lateMs: number) => readonly Stall[];
-  /** Of the core. */
   readonly step: Core['step'];
   readonly deliver: (blocks: readonly Proven[]) => void;
   /** Duties 1 to 3 (persister.ts). */
   readonly speak: (ready: Ready) => void;
-  /** A turn is due. */
+  /** Called when a turn is due. */
   readonly wake: () => void;
 }
 
-/** What came in time for the next epoch. */
+/** Unprocessed inputs, for the next epoch. */
 export interface Left<Frame> {
   readonly bundles: readonly SignedBundle[];
-  /** From members by their numbers in the epoch that has ended. */
+  /** Senders have their ids of the epoch that has ended. */
   readonly frames: readonly Arrived<Frame>[];
 }
 
@@ -55,12 +54,12 @@ export class Loop<Frame> {
     this.#parts = parts;
   }
 
-  /** When the core wants to be called, whatever comes. */
+  /** The deadline for the next turn, even if nothing arrives. */
   get wakeAt(): Millis {
     return this.#wakeAt;
   }
 
-  /** [EPO-12] The epoch has: no further turn is taken, and what comes waits for the next one. */
+  /** [EPO-12] True once the epoch has ended. No more turns run, and new inputs wait for the next epoch. */
   get hasEnded(): boolean {
     return this.#hasEnded;
   }
@@ -91,7 +90,7 @@ export class Loop<Frame> {
     return true;
   }
 
-  /** From the persister: this replica's own pledges and the like. */
+  /** Takes inputs from the persister, such as this replica's own pledges. */
   back(inputs: readonly Input[]): void {
     this.#inputs.push(...inputs);
     if (inputs.some((input) => this.#isDue(input))) this.#parts.wake();
@@ -104,7 +103,7 @@ export class Loop<Frame> {
 
   // ---- a turn -----------------------------------------------------------------------------------------------------
 
-  /** Returns what the core wants, once it is delivered and on its way; null: there was nothing for the core. */
+  /** Runs one turn, and returns the Ready after passing it on. Null if the core needed no step. */
   turn(now: Millis): Ready | null {
     const { inbox, log, step, witness, deliver, speak } = this.#parts;
     if (this.#hasEnded) return null;
@@ -121,21 +120,21 @@ export class Loop<Frame> {
       this.#isDiskLow = !this.#isDiskLow;
       inputs.push({ type: 'disk', isLow: this.#isDiskLow });
     }
-    // Frames that nobody wanted, and no time has come: nothing for the core.
+    // No frame was wanted, and no timer is due.
     if (inputs.length === 0 && now < this.#wakeAt) return null;
     const asked = step([...this.#ownStalls(now), ...inputs], now);
     const ready = withProofs(asked, witness);
     this.#wakeAt = ready.wakeAt;
     this.#hasEnded = ready.ended !== null;
-    // First: what is said to the others wakes them, and they take the processor from what a client has waited for.
+    // Deliver first: sending wakes the peers, which would compete for the processor while a client waits.
     if (ready.deliver.length > 0) deliver(ready.deliver);
     speak(ready);
-    // What it had no time for any more is the next one's; what it took stands in the pool that goes on, and is known there.
+    // The core may have ended before it took every bundle, so pass them all on. The next pool recognizes duplicates.
     if (this.#hasEnded) this.#inputs.unshift(...inputs.filter(({ type }) => type === 'bundle'));
     return ready;
   }
 
-  /** What held this replica up since the last step, and what its wall clock shows: it blames itself first. */
+  /** Returns inputs for the stalls since the last step and for a change of the wall clock. They precede all other inputs. */
   #ownStalls(now: Millis): Input[] {
     const { stalls, wallAheadMs } = this.#parts;
     const told: Input[] = [...stalls(now - this.#wakeAt)];
@@ -147,7 +146,7 @@ export class Loop<Frame> {
     return told;
   }
 
-  /** [EPO-12] After the end of the epoch: gives away what has come since. */
+  /** [EPO-12] Returns the unprocessed bundles and frames after the epoch has ended. */
   leave(): Left<Frame> {
     const bundles = this.#inputs.flatMap((input) => (input.type === 'bundle' ? [input.bundle] : []));
     return { bundles, frames: this.#parts.inbox.leave() };

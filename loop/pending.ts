@@ -1,4 +1,4 @@
-// What waits to be made durable: what the Readys since the last write want, gathered for the next one (group commit).
+// Collects the durable parts of all Readys since the last write, for the next write (group commit).
 
 import type { Certificate } from '../protocol/base/certificate.ts';
 import type { View } from '../protocol/base/types.ts';
@@ -15,16 +15,16 @@ export interface Pending {
 
 export const nothingPending = (): Pending => ({ records: [], pledges: [], lock: null, lead: null, readmit: null });
 
-/** Whether a vote, or what a vote rests on, waits: then a write begins at once. Records alone are safe with the quorum that prepared them. */
+/** True if a vote or its precondition waits, so a write must begin now. Records alone can wait: the quorum that prepared them holds them. */
 export const isUrgent = ({ pledges, lock, lead, readmit }: Pending): boolean =>
   pledges.length > 0 || lead !== null || lock !== null || readmit !== null;
 
 export const isEmpty = (pending: Pending): boolean => pending.records.length === 0 && !isUrgent(pending);
 
-/** How long records that no vote waits for may wait for company, in milliseconds. */
+/** How long records may wait to share a write, if no vote depends on them. */
 export const LAZY_WRITE_MS_MAX = 20;
 
-/** Adds what this Ready wants to be durable. [EPO-12] If the epoch has ended, only records remain: what waited to be signed in it is dropped. */
+/** Adds the durable parts of a Ready. [EPO-12] If the epoch has ended, keeps only the records and drops all pledges. */
 export function gather(pending: Pending, ready: Ready): void {
   pending.records.push(...ready.records);
   if (ready.ended !== null) {
@@ -38,17 +38,17 @@ export function gather(pending: Pending, ready: Ready): void {
   pending.readmit = ready.readmit ?? pending.readmit;
 }
 
-/** Pledges that waited for a slow disk until they were of no more use: decided heights, views that are over, checkpoints below a stable one. */
+/** Drops pledges that became useless while the disk was slow: for decided heights, past views, or checkpoints below a stable one. */
 function forgetStale(pending: Pending, { deliver, pledges, events }: Ready): void {
   let decided: number = deliver.at(-1)?.block.header.height ?? 0;
   let view = 0;
   let stable = 0;
   for (const { pledge } of pledges) if (pledge.kind === 'view-change') view = Math.max(view, pledge.view);
   for (const event of events) {
-    // Into a view that others have opened, or past heights that a state from peers covers.
+    // The replica may skip ahead, into a view that others opened or to a fetched checkpoint.
     if (event.type === 'view-entered') view = Math.max(view, event.view);
     if (event.type === 'checkpoint-installed') decided = Math.max(decided, event.height);
-    // Its state may be forgotten with the very write that it waits for.
+    // The write that an older checkpoint's vote waits for may delete that checkpoint's state.
     if (event.type === 'checkpoint-stable' || event.type === 'checkpoint-installed')
       stable = Math.max(stable, event.height);
   }

@@ -1,6 +1,6 @@
-// Persist before you speak: duties 1 to 3 of protocol/core.ts, without I/O. What binds nobody leaves at once. What the core wants to be durable
-// is gathered. One write is under way at a time, to the log and to the guard's file at once (ADR 4); what comes meanwhile shares the next one
-// (group commit). The caller writes, and says what is stored. Only when both files hold the write are its pledges signed and sent, and the core told.
+// Persist, then send: duties 1 to 3 of protocol/core.ts, without I/O. Messages that bind nobody are sent at once. One write runs at a time,
+// to the log and the guard's file in parallel (ADR 4). Later Readys share the next write (group commit). The caller writes, and reports
+// each finished file. Only when both are durable are the pledges signed, sent and returned to the core.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { GuardRefusal } from '../keys/errors.ts';
@@ -17,25 +17,25 @@ import { WriteLag } from './write-lag.ts';
 /** A pledge with its encoded message. */
 export type EncodedPledge = Pledged & { readonly payload: Bytes };
 
-/** What signs and sends. */
+/** Signs and sends messages. */
 export interface Voice {
-  /** Signs what binds nobody, and sends it. */
+  /** Signs and sends a message that is not a pledge. */
   sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void;
-  /** Null: the guard does not sign it. */
+  /** Returns null if the guard refuses to sign. */
   sign(pledge: EncodedPledge): Verified<ReplicaPledge> | null;
   send(to: Audience, signed: Signed<ReplicaMessage>): void;
-  /** The guard does not promise a pledge of this kind, or a `lead`. */
+  /** Called when the guard refuses to record a pledge or a `lead`. */
   refused(kind: string, why: GuardRefusal): void;
 }
 
 export interface PersisterParts {
   readonly viewTimeoutMs: number;
-  /** In milliseconds, of any one clock. */
+  /** Milliseconds of any clock. */
   readonly now: () => number;
   readonly log: {
     readonly position: LogPosition;
     readonly head: Height;
-    /** The journal below may go: the guard's file holds this floor. */
+    /** Lets the log delete its journal below this floor, which the guard's file now holds. */
     moveFloor(floor: LogPosition): void;
   };
   readonly guard: {
@@ -44,25 +44,25 @@ export interface PersisterParts {
     readonly floor: LogPosition;
   };
   readonly voice: Voice;
-  /** What the core must hear. */
+  /** Returns inputs to the core. */
   readonly back: (inputs: readonly Input[]) => void;
 }
 
 export type StoredIn = 'log' | 'guard';
 
-/** What to write now, to both files at the same time. */
+/** The data to write now, to both files in parallel. */
 export interface Write {
-  /** For the log. Empty: it need not be written. */
+  /** If empty, the log needs no write. */
   readonly records: readonly LogRecord[];
   /** True if the guard's file must be written, with all that the guard knows. */
   readonly guard: boolean;
 }
 
-/** What a write is for. */
+/** The work that waits for a write. */
 interface Batch {
   readonly missing: Set<StoredIn>;
   readonly pledges: readonly EncodedPledge[];
-  /** The pledges that the guard has promised; it refused the others. */
+  /** The pledges that the guard has recorded; it refused the others. */
   readonly kept: readonly EncodedPledge[];
   /** The view that this replica leads from now on. */
   readonly led: View | null;
@@ -74,9 +74,9 @@ export class Persister {
   readonly #lag: WriteLag;
   #pending = nothingPending();
   #pendingBytes = 0;
-  /** [EPO-12] Nothing more comes: no record waits for company. */
+  /** [EPO-12] After the epoch has ended, records are written without delay. */
   #hasEnded = false;
-  /** Of the write under way. */
+  /** Set while a write is in progress. */
   #batch: Batch | null = null;
 
   constructor(parts: PersisterParts) {
@@ -84,7 +84,7 @@ export class Persister {
     this.#lag = new WriteLag(parts.viewTimeoutMs);
   }
 
-  /** Sends what binds nobody; the rest waits for the next write. */
+  /** Sends `send` and `resend`, and queues the rest for the next write. */
   take(ready: Ready): void {
     const { voice } = this.#parts;
     for (const { to, message } of ready.send) voice.sendStatement(to, message);
@@ -115,8 +115,9 @@ export class Persister {
   }
 
   /**
-   * Returns what to write now. The guard has promised what it allows: a pledge that it refuses is never signed, and the others stand. The promises
-   * rest on what the log held before this write (GRD-13).
+   * Returns what to write now. The guard records the pledges that it allows; a refused pledge is never signed and does not affect the
+   * others.
+   * The marks refer to the log's position before this write (GRD-13).
    */
   begin(): Write {
     assert(this.#batch === null && !this.isEmpty, 'one write at a time, and none of nothing');
@@ -155,7 +156,7 @@ export class Persister {
     return { pledges: encoded, kept, led: isLed ? lead : null };
   }
 
-  /** This file holds the write under way. Returns true if both do: the write is over, and what it was for has been said. */
+  /** Notes that one file is durable. If both are, sends the pledges and returns true. */
   stored(file: StoredIn): boolean {
     const { log, guard, now, back } = this.#parts;
     const batch = this.#batch;
@@ -169,7 +170,7 @@ export class Persister {
     return true;
   }
 
-  /** Durable: now, and only now, these votes exist. Signs and sends them, and returns what the core must hear. */
+  /** Signs and sends the pledges, which are now durable. Returns the inputs for the core. */
   #speak({ pledges, kept, led, readmit }: Batch): Input[] {
     const { voice } = this.#parts;
     const back: Input[] = [];
@@ -185,7 +186,7 @@ export class Persister {
     return back;
   }
 
-  /** How long the write under way has taken; 0: none is. */
+  /** The duration of the current write so far; 0 if there is none. */
   get writingMs(): number {
     return this.#lag.writingMs(this.#parts.now());
   }
@@ -196,7 +197,7 @@ export class Persister {
   }
 }
 
-/** Block and state bytes; what is beside them is small. */
+/** Returns the size of the blocks and state chunks. Other records are small. */
 export function sizeOf(records: readonly LogRecord[]): number {
   let size = 0;
   for (const record of records) {

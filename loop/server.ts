@@ -1,5 +1,5 @@
-// What this replica gives to peers that are behind, read from its log. It needs nothing of the core: every answer carries its proof. The log may
-// answer with promises, as the real one does, or at once, as a simulated one.
+// Answers catch-up requests from the log. The core is not needed, because every answer carries its proof.
+// The log may be asynchronous (in the daemon) or synchronous (in the simulator).
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { leafHash } from '../crypto/merkle.ts';
@@ -32,10 +32,10 @@ import { type Eventually, now, type Reading, run } from './reading.ts';
 
 /** Blocks in one answer; the frame is the tighter bound for all but tiny ones. */
 const BLOCKS_PER_ANSWER_MAX = 256;
-/** What the headers and the certificate of a tail may take. */
+/** The space reserved for a tail's headers and certificate. */
 const TAIL_BYTES_MAX = 32 << 10;
 
-/** What is read of a log (storage/port.ts). */
+/** The part of a log that the server reads (storage/port.ts). */
 export interface ServedLog {
   readBlock(height: Height, hash: Hash): Eventually<BlockBytes | undefined>;
   readDecidedRange(query: {
@@ -53,7 +53,7 @@ export class Server {
   readonly #log: ServedLog;
   readonly #sha256: Sha256;
   readonly #wire: WireContext;
-  /** Of the state at the checkpoints that were asked for last: a transfer asks for all chunks of one. */
+  /** The state trees of the most recently requested checkpoints. A transfer requests all chunks of one. */
   readonly #trees = new Map<Height, Eventually<MerkleTree | null>>();
 
   constructor({ log, sha256, wire }: { log: ServedLog; sha256: Sha256; wire: WireContext }) {
@@ -94,7 +94,7 @@ export class Server {
       if (certificate !== null && isRefusal(certificate))
         throw new Error(`the log holds a malformed certificate at ${stored.height}`);
       const entry: CertifiedBlock = { block: this.#decode(stored.bytes), certificate };
-      // [EPO-14] They are checked by one epoch's members.
+      // [EPO-14] An answer is verified against the members of one epoch.
       if (blocks.length > 0 && entry.block.header.epoch !== blocks[0]!.block.header.epoch) break;
       bytes += certifiedBlockBytes(entry);
       if (bytes > PAYLOAD_BYTES_MAX) break;
@@ -106,7 +106,7 @@ export class Server {
     return yield* this.#withTail(blocks);
   }
 
-  /** No block that fits has a certificate of its own: as many as leave room for the headers up to the one that has. */
+  /** Used if no block that fits has its own certificate. Adds the headers up to the next certified block, and drops blocks to make room. */
   *#withTail(blocks: CertifiedBlock[]): Reading<Blocks> {
     let bytes = blocks.reduce((sum, entry) => sum + certifiedBlockBytes(entry), TAIL_BYTES_MAX);
     while (blocks.length > 1 && bytes > PAYLOAD_BYTES_MAX) bytes -= certifiedBlockBytes(blocks.pop()!); // there is one more
@@ -158,7 +158,7 @@ export class Server {
     return tree;
   }
 
-  /** Null: a newer checkpoint became stable, and the log gave up what this one needs while it was being read. */
+  /** Returns null if the log deleted this state during the read, because a newer checkpoint became stable. */
   *#hashState(height: Height, digest: Hash): Reading<MerkleTree | null> {
     const leaves: Bytes[] = [];
     for (let i = 0; i < STATE_CHUNKS; i++) leaves.push(leafHash(this.#sha256, yield* this.#bytes(height, i)));

@@ -1,22 +1,21 @@
-// How long the synced writes of this replica hold it up, for the core's `stalled` inputs (STALL-1): told as it goes on, each millisecond once.
+// Measures slow synced writes for the core's `stalled` inputs (STALL-1). Reports a stall while it lasts, and each millisecond only once.
 
-/** A write that takes no longer than this share of the view timeout is no stall: slower rounds show it. */
+/** A write within this share of the view timeout is not a stall. It only shows as slower rounds. */
 const QUIET_SHARE = 1 / 2;
 
 export class WriteLag {
-  /** Milliseconds. */
   readonly #quietMs: number;
   #began: number | null = null;
-  /** Of the write under way, what was told. */
+  /** Reported milliseconds of the current write. */
   #told = 0;
-  /** Of finished ones, what was not. */
+  /** Unreported milliseconds of finished writes. */
   #untold = 0;
 
   constructor(viewTimeoutMs: number) {
     this.#quietMs = viewTimeoutMs * QUIET_SHARE;
   }
 
-  /** Times are of any one clock, in milliseconds. */
+  /** All times are milliseconds of the same clock. */
   begin(at: number): void {
     this.#began = at;
     this.#told = 0;
@@ -27,12 +26,12 @@ export class WriteLag {
     this.#began = null;
   }
 
-  /** How long the write under way has taken; 0: none is. */
+  /** Returns the duration of the current write so far; 0 if there is none. */
   writingMs(at: number): number {
     return this.#began === null ? 0 : at - this.#began;
   }
 
-  /** Whole milliseconds of stall that were not told yet. */
+  /** Returns the whole milliseconds of stall that are not yet reported. */
   take(at: number): number {
     const running = this.#lag(at);
     const ms = Math.floor(this.#untold + running);

@@ -1,20 +1,25 @@
-// Read this file first. It is the whole contract between a protocol and the world.
+// Read this file first. It is the whole contract between a consensus protocol and the rest of the program. Terms: docs/glossary.md.
 //
-// A core is a pure state machine: `step(inputs, now)` returns a `Ready`, and nothing else happens. It holds no socket, no file, no
-// clock, no randomness and no key. Time, signatures and digests come from outside; the same inputs give the same Readys, bit for
-// bit. That is why one implementation serves the daemon, the simulator, the flight recorder and `synod why`.
+// A core is one protocol (PBFT, Paxos or Raft) as a deterministic state machine. `step(inputs, now)` returns a `Ready`: the work that
+// the caller must do. A core has no sockets, files, clock, randomness or keys, so the same inputs give the same Readys, bit for bit.
+// That is why the daemon, the simulator, the flight recorder and `synod why` all run the same code.
 //
-// The caller's duties, in order, for every Ready (loop/ does them, in the daemon and in the simulator):
-//   1. Send `send` and `resend` whenever it likes: nothing in `send` binds this replica, and `resend` is durable already.
-//   2. Write `records` in one synced write, and make the guard remember `pledges`, `lock`, `lead` and `readmit` durably.
-//   3. Only when both are durable: sign each pledge, send it to every other replica, and give it back as an `own` input (and
-//      `lead` as `leading`, `readmit` as `readmitted`). Persist before you speak. The core counts its own vote when it comes back, not before.
-//   4. Hand `deliver` to the application side, in order. Blocks in it are decided: they never change. Where the members are trusted, the core
-//      gives them no certificate: first of all the caller puts this replica's word in its place, there and in the records (engine/crash-proof.ts).
-//   5. Call `step` again at `wakeAt` at the latest, even if nothing arrived.
-//   6. Where `ended` is set, the core has done its work: make its records durable, sign none of its pledges, and begin the next epoch
-//      with a core that goes on from its `successor`, or after a crash from the log (EPO-12).
-//   7. If step throws, stop the process: a bug was found, and going on could break agreement. A bad peer never makes it throw.
+// A pledge is a message that binds this replica, such as a vote. A replica that forgot a pledge in a crash could contradict itself.
+// So the vote guard, which signs pledges, first records them on disk. Tags such as EPO-12 name rules in docs/spec.md.
+//
+// The caller's duties for every Ready (loop/ does them for the daemon and the simulator):
+//   1. Send `send` and `resend` at any time. Nothing in `send` binds this replica, and `resend` is already durable.
+//   2. Write `records` to the log in one synced write. Make the guard record `pledges`, `lock`, `lead` and `readmit` durably.
+//   3. Only when both writes are durable: sign each pledge, send it, and return it to the core as an `own` input.
+//      The core counts its own vote only then. Also return `lead` as a `leading` input, and `readmit` as `readmitted`.
+//   4. Pass `deliver` to the application, in order. These blocks are decided and never change.
+//      In crash-fault mode they have no certificate. Before any other duty, add this replica's signature to `deliver` and
+//      `records` instead (engine/crash-proof.ts).
+//   5. Call `step` again no later than `wakeAt`, even if nothing has arrived.
+//   6. If `ended` is set, this core is finished. Make its records durable, but sign none of its pledges.
+//      Start the core of the next epoch from `successor`, or from the log after a crash (EPO-12).
+//   7. If `step` throws, stop the process: an invariant is broken, and continuing could break agreement.
+//      A single faulty peer cannot make `step` throw.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Certificate } from './base/certificate.ts';
@@ -30,80 +35,83 @@ import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-mes
 
 export interface Core {
   /**
-   * Takes everything that has arrived, in order, and says what must be done. `now` never runs back between calls.
-   * Throws InvariantViolation on a bug; refuses, with a code in the Ready, whatever a bad peer sent.
+   * Processes the inputs in order, and returns what the caller must do. `now` must never decrease between calls.
+   * Throws InvariantViolation on a bug. Reports invalid messages from peers in `Ready.refusals`.
    */
   step(inputs: readonly Input[], now: Millis): Ready;
-  /** After a step that threw: the evidence that it had found, which no Ready hands out. Empty after every other step. */
+  /** If the last step threw, the evidence that it had found and could not return. Otherwise empty. */
   readonly found: readonly Evidence[];
-  /** [EPO-12] Of a core that has ended: the state that its last records wrote, for the core of the next epoch alone. Null until then. */
+  /** [EPO-12] The ledger as of this core's last records, only for the core of the next epoch. Null until the epoch has ended. */
   readonly successor: Ledger | null;
   /**
-   * Whether a message is worth the price of checking its signatures; that of a late peer often is not. `others` are the senders of equal
-   * ones that were checked and will be given to the next step.
+   * True if the message is worth the cost of verifying its signatures. A late vote often is not.
+   * `others` are the senders of equal messages that are already verified and queued for the next step.
    */
   wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
   /**
-   * [LOOP-1] Whether a message that is wanted, or a pledge of this replica's own, can change anything by itself or with those of `others`, who have said the
-   * same and are not counted yet. What cannot may wait, unchecked, for whatever else is a reason for the next step. Not there: nothing may wait.
+   * [LOOP-1] True if a wanted message, or this replica's own pledge, can change anything and so needs a step now.
+   * `others` are the senders of equal messages that the core has not counted yet.
+   * If this returns false, the caller may postpone the message, unverified, until the next step. If the method is absent, postpone nothing.
    */
   presses?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
-  /** A bundle that was admitted here and waits: it need not be decoded or checked again. */
+  /** Returns the bundle if it waits in the pool, so that the caller need not decode or verify it again. */
   pooled(digest: Hash): SignedBundle | undefined;
-  /** The one answer that `synod why`, /readyz, the dashboard and the metrics read. Changes nothing, like the two below it. */
+  /** Returns the replica's status for `synod why`, /readyz, the dashboard and the metrics. The three explain methods change nothing. */
   explain(): Explanation;
-  /** How far one height has come here, and who has voted for it. */
+  /** Returns the progress of one height at this replica, and its voters. */
   explainHeight(height: Height): HeightExplanation;
-  /** Where a bundle stands that is not decided: by its digest, or by the SHA-256 of a transaction in it. */
+  /** Returns the status of an undecided bundle. `digest` is the bundle's digest, or the SHA-256 of one of its transactions. */
   explainBundle(digest: Hash): BundleExplanation;
   /**
-   * [FLR-1] All that this core knows, as bytes (recording/snapshot.ts): a core that is restored from them goes on bit for bit as this one does. The same
-   * state gives the same bytes. Changes nothing. As large as the pool and the sessions, in the worst case 64 MiB and 72 MiB. Some milliseconds
-   * for each megabyte, so whoever is in a hurry says how large it may be: null, and at once where that can be told, if it would be larger.
+   * [FLR-1] Returns the core's whole state as bytes (recording/snapshot.ts), and changes nothing.
+   * The same state gives the same bytes, and a restored core behaves exactly like this one.
+   * A snapshot includes the pool (up to 64 MiB) and the sessions (up to 72 MiB), and takes a few milliseconds per megabyte.
+   * If the snapshot would exceed `bytesMax`, returns null as early as possible.
    */
   snapshot(): Bytes;
   snapshot(bytesMax: number): Bytes | null;
 }
 
 export type Input =
-  /** From another replica; signatures and certificates have been checked (verify/verify.ts). */
+  /** A message from another replica. The caller has verified its signatures and certificates (verify/verify.ts). */
   | { readonly type: 'message'; readonly signed: Verified<ReplicaMessage> }
-  /** One of this replica's own pledges: durable, signed, and on its way. */
+  /** This replica's own pledge, now durable and signed (duty 3). */
   | { readonly type: 'own'; readonly signed: Verified<ReplicaPledge> }
-  /** A client's bundle, at this replica's door; well formed, signed and within the limits of the chain (bundle checks). */
+  /** A bundle that a client submitted to this replica. The caller has checked its format, signature and limits. */
   | { readonly type: 'bundle'; readonly bundle: SignedBundle }
   /**
-   * The guard refused to sign this pledge: it contradicts what this key has signed before, which the core has forgotten. It was not
-   * said, and no vote of its view will be.
+   * The guard refused to sign this pledge, because it contradicts an earlier one that the core has forgotten.
+   * The pledge was not sent, and this replica votes no more in that view.
    */
   | { readonly type: 'refused'; readonly pledge: ReplicaPledge }
-  /** An authenticated connection to a peer came up: what it may have missed is sent again. */
+  /** An authenticated connection to a peer has opened. The core retransmits what the peer may have missed. */
   | { readonly type: 'connected'; readonly peer: ReplicaId }
-  /** It went down. A hint, never a reason to distrust anyone. */
+  /** The connection has closed. This is only a hint, never a reason to distrust the peer. */
   | { readonly type: 'disconnected'; readonly peer: ReplicaId }
-  /** The lowest decided height that the log still serves; said in this replica's status. */
+  /** The lowest decided height that the log still serves. The core reports it in status messages. */
   | { readonly type: 'retained'; readonly lowest: Height }
-  /** Whether this replica's disk is nearly full; said in its status. */
+  /** Whether this replica's disk is nearly full. The core reports it in status messages. */
   | { readonly type: 'disk'; readonly isLow: boolean }
-  /** The guard has made it durable that this replica leads `view`: from now on it may propose there, until it restarts. */
+  /** `Ready.lead` is durable. This replica may propose in `view` until it restarts. */
   | { readonly type: 'leading'; readonly view: View }
-  /** The operator takes this replica away soon: if it leads, another one is to lead (CFT-H-1, STALL-6). */
+  /** The operator will soon stop this replica. If the replica leads, it transfers leadership (CFT-H-1, STALL-6). */
   | { readonly type: 'hand-over' }
-  /** The guard has made it durable that nothing is signed at or below these (`readmit`): the quarantine is over. */
+  /** `Ready.readmit` is durable, so the quarantine is over. */
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height }
-  /** A user at this replica asks for a read point (crash/reads.ts); answered once under this number, which its caller has not used for another that waits. */
+  /** A client asks for a read point (crash/reads.ts), and gets one answer in `Ready.reads`. `id` must be unique among pending reads. */
   | { readonly type: 'read'; readonly id: number }
-  /** This replica itself was held up. Said as it goes on, and each millisecond once. */
+  /** This replica has stalled. Report a stall while it lasts, and count each millisecond only once. */
   | Stall
   /**
-   * The wall clock is so far ahead of `now`, in ms; negative: behind it. Said when it changes; 0 until the first. `now` is for timers and never
-   * leaps; the wall clock is for the time in blocks, and leaps when it is set.
+   * The wall clock minus `now`, in ms; initially 0. Report every change.
+   * `now` drives the timers and never jumps. The wall clock dates blocks, and jumps when it is set.
    */
   | { readonly type: 'wall'; readonly aheadMs: number };
 
 /**
- * Loop: the event loop was held up, by a long turn, by garbage collection or by the machine; what came meanwhile was heard late. Disk: a
- * synced write took so long. `ms`: at least 1.
+ * A delay of `ms` (at least 1) for which no peer is to blame.
+ * 'loop': a long turn, garbage collection or the machine blocked the event loop, so messages were received late.
+ * 'disk': a synced write was slow.
  */
 export interface Stall {
   readonly type: 'stalled';
@@ -112,58 +120,58 @@ export interface Stall {
 }
 
 export interface Ready {
-  /** One synced write, in this order. */
+  /** Records to append to the log, in this order and in one synced write. */
   readonly records: readonly LogRecord[];
-  /** The after-persist outbox: unsigned, and only the guard can sign them, after its mark. */
+  /** Unsigned messages to send after the write. Only the guard can sign them, once it has recorded them. */
   readonly pledges: readonly Pledged[];
-  /** The highest prepared certificate, when it changed. It lives in the guard's file, beside the marks, so that no lost log can hide it. */
+  /** The highest prepared certificate, if it changed. The guard stores it beside its votes, so that it survives the loss of the log. */
   readonly lock: Certificate | null;
-  /** Set when this replica becomes the primary of a view: the guard must remember it before the first proposal. */
+  /** Set when this replica becomes the primary of a view. The guard must record the view before the first proposal. */
   readonly lead: View | null;
   /**
-   * Set once, when a replica in quarantine may vote again: the guard must abstain from these for ever, and hold the prepared certificate as it
-   * holds a `lock`, before this replica says anything.
+   * Set once, when a replica in quarantine may vote again. First the guard must store `prepared` like a `lock`,
+   * and record that it will never sign a vote at or below this view or height.
    */
   readonly readmit: { readonly view: View; readonly height: Height; readonly prepared: Certificate } | null;
-  /** The at-once outbox. Its type has no place for a vote. */
+  /** Messages that may be sent at once. The type excludes pledges, so no vote can leave before the write. */
   readonly send: readonly Outgoing<Exclude<ReplicaMessage, ReplicaPledge>>[];
-  /** Signed before, by whoever signed it, and durable there: may be said again at any time, to whoever missed it. */
+  /** Messages to retransmit. Their signers have already made them durable, so they may be sent at any time. */
   readonly resend: readonly { readonly to: Audience; readonly signed: Verified<ReplicaMessage> }[];
-  /** Newly decided blocks, by rising height without a gap. */
+  /** Newly decided blocks, in ascending height without gaps. */
   readonly deliver: readonly Decided[];
-  /** The verdict on each bundle given in, and on every admitted bundle that can no longer be ordered. */
+  /** The verdict on each submitted bundle, and on each pooled bundle that can no longer be ordered. */
   readonly admissions: readonly Admission[];
-  /** Answers to `read`. What has none when the epoch ends gets none: its caller asks the next core. */
+  /** Answers to `read` inputs. If the epoch ends before a read is answered, the caller must ask the next core. */
   readonly reads: readonly ReadAnswer[];
-  /** What peers sent that was refused; the caller counts them and may end the connection. */
+  /** Messages from peers that the core refused. The caller counts them and may close the connection. */
   readonly refusals: readonly Refusal[];
-  /** Proofs of misbehaviour: two signed statements of one key that an honest replica never makes. */
+  /** Proofs of misbehaviour: pairs of contradicting statements, signed with the same key. */
   readonly evidence: readonly Evidence[];
-  /** Things an operator wants to see as they happen. */
+  /** Events to show to the operator. */
   readonly events: readonly CoreEvent[];
-  /** The epoch has ended with the last block of `deliver` (EPO-12): null in every Ready but the last of a core. */
+  /** Set if the last block of `deliver` ends the epoch (EPO-12). This is then the core's last Ready. */
   readonly ended: EpochEnd | null;
-  /** When `step` must be called again at the latest. */
+  /** The deadline for the next call of `step`. */
   readonly wakeAt: Millis;
 }
 
 export interface EpochEnd {
   readonly next: EpochDocument;
-  /** Proves `next` to whoever knows the epoch that has ended; its certificate is null where engine/crash-proof.ts puts it in. */
+  /** The epoch proof: proves `next` to anyone who knows the old epoch. In crash-fault mode engine/crash-proof.ts adds its certificate. */
   readonly link: Omit<EpochProof, 'certificate'> & Pick<Decided, 'certificate'>;
-  /** What waited in the pool, in order: to be given to the next core. */
+  /** The bundles left in the pool, in order. Pass them to the next core. */
   readonly waiting: readonly SignedBundle[];
 }
 
 export interface Pledged {
   readonly pledge: ReplicaPledge;
-  /** False for the one pledge that has left already: a primary's prepare is the signature of its proposal (PBFT-PP-5). */
+  /** If false, sign the pledge but do not send it. For example, a primary's prepare has already left as its proposal's signature (PBFT-PP-5). */
   readonly broadcast: boolean;
-  /** Whom it is for, where it is not for all. */
+  /** The recipients. Default: all other replicas. */
   readonly to?: Audience | undefined;
 }
 
-/** Whom something is for; a list where some are to be left alone (CHP-1). It is signed once, whoever hears it. */
+/** The recipients of a message, which is signed once for all of them. A list can leave out auxiliaries (CHP-1). */
 export type Audience = ReplicaId | 'all' | readonly ReplicaId[];
 
 export interface Outgoing<Message> {
@@ -173,7 +181,7 @@ export interface Outgoing<Message> {
 
 export interface Decided {
   readonly block: Block;
-  /** Null where the certificate of a block delivered later covers this one: nearly always in the same Ready; or where engine/crash-proof.ts puts it in. */
+  /** Null if the certificate of a later block, nearly always in the same Ready, covers this one. Also null in crash-fault mode (duty 4). */
   readonly certificate: Certificate | null;
 }
 
@@ -182,7 +190,7 @@ export interface Admission {
   readonly code: AdmissionCode;
 }
 
-/** Everything that was acknowledged anywhere before the read was asked stands at or below `height`, which is decided here (CFT-RP-1). */
+/** Everything that any replica acknowledged before the read began is at or below `height`, which this replica has decided (CFT-RP-1). */
 export type ReadAnswer = { readonly id: number } & ({ readonly height: Height } | { readonly refused: ReadRefusal });
 
 /** Stable codes; docs/operations.md says what each means. */
@@ -190,7 +198,7 @@ export type ReadRefusal = 'reads-unsupported' | 'reads-full' | 'read-unconfirmed
 
 export interface Refusal {
   readonly from: ReplicaId;
-  /** Stable, kebab-case; one per rule of docs/spec.md that a peer can break. */
+  /** A stable kebab-case code: one for each rule of docs/spec.md that a peer can break. */
   readonly code: string;
   readonly kind: string;
 }
@@ -204,15 +212,15 @@ export interface Evidence {
 export type CoreEvent =
   | { readonly type: 'view-change-started'; readonly view: View; readonly reason: string }
   | { readonly type: 'view-entered'; readonly view: View; readonly primary: ReplicaId }
-  /** This replica led, and gives its place to this one. */
+  /** This replica is transferring leadership. */
   | { readonly type: 'handing-over'; readonly to: ReplicaId }
   | { readonly type: 'prepared'; readonly view: View; readonly height: Height }
   | { readonly type: 'checkpoint-stable'; readonly height: Height }
-  /** The state of a certified checkpoint was taken from peers; `deliver` goes on above it. */
+  /** The state of a certified checkpoint was fetched from peers. `deliver` continues above this height. */
   | { readonly type: 'checkpoint-installed'; readonly height: Height }
   | { readonly type: 'catching-up'; readonly from: Height; readonly to: Height }
   | { readonly type: 'caught-up'; readonly height: Height }
-  /** In quarantine: enough peers have answered; it votes again when a block above `height` is decided. */
+  /** In quarantine: enough peers have answered. A block above `height` must be decided before this replica votes again. */
   | { readonly type: 'quarantine-bounded'; readonly height: Height }
-  /** The quarantine is over: it abstains from this view and height, and from all below. */
+  /** The quarantine is over. This replica never votes at or below this view or height. */
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height };

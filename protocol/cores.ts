@@ -1,4 +1,4 @@
-// A core for the protocol that an epoch names: the one place that knows all of them.
+// Creates the core for an epoch's protocol. No other file knows all the cores.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { InvariantViolation } from './base/assert.ts';
@@ -14,7 +14,7 @@ import { Pbft } from './pbft/pbft.ts';
 import { Raft } from './raft/raft.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
 
-/** Throws where what was recovered contradicts itself. */
+/** Throws if the recovered data contradicts itself. */
 export function makeCore(options: CoreOptions, recovery: Recovery, now: Millis): Core {
   switch (protocolOf(options)) {
     case 'pbft':
@@ -24,7 +24,7 @@ export function makeCore(options: CoreOptions, recovery: Recovery, now: Millis):
   }
 }
 
-/** [FLR-1] The core whose snapshot this is, of a replica with these options: for looking at what happened, never for a replica that votes. */
+/** [FLR-1] Restores a core from its snapshot. For inspection only, never for a replica that votes. */
 export function restoreCore(options: CoreOptions, snapshot: Bytes): Core | SnapshotRefusal {
   if (protocolOf(options) !== 'pbft') return makeCrashCore(options, NOTHING, asMillis(0)).restored(snapshot);
   return Pbft.restore(options, snapshot);

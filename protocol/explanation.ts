@@ -2,7 +2,7 @@
 
 import type { Epoch, Hash, Height, Millis, ReplicaId, View } from './base/types.ts';
 
-/** Where a replica stands and what it waits for, in data; daemon/why/ makes a diagnosis and words from it. */
+/** A replica's status and waits, as data. daemon/why/ turns them into a diagnosis. */
 export interface Explanation {
   /** When the core last took a step: ages are counted from here. */
   readonly at: Millis;
@@ -14,7 +14,7 @@ export interface Explanation {
   readonly height: Height;
   readonly hash: Hash;
   readonly stable: Height;
-  /** The highest height that a certificate proves, or that more peers claim than can all be lying. */
+  /** The highest height that a certificate proves, or that enough peers claim to include an honest one. */
   readonly highestSeen: Height;
   readonly pool: { readonly bundles: number; readonly bytes: number };
   /** Blocks accepted and not yet decided. */
@@ -28,14 +28,14 @@ export interface Explanation {
   /** How many replicas make a quorum, and how many blocks may be in flight. */
   readonly quorum: number;
   readonly window: number;
-  /** What a replica asks for that is behind others; null: nothing. Usually others are ahead by a block for a moment only. */
+  /** The progress of catch-up; null if there is none. It is normal to be one block behind for a moment. */
   readonly catchUp: CatchUpView | null;
-  /** Null: an observer, which dates no block. */
+  /** Null for an observer, which dates no blocks. */
   readonly clock: ClockView | null;
-  /** How fast the primary works; null where this replica is the primary, or between views. */
+  /** The primary's speed. Null at the primary itself, and between views. */
   readonly pace: PaceView | null;
   readonly stalls: StallsView;
-  /** [WHY-9] Members that have signed two statements which contradict each other, by rising id. The proof is in this replica's hands. */
+  /** [WHY-9] Members against which this replica holds evidence, by ascending id. */
   readonly proven: readonly ReplicaId[];
   /** [DISK-2] Members whose disks are low, by rising id. With more than `lowMax`, only control transactions are ordered. */
   readonly disks: { readonly low: readonly ReplicaId[]; readonly lowMax: number };
@@ -45,56 +45,56 @@ export interface Explanation {
 
 /** The time in blocks (engine/wall-clock.ts). */
 export interface ClockView {
-  /** How far this replica's wall clock is ahead of the others', in ms; negative: behind them. Null: fewer than a quorum are heard. */
+  /** How far this replica's wall clock is ahead of the others', in ms; negative if behind. Null if fewer than a quorum report. */
   readonly offMs: number | null;
-  /** How far the chain is ahead of the clocks, in ms: it was ordered while they were. 0: not by more than the drift. */
+  /** How far the chain's time is ahead of the clocks, in ms, because they were once ahead. 0 if within the allowed drift. */
   readonly chainAheadMs: number;
-  /** By so much a clock may differ. */
+  /** The allowed drift of a clock. */
   readonly driftMsMax: number;
-  /** The next block is here and not voted for, for its time is so far ahead of the clocks, in ms; negative: behind them. Null: none is. */
+  /** Set if the next block gets no vote because its time is `offMs` ahead of the clocks (negative: behind). */
   readonly misdated: { readonly height: Height; readonly offMs: number } | null;
 }
 
 export interface PaceView {
-  /** Of the time of this view in which something was owed or in flight: the share in which the primary was not late. 0 to 100. */
+  /** The share of this view's busy time in which the primary was not late, from 0 to 100. */
   readonly percent: number;
-  /** How late it has been, in ms, less what was forgiven; and with how much it is given up. */
+  /** The primary's total delay minus the forgiven part, and the limit at which it is replaced. */
   readonly lateMs: number;
   readonly lateMsMax: number;
-  /** How long it may take to propose what it was given, in ms. */
+  /** How long the primary may take to propose a forwarded bundle. */
   readonly allowedMs: number;
   /** From acceptance to decision, on average, in ms; null: not measured yet. */
   readonly roundMs: number | null;
-  /** Since when a bundle waits that it could propose, as of the last step; null: none does. */
+  /** Since when a bundle that the primary could propose has waited, as of the last step. Null if none waits. */
   readonly owedSince: Millis | null;
 }
 
-/** What this replica itself was held up by. */
+/** This replica's own stalls. */
 export interface StallsView {
-  /** In this view, in ms, less what was forgotten; and with how much a primary hands over. */
+  /** Stall time in this view minus the forgotten part, and the limit at which a primary transfers leadership. */
   readonly ms: number;
   readonly msMax: number;
-  /** The last of each kind: when it ended, and how long it was; null: none in this life. */
+  /** The end and length of the last stall of each kind. Null if there was none since the start. */
   readonly loop: { readonly at: Millis; readonly ms: number } | null;
   readonly disk: { readonly at: Millis; readonly ms: number } | null;
-  /** In all, of this life, in ms. */
+  /** Totals since the start. */
   readonly loopMs: number;
   readonly diskMs: number;
 }
 
 export interface CatchUpView {
-  /** When it last gained a block or a piece of the state, or fell behind. */
+  /** When this replica fell behind, or last received a block or state chunk. */
   readonly since: Millis;
   readonly what: 'blocks' | 'checkpoint' | 'state';
-  /** Who was asked and has not answered yet. */
+  /** Peers that were asked and have not answered yet. */
   readonly asked: readonly ReplicaId[];
-  /** Who answered nothing of use, and is left out for a while. */
+  /** Peers that gave no useful answer, and are skipped for a while. */
   readonly passedOver: readonly ReplicaId[];
-  /** Of the state at a checkpoint, how many chunks are here. */
+  /** How many chunks of the checkpoint's state have arrived. */
   readonly chunks: { readonly have: number; readonly need: number } | null;
 }
 
-/** What a replica may be at, and wait for: lists, since metrics have a series for each and a reader from outside takes no others. */
+/** Phases and waits are lists, because metrics have a series for each value and parsers accept no others. */
 export const phases = ['idle', 'ordering', 'view-change', 'catching-up', 'quarantine'] as const;
 export const waitKinds = [
   'pre-prepare',
@@ -107,19 +107,19 @@ export const waitKinds = [
   'heartbeat',
   /** This replica's own mark that it leads the view. */
   'lead',
-  /** In quarantine: answers of peers, then a block at this height that a quorum of others has prepared and decided. */
+  /** In quarantine: first the peers' answers, then a block at this height that a quorum of others has prepared and decided. */
   'standing',
   'readmission',
-  /** Where members are trusted. It hears no leader: how many say so, as a majority must before anyone runs. */
+  /** Crash-fault mode: a majority must report that it has no leader before an election starts. */
   'leader',
-  /** It runs: what a proposer of Paxos needs to lead its ballot, and a candidate of Raft its term. */
+  /** In an election: a Paxos proposer needs promises, and a Raft candidate needs votes. */
   'promise',
   'vote',
-  /** Basic Paxos: promises for one slot, for nobody leads. */
+  /** Basic Paxos, which has no leader: promises for one slot. */
   'phase-1',
-  /** Cheap Paxos, of a leader: its working set is not noted by all who must before anything new is ordered (CHP-3). */
+  /** Cheap Paxos: enough members must record the leader's working set before anything new is ordered (CHP-3). */
   'noted',
-  /** Cheap Paxos: a majority promises, and no member of the latest working set, one of which must (CHP-2). */
+  /** Cheap Paxos: a majority has promised, but a member of the latest working set must promise too (CHP-2). */
   'working-set',
 ] as const;
 
@@ -130,7 +130,7 @@ export interface Wait {
   readonly view: View;
   readonly have: number;
   readonly need: number;
-  /** Who has not said what is missing. This replica itself: its vote waits for its own disk. */
+  /** Replicas whose message is missing. If this replica is listed, its vote waits for its own disk. */
   readonly missing: readonly ReplicaId[];
   /** [WHY-9] Those of `missing` that have voted for another block at this height, in the same view. Absent: none. */
   readonly otherwise?: readonly ReplicaId[];
@@ -140,35 +140,35 @@ export interface Wait {
 export interface PeerView {
   readonly replica: ReplicaId;
   readonly connected: boolean;
-  /** As its last status said; 0 before the first. */
+  /** From the peer's last status; 0 before the first. */
   readonly height: Height;
   readonly view: View;
-  /** When this replica last heard from it, and what; null: never. */
+  /** The time and kind of the last message from the peer. Null if there was none. */
   readonly heardAt: Millis | null;
   readonly heard: string | null;
   /** Null: not counted, in crash-fault mode. */
   readonly votes: TurnoutView | null;
 }
 
-/** [WHY-8] How a member votes, as this replica hears it (engine/turnout.ts). */
+/** [WHY-8] How many of a member's votes reach this replica (engine/turnout.ts). */
 export interface TurnoutView {
-  /** Of the last `of` places that were looked at, the number for which its prepare and its commit were heard, late ones included. */
+  /** For how many of the last `of` sampled places the member's prepare and commit arrived, even if late. */
   readonly heard: number;
   readonly of: number;
-  /** Since when it does not vote, or says that it cannot; null: it votes, as far as is known. */
+  /** Since when the member has not voted, or reports that it cannot. Null if it seems to vote. */
   readonly silentSince: Millis | null;
 }
 
-/** How far a height has come, at this replica and in its view. */
+/** The progress of a height at this replica, in the current view. */
 export interface HeightExplanation {
   readonly height: Height;
   /**
-   * Committed: a commit certificate covers it, and the block, or one below it, is not here. Pruned: decided, and its block is kept no more.
-   * Of what is decided the log has more to say: the core keeps neither its hash nor its votes.
+   * 'committed': a commit certificate covers the height, but its block or a lower one is missing. 'pruned': decided and since deleted.
+   * For a decided height, ask the log: the core keeps neither its hash nor its votes.
    */
   readonly stage: 'unknown' | 'proposed' | 'prepared' | 'committed' | 'decided' | 'pruned';
   readonly view: View;
-  /** What was proposed or voted for at this height; more than one only where a replica is faulty. Empty once it is decided. */
+  /** The blocks proposed or voted for at this height; several only if a replica is faulty. Empty once the height is decided. */
   readonly candidates: readonly Candidate[];
 }
 
@@ -176,9 +176,9 @@ export interface Candidate {
   readonly hash: Hash;
   /** The block is here, and part of the chain that this replica votes for. */
   readonly accepted: boolean;
-  /** Null: only votes for it are here. */
+  /** Null if only votes have arrived. */
   readonly block: { readonly proposer: ReplicaId; readonly bundles: number; readonly transactions: number } | null;
-  /** Who has voted for it, by rising id, the primary's proposal included. */
+  /** The voters, by ascending id. The primary's proposal counts as its prepare. */
   readonly prepares: readonly ReplicaId[];
   readonly commits: readonly ReplicaId[];
   /** When this replica accepted it, and when it saw it prepared; null: not yet. */
@@ -186,11 +186,11 @@ export interface Candidate {
   readonly preparedAt: Millis | null;
 }
 
-/** Where a bundle stands above the decided blocks. */
+/** The status of an undecided bundle. */
 export interface BundleExplanation {
-  /** Its own digest, also where it was asked for by a transaction's; null: unknown here. */
+  /** The bundle's digest, even if the query named a transaction. Null if the bundle is unknown. */
   readonly digest: Hash | null;
-  /** Its place in the bundle, where it was asked for by a transaction's digest. */
+  /** If the query named a transaction, its index in the bundle. */
   readonly transaction: number | null;
   /** The undecided block that holds it. */
   readonly height: Height | null;
@@ -199,13 +199,13 @@ export interface BundleExplanation {
 
 export interface Pooled {
   readonly since: Millis;
-  /** Bundles that came before it and wait as well. */
+  /** The number of older bundles that also wait. */
   readonly ahead: number;
   readonly session: number;
   readonly sequence: number;
-  /** What its session needs next: a lower sequence is waited for first. */
+  /** The sequence number that the session needs next. Lower numbers are ordered first. */
   readonly nextSequence: number;
   readonly validUntil: Height;
-  /** When it was last handed on to the primary; null: never, or this replica is the primary. */
+  /** When the bundle was last forwarded to the primary. Null if never, or if this replica is the primary. */
   readonly forwardedAt: Millis | null;
 }

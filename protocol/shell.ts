@@ -49,12 +49,12 @@ export abstract class Shell {
     return undefined;
   }
 
-  /** Whether it keeps the decided blocks and takes bundles: an auxiliary does neither (CHP-6). */
+  /** True if this replica keeps decided blocks and admits bundles. An auxiliary does neither (CHP-6). */
   protected get keepsLog(): boolean {
     return true;
   }
 
-  /** [EPO-12] The block that ends the epoch is decided: this core has done its work, and says nothing more. */
+  /** [EPO-12] True once the epoch's last block is decided. The core then sends nothing more. */
   protected get isOver(): boolean {
     return this.s.ledger.ended !== null;
   }
@@ -74,7 +74,7 @@ export abstract class Shell {
   step(inputs: readonly Input[], now: Millis): Ready {
     const { s } = this;
     assert(now >= s.now, 'time never runs back');
-    // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (adversary's book, A32).
+    // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (docs/adversary.md, A32).
     const late = now - this.#wakeAt;
     s.now = now;
     this.beginStep();
@@ -106,7 +106,7 @@ export abstract class Shell {
         s.mayPropose = true;
         return;
       case 'connected':
-        // The peer has proved its key, so it counts as heard.
+        // The peer has proved its key, which counts as a message.
         Object.assign(this.peer(input.peer), { connected: true, heardAt: s.now, heard: 'handshake' });
         return this.onInput(input);
       case 'disconnected':
@@ -118,7 +118,7 @@ export abstract class Shell {
       case 'retained':
         s.lowest = input.lowest;
         return;
-      case 'stalled': // before everything else of the step
+      case 'stalled': // handled at the start of the step
         return;
       case 'wall': // STALL-5
         s.wallAheadMs = input.aheadMs;
@@ -173,7 +173,7 @@ export abstract class Shell {
   wants(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean {
     const { s } = this;
     if (this.isOver) return false;
-    // Other members may have signed it.
+    // Another epoch may have other members, so its signatures cannot be checked.
     if ('epoch' in message && message.epoch !== s.epoch) return message.kind === 'status';
     switch (message.kind) {
       case 'checkpoint':
@@ -203,7 +203,7 @@ export abstract class Shell {
     return snapshotOf(this.s, { own: this.ownState, wakeAt: this.#wakeAt }, bytesMax);
   }
 
-  /** [FLR-1] Becomes the core whose snapshot this is; or why these bytes are none of this software. For looking, never for voting. */
+  /** [FLR-1] Loads a snapshot into this core, or returns why the bytes are invalid. For inspection only, never for voting. */
   restored(snapshot: Bytes): this | SnapshotRefusal {
     const wakeAt = loadSnapshot(this.s, snapshot, this.ownState);
     if (typeof wakeAt !== 'number') return wakeAt;

@@ -5,7 +5,7 @@ export class InvariantViolation extends Error {
   override readonly name = 'InvariantViolation';
 }
 
-/** A text that costs something to make is given as a function: assertions stay on in production, and nearly always hold. */
+/** Pass an expensive message as a function: assertions stay on in production, and nearly always hold. */
 export function assert(condition: boolean, invariant: string | (() => string)): asserts condition {
   if (!condition) throw new InvariantViolation(typeof invariant === 'string' ? invariant : invariant());
 }

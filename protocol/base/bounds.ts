@@ -1,5 +1,5 @@
-// [PBFT-B-2] How far replicas go ahead of what is decided: the only place that says so. The genesis document, the cores, the vote guard, the wire
-// format and the simulator take their numbers from here.
+// [PBFT-B-2] All limits on how far replicas work ahead of the decided head.
+// The genesis document, the cores, the vote guard, the wire format and the simulator take their numbers from here.
 
 import { asHeight, type Height } from './types.ts';
 
@@ -12,15 +12,15 @@ export const WINDOW_MAX = 64;
  */
 export const ACCEPTED_MAX = WINDOW_MAX;
 
-/** Heights that the vote guard remembers: it hears of a decision only when that is on disk, so twice as many as are voted for at a time. */
+/** Heights that the vote guard remembers: twice as many as can be open, because it learns of a decision only once that is durable. */
 export const GUARDED_HEIGHTS_MAX = 2 * ACCEPTED_MAX;
 
-/** Windows above the decided block in which votes and proposals are looked at. A replica may be behind the others by a few. */
+/** Votes and proposals are handled up to this many windows above the decided head, since a replica may lag by a few. */
 const HORIZON_WINDOWS = 4;
 /** Heights that a replica knows votes or values for, at most. */
 export const HORIZON_MAX = HORIZON_WINDOWS * WINDOW_MAX;
 
-/** [REC-3] The highest height that a replica looks at when this one is decided. No honest replica votes for anything above. */
+/** [REC-3] Returns the highest height that a replica handles when `height` is decided. No honest replica votes above it. */
 export const horizonAbove = (height: Height, { window }: { readonly window: number }): Height =>
   asHeight(height + HORIZON_WINDOWS * window);
 

@@ -8,12 +8,12 @@ import { asView, type Epoch, type Hash, type Height, type ReplicaId, type View }
 
 export type VotePhase = 'prepare' | 'commit';
 /**
- * What a certificate may be of. 'decided' is no vote: one trusted replica's word that a majority has decided the block (CFT-PR-1). Its byte
- * in the layout is its own, so it can never be mistaken for a vote, nor a vote for it.
+ * The phase of a certificate. 'decided' is not a vote, but one trusted replica's statement that a majority decided the block (CFT-PR-1).
+ * It has its own phase byte, so it cannot be confused with a vote.
  */
 export type ProofPhase = VotePhase | 'decided';
 
-/** What a vote is about. Two different hashes for one (epoch, view, height, phase) under one key are a proof of guilt. */
+/** The subject of a vote. Two hashes for one (epoch, view, height, phase) under one key prove guilt. */
 export interface VotePlace {
   readonly phase: ProofPhase;
   readonly epoch: Epoch;
@@ -36,7 +36,7 @@ export interface Certificate extends VotePlace {
 const voteTag = domainTag('synod-v1:vote');
 const phaseByte: Record<ProofPhase, number> = { prepare: 1, commit: 2, decided: 3 };
 
-/** What a prepare, a commit and a proposal (its primary's prepare) sign. 105 bytes. */
+/** Returns the 105 bytes that are signed for a prepare, a commit or a proposal (the primary's prepare). */
 export function voteSigningBytes(chainId: Hash, vote: VotePlace): Bytes {
   return new LayoutWriter(16 + 32 + 8 + 1 + 8 + 8 + 32)
     .bytes(voteTag, 16)
@@ -49,12 +49,12 @@ export function voteSigningBytes(chainId: Hash, vote: VotePlace): Bytes {
     .done();
 }
 
-/** [CFT-PR-1] What a replica signs that a block is decided: no view, for whichever ballot decided it, it is decided. */
+/** [CFT-PR-1] Returns the bytes that a replica signs to state that a block is decided. The view is 0, because the ballot does not matter. */
 export function decidedSigningBytes(chainId: Hash, place: Pick<VotePlace, 'epoch' | 'height' | 'hash'>): Bytes {
   return voteSigningBytes(chainId, { ...place, phase: 'decided', view: asView(0) });
 }
 
-/** By view, then height: which of two certificates a new view must start from (PBFT-NV-2). */
+/** True if `a` is later by view, then height. A new view starts from the latest certificate (PBFT-NV-2). */
 export function isLater(a: VotePlace, b: VotePlace): boolean {
   return a.view !== b.view ? a.view > b.view : a.height > b.height;
 }

@@ -4,7 +4,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from './assert.ts';
 
-/** Domain tags are 16 ASCII bytes, zero-padded. What one domain signs or hashes, no other domain can be shown. */
+/** Returns 16 zero-padded ASCII bytes. The tag makes a signature or hash of one domain invalid in every other. */
 export function domainTag(name: string): Bytes {
   assert(/^synod-v1:[a-z]{1,7}$/.test(name), `a domain tag is synod-v1: and at most seven letters, not ${name}`);
   const tag = new Uint8Array(16);
@@ -12,7 +12,7 @@ export function domainTag(name: string): Bytes {
   return tag;
 }
 
-/** Writes a layout of a known size. Overflow and underflow are bugs and throw. Byte by byte: a DataView costs more than all that is written through it. */
+/** Writes a layout of a known size, and throws on overflow or underflow. Writes single bytes, because creating a DataView costs more. */
 export class LayoutWriter {
   readonly #out: Uint8Array;
   #at = 0;
@@ -54,7 +54,7 @@ export class LayoutWriter {
     return this.#out;
   }
 
-  /** Where the next field begins; it must fit. */
+  /** Reserves the next field, which must fit, and returns its offset. */
   #advance(size: number): number {
     const at = this.#at;
     this.#at = at + size;
@@ -62,7 +62,7 @@ export class LayoutWriter {
     return at;
   }
 
-  /** Four bytes of it, the most significant first. */
+  /** Writes the low 32 bits, big-endian. */
   #word(value: number, at: number): void {
     const out = this.#out;
     out[at] = value >>> 24;

@@ -1,14 +1,13 @@
-// MessagePack for bytes that strangers send: msgpackr behind a gate (docs/wire.md, "MessagePack subset"; adversary A26).
+// MessagePack for untrusted bytes: a strict scan, then msgpackr (docs/wire.md, "MessagePack subset"; adversary A26).
 //
-// msgpackr by itself decodes extension types that the sender chooses, accepts several forms of one number and allocates before it
-// has counted. So a scan without recursion and without allocation looks at every byte first and lets through one small, canonical
-// subset: nil, booleans, non-negative integers up to 2^53 - 1, bin, UTF-8 str and arrays, each in its shortest form (WIRE-1). What
-// passes has one encoding only, so decode followed by encode gives the same bytes back (WIRE-2).
+// msgpackr alone decodes any extension type, accepts several forms of one number, and allocates before it checks lengths. So a scan without
+// recursion or allocation runs first. It allows only nil, booleans, integers from 0 to 2^53 - 1, bin, UTF-8 str and arrays, each in its
+// shortest form (WIRE-1). Every value then has one encoding, so decoding and encoding returns the same bytes (WIRE-2).
 
 import { Packr, Unpackr } from 'msgpackr';
 import type { Bytes } from '../../crypto/bytes.ts';
 
-/** Everything that this wire can say. Numbers are integers from 0 to 2^53 - 1. */
+/** The values of the subset. Numbers are integers from 0 to 2^53 - 1. */
 export type WireValue = null | boolean | number | string | Bytes | readonly WireValue[];
 
 export interface ScanLimits {
@@ -52,16 +51,16 @@ export function decodeMsgpack(
   const refused = scanMsgpack(bytes, limits);
   if (refused !== undefined) return { refused };
   try {
-    // A fresh view: msgpackr hangs a property on what it decodes, and a Buffer would make every bin a Buffer.
+    // Use a fresh view: msgpackr adds a property to its input, and a Buffer would make every bin a Buffer.
     const value: WireValue = unpackr.unpack(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
     return { value };
   } catch {
-    // The scan has accepted bytes that the library has not: a stranger's bytes must not stop a replica all the same.
+    // The library rejected bytes that the scan accepted. Even so, untrusted bytes must not stop a replica.
     return { refused: 'msgpack-codec' };
   }
 }
 
-/** The one encoding of a value in the subset; memory of its own. Throws on a number that has none: that is a bug. */
+/** Returns the canonical encoding in new memory. Throws on a number outside the subset, which is a bug. */
 export function encodeMsgpack(value: WireValue): Bytes {
   const ready = widen(value);
   // A copy: msgpackr's result is a slice of a slab that it would keep alive.
@@ -70,7 +69,7 @@ export function encodeMsgpack(value: WireValue): Bytes {
   return bytes;
 }
 
-/** [WIRE-1] Undefined: these bytes are exactly one value of the subset, within the limits. */
+/** [WIRE-1] Returns undefined if the bytes are exactly one value of the subset, within the limits. */
 export function scanMsgpack(bytes: Bytes, { bytesMax, depthMax, valuesMax }: ScanLimits): MsgpackRefusal | undefined {
   const end = bytes.length;
   if (end > bytesMax) return 'msgpack-too-large';
@@ -109,7 +108,7 @@ export function scanMsgpack(bytes: Bytes, { bytesMax, depthMax, valuesMax }: Sca
       continue;
     }
     if (width > 0 && number < leastOf(tag)) return 'msgpack-not-minimal';
-    // Every value takes a byte at least, so a count or a length beyond what is left is a lie.
+    // Every value takes at least one byte, so no count or length can exceed the remaining bytes.
     if (number > end - at) return 'msgpack-truncated';
     if (isArray(tag)) {
       if (outer.length >= depthMax) return 'msgpack-depth';
@@ -195,7 +194,7 @@ function isUtf8(bytes: Bytes, start: number, end: number): boolean {
 
 type Packable = null | boolean | number | bigint | string | Bytes | readonly Packable[];
 
-/** msgpackr writes numbers from 2^32 on as floats, unless they are bigints; the same value where there is none. */
+/** Turns numbers from 2^32 up into bigints, or msgpackr would write floats. Returns the same object if there are none. */
 function widen(value: WireValue): Packable {
   if (typeof value === 'number') {
     if (!Number.isSafeInteger(value) || value < 0) throw new RangeError(`msgpack: ${value} is not in the subset`);
@@ -228,7 +227,7 @@ function int64ToUint64(bytes: Uint8Array): void {
     let number = tag >= 0xa0 && tag <= 0xbf ? tag & 0x1f : 0;
     for (let i = 0; i < width; i++) number = number * 256 + bytes[at + i]!;
     at += width;
-    // Only str and bin are followed by bytes that are no values of their own.
+    // Only str and bin are followed by raw bytes.
     if (isString(tag) || (tag >= 0xc4 && tag <= 0xc6)) at += number;
   }
 }

@@ -1,12 +1,12 @@
-// Quorums, from n alone. The only file that does this arithmetic; the protocols hear "quorum".
-// PBFT: Castro and Liskov, OSDI 1999, section 3; sizes for any n >= 3f+1 as in the blueprint: q = ceil((n+f+1)/2).
+// Computes quorum sizes from n. No other file does this arithmetic.
+// PBFT: Castro and Liskov, OSDI 1999, section 3; for any n >= 3f+1, q = ceil((n+f+1)/2).
 
 import { assert } from './assert.ts';
 
 export interface Quorums {
   /** Number of replicas. */
   readonly n: number;
-  /** Faulty replicas that are tolerated: anything at all in Byzantine mode. */
+  /** The number of faulty replicas that are tolerated. */
   readonly f: number;
   /** Any two sets of this size share a correct replica. */
   readonly quorum: number;
@@ -15,8 +15,8 @@ export interface Quorums {
 }
 
 /**
- * [CFT-Q-1] Sizes where members fail by silence alone: n from 3 to 128 bears f = floor((n-1)/2) of them, and a majority is a quorum
- * (Lamport, Paxos Made Simple, section 2.2). Nobody lies, so one replica's word is an honest one's.
+ * [CFT-Q-1] Sizes for crash faults, n from 3 to 128: f = floor((n-1)/2), and a majority is a quorum (Lamport, Paxos Made Simple, section
+ * 2.2). Nobody lies, so any one replica is honest.
  */
 export function crashQuorums(n: number): Quorums {
   assert(Number.isInteger(n) && n >= 3 && n <= 128, `a crash-fault cluster has 3 to 128 replicas, not ${n}`);

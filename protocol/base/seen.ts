@@ -4,14 +4,14 @@ import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 
-/** What verification remembers through; given from outside, since memory is the caller's to bound. */
+/** A cache of valid signatures. The caller supplies it, and so controls its size. */
 export interface Seen {
   /** True only if exactly this signature, by this key, over these bytes was added before. */
   has(publicKey: Bytes, message: Bytes, signature: Bytes): boolean;
   add(publicKey: Bytes, message: Bytes, signature: Bytes): void;
 }
 
-/** Longer messages than votes and checkpoint notes never stand in certificates, and are not remembered. */
+/** Longer messages are not cached, because certificates hold only votes and checkpoint notes. */
 const messageBytesMax = 1024;
 
 export class SeenSignatures implements Seen {
@@ -52,7 +52,7 @@ function standsAt(entry: Bytes, at: number, part: Bytes): boolean {
   return true;
 }
 
-/** Ed25519 through the memory. */
+/** Verifies an Ed25519 signature, using the cache. */
 export function verifyOnce(
   crypto: Crypto,
   seen: Seen | undefined,
@@ -66,7 +66,7 @@ export function verifyOnce(
   return true;
 }
 
-/** Thirty bits of it: whoever makes two that share them has one of them checked once more. Measured, a tenth of a string's cost. */
+/** Returns 30 bits of the signature as the cache key. A collision only costs another verification. Measured: a tenth of a string key's cost. */
 function bucketOf(signature: Bytes): number {
   return signature[0]! | (signature[1]! << 8) | (signature[2]! << 16) | ((signature[3]! & 0x3f) << 24);
 }

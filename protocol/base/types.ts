@@ -1,4 +1,4 @@
-// The words of the domain as types. A View is not a Height is not a ReplicaId: the compiler keeps them apart.
+// The basic types. They are branded, so that the compiler keeps a View, a Height and a ReplicaId apart.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 
@@ -7,13 +7,13 @@ type Branded<T, Name extends string> = T & { readonly [brand]: Name };
 
 /** A slot of the log. 0 is the genesis block; the first ordered block has height 1. An integer up to 2^53 - 1. */
 export type Height = Branded<number, 'Height'>;
-/** A reign of one primary inside an epoch, from 0. Raft says term, Paxos says ballot. An integer up to 2^53 - 1. */
+/** A period with one primary inside an epoch, from 0: a term in Raft, a ballot in Paxos. An integer up to 2^53 - 1. */
 export type View = Branded<number, 'View'>;
 /** A membership, protocol and parameter set, from 0. An integer up to 2^53 - 1. */
 export type Epoch = Branded<number, 'Epoch'>;
 /** The place of a replica in the member list of its epoch, from 0 to n - 1. */
 export type ReplicaId = Branded<number, 'ReplicaId'>;
-/** Milliseconds by a clock that never leaps: for timers. An input of the core, never read from a clock inside it. */
+/** Milliseconds of a monotonic clock, for timers. The core receives them as an input and never reads a clock. */
 export type Millis = Branded<number, 'Millis'>;
 /**
  * Milliseconds since 1970-01-01 UTC by wall clocks, which may be wrong and are set: the time of a block (engine/wall-clock.ts). The compiler keeps it away from
@@ -43,7 +43,7 @@ export const plus = {
   millis: (t: Millis, by: number): Millis => (t + by) as Millis,
 };
 
-/** What signs a block into history: who the members are and how many of them make a quorum. */
+/** A name and a key that may vote in an epoch. */
 export interface Member {
   readonly id: ReplicaId;
   /** Shown to people; unique in the member list; [a-z0-9-], at most 32 characters. */
@@ -51,18 +51,18 @@ export interface Member {
   /** Ed25519 public key, 32 bytes, admitted by crypto's key rule. */
   readonly publicKey: Bytes;
   /**
-   * The key of whoever answers for the member, 32 bytes, by the same rule: it signs changes of the epoch, nothing else, and stays offline.
-   * Absent: the member has no say in them.
+   * The operator's public key, 32 bytes, admitted by the same rule. Its secret key stays offline and signs only epoch changes.
+   * If absent, the member has no vote on those changes.
    */
   readonly operatorKey?: Bytes;
-  /** Where the other members dial it, a WebSocket URL; absent: each of them has it from its own configuration. */
+  /** The WebSocket URL that other members dial. If absent, they take it from their own configuration. */
   readonly address?: string;
 }
 
-/** Who may end an epoch: so many of its members' operator keys, or the quorum of its protocol. */
+/** How many operator keys must sign to end an epoch: a number, or the protocol's quorum. */
 export interface Policy {
   readonly signatures: number | 'quorum';
 }
 
-/** Of a hash, for a map: two equal ones are one key. */
+/** Returns a hash as a map key. */
 export const hexOf = (hash: Hash): Hex => toHex(hash) as Hex; // toHex of 32 bytes is what Hex means

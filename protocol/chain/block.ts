@@ -1,6 +1,6 @@
 // Blocks: a fixed-layout header and a body of bundles. The header commits to everything: the body by its hash, the
 // transactions by an RFC 6962 root, the whole history by the parent hash and by the root of the log tree.
-// A block looks the same whichever protocol decided it (blueprint, section 4).
+// A block has the same format in every protocol.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutReader, LayoutWriter } from '../base/layout.ts';
@@ -38,7 +38,7 @@ export interface BlockHeader {
   readonly payloadBytes: number;
 }
 
-/** What a header says of its body. */
+/** The header fields that describe the body. */
 export type BodyMarks = Pick<
   BlockHeader,
   'transactionRoot' | 'bodyHash' | 'bundleCount' | 'transactionCount' | 'payloadBytes'
@@ -111,14 +111,14 @@ export function blockHash(sha256: Sha256, headerBytes: Bytes): Hash {
   return asHash(sha256(headerBytes));
 }
 
-/** [BLK-5] What a header says of its body: each bundle's digest and signature, in order. */
+/** [BLK-5] Hashes each bundle's digest and signature, in order. */
 export function bodyHash(sha256: Sha256, bundles: readonly Pick<SignedBundle, 'digest' | 'signature'>[]): Hash {
   const layout = new LayoutWriter(16 + bundles.length * 96).bytes(bodyTag, 16);
   for (const bundle of bundles) layout.bytes(bundle.digest, 32).bytes(bundle.signature, 64);
   return asHash(sha256(layout.done()));
 }
 
-/** Which keys may sign blocks of this epoch. */
+/** Hashes the keys that may sign blocks of this epoch. */
 export function memberSetHash(sha256: Sha256, epoch: Epoch, members: readonly Member[]): Hash {
   const layout = new LayoutWriter(16 + 8 + 4 + members.length * 32)
     .bytes(membersTag, 16)
@@ -152,7 +152,7 @@ export function logLeafData(header: Omit<BlockHeader, 'logRoot'>): Bytes {
     .done();
 }
 
-/** Where a block stands in an epoch that has ended. */
+/** Proves a block's position in an epoch that has ended. */
 export interface Place {
   /** The data of the next block's leaf in the log tree: LOG_LEAF_BYTES bytes (logLeafData). */
   readonly nextLeaf: Bytes;

@@ -1,4 +1,4 @@
-// A bundle: one client's signed list of transactions, the unit of admission and of deduplication (blueprint, section 4).
+// A bundle: one client's signed list of transactions, the unit of admission and of deduplication.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
@@ -11,7 +11,7 @@ export interface Bundle {
   readonly session: number;
   /** 1 for the first bundle of a session, then one more each time: a client's order is kept (SES-1). */
   readonly sequence: number;
-  /** The last height at which this bundle may stand in a block; refused for ever after (SES-2). */
+  /** The last height at which a block may include this bundle (SES-2). */
   readonly validUntil: Height;
   /** Opaque bytes, at least one transaction. Views into `payload`. */
   readonly transactions: readonly Bytes[];
@@ -31,7 +31,7 @@ export interface SignedBundle extends Bundle {
 
 const bundleTag = domainTag('synod-v1:bundle');
 
-/** What a client signs: the domain, the chain and the digest of the payload. 80 bytes. */
+/** Returns the 80 bytes that a client signs: the domain, the chain id and the payload's digest. */
 export function bundleSigningBytes(chainId: Hash, digest: Hash): Bytes {
   return new LayoutWriter(80).bytes(bundleTag, 16).bytes(chainId, 32).bytes(digest, 32).done();
 }
@@ -49,5 +49,5 @@ export type AdmissionCode =
   | 'expired'
   | 'valid-until-too-far'
   | 'sessions-full'
-  /** A control transaction in it can end this epoch in no block from here on (EPO-3). */
+  /** The bundle holds a control transaction that can no longer end this epoch (EPO-3). */
   | 'control-refused';

@@ -1,4 +1,4 @@
-// The block at height 0, which everyone computes from the genesis document: what the block at height 1 names as its parent.
+// The block at height 0: the parent of the first ordered block.
 
 import { merkleRoot } from '../../crypto/merkle.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asWallTime, type Hash } from '../base/types.ts';

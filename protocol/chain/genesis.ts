@@ -10,7 +10,7 @@ import { membersMin, type Protocol, protocols } from '../base/modes.ts';
 import { asHash, asMillis, asReplicaId, type Hash, type Member, type Millis, type Policy } from '../base/types.ts';
 import type { Sha256 } from './block.ts';
 
-/** Limits and timing of an epoch. Every replica must hold the same, so they stand in the genesis document, not in a config file. */
+/** Limits and timing of an epoch. All replicas must agree on them, so they are in the genesis document, not in a config file. */
 export interface Parameters {
   /** Payload bytes of one block, at most. */
   readonly blockBytesMax: number;
@@ -22,7 +22,7 @@ export interface Parameters {
   readonly window: number;
   /** Blocks between checkpoints. */
   readonly checkpointInterval: number;
-  /** How far above the current height a bundle's valid-until may lie, in blocks: what a session is remembered for. */
+  /** How many blocks above the current height a bundle's valid-until may be. Sessions are remembered for that long. */
   readonly validUntilHorizon: number;
   /** How far a proposal's time may be from a voter's clock. */
   readonly timeDriftMsMax: number;
@@ -47,7 +47,7 @@ export interface Genesis {
   readonly parameters: Parameters;
   /** Absent: a quorum. Without operator keys there is nobody to sign, and the first epoch is the only one. */
   readonly policy?: Policy;
-  /** [REC-23] Not in the document: the hashes of the recoveries that are accepted by whoever gives it. Absent: none. */
+  /** [REC-23] The hashes of the recoveries that the caller accepts; none by default. Not part of the document. */
   readonly recoveries?: readonly Hash[] | undefined;
 }
 
@@ -73,12 +73,12 @@ const parametersSchema = z.strictObject({
   clientPoolPercent: integer(1, 100).default(50),
 });
 
-/** Of a network and of a member. */
+/** For the names of networks and members. */
 export const NAME_PATTERN = /^[a-z0-9-]{1,32}$/;
 /** A WebSocket URL of a host and a port, with a path or without. */
 export const ADDRESS_PATTERN =
   /^wss?:\/\/(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?|\[[0-9a-fA-F:.]{2,45}\]):[1-9][0-9]{0,4}(?:\/[A-Za-z0-9._~/-]{0,200})?$/;
-/** Of a member list, whatever the protocol (base/modes.ts says what each needs). */
+/** The minimum for any protocol. base/modes.ts has the minimum of each. */
 export const MEMBERS_MIN = 3;
 
 const name = z.string().regex(NAME_PATTERN, 'a name of 1 to 32 characters out of a-z, 0-9 and -');
@@ -107,7 +107,7 @@ const documentSchema = z.strictObject({
   policy: z.strictObject({ signatures: integer(1, 128) }).optional(),
 });
 
-/** What the JSON file holds, before defaults: `synod init` writes this. */
+/** The content of the JSON file before defaults are applied, as `synod init` writes it. */
 export type GenesisDocument = z.input<typeof documentSchema>;
 
 export type GenesisProblem = { readonly refused: 'genesis-invalid'; readonly field: string; readonly problem: string };
@@ -118,7 +118,7 @@ export function chainIdOf(sha256: Sha256, document: Bytes): Hash {
   return asHash(sha256(concat(genesisTag, document)));
 }
 
-/** The genesis in these bytes (UTF-8 JSON), or which field is wrong and why. Bytes from outside: never throws. */
+/** Parses untrusted UTF-8 JSON. Returns the genesis, or which field is wrong and why. Never throws. */
 export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Genesis | GenesisProblem {
   const refuse = (field: string, problem: string): GenesisProblem => ({ refused: 'genesis-invalid', field, problem });
   let json: unknown;
@@ -181,7 +181,6 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
 /** In the order of docs/wire.md, which is that of an epoch document: new ones are added at the end. */
 export const parameterNames = Object.keys(parametersSchema.shape) as readonly (keyof Parameters)[]; // the schema has exactly these keys
 
-/** Of a chain whose genesis document names none. */
 export const parameterDefaults: Parameters = parametersSchema.parse({});
 
 /** Bytes of a block for each transaction, at least. */
@@ -199,7 +198,7 @@ export interface ParameterProblem {
   readonly problem: string;
 }
 
-/** The largest that can be: for what is in the log, of whatever epoch. It was within the limits of its own when it was accepted. */
+/** Returns the largest possible limits, for decoding stored blocks of any epoch. Each block met its own epoch's limits when accepted. */
 export const storedParameters = (parameters: Parameters): Parameters => ({
   ...parameters,
   blockBytesMax: 786_432,
@@ -209,7 +208,7 @@ export const storedParameters = (parameters: Parameters): Parameters => ({
   transactionBytesMax: 524_288,
 });
 
-/** What is wrong with these parameters, each by itself or together; null: nothing. */
+/** Returns the first problem with a parameter or a combination of them. Null if all are valid. */
 export function parameterProblem(parameters: Parameters, protocol: Protocol): ParameterProblem | null {
   const parsed = parametersSchema.safeParse(parameters);
   if (!parsed.success) {

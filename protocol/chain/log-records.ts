@@ -1,5 +1,5 @@
-// What a core asks the replication log to remember. One vocabulary for every protocol: accepted values with their view, ballot or
-// term; decided blocks with their proof; hard state; checkpoints. The store (storage/) keeps them; it never interprets them.
+// The records that a core writes to the log, the same in every protocol: accepted values, decided blocks with their proofs, hard state and
+// checkpoints. The store (storage/) keeps them and never interprets them.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Hash, Height, View } from '../base/types.ts';
@@ -13,7 +13,7 @@ export interface BlockBytes {
 export type LogRecord =
   /** A block's bytes, by (height, hash): a second block of one height never overwrites the first. */
   | { readonly type: 'block'; readonly height: Height; readonly hash: Hash; readonly bytes: BlockBytes }
-  /** This replica accepted that block in that view, ballot or term. Replaces what stood at (height). */
+  /** This replica accepted the block in this view, ballot or term. Replaces the previous entry at this height. */
   | { readonly type: 'accepted'; readonly height: Height; readonly hash: Hash; readonly view: View }
   /** The protocol's own small state (view, certificates), encoded by the protocol. Replaces the last one. */
   | { readonly type: 'hard-state'; readonly bytes: Bytes }
@@ -28,7 +28,7 @@ export type LogRecord =
       readonly certificate: Bytes | null;
       readonly bundles: readonly Hash[];
     }
-  /** What was accepted at or below this height, and not decided here, is not needed any more: the entries and their blocks go. */
+  /** Deletes the accepted, undecided entries and their blocks at or below this height. */
   | { readonly type: 'forget-accepted'; readonly height: Height }
   /** A chunk of the replicated state as of a checkpoint height; only chunks that changed since the last one are written. */
   | { readonly type: 'state-chunk'; readonly height: Height; readonly chunk: number; readonly bytes: Bytes }
@@ -39,7 +39,7 @@ export type LogRecord =
       readonly place: Bytes;
       readonly certificate: Bytes | null;
     }
-  /** A checkpoint taken from peers replaces everything below and at its height: the log starts anew from it. */
+  /** Restarts the log from a fetched checkpoint, which replaces everything at or below its height. */
   | {
       readonly type: 'reset-to-checkpoint';
       readonly height: Height;
@@ -71,7 +71,7 @@ export interface StoredCheckpoint {
   readonly certificate: Bytes | null;
 }
 
-/** What the log gives back at start, after its own checks (LOG-2, LOG-3). */
+/** The content of the log at start, after its own checks (LOG-2, LOG-3). */
 export interface RecoveredLog {
   readonly position: LogPosition;
   readonly hardState: Bytes | null;
@@ -93,6 +93,6 @@ export interface RecoveredLog {
     readonly view: View;
     readonly bytes: BlockBytes;
   }[];
-  /** Height of the lowest decided block that is still here; head + 1 where there is none. */
+  /** The height of the lowest decided block that is still stored; head + 1 if there is none. */
   readonly lowest: Height;
 }

@@ -1,5 +1,4 @@
-// What a header says of its body, and the tree under its transaction root. Whoever proposes a block makes the tree for the root, and the block's
-// receipts soon after.
+// Computes the header fields that describe a body. The transaction tree is cached, because receipts need it soon after the root.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { MerkleTree, type Steps } from '../../crypto/tree.ts';
@@ -7,7 +6,7 @@ import { asHash } from '../base/types.ts';
 import { type BodyMarks, bodyHash, type Sha256 } from './block.ts';
 import type { SignedBundle } from './bundle.ts';
 
-/** As long as the list of bundles lives: a value, the block that comes of all of it, and its receipts share one list. */
+/** Keyed by the list of bundles, which a value, its unfiltered block and their receipts share. */
 const trees = new WeakMap<readonly SignedBundle[], MerkleTree>();
 
 /** The tree of these bundles' transactions, in order; made once for one list. */

@@ -1,5 +1,5 @@
-// What the crash-fault protocols share: one class that keeps the decided part, the pool, the checkpoints, catch-up and the heartbeats, by the
-// very code that PBFT uses, and leaves to each protocol how a value is chosen for the next slot. Slots are heights (ADR 9).
+// The base class of the crash-fault protocols. It handles decided blocks, the pool, checkpoints, catch-up and heartbeats with the same code
+// as PBFT. Each protocol defines how the next slot's value is chosen. Slots are heights (ADR 9).
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert, unreachable } from '../base/assert.ts';
@@ -40,51 +40,51 @@ export abstract class CrashCore extends Shell implements Core {
 
   // ---- what each protocol is ----------------------------------------------------------------------------------------
 
-  /** The ballot or term that this replica is in. Never runs back, not even over a restart. Said in its status. */
+  /** The current ballot or term, as reported in the status. Never decreases, even across a restart. */
   protected abstract get ballot(): View;
-  /** Whether this replica leads, or hears who does. Said in its status. */
+  /** True if this replica leads or has a live leader. Reported in the status. */
   protected abstract get active(): boolean;
-  /** How this leader gives its place away; null: it is none. */
+  /** The operations for a leadership transfer. Null if this replica does not lead. */
   protected get lead(): Lead | null {
     return null;
   }
-  /** Whom bundles are handed on to; null: nobody is known, or this replica itself. */
+  /** The replica to which bundles are forwarded. Null if there is none, or if this replica proposes them itself. */
   protected abstract get forwardTo(): ReplicaId | null;
-  /** Whether a message of the protocol's own is worth checking. */
+  /** True if a protocol-specific message is worth verifying. */
   protected abstract wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean;
-  /** A message of the protocol's own kinds, or a status. */
+  /** Handles a protocol-specific message or a status. */
   protected abstract onOwnKind(signed: Verified<ReplicaMessage>): void;
-  /** As far as what is known allows: choose, and deliver. */
+  /** Decides and delivers as many slots as possible. */
   protected abstract advance(): void;
   protected abstract onTime(): void;
   protected abstract propose(): void;
-  /** The last thing in a step: what was gathered in it leaves together. */
+  /** Sends what the step has batched, at its end. */
   protected abstract flush(): void;
-  /** Slots up to this height are decided. */
+  /** Forgets the slots up to this height, which are decided. */
   protected abstract forget(height: Height): void;
-  /** What may have been lost is said again. */
+  /** Retransmits messages that may have been lost. */
   protected abstract sayAgain(to: ReplicaId | 'all'): void;
-  /** Whether something is open that saying it again may help. */
+  /** True if there is unfinished work that a retransmission may help. */
   protected abstract get stuck(): boolean;
-  /** This replica itself was late by so much: nobody is blamed for it. */
+  /** Extends the timers by the length of this replica's own stall. */
   protected abstract forgive(lateMs: number): void;
   protected abstract deadline(): Millis;
   protected abstract waits(): Wait[];
   protected abstract get elections(): number;
   protected abstract acceptedBy(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[];
-  /** [FLR-1] What the protocol knows beside `s`, in plain values: each class gives and takes its own fields, and those of the one it extends. */
+  /** [FLR-1] The protocol's state outside `s`, as plain values. Each class dumps and loads its own fields and those of its superclass. */
   abstract dump(): object;
   abstract load(fields: never): void;
 
-  /** [CFT-RP-2] What read points are made of; null: this replica has none to give. */
+  /** [CFT-RP-2] The data for read points. Null if this replica serves no reads. */
   protected abstract get reading(): Reading | null;
 
-  /** A block that others have decided comes next. */
+  /** Called before a fetched block is decided. */
   protected fetched(_block: Block): void {}
-  /** A state that others have decided takes the place of everything below it. */
+  /** Called before a fetched checkpoint replaces everything below it. */
   protected installing(_header: BlockHeader): void {}
 
-  /** At the end of the constructor of each. Gives back the hard state and the accepted values of this epoch; the ledger is recovered. */
+  /** Recovers the ledger, and returns this epoch's hard state and accepted values. Each subclass calls this in its constructor. */
   protected recoverDecided({ log, inherited, connected = [], quarantine }: Recovery): {
     readonly hardState: Uint8Array | null;
     readonly accepted: readonly { readonly height: Height; readonly ballot: View; readonly value: Block }[];
@@ -120,7 +120,7 @@ export abstract class CrashCore extends Shell implements Core {
     return Math.min(s.heartbeatAt, this.deadline(), s.reads.dueAt(s.now)) as Millis; // the least of branded numbers
   }
 
-  /** Of every step, in this order. */
+  /** The rules that every step runs, in order. */
   readonly #course: readonly (() => void)[] = [
     () => this.keepsLog && this.s.catchUp.tick(this.s),
     () => this.advance(),
@@ -135,7 +135,7 @@ export abstract class CrashCore extends Shell implements Core {
     () => this.s.reads.isIdle(this.s.parameters) || this.s.reads.tick(this.s, this.reading),
   ];
 
-  /** [CFT-T-1] [STALL-1] Held up, or called late: this replica was the one that stalled (adversary's book, A32). */
+  /** [CFT-T-1] [STALL-1] Records this replica's own stall, so that no peer is blamed (docs/adversary.md, A32). */
   protected blameSelf(what: Stall['what'], ms: number): void {
     if (ms <= 0) return;
     const { s } = this;
@@ -161,7 +161,7 @@ export abstract class CrashCore extends Shell implements Core {
         return this.sayAgain(input.peer);
       case 'hand-over':
         return beginHandOver(s, this.lead);
-      // Nothing is led by a mark here, what the guard refuses was passed by a higher ballot, and nobody starts in quarantine.
+      // These protocols have no leader marks and no quarantine. A refused pledge was superseded by a higher ballot.
       case 'leading':
       case 'refused':
       case 'readmitted':
@@ -193,7 +193,7 @@ export abstract class CrashCore extends Shell implements Core {
     this.#decide(s.chain.shift() ?? chained(s.ledger, [], value));
   }
 
-  /** [PBFT-CU-2] A block that others have decided: same rules, same path. */
+  /** [PBFT-CU-2] Decides a fetched block, by the same rules as any other. */
   #decideFetched(block: Block): void {
     const { s } = this;
     this.fetched(block);
@@ -245,7 +245,7 @@ export abstract class CrashCore extends Shell implements Core {
     this.s.mayPropose = true;
   }
 
-  /** [BLK-9] A value of its own. Without bundles it is a no-op. */
+  /** [BLK-9] Returns a new value with this replica as proposer. Without bundles it is a no-op. */
   protected makeValue(slot: Height, bundles: readonly SignedBundle[]): Block {
     return makeValue(this.s, { slot, bundles, time: blockClock(this.s), proposer: this.s.self });
   }
@@ -260,7 +260,7 @@ export abstract class CrashCore extends Shell implements Core {
     if (!this.s.known.has(key)) this.s.known.set(key, { block: value, stored: false });
   }
 
-  /** Slots above this are not looked at, but for what RAFT-L-3 names: it bounds what is held of undecided ones. */
+  /** Higher slots are ignored, except as RAFT-L-3 requires. This bounds the memory for undecided slots. */
   protected get horizon(): Height {
     return horizonOf(this.s);
   }
@@ -276,7 +276,7 @@ export abstract class CrashCore extends Shell implements Core {
     s.checkpoints.sayResumed(s);
   }
 
-  /** Says at once what the next heartbeat would. */
+  /** Makes the next heartbeat due now. */
   protected sayStatusSoon(): void {
     this.s.heartbeatAt = this.s.now;
   }
@@ -285,7 +285,7 @@ export abstract class CrashCore extends Shell implements Core {
     this.s.out.say(to, statusOf(this.s, { view: this.ballot, active: this.active }));
   }
 
-  /** [PBFT-HB-2] When nothing moves, what was said is said again: a connection may have lost it. */
+  /** [PBFT-HB-2] Without progress, retransmits messages that a connection may have lost. */
   #repeat(): void {
     const { s } = this;
     const votes = s.checkpoints.ownVotes(s.self);
@@ -306,7 +306,7 @@ export abstract class CrashCore extends Shell implements Core {
     return peerOf(this.s, replica);
   }
 
-  /** Replicas that have said something within `ms`, this one included. */
+  /** Counts this replica and the peers from which a message arrived within `ms`. */
   protected heardWithin(ms: number): number {
     return heardWithin(this.s, ms);
   }
@@ -315,7 +315,7 @@ export abstract class CrashCore extends Shell implements Core {
     return this.s.genesis.members.length;
   }
 
-  /** Ballot b belongs to member b mod n: numbers of different proposers never meet. */
+  /** Ballot b belongs to member b mod n, so two proposers never use the same number. */
   protected ownerOf(ballot: View): ReplicaId {
     return asReplicaId(ballot % this.members);
   }
@@ -337,7 +337,7 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   protected override get ownState() {
-    // The cast: loadSnapshot gives what has the fields of dump().
+    // The cast is safe: loadSnapshot passes an object with the fields of dump().
     return { dump: () => this.dump(), load: (fields: unknown) => this.load(fields as never) };
   }
 }

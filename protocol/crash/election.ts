@@ -1,20 +1,20 @@
-// Who leads, as one replica hears it, and when it may run itself: the same for every protocol with a leader. Time is given in; nothing is random,
-// for a core is a function of its inputs (GEN-2).
+// Tracks the leader, and when this replica may start an election. Shared by the crash-fault protocols that have a leader.
+// Time is an input and nothing is random, because a core is deterministic (GEN-2).
 
 import { asMillis, asView, type Millis, type ReplicaId, type View } from '../base/types.ts';
 import type { CrashState } from './state.ts';
 
 export class Election {
-  /** The view of the leader that is heard; 0: none is. */
+  /** The view of the current leader; 0 if there is none. */
   #leader: View = asView(0);
-  /** The highest view of any leader that was heard since the start. */
+  /** The highest view of any leader since the start. */
   #followed: View = asView(0);
-  /** When its leader was last heard, or it last led itself. */
+  /** When the leader's last message arrived, or when this replica last led. */
   #heardAt: Millis;
   #leads = false;
   /** When this replica last began to wait for a leader, or to be one. */
   #since: Millis;
-  /** Elections of its own that failed in a row. */
+  /** This replica's consecutive failed elections. */
   #failed = 0;
   #begun = 0;
 
@@ -35,7 +35,7 @@ export class Election {
     return this.#since;
   }
 
-  /** Of who hears no leader, and is none: when that began. */
+  /** If there is no leader, the time when the last one was lost. */
   get leaderlessSince(): Millis {
     return this.#heardAt;
   }
@@ -49,7 +49,7 @@ export class Election {
     return this.#leader !== 0 && now - this.#heardAt <= parameters.viewTimeoutMs;
   }
 
-  /** Its leader speaks: nobody else is to be elected. A new one is given every bundle. */
+  /** Notes a message from the leader, which postpones elections. All bundles are forwarded again to a new leader. */
   heard(s: CrashState, view: View): void {
     if (this.#leader !== view) s.pool.beginView();
     this.#leader = view;
@@ -66,7 +66,7 @@ export class Election {
     this.#since = s.now;
   }
 
-  /** Someone else may lead soon: nobody need run before that has failed. */
+  /** Postpones this replica's election, because another candidate may win soon. */
   wait(s: CrashState): void {
     this.#since = s.now;
   }
@@ -89,10 +89,11 @@ export class Election {
   }
 
   /**
-   * [CFT-E-1] When a replica may run that hears no leader: after T without one, a quarter more for those who must notice too, and half of T for each
-   * place after the last leader, so that two seldom run at once. `rank` is that place, from 0; before the first election nobody waits.
-   * Replicas may know of different leaders, and take the same place then, again and again: who has failed takes one by its own number, another in
-   * each `round`, the term or what is like one.
+   * [CFT-E-1] Returns when this replica may start an election: after T without a leader, plus T/4 for the others to notice, plus T/2 per
+   * rank. The first election skips the T and the T/4. `rank` is the position after the last leader, from 0, so two elections seldom
+   * overlap.
+   * Replicas that know different leaders may share a rank. So after a failure, the rank comes from the id and `round` (the term or its
+   * equivalent).
    */
   dueAt(
     { parameters, self, genesis }: CrashState,
@@ -106,7 +107,7 @@ export class Election {
     return asMillis(Math.ceil(since + (first ? 0 : timeout / 4) + (rank * backoff * timeout) / 2));
   }
 
-  /** This replica was late: what it did not hear meanwhile is nobody's fault. */
+  /** Extends the timers after this replica's own stall. */
   forgive(later: (at: Millis) => Millis): void {
     this.#heardAt = later(this.#heardAt);
     this.#since = later(this.#since);
@@ -135,7 +136,7 @@ export class Election {
   }
 }
 
-/** Who said of late that it hears no leader, this replica included. */
+/** Returns this replica and the peers that recently reported having no leader. */
 export function leaderless({ now, self, peers, parameters, epoch }: CrashState): ReplicaId[] {
   const found = [self];
   for (const [replica, { connected, status, heardAt }] of peers)
@@ -150,5 +151,5 @@ export function leaderless({ now, self, peers, parameters, epoch }: CrashState):
   return found;
 }
 
-/** Whether a majority says so: else whoever runs would only unseat a leader. */
+/** True if a majority has no leader. Otherwise an election would only disrupt a working leader. */
 export const isLeaderless = (s: CrashState): boolean => leaderless(s).length >= s.quorums.quorum;

@@ -1,5 +1,5 @@
-// What a crash-fault replica waits for, in the words that every protocol shares (core.ts): an election is a 'view-change', an acceptance a
-// 'commit', for each is what stands between the members and the next block. [WHY-1] Nothing here changes anything.
+// Reports what a crash-fault replica waits for, in the terms that all protocols share (protocol/explanation.ts).
+// An election is a 'view-change', and an acceptance is a 'commit'. [WHY-1] Read-only.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
@@ -68,7 +68,7 @@ export function explainOf(s: CrashState, { ballot, primary, active, elections, w
   };
 }
 
-/** For as many as make a quorum, or `need`; or, where nobody `have` done it can be told, for one of those that are missing. */
+/** Returns a wait for `need` replicas, by default a quorum. Without `have`, the wait is for any one of `missing`. */
 export function waitOf(
   s: CrashState,
   view: View,
@@ -95,11 +95,11 @@ interface Waited {
   readonly since: Millis;
 }
 
-/** It hears no leader. Of its own nothing is pending: others must hear none either. */
+/** Returns the wait of a replica without a leader: a majority must report the same. */
 export const waitForLeader = (s: CrashState, view: View, since: Millis): Wait =>
   waitOf(s, view, { what: 'leader', height: nextOf(s), have: leaderless(s), since });
 
-/** It follows: for its leader, where it holds something to be ordered. */
+/** Returns a follower's wait for its leader, if the pool holds a bundle. */
 export function waitForProposal(s: CrashState, view: View, leader: ReplicaId, since: Millis): Wait[] {
   if (s.pool.oldestAt === null) return [];
   const waiting = latest(s.decidedAt, s.pool.oldestAt, since);
@@ -108,12 +108,12 @@ export function waitForProposal(s: CrashState, view: View, leader: ReplicaId, si
 
 export const nextOf = ({ ledger }: CrashState): Height => plus.height(ledger.height, 1);
 
-/** Since when something is open and nothing is decided. */
+/** Returns since when work has been pending without a decision. */
 export const openSince = (s: CrashState): Millis => latest(s.decidedAt, s.idleAt);
 
 export const latest = (...times: readonly Millis[]): Millis => Math.max(...times) as Millis; // the latest of branded numbers
 
-/** What acceptors are known to have accepted at a height that is not decided. */
+/** Returns the stage of a height and, if it is undecided, its known acceptances. */
 export function explainHeight(
   s: CrashState,
   {

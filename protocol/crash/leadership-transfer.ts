@@ -1,27 +1,28 @@
-// A leader gives its place away: leadership transfer, Ongaro's dissertation (2014), section 3.10, the same for every protocol with a leader. It proposes nothing new,
-// waits until its successor holds all that it has proposed, and tells it to run at once. Where it differs: with that word it leads no more, and says so in its status, so
-// whoever heard it until then answers the successor like any candidate. A word that is lost costs an election, without the silence before it.
+// Leadership transfer: Ongaro's dissertation (2014), section 3.10. The leader stops proposing, waits until its successor holds all
+// proposals, and tells the successor to start an election.
+// One difference: the leader then steps down and reports that in its status, so followers answer the successor like any candidate. If the
+// message is lost, an election follows without the usual timeout.
 
 import { asReplicaId, type Millis, type ReplicaId } from '../base/types.ts';
 import type { CrashState } from './state.ts';
 
-/** What a leader does for it, by its protocol. */
+/** The protocol-specific part of a transfer. */
 export interface Lead {
-  /** Whether this replica may lead, and would do it as well. */
+  /** True if `replica` is a suitable leader. */
   mayLead(replica: ReplicaId): boolean;
-  /** Whether it holds all that this leader has proposed. */
+  /** True if `replica` holds all that this leader has proposed. */
   holdsAll(replica: ReplicaId): boolean;
-  /** Tells it to run, and leads no more. */
+  /** Tells `replica` to start an election, and steps down. */
   yieldTo(replica: ReplicaId): void;
 }
 
-/** A hand-over that has begun. */
+/** A transfer in progress. */
 export interface HandOver {
   readonly to: ReplicaId;
   readonly since: Millis;
 }
 
-/** [CFT-H-1] To the replica that would run first if this one fell silent, of those that are well. Where there is none, nothing changes. */
+/** [CFT-H-1] Begins a transfer to the healthy replica that would start an election first. Does nothing if there is none. */
 export function beginHandOver(s: CrashState, lead: Lead | null): void {
   if (lead === null || s.handOver !== null) return;
   const n = s.genesis.members.length;
@@ -34,7 +35,7 @@ export function beginHandOver(s: CrashState, lead: Lead | null): void {
   }
 }
 
-/** [CFT-H-2] Of every step. After T it is given up, and this leader proposes again. */
+/** [CFT-H-2] Continues the transfer in each step. After T the leader abandons it and proposes again. */
 export function handOver(s: CrashState, lead: Lead | null): void {
   if (s.handOver === null) return;
   const { to, since } = s.handOver;
@@ -45,7 +46,7 @@ export function handOver(s: CrashState, lead: Lead | null): void {
   if (lead !== null && !isLate) lead.yieldTo(to);
 }
 
-/** Connected, heard of late, and not far behind: its next acceptance will not be waited for. */
+/** True if the peer is connected, recently active and not far behind, so that it will accept without delay. */
 export function isWell({ now, peers, parameters, ledger, epoch }: CrashState, replica: ReplicaId): boolean {
   const { connected, heardAt, status } = peers.get(replica) ?? {};
   if (connected !== true || heardAt == null || status == null || status.epoch !== epoch) return false;

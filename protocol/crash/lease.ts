@@ -1,23 +1,24 @@
-// The leader's lease, as an acceptor keeps it: Gray and Cheriton, Leases (SOSP 1989); Chandra, Griesemer and Redstone, Paxos Made Live (PODC 2007), section 5.2.
-// While it lasts no other proposer is promised anything, so its holder knows without asking that nobody else leads (crash/reads.ts).
+// The acceptor's side of a leader lease: Gray and Cheriton, Leases (SOSP 1989); Chandra, Griesemer and Redstone, Paxos Made Live (PODC
+// 2007), section 5.2. During a lease no other proposer gets a promise, so the holder knows that nobody else leads (crash/reads.ts).
 //
-// It rests on clocks alone: monotonic ones, which go on while the process does not, and of which none gains more than a ninth on another. So it counts at the holder from when it
-// was asked for, and at the acceptor from when that was heard; the holder counts on nine tenths of it. After a restart an acceptor knows no more whom it has granted what.
+// Safety depends on monotonic clocks that keep running while the process is paused. No clock may run more than a ninth faster than another.
+// The holder counts nine tenths of the lease from sending its request; the acceptor counts all of it from receipt. An acceptor forgets its
+// grants in a restart.
 
 import { type Millis, plus, type ReplicaId } from '../base/types.ts';
 
-/** Whole milliseconds of two clocks are off by less than so much. */
+/** Bounds the error from rounding two clocks to whole milliseconds. */
 const ROUNDING_MS = 2;
 
-/** [PXS-R-2] How long a holder counts on a lease, from when it asked for it. */
+/** [PXS-R-2] Returns how long the holder relies on a lease, from the time of its request. */
 export const countedMs = (leaseMs: number): number => Math.max(0, Math.floor((leaseMs * 9) / 10) - ROUNDING_MS);
 
 export class Lease {
-  /** Null: to someone, before a restart. */
+  /** Null after a restart, when the holder is unknown. */
   #holder: ReplicaId | null = null;
   #until: Millis;
 
-  /** [PXS-R-3] Whatever it granted before it began lasts for a whole lease at most. */
+  /** [PXS-R-3] Assumes that a whole lease was granted just before the start. */
   constructor(now: Millis, leaseMs: number) {
     this.#until = now;
     this.restarted(now, leaseMs);
@@ -27,7 +28,7 @@ export class Lease {
     this.#until = plus.millis(now, leaseMs);
   }
 
-  /** [PXS-R-2] False: one that another proposer may hold lasts. */
+  /** [PXS-R-2] Returns false if another proposer may still hold a lease. */
   grant(to: ReplicaId, now: Millis, leaseMs: number): boolean {
     if (this.binds(to, now)) return false;
     this.#holder = to;
@@ -35,7 +36,7 @@ export class Lease {
     return true;
   }
 
-  /** [PXS-R-2] Whether a promise to this proposer would break it. */
+  /** [PXS-R-2] True if a promise to this proposer would break the lease. */
   binds(proposer: ReplicaId, now: Millis): boolean {
     return now < this.#until && this.#holder !== proposer;
   }

@@ -1,4 +1,4 @@
-// What the next slot is to carry: the same for whoever proposes, in every protocol of the family.
+// Picks the bundles for the next slot, in every crash-fault protocol.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asHeight, type Height } from '../base/types.ts';
@@ -7,7 +7,7 @@ import type { SignedBundle } from '../chain/bundle.ts';
 import type { CrashState } from './state.ts';
 import { chained } from './value.ts';
 
-/** A block is proposed above an undecided one at once up to this depth; beyond it only a large enough one is worth its votes. */
+/** With this many blocks undecided, only a large block is worth its votes. */
 const EAGER_DEPTH = 2;
 const WORTHWHILE_BYTES = 48 << 10;
 
@@ -27,7 +27,7 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
   return s.chain.length >= EAGER_DEPTH && bytes < WORTHWHILE_BYTES ? null : bundles;
 }
 
-/** The blocks that come of what is proposed above the head, if it is chosen; [EPO-9] none above one that ends the epoch. */
+/** Extends `s.chain` with the blocks that the proposed values would become. [EPO-9] Stops at a block that ends the epoch. */
 export function extendChain(s: CrashState, valueAt: (slot: Height) => Block | undefined): void {
   while (!s.ledger.endsEpoch(s.chain)) {
     const value = valueAt(asHeight(s.ledger.height + s.chain.length + 1));

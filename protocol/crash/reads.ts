@@ -1,9 +1,10 @@
-// Read points: how a replica tells its users up to where everything stands that anyone was told of before they asked. Ongaro, Consensus: Bridging Theory and Practice (2014), section
-// 6.4 (read-index), for every protocol here: a leader knows a height above which nothing can have been decided (`top`), and asks a majority, once the read is there, whether they have
-// promised anything to another since. Who does not lead asks the leader, and waits until it has decided so far itself. In Multi-Paxos a lease may take the place of the question.
+// A read point is a height that covers everything acknowledged before the read began. This is read-index: Ongaro, Consensus: Bridging
+// Theory and Practice (2014), section 6.4. The leader knows a height above which nothing is decided (`top`). After a read arrives, a
+// majority confirms that it has promised nothing to another leader. A follower asks the leader, then waits until it has decided that height
+// itself. In Multi-Paxos a lease can replace the query.
 //
-// Reads that come while a question is under way wait for the next one: an answer must have been given after the read was asked. A question is named by when it was asked, so that
-// nobody takes the answer to an earlier one for it, nor one that an earlier life of this replica was given.
+// A read that arrives during a query waits for the next query, because the replies must be newer than the read. A query is identified by
+// its time, so replies to earlier queries never match, even after a restart.
 
 import { asReplicaId, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Parameters } from '../chain/genesis.ts';
@@ -11,39 +12,39 @@ import type { ReadMessage, ReadQuery, ReadReply } from '../wire/replica-messages
 import { countedMs } from './lease.ts';
 import type { CrashState } from './state.ts';
 
-/** Of users here; the other replicas have one question each under way. */
+/** The limit for local clients. Each peer has at most one query pending. */
 export const READS_PENDING_MAX = 1_024;
-/** A read that has no answer after so many view timeouts is refused: a leader may fail meanwhile, and another be elected. */
+/** A read is refused after this many view timeouts, which leaves time to replace a failed leader. */
 const PATIENCE_TIMEOUTS = 4;
 
-/** What a protocol says of itself, as of now. */
+/** The protocol's current state, as reads need it. */
 export interface Reading {
   /** The ballot that this replica leads; null: it leads none. */
   readonly leads: View | null;
-  /** The ballot of the leader that it hears. */
+  /** The ballot of the live leader that this replica follows. */
   readonly follows: View | null;
-  /** Of a leader: whatever was decided anywhere by now stands at or below it, if nobody else has led since; or where an answer says. */
+  /** At a leader: an upper bound on all decided heights, if nobody else has led since. Replies may raise the bound. */
   readonly top: Height;
-  /** What may be decided with this replica's help, and its leader not know of. */
+  /** The highest height that may be decided with this replica's help but without the leader's knowledge. */
   readonly held: Height;
-  /** Nothing above this ballot was promised. In Multi-Paxos the answer is a lease as well. */
+  /** True if nothing above this ballot was promised. In Multi-Paxos this also grants a lease. */
   back(ballot: View): boolean;
-  /** Whether nobody else can have led before these answered, this replica among them. */
+  /** True if the replies of these replicas, including this one, rule out a later leader. */
   confirms(backers: ReadonlySet<ReplicaId>): boolean;
 }
 
 interface Waiting {
   readonly id: number;
   readonly since: Millis;
-  /** The question that it waits for; 0: one that is still to be asked. */
+  /** The query that this read waits for; 0 if it is not sent yet. */
   round: number;
-  /** Known, and not decided here yet. */
+  /** The read point, once it is known. The read then waits until that height is decided here. */
   height: Height | null;
 }
 
-/** A question of this replica: as a leader to all, else to its leader. */
+/** This replica's query. A leader asks all peers, and a follower asks its leader. */
 interface Asked {
-  /** When it was asked: one in a millisecond, at most. */
+  /** The time of the query. There is at most one per millisecond. */
   readonly round: Millis;
   readonly ballot: View;
   saidAt: Millis;
@@ -53,16 +54,16 @@ interface Asked {
 
 export class Reads {
   #own: Waiting[] = [];
-  /** Of a leader: who has asked it, under which number of theirs, and the question that this waits for. */
+  /** At a leader: each follower's query (`theirs`), and the leader's own query that it waits for (`round`). */
   #others = new Map<ReplicaId, { readonly theirs: number; readonly ballot: View; round: number }>();
   #asked: Asked | null = null;
-  /** Of the leader that was last asked, or led by this replica. */
+  /** The ballot that this replica last led or followed. */
   #ballot: View | null = null;
   #lastRound = 0;
-  /** The last question of a leader that was answered. */
+  /** The last confirmed query of this replica as leader. */
   #confirmed: { readonly ballot: View; readonly round: Millis } | null = null;
 
-  /** Nothing waits, and no lease is to be held. */
+  /** True if nothing waits and leases are off. */
   isIdle({ leaseMs }: Parameters): boolean {
     return leaseMs === 0 && this.#own.length === 0 && this.#others.size === 0 && this.#asked === null;
   }
@@ -86,7 +87,7 @@ export class Reads {
       return s.out.say(from, { kind: 'read-reply', epoch: s.epoch, ballot, round, height: reading.held });
     }
     if (ballot !== reading.leads) return;
-    // The same again: its answer is under way.
+    // Ignore a retransmission: the query is already pending.
     const before = this.#others.get(from);
     if (before?.theirs !== round || before.ballot !== ballot)
       this.#others.set(from, { theirs: round, ballot, round: 0 });
@@ -95,19 +96,19 @@ export class Reads {
   #onReply(s: CrashState, { ballot, round, height }: ReadReply, from: ReplicaId): void {
     const asked = this.#asked;
     if (asked === null || asked.round !== round || asked.ballot !== ballot) return;
-    // A question in its own ballot went to all, also if another leads by now (GEN-3): then no single answer is the leader's.
+    // A query in this replica's own ballot went to all peers. No single reply settles it, even if its sender leads by now (GEN-3).
     if (ballot % s.genesis.members.length === s.self) asked.backers.add(from);
     else this.#settle(round, height);
     if (height > asked.top) asked.top = height;
   }
 
-  /** The reads of this question stand at or below `height`. */
+  /** Gives the reads of this query their read point. */
   #settle(round: number, height: Height): void {
     for (const read of this.#own) if (read.round === round) read.height = height;
     this.#asked = null;
   }
 
-  /** Once a step, when everything that came in it is done. */
+  /** Runs once per step, after all inputs. */
   tick(s: CrashState, reading: Reading | null): void {
     if (reading === null) return;
     const ballot = reading.leads ?? reading.follows;
@@ -118,7 +119,7 @@ export class Reads {
     this.#answer(s);
   }
 
-  /** Another leads, or none: everything is asked anew. What the last one named may never be decided, where it had only proposed it. */
+  /** Restarts all reads after a change of leader. The old leader's read point may be a proposal that is never decided. */
   #begin(ballot: View | null): void {
     this.#ballot = ballot;
     this.#asked = null;
@@ -129,7 +130,7 @@ export class Reads {
     for (const other of this.#others.values()) other.round = 0;
   }
 
-  /** [CFT-RP-2] [PXS-R-1] Confirmed by answers, or by a lease, this leader knows what to say. */
+  /** [CFT-RP-2] [PXS-R-1] Gives out read points once replies or a lease confirm this leader. */
   #lead(s: CrashState, ballot: View, reading: Reading): void {
     const asked = this.#asked;
     if (asked !== null && reading.confirms(new Set([s.self, ...asked.backers]))) {
@@ -142,7 +143,7 @@ export class Reads {
     this.#tell(s, reading.top, () => true);
   }
 
-  /** [PXS-R-2] Counted from when it was asked for. */
+  /** [PXS-R-2] The lease counts from the time of the request. */
   #holdsLease({ now, parameters }: CrashState, ballot: View): boolean {
     const { leaseMs } = parameters;
     return this.#confirmed?.ballot === ballot && now - this.#confirmed.round < countedMs(leaseMs);
@@ -156,7 +157,7 @@ export class Reads {
     }
   }
 
-  /** [CFT-RP-2] [CFT-RP-3] One question at a time, for all that have come since the last; said again at each heartbeat. */
+  /** [CFT-RP-2] [CFT-RP-3] Sends one query at a time for all waiting reads, and retransmits it at each heartbeat. */
   #question(s: CrashState, ballot: View, reading: Reading): void {
     const { now, parameters } = s;
     if (this.#asked === null) {
@@ -179,19 +180,19 @@ export class Reads {
     return this.#others.size > 0 || this.#own.some(({ height }) => height === null);
   }
 
-  /** A lease is asked for again at each heartbeat, whether there are reads or not. */
+  /** True if reads wait, or if the lease needs its renewal, which is due at each heartbeat. */
   #isQuestionDue({ now, parameters }: CrashState, { leads }: Reading): boolean {
     if (this.#waits) return true;
     if (leads === null || parameters.leaseMs === 0) return false;
     return this.#confirmed?.ballot !== leads || now - this.#confirmed.round >= parameters.heartbeatMs;
   }
 
-  /** When a question is due that had to wait for the next millisecond; everything else comes with the heartbeat. */
+  /** Returns the deadline of a query that waits for the next millisecond. The heartbeat covers all other cases. */
   dueAt(now: Millis): number {
     return this.#asked === null && now <= this.#lastRound && this.#waits ? now + 1 : Number.POSITIVE_INFINITY;
   }
 
-  /** [CFT-RP-1] When this replica has decided so far; [CFT-RP-4] or when it has taken too long. */
+  /** [CFT-RP-1] Answers reads whose height is decided here. [CFT-RP-4] Refuses those that have waited too long. */
   #answer({ now, ledger, out, parameters }: CrashState): void {
     if (this.#own.length === 0) return;
     const tooLate = plus.millis(now, -PATIENCE_TIMEOUTS * parameters.viewTimeoutMs);
@@ -203,7 +204,7 @@ export class Reads {
     });
   }
 
-  /** A connection is new: what was asked over the old one, perhaps by an earlier life of the peer, is not answered over this. */
+  /** Drops the query from a peer's old connection, because the peer may have restarted. */
   connected(peer: ReplicaId): void {
     this.#others.delete(peer);
   }

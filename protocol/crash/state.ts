@@ -1,5 +1,5 @@
-// What every crash-fault replica knows, whichever protocol it runs: the decided part and what serves it. What is undecided, and who leads, is
-// the protocol's own. Nothing here is durable by itself.
+// The state that all crash-fault protocols share, mostly about decided blocks. It is not durable.
+// Each protocol tracks its own undecided slots and its leader.
 
 import { horizonAbove } from '../base/bounds.ts';
 import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
@@ -19,28 +19,28 @@ import { Reads } from './reads.ts';
 
 export interface CrashState extends SharedState {
   // ---- decided
-  /** A decided block proves itself by who serves it: there is no certificate to run ahead with. */
+  /** Always null: a peer that serves a decided block is trusted, so no certificate runs ahead of the ledger. */
   readonly headCertificate: null;
 
   // ---- undecided
   /**
-   * A leader's guess of the blocks above the head, one for each slot that it has proposed, without a gap: what the pool is picked against.
-   * Right as long as what it proposed is what is chosen; else it is thrown away.
+   * The leader's prediction of the blocks above the head, one per proposed slot, without gaps. The pool picks bundles on top of these.
+   * Dropped if a different value is chosen.
    */
   chain: Extension[];
   /** The values that the blocks of `chain` are made of. */
   chainOf: Hash[];
-  /** Of a leader that gives its place away: set until it has, or gives up. Nothing new is proposed meanwhile. */
+  /** Set during a leadership transfer. Nothing new is proposed meanwhile. */
   handOver: HandOver | null;
 
   // ---- pool and timers
   readonly peers: Map<ReplicaId, Peer>;
-  /** Reads of users here, and of a leader's followers. */
+  /** Reads of local clients and, at a leader, of followers. */
   readonly reads: Reads;
   decidedAt: Millis;
   heartbeatAt: Millis;
   resentAt: Millis;
-  /** When there was last nothing to say again: what is said for the first time after that is not said twice. */
+  /** When there was last nothing to retransmit. Keeps a new message from being retransmitted at once. */
   idleAt: Millis;
   sweptAt: Millis;
   handedOnAt: Millis;
@@ -103,7 +103,7 @@ export function peerOf({ peers }: CrashState, replica: ReplicaId): Peer {
   return peer;
 }
 
-/** Replicas that have said something within `ms`, this one included. */
+/** Counts this replica and the peers from which a message arrived within `ms`. */
 export function heardWithin({ peers, now }: CrashState, ms: number): number {
   let heard = 1;
   for (const { connected, heardAt } of peers.values())
@@ -111,7 +111,7 @@ export function heardWithin({ peers, now }: CrashState, ms: number): number {
   return heard;
 }
 
-/** What a heartbeat says. */
+/** Returns the heartbeat message. */
 export function statusOf(s: CrashState, { view, active }: Pick<Status, 'view' | 'active'>): Status {
   const { epoch, ledger, checkpoints, lowest, diskLow } = s;
   const { height, head } = ledger;
@@ -120,6 +120,6 @@ export function statusOf(s: CrashState, { view, active }: Pick<Status, 'view' | 
   return { kind: 'status', epoch, view, active, height, hash: head.hash, stable, lowest, time, voting: true, diskLow };
 }
 
-/** Slots above this are not looked at. */
+/** Slots above this height are ignored. */
 export const horizonOf = ({ ledger, parameters }: Pick<CrashState, 'ledger' | 'parameters'>): Height =>
   horizonAbove(ledger.height, parameters);

@@ -1,7 +1,7 @@
-// The value of a slot, in protocols whose members are trusted. It is a block without its place in the chain: the bundles and who proposed
-// them when, under a header whose parent, log root and totals are empty, for they are known only when every slot below is decided. Then
-// the same function that builds a Byzantine block makes the chained one of it, after the same filter (blueprint: one log for all).
-// So a value has a block's bytes, bounds and hash on the wire and in the log, and nothing that knows blocks needs to know values.
+// The value of a slot in crash-fault mode: a block that is not yet linked into the chain. It has bundles, a proposer and a time. Its
+// parent, log root and totals are known only when all lower slots are decided. The same code as in PBFT then filters the bundles and builds
+// the block.
+// A value has the encoding, limits and hash of a block, so the wire format and the log need no special case.
 
 import { asHash, type Epoch, type Height, type ReplicaId, type WallTime } from '../base/types.ts';
 import { type Block, type BlockHeader, blockHash, encodeHeader, type Sha256 } from '../chain/block.ts';
@@ -17,7 +17,7 @@ export interface ValueContext {
 
 const NOTHING = asHash(new Uint8Array(32));
 
-/** [CFT-V-1] Its hash names it in votes. Without bundles it is a no-op (Lamport, Paxos Made Simple, section 3). */
+/** [CFT-V-1] Votes name a value by its hash. A value without bundles is a no-op (Lamport, Paxos Made Simple, section 3). */
 export function makeValue(
   { sha256, epoch, ledger }: ValueContext,
   {
@@ -45,9 +45,9 @@ export function makeValue(
 }
 
 /**
- * [CFT-V-2] The block of a chosen value on top of `chain`: what may not stand there by the rules of blocks and sessions is left out, on every
- * replica alike, for all of them hold the same values below. [CFT-V-3] It may be empty: a slot is a height, whatever is left of its value.
- * [CFT-V-4] Where nothing is left out, the value's header has said what the block's must say of its body.
+ * [CFT-V-2] Returns the block for a chosen value on top of `chain`, without the bundles that break block or session rules. All replicas
+ * drop the same bundles, because they hold the same lower values.
+ * [CFT-V-3] The block may be empty, since every slot is a height. [CFT-V-4] If nothing is dropped, the value's body hashes are reused.
  */
 export function chained(ledger: Ledger, chain: readonly Extension[], { header, bundles }: Block): Extension {
   const { time, proposer } = header;
@@ -55,7 +55,7 @@ export function chained(ledger: Ledger, chain: readonly Extension[], { header, b
   return ledger.build(chain, { bundles, time, proposer, marks: header })!;
 }
 
-/** A value is of this chain and epoch and nobody's block: what a decoder cannot know. */
+/** True if the parent and the log root are empty, as in a value. The decoder does not check this. */
 export function isValue({ header }: Block): boolean {
   return header.parent.every((byte) => byte === 0) && header.logRoot.every((byte) => byte === 0);
 }

@@ -1,5 +1,5 @@
-// The acceptor: Lamport, Paxos Made Simple (2001), section 2.2, and section 2.5 for what it writes down. It promises, it accepts, and it never
-// looks at anything else. One promise holds for all slots (section 3), so that a leader needs phase 1 only once.
+// The acceptor: Lamport, Paxos Made Simple (2001), section 2.2, and section 2.5 for its durable state. It only promises and accepts.
+// One promise covers all slots (section 3), so a leader needs phase 1 only once.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -36,16 +36,16 @@ interface Held {
   readonly value: Block;
 }
 
-/** [GEN-3] What holds in one ballot only. A higher promise replaces the whole object, so nothing accepted in one ballot is said in the next. */
+/** [GEN-3] The state of one ballot. A higher promise replaces the whole object, so no acceptance is reported under the wrong ballot. */
 interface Promised {
-  /** Nothing numbered below it is accepted any more; 0: nothing was promised. Only rises, also over restarts. */
+  /** Lower ballots are refused; 0 if nothing was promised. Only rises, even across restarts. */
   readonly ballot: View;
-  /** Accepted in this step: said in one message. */
+  /** The acceptances of this step, to be sent in one message. */
   fresh: { readonly slot: Height; readonly hash: Hash; readonly fast: boolean }[];
 }
 
 type Said = Verified<Accepted> | Verified<FastAccepted>;
-/** How a proposal is numbered whose ballot is this one: in Fast Paxos a ballot has two rounds. */
+/** Returns the proposal number for a ballot. In Fast Paxos a ballot has two rounds. */
 export type Numbering = (ballot: View, fast: boolean) => View;
 
 export class Acceptor {
@@ -53,9 +53,9 @@ export class Acceptor {
   #promised: Promised = { ballot: asView(0), fresh: [] };
   #working: WorkingSet | null = null;
   #accepted = new Map<Height, Held>();
-  /** What it has said of slots that are still open, to say again. */
+  /** Signed acceptances of open slots, for retransmission. */
   #said: Said[] = [];
-  /** Open slots of which it has accepted something before its start, and said nothing since. */
+  /** Open slots with an acceptance from before the restart that has not been sent since. */
   #untold = new Set<Height>();
 
   constructor(numberOf: Numbering = (ballot) => ballot) {
@@ -66,12 +66,12 @@ export class Acceptor {
     return this.#promised.ballot;
   }
 
-  /** Cheap Paxos: the latest working set that it was told of, as durable as a promise. */
+  /** Cheap Paxos: the latest recorded working set, as durable as a promise. */
   get working(): WorkingSet | null {
     return this.#working;
   }
 
-  /** Slots above the decided ones in which it has accepted something. */
+  /** The number of undecided slots with an accepted value. */
   get open(): number {
     return this.#accepted.size;
   }
@@ -80,7 +80,7 @@ export class Acceptor {
     return this.#accepted.get(slot);
   }
 
-  /** The highest slot in which it has accepted something, under this number where one is given; 0: none. */
+  /** Returns the highest slot with an accepted value, or 0. If `number` is given, only that proposal number counts. */
   topOf(number: View | null = null): Height {
     let top = 0;
     for (const [slot, { ballot }] of this.#accepted)
@@ -89,8 +89,8 @@ export class Acceptor {
   }
 
   /**
-   * After a restart: what the log says, and the highest ballot of any mark. The guard's file and the log are written side by side, so either may
-   * know of a promise that the other has lost; the log learns of it now.
+   * Restores the state from the log and from the highest ballot of any mark. The guard's file and the log are written in parallel, so
+   * either may lack a promise. If the log lacks one, it is written now.
    */
   restore(
     host: AcceptorHost,
@@ -110,8 +110,8 @@ export class Acceptor {
   }
 
   /**
-   * [PXS-A-1] Phase 1b: a prepare numbered at least as high as every one it has answered gets a promise not to accept anything lower, with the
-   * highest-numbered proposal that it has accepted in each open slot. [PXS-A-3] It leaves after the promise is durable. False: it was passed.
+   * [PXS-A-1] Phase 1b: promises to accept nothing lower, and reports the highest-numbered accepted proposal of each open slot.
+   * [PXS-A-3] The promise is sent once it is durable. Returns false if a higher ballot was promised.
    */
   prepare(host: AcceptorHost, ballot: View, proposer: ReplicaId): boolean {
     if (ballot < this.promised) return false;
@@ -135,7 +135,7 @@ export class Acceptor {
     return true;
   }
 
-  /** [PXS-A-2] Phase 2b: accepts unless it has promised a higher number. [PXS-A-3] Said after value and number are durable. */
+  /** [PXS-A-2] Phase 2b: accepts unless a higher number was promised. [PXS-A-3] The acceptance is sent once value and number are durable. */
   accept(
     host: AcceptorHost,
     ballot: View,
@@ -146,7 +146,7 @@ export class Acceptor {
     const slot = value.header.height;
     const held = this.#accepted.get(slot);
     const number = this.#numberOf(ballot, fast);
-    // In a fast round many propose, and the first one counts; what a classic round has settled stays.
+    // In a fast round the first of many proposals wins. It never replaces the value of the classic round.
     if (held !== undefined && (fast ? held.ballot >= number : held.ballot > number)) {
       if (held.ballot !== number || !equalBytes(held.value.hash, value.hash)) return 'passed';
       return this.#again(value, fast);
@@ -168,19 +168,19 @@ export class Acceptor {
     return 'accepted';
   }
 
-  /** [PXS-A-4] What it has said since its start is there to be repeated; what it accepted before that may never have left. */
+  /** [PXS-A-4] Pledges an acceptance from before the restart again, since it may never have been sent. Later ones are in `#said`. */
   #again({ header, hash }: Block, fast: boolean): 'again' {
     if (this.#untold.delete(header.height)) this.#promised.fresh.push({ slot: header.height, hash, fast });
     return 'again';
   }
 
-  /** Another value was accepted of this very proposal: its proposer made two. */
+  /** True if a different value was accepted for this slot and ballot, so the proposer sent two. */
   contradicts(ballot: View, { header, hash }: Block): boolean {
     const held = this.#accepted.get(header.height);
     return held?.ballot === this.#numberOf(ballot, false) && !equalBytes(held.value.hash, hash);
   }
 
-  /** [PXS-A-5] What was accepted in the ballot before is said first, as accepted in that ballot. */
+  /** [PXS-A-5] Raises the promise, after pledging the pending acceptances under their old ballot. */
   #raise(host: AcceptorHost, ballot: View): void {
     if (ballot === this.promised) return;
     this.flush(host);
@@ -193,7 +193,7 @@ export class Acceptor {
     host.out.records.push({ type: 'hard-state', bytes });
   }
 
-  /** [CHP-3] Notes the working set of a ballot that it has promised nothing above, and says so when that is durable. False: it was passed. */
+  /** [CHP-3] Records a working set, and confirms it once it is durable. Returns false if a higher ballot was promised. */
   configure(host: AcceptorHost, { ballot, floor, members }: WorkingSet, leader: ReplicaId): boolean {
     if (ballot < this.promised) return false;
     this.#raise(host, ballot);
@@ -206,7 +206,7 @@ export class Acceptor {
     return true;
   }
 
-  /** What was accepted since the last call becomes one pledge, or one of each round, to all learners. */
+  /** Pledges the acceptances since the last call to all learners, batched by round. */
   flush(host: AcceptorHost): void {
     const { ballot, fresh: all } = this.#promised;
     if (all.length === 0) return;
@@ -221,17 +221,17 @@ export class Acceptor {
     }
   }
 
-  /** Durable and signed; `decided` is the head by now. */
+  /** Keeps a signed acceptance for retransmission, unless all its slots are decided. */
   said(signed: Said, decided: Height): void {
     if ((signed.message.places.at(-1)?.slot ?? 0) > decided) this.#said.push(signed);
   }
 
-  /** Says again what it has accepted in slots that are still open. */
+  /** Retransmits the acceptances of open slots. */
   repeat(host: AcceptorHost, to: ReplicaId | 'all'): void {
     for (const signed of this.#said) host.out.resend.push({ to, signed });
   }
 
-  /** [CHP-6] What the mains hold, an auxiliary need not: nor say that it did. */
+  /** [CHP-6] Drops an auxiliary's values and unsent acceptances up to a height that the mains hold. */
   forsake(host: AcceptorHost, upTo: Height): void {
     if (![...this.#accepted.keys()].some((slot) => slot <= upTo)) return;
     this.forget(upTo);

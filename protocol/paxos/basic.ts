@@ -1,7 +1,7 @@
-// Basic Paxos: Lamport, Paxos Made Simple (2001), section 2. One synod for each slot, the next one alone; any replica that has something to order runs it, phase 1 and
-// phase 2, every time. Nobody leads, so proposers may duel (section 2.4); whoever was passed backs off for a while that is longer each time and drawn anew.
+// Basic Paxos: Lamport, Paxos Made Simple (2001), section 2. One instance runs at a time, for the next slot. Any replica with something to
+// order runs both phases. There is no leader, so proposers may duel (section 2.4); the loser backs off for a growing, pseudo-random time.
 //
-// The reference that the others of this folder are read against: who proposes and when stands here, the deciding in acceptor.ts, proposer.ts, learner.ts.
+// Read this variant first. This file chooses who proposes and when; acceptor.ts, proposer.ts and learner.ts decide.
 
 import { assert } from '../base/assert.ts';
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
@@ -25,12 +25,12 @@ export class BasicPaxos extends CrashCore {
   readonly #acceptor = new Acceptor();
   readonly #proposer = new Proposer();
   readonly #learner = new Learner();
-  /** The highest ballot that anyone has spoken of. */
+  /** The highest ballot seen in any message. */
   #seen: View;
   #begunAt: Millis;
-  /** [PXS-B-3] Nothing is begun before then. */
+  /** [PXS-B-3] No ballot starts before this time. */
   #restsUntil: Millis;
-  /** Ballots of its own that were passed or unanswered since something was last decided. */
+  /** This replica's superseded or unanswered ballots since the last decision. */
   #failed = 0;
   #begun = 0;
 
@@ -47,7 +47,7 @@ export class BasicPaxos extends CrashCore {
 
   // ---- nobody leads ---------------------------------------------------------------------------------------------------
 
-  /** The same for ever: there is no leader to be followed. Clients go to member 0 first, and to any other as well. */
+  /** Always 0, because there is no leader. Clients try member 0 first, but may use any member. */
   protected get ballot(): View {
     return asView(0);
   }
@@ -61,8 +61,8 @@ export class BasicPaxos extends CrashCore {
   }
 
   /**
-   * [PXS-B-4] A quorum read: Charapko, Ailijiang and Demirbas, Linearizable Quorum Reads in Paxos (HotStorage 2019). Nobody leads, so each asks for itself, under a number of its own that
-   * never changes: of any majority one has accepted in the highest slot in which something was chosen, or has decided it.
+   * [PXS-B-4] A quorum read: Charapko, Ailijiang and Demirbas, Linearizable Quorum Reads in Paxos (HotStorage 2019). Each replica sends its
+   * own queries, under a fixed number. In any majority, one member has accepted or decided the highest chosen slot.
    */
   protected get reading(): Reading {
     const { s } = this;
@@ -87,7 +87,7 @@ export class BasicPaxos extends CrashCore {
     return plus.height(this.s.ledger.height, 1);
   }
 
-  /** [PXS-B-1] Begins the synod of the next slot: for its own bundles, or to end one that someone else has left. */
+  /** [PXS-B-1] Starts a ballot for the next slot, to order pooled bundles or to finish an abandoned instance. */
   protected propose(): void {
     const { s } = this;
     if (this.#proposer.phase !== 'idle' || s.now < this.#restsUntil || !this.active) return;
@@ -104,17 +104,17 @@ export class BasicPaxos extends CrashCore {
     assert(this.#acceptor.prepare(s, ballot, s.self), 'a number above all that were promised');
   }
 
-  /** [PXS-P-2] Phase 2a: what the promises bind it to, or what its pool holds. */
+  /** [PXS-P-2] Phase 2a: proposes the value that the promises require, or else bundles from the pool. */
   #proposeValue(): void {
     const { s } = this;
     const { bounds } = this.#proposer;
     if (bounds === null) return;
-    // Somewhere it is decided: catch-up brings it.
+    // A peer has decided the slot, so catch-up will fetch it.
     if (bounds.decided >= this.#slot) return this.#rest();
     const slot = this.#slot;
     const bound = bounds.slots.get(slot);
     const bundles = bound === undefined ? s.pool.pick([], s.ledger, s.parameters) : [];
-    // What it began for was ordered meanwhile: nothing need be proposed.
+    // The bundles were ordered in the meantime.
     if (bound === undefined && bundles.length === 0) return this.#rest();
     const value = bound === undefined ? this.makeValue(slot, bundles) : this.valueOf(bound.hash);
     if (value === undefined) return s.catchUp.want(s, slot, bound!.hash, bound!.holders); // it is bound, and not here
@@ -125,7 +125,7 @@ export class BasicPaxos extends CrashCore {
     if (this.#acceptor.accept(s, this.#proposer.ballot, value) === 'passed') this.#rest();
   }
 
-  /** [PXS-B-3] Backs off: up to four heartbeats, doubled with each failure, and drawn anew from its own number and the ballot's. */
+  /** [PXS-B-3] Backs off for up to four heartbeats, doubled with each failure. A hash of the id and the ballot gives the jitter. */
   #rest(): void {
     const { s } = this;
     const { ballot } = this.#proposer;
@@ -168,7 +168,7 @@ export class BasicPaxos extends CrashCore {
       case 'paxos-prepare': {
         this.#saw(message.ballot);
         if (!this.#acceptor.prepare(this.s, message.ballot, sender)) return this.#reject(sender);
-        // [PXS-B-2] One at a time, as far as it is seen: this one may first end what it has begun.
+        // [PXS-B-2] Give the other proposer time to finish.
         const pause = plus.millis(this.s.now, this.s.parameters.heartbeatMs);
         if (this.#restsUntil < pause) this.#restsUntil = pause;
         return;
@@ -248,7 +248,7 @@ export class BasicPaxos extends CrashCore {
     this.#acceptor.flush(this.s);
   }
 
-  /** The synod of this slot is over, and with it the ballot. */
+  /** The ballot ends when its slot is decided. */
   protected forget(height: Height): void {
     this.#acceptor.forget(height);
     this.#learner.forget(height);

@@ -1,6 +1,8 @@
-// Cheap Paxos: Lamport and Massa (2004). Of 2f+1 acceptors f+1 are mains, which do all the work; f are auxiliaries, which are asked only while a main has failed,
-// and then forget. A short difference from Multi-Paxos: who counts. The mains that choose together are the working set. While it is in force, all of it must accept, and nobody else is told;
-// a leader that misses one of them takes a new ballot, completes what is open with any majority, auxiliaries included, and has a working set noted that has no failed main.
+// Cheap Paxos: Lamport and Massa (2004). Of 2f+1 acceptors, f+1 mains do all the work. The f auxiliaries help only after a main fails, and
+// then forget their values.
+// Only the quorums differ from Multi-Paxos. While a working set of mains is in force, all its members must accept, and no auxiliary is
+// asked. If a member fails, the leader starts a new ballot and completes the open slots with any majority. It then records a working set
+// without that member.
 
 import { mainsOf } from '../base/modes.ts';
 import { asHeight, type Hash, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
@@ -17,7 +19,7 @@ import type { Cast } from './learner.ts';
 import { MultiPaxos } from './multi.ts';
 import type { Promises } from './proposer.ts';
 
-/** What an auxiliary is told, whoever says it to whom: the rest is for the mains. */
+/** The kinds of message that auxiliaries receive too. */
 const FOR_ALL: ReadonlySet<string> = new Set([
   'status',
   'paxos-prepare',
@@ -28,13 +30,13 @@ const FOR_ALL: ReadonlySet<string> = new Set([
   // [CHP-2] An auxiliary may be the only one that holds a value which a new leader must propose.
   'fetch-block',
 ]);
-/** A main that was dropped is trusted again after T, twice as late each time, at most so many times. */
+/** A dropped main is used again after a pause: T, doubled with each drop, at most this many times. */
 const DOUBLINGS_MAX = 4;
 
 /** [GEN-3] The working set that a leader has asked the others to note. It counts in its ballot only: see `#asked`. */
 interface Asked extends WorkingSet {
   readonly noted: Set<ReplicaId>;
-  /** Then, and only then, this leader proposes anything new. */
+  /** The leader proposes new values only if this is true. */
   inForce: boolean;
 }
 
@@ -42,11 +44,11 @@ export class CheapPaxos extends MultiPaxos {
   readonly #mains: readonly ReplicaId[];
   readonly #isAuxiliary: boolean;
   #lastAsked: Asked | null = null;
-  /** When it was last asked for. */
+  /** When the working set was last requested. */
   #askedAt: Millis;
-  /** Since when something is proposed and nothing decided. */
+  /** Since when proposals have been pending. */
   #openSince: Millis;
-  /** The latest working set of those that have promised, where none of it has (CHP-2); null: not so, or someone leads since. */
+  /** The latest working set in the promises, if none of its members has promised (CHP-2). Cleared when a leader appears. */
   #lacks: { readonly members: readonly ReplicaId[]; readonly since: Millis } | null = null;
   #dropped = new Map<ReplicaId, { readonly until: Millis; readonly times: number }>();
 
@@ -69,14 +71,14 @@ export class CheapPaxos extends MultiPaxos {
     return !this.#isAuxiliary;
   }
 
-  /** [CHP-6] Its head stays where it was as it began to vote: what it may hold begins there, or where the mains need it no more. */
+  /** [CHP-6] An auxiliary's head does not advance, so it takes a bounded number of slots above its head and the working set's floor. */
   protected override takes(slot: Height): boolean {
     if (!this.#isAuxiliary) return super.takes(slot);
     const { working } = this.acceptor;
     return slot > Math.max(working?.floor ?? 0, this.s.ledger.height) && this.acceptor.open < PROMISED_SLOTS_MAX;
   }
 
-  /** It decides nothing, so it has no read points. */
+  /** An auxiliary decides nothing, so it has no read points. */
   protected override get reading(): Reading | null {
     return this.#isAuxiliary ? null : super.reading;
   }
@@ -87,7 +89,7 @@ export class CheapPaxos extends MultiPaxos {
 
   // ---- who counts -----------------------------------------------------------------------------------------------------
 
-  /** [CHP-2] A majority, and of the latest working set that any of it knows, one member: it holds all that was chosen by that set. */
+  /** [CHP-2] Requires a majority that includes a member of the latest reported working set. That member holds all that the set chose. */
   protected override isPromised(promises: Promises): boolean {
     if (!super.isPromised(promises)) return false;
     let latest: WorkingSet | null = null;
@@ -103,13 +105,13 @@ export class CheapPaxos extends MultiPaxos {
     this.#lacks = null;
   }
 
-  /** [CHP-8] A majority; or all of the working set in force, for without one of it nobody leads (CHP-2). */
+  /** [CHP-8] Requires a majority, or the whole working set in force: a new leader needs one of its members (CHP-2). */
   protected override confirms(backers: ReadonlySet<ReplicaId>): boolean {
     if (super.confirms(backers)) return true;
     return this.#inForce && (this.#asked?.members.every((member) => backers.has(member)) ?? false);
   }
 
-  /** [CHP-4] A majority; or all of the working set of the ballot, above its floor. */
+  /** [CHP-4] Requires a majority, or the ballot's whole working set if the slot is above its floor. */
   protected override chooses(voters: readonly ReplicaId[], slot: Height, cast: Cast): boolean {
     if (super.chooses(voters, slot, cast)) return true;
     const { working } = this.acceptor;
@@ -119,7 +121,7 @@ export class CheapPaxos extends MultiPaxos {
 
   // ---- the working set ------------------------------------------------------------------------------------------------
 
-  /** What this leader has asked the others to note in its ballot; null: nothing yet. */
+  /** The working set requested in the current ballot, or null. */
   get #asked(): Asked | null {
     return this.#lastAsked?.ballot === this.proposer.ballot ? this.#lastAsked : null;
   }
@@ -133,7 +135,7 @@ export class CheapPaxos extends MultiPaxos {
     super.campaign(reason);
   }
 
-  /** [CHP-3] With everything decided that was open, the leader asks for the mains that are well: its members first. */
+  /** [CHP-3] Once all open slots are decided, requests a working set of the healthy mains. Its members are asked first. */
   #ask(): void {
     const { s } = this;
     if (!this.isFree || this.proposer.proposals.size > 0) return;
@@ -150,7 +152,7 @@ export class CheapPaxos extends MultiPaxos {
     if (this.#asked === null || this.#inForce) return;
     const { ballot, floor, members, noted } = this.#asked;
     const membersNoted = members.every((member) => noted.has(member));
-    // An auxiliary that notes it forgets: not before all who are to hold that do.
+    // An auxiliary forgets its values when it records the set, so ask it only after all members have confirmed.
     const missing = s.genesis.members.map(({ id }) => id).filter((id) => id !== s.self && !noted.has(id));
     const to = missing.filter((id) => membersNoted || members.includes(id));
     for (const id of to) s.out.say(id, { kind: 'configure', epoch: s.epoch, ballot, floor, members });
@@ -173,7 +175,7 @@ export class CheapPaxos extends MultiPaxos {
   #onConfigure(message: Configure, sender: ReplicaId): void {
     const { s, acceptor } = this;
     this.sawBallot(message.ballot);
-    // A member notes it when it holds all that lies below: until then it is asked again.
+    // A member records the set only when it has decided up to the floor. Until then the leader retransmits.
     if (message.members.includes(s.self) && s.ledger.height < message.floor) return;
     if (!acceptor.configure(s, message, sender)) return this.reject(sender);
     this.heardLeader(message.ballot);
@@ -197,7 +199,7 @@ export class CheapPaxos extends MultiPaxos {
     this.#dropped.set(main, { until: plus.millis(this.s.now, pause), times });
   }
 
-  /** [CHP-5] A new ballot where a member is missing, or a main is back. */
+  /** [CHP-5] Starts a new ballot if a member is missing or a main is back. */
   #watch(): void {
     const { s } = this;
     const { viewTimeoutMs: timeout } = s.parameters;
@@ -284,7 +286,7 @@ export class CheapPaxos extends MultiPaxos {
     const have = [...noted].sort((a, b) => a - b);
     const short = members.filter((member) => !noted.has(member));
     const asked = { what: 'noted', height: nextOf(this.s), have, since: this.#askedAt } as const;
-    // The others note it after its members.
+    // The other replicas record the set after its members.
     return [...waits, waitOf(this.s, this.ballot, short.length > 0 ? { ...asked, missing: short } : asked)];
   }
 
@@ -318,7 +320,7 @@ export class CheapPaxos extends MultiPaxos {
     };
   }
 
-  /** [CHP-1] While a working set is in force auxiliaries hear nothing but that the others live. A proposal counts as what it was in its ballot (GEN-3). */
+  /** [CHP-1] While a working set is in force, auxiliaries receive only FOR_ALL. A proposal is judged by the set of its own ballot (GEN-3). */
   #audience(message: ReplicaMessage, to: Audience): Audience {
     const last = this.#lastAsked;
     const isInForce = (ballot: View) => last?.ballot === ballot && last.inForce;

@@ -1,4 +1,4 @@
-// What a replica with a leader waits for, in Paxos (crash/explain.ts). [WHY-1] Nothing here changes anything.
+// Reports the waits of the Paxos variants that have a leader (crash/explain.ts). [WHY-1] Read-only.
 
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
@@ -9,12 +9,12 @@ import type { Proposer } from './proposer.ts';
 
 export interface Standing {
   readonly ballot: View;
-  /** Whether it leads, or hears who does. */
+  /** True if this replica leads or has a live leader. */
   readonly active: boolean;
   readonly leader: ReplicaId;
   readonly proposer: Proposer;
   readonly election: Election;
-  /** For whose acceptance this slot waits, since it was proposed. */
+  /** Returns the wait for the acceptances of a proposed slot. */
   readonly acceptance: (slot: Height, since: Millis) => Wait;
 }
 
@@ -33,7 +33,7 @@ export function waitsOf(s: CrashState, { ballot, active, leader, proposer, elect
 
 export type Casts = readonly { readonly hash: Hash; readonly by: readonly ReplicaId[] }[];
 
-/** For `need` of these acceptors to accept one value; who has accepted another has voted. */
+/** Returns a wait for `need` acceptances of one value. An acceptor of a different value does not count as missing. */
 export function waitForAcceptance(
   s: CrashState,
   view: View,

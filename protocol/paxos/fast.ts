@@ -1,6 +1,7 @@
-// Fast Paxos: Lamport (2006). Multi-Paxos, but in a ballot that its leader has opened every replica sends its values straight to the acceptors, which takes one
-// message delay less, and more of them: a fast quorum. Where two values meet in one slot, the leader of the ballot settles it in the classic round of the same ballot (coordinated
-// recovery, section 3.2). Where they meet too often, or too few answer, it takes a new ballot, orders all by itself, and opens one again later.
+// Fast Paxos: Lamport (2006). Once the leader opens its ballot, every replica sends values directly to the acceptors. This saves one
+// message delay over Multi-Paxos, but needs a larger, fast quorum. If two values collide in a slot, the leader settles it in the ballot's
+// classic round (coordinated recovery, section 3.2). If collisions are frequent or too few answer, the leader starts a new ballot and
+// proposes alone for a while.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -31,23 +32,23 @@ import { type Bound, highest, type Report } from './proposer.ts';
 const roundOf = (ballot: View, fast: boolean): View => asView(2 * ballot + (fast ? 0 : 1));
 const isFast = (round: View): boolean => round % 2 === 0;
 
-/** Collisions weigh 1, and each block that came of none takes a quarter away: at this much the leader orders by itself. */
+/** Each collision adds 1, and each block without one subtracts a quarter. At this score the leader proposes alone. */
 const COLLISIONS_MAX = 3;
-/** Then for 2 T at first, and twice as long each time, at most so many times. */
+/** The leader proposes alone for 2 T at first. The period doubles each time, up to this exponent. */
 const DOUBLINGS_MAX = 6;
 
 export class FastPaxos extends MultiPaxos {
   readonly #quorum: number;
-  /** The open ballot that this acceptor knows of, and from which slot on; of no use where it has promised a higher one. */
+  /** The latest known open ballot and its first slot. Obsolete once a higher ballot is promised. */
   #open: { readonly ballot: View; readonly from: Height } | null = null;
-  /** As a leader: slots of its ballot that could have been settled before now are settled then. */
+  /** At the leader: since when each slot could have been settled in the classic round. */
   #patience = new Map<Height, Millis>();
   #collisions = 0;
   #closings = 0;
-  /** It opens no ballot before then. */
+  /** No ballot is opened before this time. */
   #closedUntil: Millis;
   #openedAt: Millis;
-  /** Since when it has accepted something that is not decided; now, while there is nothing. */
+  /** Since when an accepted value has been undecided; the current time if there is none. */
   #busySince: Millis;
   #saidOpenAt: Millis;
 
@@ -72,8 +73,9 @@ export class FastPaxos extends MultiPaxos {
   }
 
   /**
-   * [FST-P-1] (section 3.3.1, observation 4) What binds whoever was told this of a slot by `asked` acceptors. Of a classic round the one value. Of a fast
-   * round the one value, if there is one, that all of them in some fast quorum may have accepted. Without it nothing was chosen, and any of them will do.
+   * [FST-P-1] (section 3.3.1, observation 4) Returns the value to propose, given the reports of `asked` acceptors. A classic round has only
+   * one value. After a fast round, picks the value that a fast quorum may have accepted. If there is none, nothing was chosen and any value
+   * is safe.
    */
   protected override pick(reports: readonly Report[], asked: number): Bound {
     const last = highest(reports, asked);
@@ -97,14 +99,14 @@ export class FastPaxos extends MultiPaxos {
 
   // ---- an open ballot -------------------------------------------------------------------------------------------------
 
-  /** The slot from which on values go straight to the acceptors; null: they go to the leader. */
+  /** The first slot whose values go directly to the acceptors. Null if bundles go to the leader. */
   get #openFrom(): Height | null {
     if (this.#open === null || this.#open.ballot !== this.acceptor.promised) return null;
     if (!this.leads) return this.election.hears(this.s) ? this.#open.from : null;
     return this.#open.ballot === this.proposer.ballot ? this.#open.from : null;
   }
 
-  /** [FST-R-1] What may be chosen in a fast round its leader need not have proposed, but of each majority one has accepted it, and says so. */
+  /** [FST-R-1] The leader may not know of a value chosen in a fast round. But one member of any majority has accepted it, and reports its slot. */
   protected override get reading(): Reading | null {
     const reading = super.reading;
     if (reading === null) return null;
@@ -116,7 +118,7 @@ export class FastPaxos extends MultiPaxos {
     return this.#openFrom === null ? super.forwardTo : null;
   }
 
-  /** [FST-A-2] Its own values, each in the first slot in which this acceptor has accepted none. */
+  /** [FST-A-2] Proposes each value in the first slot in which this acceptor has accepted none. */
   protected override propose(): void {
     const from = this.#openFrom;
     if (from === null) return super.propose();
@@ -136,7 +138,7 @@ export class FastPaxos extends MultiPaxos {
     }
   }
 
-  /** The blocks that come of what this acceptor has accepted, if it is chosen: what the pool is picked against. */
+  /** Updates `s.chain` to the blocks that the accepted values would become. The pool picks bundles on top of these. */
   #followAccepted(): void {
     const { s } = this;
     const at = (index: number) => this.acceptor.acceptedIn(asHeight(s.ledger.height + 1 + index))?.value;
@@ -165,7 +167,7 @@ export class FastPaxos extends MultiPaxos {
     if (!this.takes(slot)) return;
     if (!isValue(value)) return this.s.out.refuse(sender, message.kind, 'not-a-value');
     if (ballot < this.acceptor.promised) return this.reject(sender);
-    if (this.#open?.ballot !== ballot || slot < this.#open.from) return; // its proposer says it again
+    if (this.#open?.ballot !== ballot || slot < this.#open.from) return; // the proposer will retransmit
     this.hold(value);
     if (this.acceptor.accept(this.s, ballot, value, { fast: true }) === 'again') this.acceptor.repeat(this.s, sender);
   }
@@ -183,8 +185,8 @@ export class FastPaxos extends MultiPaxos {
   }
 
   /**
-   * [FST-C-1] Coordinated recovery: what acceptors say of the fast round is what they would promise for the classic round of the same ballot, for
-   * nobody else has a round between the two. From a classic quorum of them the leader knows what it must propose there.
+   * [FST-C-1] Coordinated recovery. No round lies between a ballot's fast and classic rounds, so fast acceptances serve as promises for the
+   * classic round. A classic quorum of them tells the leader what to propose.
    */
   #settle(): void {
     const { s } = this;
@@ -240,7 +242,7 @@ export class FastPaxos extends MultiPaxos {
     if (s.now - this.#saidOpenAt >= heartbeatMs) this.#sayOpen('all');
   }
 
-  /** [FST-A-1] The "any" message, for all slots above those that it has proposed something in. */
+  /** [FST-A-1] Sends the "any" message for all slots above the leader's proposals. */
   #openRound(): void {
     const { s, proposer } = this;
     const top = Math.max(s.ledger.height, proposer.bounds?.decided ?? 0, ...proposer.proposals.keys());
@@ -259,7 +261,7 @@ export class FastPaxos extends MultiPaxos {
     this.s.out.say(to, { kind: 'open-round', epoch: this.s.epoch, ...this.#open });
   }
 
-  /** In an open ballot nobody waits for a leader: a fast quorum must accept what stands in each slot. */
+  /** In an open ballot each slot waits for a fast quorum, not for the leader. */
   protected override waits(): Wait[] {
     const { s, ballot, acceptor, proposer } = this;
     const waits = super.waits();
@@ -271,7 +273,7 @@ export class FastPaxos extends MultiPaxos {
       const casts = this.acceptedBy(slot);
       const held = acceptor.acceptedIn(slot) !== undefined;
       if (proposer.proposals.has(slot) || (!held && casts.length === 0)) continue;
-      const among = all.filter((id) => held || id !== s.self); // it may not have come here
+      const among = all.filter((id) => held || id !== s.self); // the value may not have arrived here
       fast.push(waitForAcceptance(s, ballot, casts, { slot, need: this.#quorum, among, since: openSince(s) }));
     }
     return [...waits.filter(({ what }) => what !== 'pre-prepare'), ...fast];

@@ -1,4 +1,4 @@
-// What an acceptor must remember beside the values that it has accepted, which are in the log's `accepted` records: Paxos Made Simple, 2.5.
+// An acceptor's durable state: Paxos Made Simple, section 2.5. Accepted values are in the log's `accepted` records.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
@@ -6,7 +6,7 @@ import { asEpoch, asHeight, asReplicaId, asView, type Epoch, type View } from '.
 import type { WorkingSet } from '../wire/replica-messages.ts';
 
 export interface HardState {
-  /** The epoch that the rest is of. */
+  /** The epoch to which the other fields belong. */
   readonly epoch: Epoch;
   /** The highest ballot promised. */
   readonly promised: View;
@@ -27,7 +27,7 @@ export function encodeHardState({ epoch, promised, working }: HardState): Bytes 
   return writer.done();
 }
 
-/** Bytes that this replica wrote and the log has checked; undefined where a newer version, or another protocol, wrote them. */
+/** Decodes trusted bytes from the log. Returns undefined if a newer version or another protocol wrote them. */
 export function decodeHardState(bytes: Bytes): HardState | undefined {
   if (bytes.length !== PLAIN_BYTES && bytes.length <= PLAIN_BYTES + 16) return undefined;
   const reader = new LayoutReader(bytes);

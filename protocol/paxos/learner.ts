@@ -1,5 +1,5 @@
 // The learner: Lamport, Paxos Made Simple (2001), section 2.3. Acceptors tell every learner what they accept, so a value is learned one message
-// delay after it was accepted; where messages are lost, catch-up brings the block (engine/catch-up.ts).
+// delay after it was accepted. If messages are lost, catch-up fetches the block (engine/catch-up.ts).
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -12,18 +12,18 @@ export interface Cast {
 }
 
 export interface Chosen extends Cast {
-  /** Who accepted it: they hold the value. */
+  /** The acceptors of the value, which therefore hold it. */
   readonly holders: readonly ReplicaId[];
 }
 
-/** Whether these acceptors, of one proposal in a slot, are enough for it to be chosen. */
+/** True if these acceptors of one proposal are enough to choose it. */
 export type IsQuorum = (voters: readonly ReplicaId[], slot: Height, cast: Cast) => boolean;
 
 export class Learner {
   #slots = new Map<Height, Tally<Cast>>();
   #chosen = new Map<Height, Chosen>();
 
-  /** [PXS-L-1] Chosen: a quorum has accepted one proposal, number and value. Of an acceptor its highest-numbered acceptance counts. */
+  /** [PXS-L-1] A value is chosen when a quorum accepts it under one number. Only each acceptor's highest-numbered acceptance counts. */
   onAccepted(slot: Height, cast: Cast, replica: ReplicaId, isQuorum: IsQuorum): void {
     let tally = this.#slots.get(slot);
     if (tally === undefined) {
@@ -47,13 +47,13 @@ export class Learner {
     this.#chosen.set(slot, { ...cast, holders: equal });
   }
 
-  /** What makes a quorum has changed: what was heard before is looked at again. */
+  /** Counts all acceptances again, after the definition of a quorum has changed. */
   recount(isQuorum: IsQuorum): void {
     for (const [slot, tally] of this.#slots)
       for (const [, cast] of [...tally.entries()]) this.#settle(slot, cast, tally, isQuorum);
   }
 
-  /** What each acceptor says of a slot last. */
+  /** Returns each acceptor's latest acceptance in the slot. */
   votes(slot: Height): readonly (readonly [ReplicaId, Cast])[] {
     return [...(this.#slots.get(slot)?.entries() ?? [])];
   }
@@ -62,7 +62,7 @@ export class Learner {
     return this.#chosen.get(slot);
   }
 
-  /** What acceptors say of a slot, by value. */
+  /** Returns the slot's acceptors, grouped by value. */
   casts(slot: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[] {
     const found = new Map<string, { hash: Hash; by: ReplicaId[] }>();
     for (const [replica, { hash }] of this.#slots.get(slot)?.entries() ?? []) {

@@ -1,7 +1,7 @@
 // Multi-Paxos: Lamport, Paxos Made Simple (2001), section 3; The Part-Time Parliament (1998), section 3. To the synod of section 2 it adds a leader:
 // one replica runs phase 1 once, for all open slots, and from then on phase 2 alone, many slots at a time.
 //
-// Read beside acceptor.ts, proposer.ts and learner.ts, which do the deciding; what stands here is who proposes, and when.
+// This file chooses who proposes and when; acceptor.ts, proposer.ts and learner.ts decide.
 
 import { assert } from '../base/assert.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
@@ -34,7 +34,7 @@ export class MultiPaxos extends CrashCore {
   protected readonly acceptor = this.makeAcceptor();
   protected readonly proposer = new Proposer();
   protected readonly learner = new Learner();
-  /** The highest ballot that anyone has spoken of. */
+  /** The highest ballot seen in any message. */
   #seen: View = asView(0);
   protected readonly election: Election;
   readonly #lease: Lease;
@@ -65,7 +65,7 @@ export class MultiPaxos extends CrashCore {
     return promises.size >= this.s.quorums.quorum;
   }
 
-  /** What binds a proposer to whom this was reported of a slot. */
+  /** Returns the value that these reports require for a slot. */
   protected pick(reports: readonly Report[], asked: number): Bound {
     return highest(reports, asked);
   }
@@ -74,7 +74,7 @@ export class MultiPaxos extends CrashCore {
     return voters.length >= this.s.quorums.quorum;
   }
 
-  /** Slots that this acceptor looks at. */
+  /** True if this acceptor handles the slot. */
   protected takes(slot: Height): boolean {
     return slot > this.s.ledger.height && slot <= this.horizon;
   }
@@ -97,7 +97,7 @@ export class MultiPaxos extends CrashCore {
     return !this.leads && this.election.hears(this.s) ? this.ownerOf(this.election.leader) : null;
   }
 
-  /** [PXS-R-1] Whatever was chosen stands at or below what its promises told of, and what it has proposed: a follower may know so before its leader does. */
+  /** [PXS-R-1] The read point covers all reported and proposed slots, because a follower may learn of a choice before the leader does. */
   protected get reading(): Reading | null {
     const { s, acceptor, election, leads } = this;
     return {
@@ -117,7 +117,7 @@ export class MultiPaxos extends CrashCore {
     return backers.size >= this.s.quorums.quorum;
   }
 
-  /** Of a leader: the highest slot that it knows of, decided, bound or proposed. */
+  /** At a leader: the highest slot that is decided, bound or proposed. */
   protected get top(): Height {
     const { s, proposer } = this;
     return asHeight(Math.max(s.ledger.height, proposer.bounds?.top ?? 0, ...proposer.proposals.keys()));
@@ -127,14 +127,14 @@ export class MultiPaxos extends CrashCore {
     return this.election.begun;
   }
 
-  /** [PXS-M-3] Its leader speaks. One whose ballot this replica has passed leads it no more. */
+  /** [PXS-M-3] Notes a message from a leader, unless this replica has promised a higher ballot. */
   protected heardLeader(ballot: View): void {
     if (ballot >= this.acceptor.promised) this.election.heard(this.s, ballot);
   }
 
   protected sawBallot(ballot: View): void {
     if (ballot > this.#seen) this.#seen = ballot;
-    // [PXS-M-4] Someone was promised more: this leader is none, and waits like everyone.
+    // [PXS-M-4] A higher ballot exists: step down, and wait like any follower.
     if (this.proposer.phase !== 'idle' && ballot > this.proposer.ballot) this.#resign();
   }
 
@@ -146,8 +146,9 @@ export class MultiPaxos extends CrashCore {
   }
 
   /**
-   * [PXS-M-2] A replica runs for leader when it has heard none for long enough, and a majority says the same: so one that is cut off in
-   * part, or comes back, unseats nobody. Who waits how long follows from its place after the last leader, so that two seldom run at once.
+   * [PXS-M-2] Starts an election if this replica and a majority have no leader. So a partly isolated or returning replica disrupts no
+   * leader.
+   * The delay depends on the position after the last leader, so two elections seldom overlap.
    */
   #runForLeader(): void {
     if (this.election.hears(this.s) || this.s.now < this.#electionAt()) return;
@@ -162,9 +163,9 @@ export class MultiPaxos extends CrashCore {
     return this.election.dueAt(this.s, { rank, round: Math.floor(promised / n), first });
   }
 
-  /** [PXS-P-1] The next number of its own above all that it has seen. [PXS-P-3] The prepare leaves when its own promise is durable. */
+  /** [PXS-P-1] Starts this replica's next ballot above all that it has seen. [PXS-P-3] The prepare is sent once its own promise is durable. */
   protected campaign(reason: string): void {
-    if (this.#lease.binds(this.s.self, this.s.now)) return; // PXS-R-2: its own promise, too
+    if (this.#lease.binds(this.s.self, this.s.now)) return; // PXS-R-2: a lease also forbids a promise to itself
     const above = Math.max(this.#seen, this.acceptor.promised);
     const n = this.members;
     const ballot = asView(above + 1 + ((((this.s.self - (above + 1)) % n) + n) % n));
@@ -182,7 +183,7 @@ export class MultiPaxos extends CrashCore {
     this.election.failed(this.s);
   }
 
-  /** [PXS-M-6] Then its successor is bound to nothing that it would have to fetch. */
+  /** [PXS-M-6] A transfer waits until all proposals are decided, so that the successor need not fetch any value. */
   protected override get lead(): Lead | null {
     if (!this.leads) return null;
     return {
@@ -195,7 +196,7 @@ export class MultiPaxos extends CrashCore {
     };
   }
 
-  /** [CFT-H-3] The leader that it follows, or followed until now, tells it to run: nobody need be asked first. */
+  /** [CFT-H-3] Starts an election without a pre-vote, at the request of the latest leader. */
   #onTakeOver(ballot: View): void {
     if (this.proposer.phase !== 'idle' || !this.mayLead(this.s.self)) return;
     if (ballot === this.election.followed && ballot === this.ballot) this.campaign('the leader hands over');
@@ -232,7 +233,7 @@ export class MultiPaxos extends CrashCore {
           this.sawBallot(message.view);
           this.heardLeader(message.view);
         }
-        // It says itself that it leads no more.
+        // The leader reports that it has stepped down.
         else if (isOwner && this.election.leader === message.view && message.view !== 0) this.election.lost(this.s);
         if (message.view > this.#seen) this.#seen = message.view;
         return;
@@ -272,7 +273,7 @@ export class MultiPaxos extends CrashCore {
     }
   }
 
-  /** [PXS-A-1] [PXS-M-3] While it hears a leader a replica promises nothing to others: it would only unseat it. */
+  /** [PXS-A-1] [PXS-M-3] While the leader is alive, other proposers get no promise, which would only disrupt it. */
   #onPrepare({ message, sender }: Verified<PaxosPrepare>): void {
     const { ballot } = message;
     if (ballot > this.#seen) this.#seen = ballot;
@@ -335,7 +336,7 @@ export class MultiPaxos extends CrashCore {
     }
   }
 
-  /** [PXS-P-2] [PXS-M-1] What the promises bind it to is proposed again; a slot below it that is free becomes a no-op. */
+  /** [PXS-P-2] [PXS-M-1] Proposes the values that the promises require, and fills the gaps below them with no-ops. */
   #proposeBound(): void {
     const { bounds } = this.proposer;
     if (bounds === null) return;
@@ -359,13 +360,13 @@ export class MultiPaxos extends CrashCore {
     return this.makeValue(slot, []);
   }
 
-  /** Whether all that binds this leader is proposed again, and it has decided what it found to be. */
+  /** True if this leader has proposed all required values, and has caught up with the decided height in the promises. */
   protected get isFree(): boolean {
     const { bounds } = this.proposer;
     return bounds !== null && bounds.top === bounds.decided && this.s.ledger.height >= bounds.decided;
   }
 
-  /** [PXS-M-5] The value goes to the acceptors, this replica's own among them. */
+  /** [PXS-M-5] Sends the value to all acceptors, including the local one. */
   protected put(value: Block): void {
     const { ballot } = this.proposer;
     this.proposer.proposals.set(value.header.height, value);
@@ -374,7 +375,7 @@ export class MultiPaxos extends CrashCore {
     if (this.acceptor.accept(this.s, ballot, value) === 'passed') this.#resign();
   }
 
-  /** [PXS-M-5] As many slots at a time as the window allows, each with what the pool holds. */
+  /** [PXS-M-5] Proposes bundles from the pool in as many slots as the window allows. */
   protected propose(): void {
     const { s } = this;
     if (!this.isFree) return;
@@ -405,11 +406,11 @@ export class MultiPaxos extends CrashCore {
     const { s } = this;
     const { viewTimeoutMs: timeout } = s.parameters;
     if (this.proposer.phase === 'idle') return this.#runForLeader();
-    // [PXS-M-4] Nobody leads whom no majority answers: cut off, or its promises do not come.
+    // [PXS-M-4] Step down if no majority is reachable, or if the promises do not arrive.
     const cutOff = this.heardWithin(timeout) < s.quorums.quorum && s.now - this.election.since > timeout;
     const unanswered = this.proposer.phase === 'preparing' && s.now - this.election.since > timeout;
     const { bounds } = this.proposer;
-    // What it is bound to propose is not to be had: perhaps of those who promise next.
+    // A required value cannot be fetched. The next ballot's acceptors may have it.
     const bound = bounds !== null && bounds.top > bounds.decided && s.now - this.election.since > 4 * timeout;
     if (cutOff || unanswered || bound) this.giveUp();
   }
@@ -417,7 +418,7 @@ export class MultiPaxos extends CrashCore {
   protected deadline(): Millis {
     const { viewTimeoutMs: timeout } = this.s.parameters;
     const at = this.proposer.phase === 'idle' ? this.#electionAt() : plus.millis(this.election.since, timeout + 1);
-    // Later than this only by what a heartbeat brings.
+    // If the deadline has passed, check again after a heartbeat.
     return at > this.s.now ? at : plus.millis(this.s.now, this.s.parameters.heartbeatMs);
   }
 

@@ -1,11 +1,11 @@
-// The proposer: Lamport, Paxos Made Simple (2001), section 2.2. It gets promises from a majority, learns from them which values it must propose,
-// and proposes those; then whatever it likes. It keeps nothing on disk: after a restart it takes a new number (section 2.5).
+// The proposer: Lamport, Paxos Made Simple (2001), section 2.2. It collects promises from a majority and proposes the values that they
+// require. Then it may propose any value. It stores nothing on disk, and takes a new number after a restart (section 2.5).
 
 import { asHeight, asView, type Hash, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { AcceptedPlace, PaxosPromise } from '../wire/replica-messages.ts';
 
-/** What a slot must carry: the value of the highest-numbered proposal among the promises, and who holds it. */
+/** The value required for a slot (the highest-numbered proposal in the promises), and its holders. */
 export interface Bound {
   readonly ballot: View;
   readonly hash: Hash;
@@ -13,16 +13,16 @@ export interface Bound {
 }
 
 export interface Bounds {
-  /** Up to here everything is decided at one of those who promised. */
+  /** The highest decided height in any promise. */
   readonly decided: Height;
   /** The highest slot of any promise; at least `decided`. */
   readonly top: Height;
   readonly slots: ReadonlyMap<Height, Bound>;
 }
 
-/** [GEN-3] What a proposer knows in one ballot only. A new ballot replaces the whole object, so nothing promised for one ballot binds or allows anything in the next. */
+/** [GEN-3] The state of one ballot. A new ballot replaces the whole object, so no promise carries over. */
 interface Attempt {
-  /** 0: it proposes nothing. */
+  /** 0 if the proposer is idle. */
   readonly ballot: View;
   phase: 'idle' | 'preparing' | 'proposing';
   readonly promises: Map<ReplicaId, PaxosPromise>;
@@ -41,7 +41,7 @@ const attempt = (ballot: View, phase: Attempt['phase']): Attempt => ({
 export class Proposer {
   #attempt = attempt(asView(0), 'idle');
 
-  /** What it has proposed in its ballot, by slot: one value each, for ever. */
+  /** The proposals of this ballot, by slot. A slot's value never changes within a ballot. */
   get proposals(): Map<Height, Block> {
     return this.#attempt.proposals;
   }
@@ -54,7 +54,7 @@ export class Proposer {
     return this.#attempt.phase;
   }
 
-  /** What the promises bind it to, as far as it has not proposed that again; null: they are not there yet. */
+  /** The required values that remain to be proposed. Null until a quorum has promised. */
   get bounds(): Bounds | null {
     return this.#attempt.bounds;
   }
@@ -63,7 +63,7 @@ export class Proposer {
     this.#attempt.bounds = bounds;
   }
 
-  /** [PXS-P-1] Phase 1a, with a number of its own that it has never used: above everything it has promised or seen. */
+  /** [PXS-P-1] Phase 1a. The ballot must belong to this replica, and be above all that it has used, promised or seen. */
   begin(ballot: View): void {
     this.#attempt = attempt(ballot, 'preparing');
   }
@@ -76,7 +76,7 @@ export class Proposer {
     return [...this.#attempt.promises.keys()].sort((a, b) => a - b);
   }
 
-  /** [PXS-P-2] The bounds, once a quorum has promised this ballot; null: not yet, or known already. */
+  /** [PXS-P-2] Returns the bounds if this promise completes a quorum, otherwise null. */
   onPromise(
     promise: PaxosPromise,
     from: ReplicaId,
@@ -105,13 +105,13 @@ export class Proposer {
 }
 
 export type Promises = ReadonlyMap<ReplicaId, PaxosPromise>;
-/** Which of the proposals that acceptors report of one slot, at least one, binds; `asked`: how many acceptors have promised. */
+/** Picks the required value from one or more reports of a slot. `asked` is the number of acceptors that have promised. */
 export type Pick = (reports: readonly Report[], asked: number) => Bound;
 export interface Report extends AcceptedPlace {
   readonly by: ReplicaId;
 }
 
-/** [PXS-P-2] P2c: of a majority's proposals the highest-numbered one binds; a slot without any is free. */
+/** [PXS-P-2] P2c: each slot is bound to the highest-numbered proposal that a majority reports. A slot without any is free. */
 export function boundsOf(promises: Promises, pick: Pick = highest): Bounds {
   const reports = new Map<Height, Report[]>();
   let decided = 0;

@@ -1,6 +1,5 @@
-// Evidence: where one key is seen to have signed two things that an honest replica never signs both (verify/conflict.ts), both go to the
-// outbox as they were signed. What a replica holds of others is looked at when something new comes beside it; nothing is kept for this
-// alone.
+// Finds evidence: two conflicting statements signed with one key (verify/conflict.ts). Both go to the outbox as they were signed.
+// Each new message is compared with those that the replica holds anyway.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -12,16 +11,16 @@ import type { NewView, PbftMessage, PrePrepare, Verified, ViewChange, Vote } fro
 import { asVerified } from '../wire/replica-messages.ts';
 import type { State } from './state.ts';
 
-/** [ACC-1] Both signed by the same replica, and in conflict. */
+/** [ACC-1] Reports two conflicting messages of one replica. */
 export function accuse(s: State, first: Verified<PbftMessage>, second: Verified<PbftMessage>): void {
   const culprit = second.sender;
   s.out.evidence.push({ culprit, first, second });
   s.accused.add(culprit);
-  // Its own key, used elsewhere, is for the operator to see.
+  // If this replica's own key is used elsewhere, the operator must act.
   if (culprit !== s.self) s.out.refuse(culprit, second.message.kind, 'equivocation');
 }
 
-/** The vote of this view that is counted for a replica, as it signed it: its payload is a function of its place. */
+/** Returns a replica's counted vote in this view, as it was signed. The payload can be rebuilt from the place. */
 export function countedVote(
   s: State,
   phase: VotePhase,
@@ -37,19 +36,19 @@ export function countedVote(
   );
 }
 
-// Only of votes whose signatures were checked: one by one, or in a certificate.
+// Only for votes whose signatures were verified, singly or in a certificate.
 function voteAsSigned(message: Vote, sender: ReplicaId, signature: Bytes) {
   return asVerified({ sender, message, payload: encodePayload(message), signature });
 }
 
-/** [PBFT-PP-5] The prepare that the signature of a proposal is: a few bytes instead of a block. */
+/** [PBFT-PP-5] Returns the prepare that a proposal's signature represents: a few bytes instead of a block. */
 export function voteOfProposal({ message, sender, signature }: Verified<PrePrepare>): Verified<Vote> {
   const { epoch, view, block } = message;
   const vote = { kind: 'prepare', epoch, view, height: block.header.height, hash: block.hash } as const;
   return voteAsSigned(vote, sender, signature);
 }
 
-/** [ACC-1] The votes in a certificate beside those that are counted here, or beside what was proposed in the view that was left last. */
+/** [ACC-1] Compares a certificate's votes with the counted votes, or with the proposals of the previous view. */
 export function compareVotes(s: State, certificate: Certificate | null): void {
   if (certificate === null) return;
   if (certificate.view !== s.view.number) return compareWithProposed(s, certificate);
@@ -64,7 +63,7 @@ export function compareVotes(s: State, certificate: Certificate | null): void {
   }
 }
 
-/** A primary that told two halves two blocks: whoever has the one sees the other in the certificate that ends the view. */
+/** Detects a primary that proposed two blocks: a replica that received one sees the other in the certificate that ends the view. */
 function compareWithProposed(s: State, { phase, epoch, view, height, hash, signatures }: Certificate): void {
   if (phase !== 'prepare') return;
   const before = s.proposedBefore.find(({ message }) => message.view === view && message.height === height);
@@ -74,7 +73,7 @@ function compareWithProposed(s: State, { phase, epoch, view, height, hash, signa
     accuse(s, before, voteAsSigned({ kind: phase, epoch, view, height, hash }, before.sender, other.signature));
 }
 
-/** [ACC-1] A view-change, come by itself or in a new-view: beside another one of its view, beside commits that it denies, and what it carries. */
+/** [ACC-1] Compares a view-change with its sender's earlier view-change and commits. Also compares the certificates in it. */
 export function compareViewChange(s: State, signed: Verified<ViewChange>): void {
   const { message, sender, payload } = signed;
   const before = s.viewChanges.get(sender);
@@ -90,13 +89,13 @@ export function compareViewChange(s: State, signed: Verified<ViewChange>): void 
   compareVotes(s, message.prepared);
 }
 
-/** [ACC-1] A new-view: beside the one that opened its view here, and each view-change in it. */
+/** [ACC-1] Compares a new-view with the one that opened the view here. Also compares each view-change in it. */
 export function compareNewView(s: State, signed: Verified<NewView>): void {
   for (const each of signed.message.viewChanges) compareViewChange(s, asVerified(each)); // checked with the new-view
   if (s.view.newView !== null && isOtherNewView(s, signed.message, signed.sender)) accuse(s, s.view.newView, signed);
 }
 
-/** Of the same primary for the view that this replica is in, and not the one that opened it. */
+/** True if the primary of the current view has sent a second, different new-view. */
 export function isOtherNewView(s: State, { view, viewChanges }: NewView, sender: ReplicaId): boolean {
   if (s.view.newView === null || s.view.newView.sender !== sender || s.view.newView.message.view !== view) return false;
   const known = s.view.newView.message.viewChanges;
@@ -110,7 +109,7 @@ export function isOtherNewView(s: State, { view, viewChanges }: NewView, sender:
   );
 }
 
-/** Of the same sender for the same view as the one that is here, and not the same: what is signed has one encoding (WIRE-2). */
+/** True if the sender has sent a different view-change for the same view. Signed data has only one encoding (WIRE-2). */
 export function isOtherViewChange(s: State, message: ViewChange, sender: ReplicaId): boolean {
   const known = s.viewChanges.get(sender);
   return known?.message.view === message.view && !equalBytes(known.payload, encodePayload(message));

@@ -1,4 +1,4 @@
-// The chain of accepted blocks above the decided head, and the one way from there into history. Used by every rule of this folder.
+// The chain of accepted blocks above the decided head, and how they become decided. Every rule in this folder uses it.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -13,7 +13,7 @@ import { noticeOwnVote } from './own-signatures.ts';
 import { hexOf, type State } from './state.ts';
 import { noteDecided } from './timeouts.ts';
 
-/** [PBFT-P-1] The block joins the chain; its prepare leaves when the block is durable. [PBFT-CU-4] None for what is known to be decided. */
+/** [PBFT-P-1] Appends the block and pledges its prepare. [PBFT-CU-4] A height that is known to be decided gets no prepare. */
 export function accept(s: State, extension: Extension, { broadcast }: { broadcast: boolean }): void {
   if (s.chain.length === 0) s.waitingSince = s.now;
   s.chain.push(extension);
@@ -29,12 +29,12 @@ export function accept(s: State, extension: Extension, { broadcast }: { broadcas
   );
 }
 
-/** [PACE-1] What stands in an accepted block, the primary owes no more. */
+/** [PACE-1] Notes that the primary no longer owes the bundles of this block. */
 export function noteProposed(s: State, block: Block): void {
   s.pool.noteProposed(block.bundles, { now: s.now, hadRoom: hadRoom(s.parameters, block) });
 }
 
-/** The block's bytes and its acceptance in this view go to the log. */
+/** Writes the block and its acceptance in this view to the log. */
 export function remember(s: State, { block }: Extension): void {
   const { height } = block.header;
   store(s, block);
@@ -50,7 +50,7 @@ function store(s: State, block: Block): void {
   s.out.records.push({ type: 'block', height: block.header.height, hash: block.hash, bytes });
 }
 
-/** [PBFT-C-3] Heights below the head cannot be compared, for their hashes are not kept; whoever shows a rival there shows one above as well. */
+/** [PBFT-C-3] Keeps the highest commit certificate. Hashes below the head are not kept, but a fork there also shows at later heights. */
 export function noteCommitCertificate(s: State, certificate: Certificate): void {
   compareVotes(s, certificate);
   noticeOwnVote(s, certificate);
@@ -63,8 +63,8 @@ export function noteCommitCertificate(s: State, certificate: Certificate): void 
 }
 
 /**
- * [PBFT-C-2] [PBFT-C-3] The one place where a block becomes decided: on the ledger, in the log, to the application, out of the pool.
- * [PBFT-CU-4] What this replica held of the height is forgotten with it, so it never votes there again.
+ * [PBFT-C-2] [PBFT-C-3] The only function that decides a block: updates the ledger, the log and the pool, and delivers the block.
+ * [PBFT-CU-4] Forgets all undecided state of the height, so this replica never votes there again.
  */
 export function decide(s: State, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
@@ -93,7 +93,7 @@ export function forgetUndecided(s: State, height: Height): void {
   for (const [key, { block }] of s.known) if (block.header.height <= height) s.known.delete(key);
 }
 
-/** [PBFT-CU-2] A block that a commit certificate covers, taken from a peer: same rules, same path. */
+/** [PBFT-CU-2] Decides a fetched block that a commit certificate covers, by the same rules as any other. */
 export function decideFetched(s: State, block: Block, certificate: Certificate | null): void {
   if (certificate !== null) noteCommitCertificate(s, certificate); // PBFT-VC-2
   const accepted = s.chain[0];
@@ -101,7 +101,7 @@ export function decideFetched(s: State, block: Block, certificate: Certificate |
     s.chain.shift();
     return decide(s, accepted, certificate);
   }
-  // What was accepted here, and was not what the others decided, is given up.
+  // Drop the accepted blocks: the others decided a different one.
   if (accepted !== undefined && s.quarantine === null) s.view.contradicted = true; // PBFT-PP-9: in quarantine it has voted for neither
   giveUpChain(s);
   const extension = s.ledger.extend([], block);

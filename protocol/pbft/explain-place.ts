@@ -1,4 +1,4 @@
-// How far one height, or one bundle, has come at this replica: in data, for `synod explain`. [WHY-1] Nothing here changes anything.
+// The progress of one height or bundle at this replica, for `synod explain`. [WHY-1] Read-only.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { type Hash, type Height, plus, type ReplicaId } from '../base/types.ts';
@@ -78,7 +78,7 @@ export function explainBundle(s: State, digest: Hash): BundleExplanation {
   };
 }
 
-/** In the pool or in an undecided block, by its own digest or by that of a transaction in it. */
+/** Finds a bundle in the pool or in an undecided block, by its digest or by that of one of its transactions. */
 function bundleWith(s: State, digest: Hash): { bundle: SignedBundle; transaction: number | null } | undefined {
   const pooled = s.pool.get(digest);
   if (pooled !== undefined) return { bundle: pooled, transaction: null };

@@ -1,5 +1,5 @@
-// What a PBFT replica waits for, on whom, since when: in data. `synod why`, /readyz, the dashboard and the metrics read this.
-// One height and one bundle are explained in explain-place.ts.
+// Reports what a PBFT replica waits for, from which peers and since when. Used by `synod why`, /readyz, the dashboard and the metrics.
+// explain-place.ts covers single heights and bundles.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asHeight, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';
@@ -13,7 +13,7 @@ import { isPrimary, parentOf, primaryOf, type State, tip } from './state.ts';
 import { timeoutOf } from './timeouts.ts';
 import { askersOf } from './view-change.ts';
 
-/** A primary that has not been heard for so many heartbeats is waited for. */
+/** After this many missed heartbeats, a wait for the primary is reported. */
 const HEARTBEATS_MISSED_MAX = 3;
 
 export function explain(s: State): Explanation {
@@ -67,7 +67,7 @@ function highestSeen(s: State): Height {
   return asHeight(Math.max(s.ledger.height, s.catchUp.believed(s)));
 }
 
-/** What is decided here by votes is a gain too. */
+/** A block that is decided by votes also counts as progress. */
 function catchUpOf(s: State): CatchUpView | null {
   const view = s.catchUp.view(s);
   return view === null ? null : { ...view, since: latest(view.since, s.decidedAt) };
@@ -99,7 +99,7 @@ function waitsOf(s: State): Wait[] {
   return s.view.mode === 'changing' ? waitsForView(s) : waitsInView(s);
 }
 
-/** [REC-3] [REC-4] It has no votes to wait for: first for answers of others, then for a block above all that it may have voted for, then for a view. */
+/** [REC-3] [REC-4] In quarantine a replica waits for answers, then for a block above all its possible votes, then for a view. */
 function waitInQuarantine(s: State, quarantine: Quarantine): Wait {
   const { answered, since, terms } = quarantine;
   const bound = boundOf(s, quarantine);
@@ -111,7 +111,7 @@ function waitInQuarantine(s: State, quarantine: Quarantine): Wait {
   return { ...answers, missing: answers.missing.filter((replica) => replica !== s.self) };
 }
 
-/** Between views: for enough requests, then for the primary that opens the view. */
+/** Between views a replica waits for enough view-changes, then for the new-view. */
 function waitsForView(s: State): Wait[] {
   const { quorum } = s.quorums;
   const next = plus.height(tip(s).height, 1);
@@ -120,7 +120,7 @@ function waitsForView(s: State): Wait[] {
   if (askers.length < quorum)
     return [wait(s, { what: 'view-change', height: next, have: askers, need: quorum, since: s.view.since })];
   const since = s.view.quorumAskedAt ?? s.view.since;
-  // Its primary can show only requests for this very view.
+  // The primary can use only view-changes for exactly this view.
   const asking = s.viewChanges.withKey(String(s.view.number)).map(([replica]) => replica);
   if (isPrimary(s) && asking.length < quorum)
     return [wait(s, { what: 'view-change', height: next, have: asking, need: quorum, since })];
@@ -141,7 +141,7 @@ function waitsInView(s: State): Wait[] {
   for (const { block } of s.chain) {
     const { height } = block.header;
     const phases = s.view.phases.get(height);
-    // What lies below the base of the view, or is covered by a commit certificate, is not voted for here.
+    // This replica does not vote below the view's base, or for blocks that a commit certificate covers.
     if (phases === undefined || height <= (s.headCertificate?.height ?? 0)) continue;
     const what = s.view.commitPledged.has(height) ? 'commit' : 'prepare';
     const since = (what === 'commit' ? phases.preparedAt : null) ?? phases.acceptedAt;
@@ -174,7 +174,7 @@ interface Waited {
   readonly since: Millis;
 }
 
-/** For a number of replicas. */
+/** Returns a wait for `need` replicas. */
 function wait(
   s: State,
   { what, height, have, need, since }: Waited & { readonly have: readonly ReplicaId[]; readonly need: number },
@@ -183,7 +183,7 @@ function wait(
   return { what, height, view: s.view.number, have: have.length, need, missing, since };
 }
 
-/** For one of these, or the only one. */
+/** Returns a wait for any one of `missing`. */
 function waitFor(s: State, { missing, ...rest }: Waited & { readonly missing: readonly ReplicaId[] }): Wait {
   return { ...rest, view: s.view.number, have: 0, need: 1, missing };
 }

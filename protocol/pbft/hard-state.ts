@@ -1,5 +1,5 @@
-// What of the view must survive a crash: written with every change of view. The highest prepared certificate is not here: it
-// lives in the guard's file with the marks of the votes (ADR 4); the chain is in the log's `accepted` records.
+// The view state that must survive a crash, written at every change of view. The highest prepared certificate is in the guard's file
+// instead (ADR 4). The chain is in the log's `accepted` records.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
@@ -8,17 +8,17 @@ import { encodePayload } from '../wire/codec.ts';
 import type { State } from './state.ts';
 
 export interface HardState {
-  /** The epoch that the rest is of. */
+  /** The epoch to which the other fields belong. */
   readonly epoch: Epoch;
   readonly view: View;
   readonly mode: 'active' | 'changing';
-  /** The payload of the view-change that was pledged for `view`: it is signed again as it was, never another one. */
+  /** The payload of the view-change pledged for `view`. After a restart, exactly these bytes are signed again. */
   readonly viewChange: Bytes | null;
-  /** The new-view that opened `view`: shown to who is behind, and the source of the base after a restart. */
+  /** The new-view that opened `view`. It is sent to peers that are behind, and gives the base after a restart. */
   readonly newView: { readonly sender: ReplicaId; readonly payload: Bytes; readonly signature: Bytes } | null;
 }
 
-/** Version 1 had no epoch: there was but the first. */
+/** Version 1 had no epoch field, and means epoch 0. */
 const VERSION = 2;
 
 export function encodeHardState(state: HardState): Bytes {
@@ -38,7 +38,7 @@ export function encodeHardState(state: HardState): Bytes {
     .done();
 }
 
-/** Bytes that this replica wrote and the log has checked; undefined where a newer version wrote them. */
+/** Decodes trusted bytes from the log. Returns undefined if a newer version wrote them. */
 export function decodeHardState(bytes: Bytes): HardState | undefined {
   const reader = new LayoutReader(bytes);
   const version = reader.u8();

@@ -5,10 +5,10 @@ import { adoptState, type CertifiedState } from '../engine/deliver.ts';
 import { forgetUndecided, giveUpChain } from './chain.ts';
 import type { State } from './state.ts';
 
-/** [PBFT-CU-3] The ledger, the log and the window start anew from the checkpoint. */
+/** [PBFT-CU-3] Restarts the ledger, the log and the window from the checkpoint. */
 export function installState(s: State, state: CertifiedState): void {
   const { certificate } = state;
-  // [PBFT-PP-9] Whether the checkpoint is on the accepted chain cannot be told here, unless it is its end.
+  // [PBFT-PP-9] Unless the checkpoint is the last accepted block, this replica cannot tell whether it is on the accepted chain.
   const last = s.chain.at(-1)?.block;
   if (last !== undefined && s.quarantine === null && !equalBytes(last.hash, certificate.hash))
     s.view.contradicted = true;

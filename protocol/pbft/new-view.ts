@@ -15,7 +15,7 @@ import { hexOf, primaryOf, type State } from './state.ts';
 import { type ActiveView, activeView, type Base } from './view.ts';
 import { replaceView } from './view-change.ts';
 
-/** [PBFT-NV-2] The latest certificate by view, then height; a commit certificate before a prepared one for the same place. Null: the genesis block. */
+/** [PBFT-NV-2] Returns the latest certificate by view, then height. In a tie, a commit certificate wins. Null means the genesis block. */
 export function baseOf(newView: NewView): Base | null {
   let base: Base | null = null;
   for (const { message } of newView.viewChanges) {
@@ -59,7 +59,7 @@ export function enterView(s: State, signed: Verified<NewView>): void {
   s.pace.beginView(s.now);
   s.stalls.beginView();
   s.out.events.push({ type: 'view-entered', view, primary: primaryOf(s, view) });
-  // Whoever is behind learns it now, not at the next heartbeat.
+  // Send a status now, so that peers that are behind learn of the view.
   s.heartbeatAt = s.now;
 }
 
@@ -89,7 +89,7 @@ export function reachBase(s: State): void {
   s.view.base = null;
 }
 
-/** [REC-5] Votes for what was accepted in this view while nothing was pledged: from the base on, like every vote of the view. */
+/** [REC-5] Pledges prepares for the blocks that this view accepted during the quarantine, from the base on. */
 export function pledgeAccepted(s: State): void {
   const base = s.view.newView === null ? null : baseOf(s.view.newView.message);
   const first = base === null ? 1 : base.certificate.height + (base.kind === 'prepared' ? 0 : 1);
@@ -100,12 +100,12 @@ export function pledgeAccepted(s: State): void {
   }
 }
 
-/** The blocks from the decided head to the certified one; undefined while one is missing and asked for, or where the base is passed over. */
+/** Returns the blocks from the decided head to the certified one. Undefined while one is being fetched, or if the base is dropped. */
 function pathTo(s: State, view: ActiveView, certificate: Certificate): Block[] | undefined {
   const path = walkBack(s, certificate);
   if (path !== 'apart') return path;
-  // A faulty primary can show one of us sound view-changes that know less than those it shows to others: then a later view has decided
-  // against this base. What was decided in its own view or before, it cannot contradict (ADR 1).
+  // A faulty primary can send one replica valid view-changes that show less than those it sends to others. A later view may then decide
+  // against this base. But a base cannot contradict a decision of its own view or an earlier one (ADR 1).
   const head = s.headCertificate;
   const wasDecidedBefore = head !== null && head.height >= s.ledger.height && head.view <= certificate.view;
   assert(!wasDecidedBefore, 'a prepared block extends what was decided before it: more than f replicas are faulty');
@@ -113,7 +113,7 @@ function pathTo(s: State, view: ActiveView, certificate: Certificate): Block[] |
   return undefined;
 }
 
-/** From the certified block down to the decided head; undefined while a block is missing, 'apart' where it does not extend the head. */
+/** Walks from the certified block down to the decided head. Returns undefined if a block is missing, 'apart' if the path misses the head. */
 function walkBack(s: State, certificate: Certificate): Block[] | 'apart' | undefined {
   const holders = certificate.signatures.map((by) => by.replica);
   const path: Block[] = [];
@@ -121,7 +121,7 @@ function walkBack(s: State, certificate: Certificate): Block[] | 'apart' | undef
   for (let at: number = certificate.height; at > s.ledger.height; at--) {
     const known = s.known.get(hexOf(wanted));
     if (known === undefined) {
-      // [PBFT-NV-4] Those who signed for a block hold it and its ancestors.
+      // [PBFT-NV-4] A block's signers hold the block and its ancestors.
       s.catchUp.want(s, asHeight(at), wanted, holders);
       return undefined;
     }
@@ -132,8 +132,8 @@ function walkBack(s: State, certificate: Certificate): Block[] | 'apart' | undef
 }
 
 /**
- * [PBFT-CU-4] A commit certificate whose blocks are not here: this replica votes for nothing at or below it, so it fetches them by hash,
- * also from signers who have not decided yet. Far behind, catch-up by ranges is the better way.
+ * [PBFT-CU-4] Fetches the missing blocks of a commit certificate by hash, even from signers that have not decided yet.
+ * This replica votes for nothing at or below the certificate. If it is far behind, catch-up fetches ranges instead.
  */
 export function reachDecided(s: State): void {
   const certificate = s.headCertificate;
@@ -145,7 +145,7 @@ export function reachDecided(s: State): void {
   for (const block of path) decideFetched(s, block, block.header.height === certificate.height ? certificate : null);
 }
 
-/** Blocks that no certificate leads to any more would pile up over failing views. */
+/** Forgets blocks to which no certificate leads. They would pile up while views fail. */
 function forgetUnreachable(s: State): void {
   const keep = new Set<Hex>();
   for (const certificate of [s.prepared, s.view.base?.certificate ?? null]) {

@@ -1,6 +1,5 @@
 // The normal case: pre-prepare, prepare, commit. Castro and Liskov, OSDI 1999, section 4.2, over chained blocks.
-// Arrival and progress are apart: on… only notes what came; the functions under "moving on" go as far as what is known allows, and
-// can be called at any time.
+// The on… functions only record a message. The functions under "moving on" make all possible progress, and can be called at any time.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -61,7 +60,7 @@ export function onPrePrepare(s: State, signed: Verified<PrePrepare>): void {
 
   const first = s.view.proposed.get(header.height);
   if (first !== undefined) {
-    // [PBFT-PP-4] The same again is a retransmission; another one is proof.
+    // [PBFT-PP-4] The same block is a retransmission; a different one is evidence.
     if (equalBytes(first.message.block.hash, hash)) return;
     accuse(s, first, signed);
     return startViewChange(s, next.view(s.view.number), 'the primary proposed two blocks for one height');
@@ -87,14 +86,14 @@ export function onVote(s: State, signed: Verified<Vote>): void {
 
 // ---- moving on ----------------------------------------------------------------------------------------------------
 
-/** [PBFT-PP-2] [PBFT-PP-3] Proposals in order of height, each on top of the one before. */
+/** [PBFT-PP-2] [PBFT-PP-3] Accepts proposals in order of height. Each must extend the previous one. */
 export function acceptProposals(s: State): void {
   for (;;) {
     const at = tip(s);
     const height = plus.height(at.height, 1);
     const block = s.view.proposals.get(height)?.message.block ?? certifiedButUnproposed(s, height);
     if (block === undefined || s.view.mode !== 'active' || s.chain.length >= ACCEPTED_MAX) return; // PBFT-B-2
-    // [PBFT-PP-7] with one interval of slack, for the primary may have seen the stable checkpoint before us.
+    // [PBFT-PP-7] Allow one more interval, because the primary may see a stable checkpoint first.
     if (height > s.checkpoints.anchorHeight + ACCEPTED_INTERVALS * s.parameters.checkpointInterval) return;
     if (timeProblemOf(s, block) !== 0) return;
     const extension = s.ledger.extend(s.chain, block);
@@ -113,8 +112,8 @@ export function acceptProposals(s: State): void {
 }
 
 /**
- * [PBFT-B-3] True if the primary itself knows that its block is wrong. A block beside the chain is an offence only if the primary has also proposed
- * the block below: anything else there may come from a later view, which has decided against this one.
+ * [PBFT-B-3] True if the primary must know that its block is invalid. A wrong parent is an offence only if the primary also proposed the
+ * block below. Otherwise that block may come from a later view, which has decided against this one.
  */
 function isOffence(s: State, problem: BlockProblem): boolean {
   if (problem !== 'block-wrong-parent') return true;
@@ -124,18 +123,18 @@ function isOffence(s: State, problem: BlockProblem): boolean {
 }
 
 /**
- * [BLK-4] By how much the time of the next block is off: not now, perhaps later. More than f clocks may be wrong, so nobody is accused. A quorum that has
- * prepared the block has judged its time.
+ * [BLK-4] Returns how far the next block's time is off, or 0 if the time is acceptable or a quorum has prepared the block.
+ * A misdated block may become acceptable later. Nobody is accused, because more than f clocks may be wrong.
  */
 export function timeProblemOf(s: State, { header, hash }: Block): number {
   const judged = s.view.votes.quorumHash('prepare', header.height);
   if (judged !== undefined && equalBytes(judged, hash)) return 0;
-  // [BLK-10] It may be as old as the time in which it could not come.
+  // [BLK-10] The block may be older by the time for which this replica was cut off.
   const heldUpMs = s.cutOff !== null && s.now <= s.cutOff.until ? s.now - s.cutOff.since : 0;
   return timeProblem(s, header.time, { parent: parentOf(s).header.time, heldUpMs });
 }
 
-/** A proposal that was kept from us: a quorum prepared it, so whoever holds it can give it to us (adversary's book, A6). */
+/** Returns or fetches a block that a quorum prepared, but that the primary withheld from this replica (docs/adversary.md, A6). */
 function certifiedButUnproposed(s: State, height: Height): Block | undefined {
   const hash = s.view.votes.quorumHash('prepare', height);
   if (hash === undefined) return undefined;
@@ -162,7 +161,7 @@ export function fetchWithheld(s: State): void {
   }
 }
 
-/** [PBFT-P-2] [PBFT-C-1] Prepared: the certificate becomes durable with the commit's mark, then the commit leaves. */
+/** [PBFT-P-2] [PBFT-C-1] Pledges a commit for each prepared block. The certificate becomes durable with the commit's mark. */
 export function prepareAccepted(s: State): void {
   for (const { block } of s.chain) {
     const { height } = block.header;
@@ -182,7 +181,7 @@ export function prepareAccepted(s: State): void {
   }
 }
 
-/** [PBFT-C-2] Commit certificates among the votes, also for blocks that this replica does not have. */
+/** [PBFT-C-2] Finds the highest commit certificate among the votes, even if its block is missing. */
 export function noticeCommitQuorums(s: State): void {
   for (const height of s.view.votes.heights().reverse()) {
     const hash = s.view.votes.quorumHash('commit', height);
@@ -206,7 +205,7 @@ export function decideCovered(s: State): void {
   s.waitingSince = s.now;
 }
 
-/** [WHY-8] One place after another for which every vote is wanted. Votes above all that is known here have not been thrown away yet. */
+/** [WHY-8] Samples one place at a time, for which every vote is wanted. The place is above all known ones, so no vote was dropped yet. */
 export function countTurnout(s: State): void {
   const { turnout, ledger, now, quorums, parameters } = s;
   turnout.decided(ledger.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view.number) });
@@ -220,9 +219,9 @@ export function countTurnout(s: State): void {
 const EARLY_MESSAGES_MAX = 64;
 const EARLY_PROPOSALS_MAX = 8;
 
-/** A bounded number of messages per sender for views not yet entered, the newest ones. */
+/** Keeps a bounded number of each sender's newest messages for views not yet entered. */
 export function keepForLater(s: State, signed: Verified<PbftMessage & { readonly view: View }>): void {
-  // One turn of primaries: nobody is further ahead than that for long.
+  // No replica stays more than one rotation of primaries ahead for long.
   if (signed.message.view > s.view.number + s.quorums.n) return;
   const kept = s.early.get(signed.sender) ?? [];
   kept.push(signed);

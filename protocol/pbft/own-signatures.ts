@@ -1,28 +1,28 @@
-// A replica that is shown its own signature at a place that it never signed as far as it knows: its disk was rolled back as a whole, so
-// that log and marks are sound, old and of one moment; or a second process runs with its key. No file can show that. The peers do.
+// Detects signatures of this replica's key that it does not remember. Either the whole disk was rolled back, so that log and marks are old
+// but consistent, or a second process has the key. Only messages from peers can reveal this.
 
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { State } from './state.ts';
 
-/** What this key has signed, as far as this replica knows. Only rises. */
+/** Upper bounds on what this key has signed, as far as this replica knows. They only rise. */
 export interface OwnWords {
-  /** Up to this view it knows that it does not know: it signs nothing there any more (GRD-7, GRD-12). -1: no such view. */
+  /** Up to this view, votes may be forgotten and nothing more is signed (GRD-7, GRD-12). -1 if there is no such view. */
   givenUp: number;
-  /** The highest view of any mark at the start; since then `view` of the state is at least as high as any that was pledged in. */
+  /** The highest view of any mark at the start. The current view bounds all later pledges. */
   view: number;
-  /** The highest height that it has accepted, decided or voted for. */
+  /** The highest height that this replica has accepted, decided or voted for. */
   height: number;
 }
 
-/** [REC-9] A certificate whose signatures were checked, so that nobody can have made this one up. */
+/** [REC-9] Throws if a verified certificate holds a vote of this key that the replica does not remember. */
 export function noticeOwnVote(s: State, { view, height, signatures }: Certificate): void {
   if (s.quarantine !== null || view <= s.ownWords.givenUp) return;
   if (!signatures.some((by) => by.replica === s.self)) return;
   assertKnown(view <= knownView(s) && height <= s.ownWords.height);
 }
 
-/** [REC-9] A view-change of this key that somebody else carried here, its signature checked. */
+/** [REC-9] The same check for a verified view-change of this key that a peer has relayed. */
 export function noticeOwnViewChange(s: State, view: number): void {
   if (s.quarantine !== null || view <= s.ownWords.givenUp) return;
   assertKnown(view <= knownView(s));
@@ -30,7 +30,7 @@ export function noticeOwnViewChange(s: State, view: number): void {
 
 const knownView = (s: State): number => Math.max(s.view.number, s.ownWords.view);
 
-/** It stops: what it signed next could contradict what it has forgotten. */
+/** Stops the replica, because its next signature could contradict a forgotten one. */
 function assertKnown(known: boolean): void {
   assert(
     known,

@@ -1,19 +1,20 @@
-// Whether the primary works as fast as it could (docs/adr/0008-slow-primary.md). Amir et al., Prime, IEEE TDSC 2011, sections 4.2 and 4.3: a primary has an
-// obligation that its load cannot excuse, and the time it takes is held against what its backups measure among themselves. Clement et al., Aardvark,
-// NSDI 2009, section 4.2: what is demanded adapts, so that honest primaries keep their role. No message is spent on it, and no clock is read.
+// Detects a slow primary, without extra messages or clock reads (docs/adr/0008-slow-primary.md).
+// Amir et al., Prime, IEEE TDSC 2011, sections 4.2 and 4.3: load is no excuse, and backups compare the primary's delay with their own
+// rounds.
+// Clement et al., Aardvark, NSDI 2009, section 4.2: the limit adapts, so that honest primaries keep their role.
 
 import type { Millis } from '../base/types.ts';
 import { doubled, factorOf, outlasted, type Patience, usualPatience } from '../engine/back-off.ts';
 
 /** How much a new measurement of a round counts. */
 const ROUND_WEIGHT = 1 / 16;
-/** What a primary may take, in rounds; one of them is its own turn, the rest is for what a backup cannot see of it. */
+/** The primary's allowance, in rounds: one for its own turn, and the rest for delays that a backup cannot see. */
 const ALLOWED_ROUNDS = 1.5;
-/** And in heartbeats, for timers, turns of an event loop and the like. */
+/** A further allowance, in heartbeats, for timers and turns of the event loop. */
 const ALLOWED_HEARTBEATS = 0.1;
-/** What it takes beyond that is forgiven at this rate: a primary that is late for less of the time than this keeps its role. */
+/** Further delay is forgiven at this rate, so a primary that is only sometimes late keeps its role. */
 const FORGIVEN_SHARE = 1 / 4;
-/** Late by so many timeouts in all, and it is given up. */
+/** A primary is replaced when its total delay exceeds this many timeouts. */
 const LATE_TIMEOUTS_MAX = 2;
 /** A round is quick if it takes no longer than this, nor than twice the allowance for timers. */
 const QUICK_ROUND_MS = 20;
@@ -25,22 +26,22 @@ export interface Pacing {
   readonly heartbeatMs: number;
 }
 
-/** What a replica holds against the primary of its view, in milliseconds. All times are of the core's clock. */
+/** A backup's account of the primary's delays, in milliseconds of the core's clock. */
 export class Pace {
   /** From the acceptance of a block to its decision, on average: two rounds of votes and the writes between them. Null: none was measured. */
   roundMs: number | null = null;
   /** Quick rounds of this view, less the others. Bounded, so that it follows a change of the network. */
   quickRounds = 0;
-  /** How long the primary of this view has been late, in all, less what was forgiven; never below 0. */
+  /** The primary's total delay in this view, minus the forgiven part. Never below 0. */
   lateMs = 0;
-  /** Of this view, since something was owed for the first time: the time that something was owed or in flight, and the part of it that was late. */
+  /** The time in this view during which something was owed or in flight, and the part of it in which the primary was late. */
   busyMs = 0;
   busyLateMs = 0;
-  /** When the bundle was handed on that is owed now; null: none is. Of the last look. */
+  /** When the bundle that is now owed was forwarded, as of the last update. Null if none is owed. */
   owedSince: Millis | null = null;
-  /** Doubled by each primary that was given up for it. */
+  /** Doubles each time a primary is replaced for slowness. */
   patience: Patience;
-  /** Up to here the account is kept. */
+  /** The time of the last update. */
   keptTo: Millis;
 
   constructor(now: Millis) {
@@ -48,7 +49,7 @@ export class Pace {
     this.keptTo = now;
   }
 
-  /** [PACE-2] A block that was accepted in this view is decided. */
+  /** [PACE-2] Records the round time of a block that was accepted and decided in this view. */
   measure(roundMs: number, { heartbeatMs }: Pacing): void {
     const isQuick = roundMs <= Math.min(QUICK_ROUND_MS, 2 * ALLOWED_HEARTBEATS * heartbeatMs);
     this.quickRounds = Math.max(0, Math.min(2 * QUICK_ROUNDS_MIN, this.quickRounds + (isQuick ? 1 : -1)));
@@ -60,7 +61,7 @@ export class Pace {
     return this.quickRounds >= QUICK_ROUNDS_MIN ? 1 : 2;
   }
 
-  /** [PACE-2] How long the primary may take to propose what it was given, in ms; never more than half of the timeout. */
+  /** [PACE-2] Returns how long the primary may take to propose a forwarded bundle: at most half the timeout. */
   allowedMs({ viewTimeoutMs, heartbeatMs }: Pacing): number {
     const most = viewTimeoutMs / 2;
     if (this.roundMs === null) return most;
@@ -68,12 +69,12 @@ export class Pace {
     return Math.min(most, usual * factorOf(this.patience));
   }
 
-  /** How late it may be in all before it is given up, in ms. */
+  /** Returns the total delay at which the primary is replaced. */
   lateMsMax({ viewTimeoutMs }: Pacing): number {
     return LATE_TIMEOUTS_MAX * viewTimeoutMs * factorOf(this.patience);
   }
 
-  /** [PACE-3] The time since the last look: `owedSince` as it stood all that while, null where the primary owed nothing or could not be judged. */
+  /** [PACE-3] Accounts for the time since the last update. `owedSince` is null if the primary owed nothing then, or could not be judged. */
   keep(now: Millis, owedSince: Millis | null, isBusy: boolean, pacing: Pacing): void {
     const elapsed = now - this.keptTo;
     this.owedSince = owedSince;
@@ -89,7 +90,7 @@ export class Pace {
     this.patience = outlasted(this.patience, now, pacing.viewTimeoutMs);
   }
 
-  /** [PACE-4] This replica itself was late by so much: what it missed meanwhile may have come in time. */
+  /** [PACE-4] Subtracts a stall of this replica, during which proposals may have arrived in time. */
   forgive(ms: number): void {
     this.lateMs = Math.max(0, this.lateMs - ms);
     this.busyLateMs = Math.max(0, this.busyLateMs - ms);
@@ -99,7 +100,7 @@ export class Pace {
     return this.lateMs > this.lateMsMax(pacing);
   }
 
-  /** [PACE-5] It was given up: the next one is given more time, for the fault may not have been the primary's. */
+  /** [PACE-5] Gives the next primary more time, because the replaced one may not have been at fault. */
   gaveUp(now: Millis): void {
     this.patience = doubled(this.patience, now);
   }
@@ -113,7 +114,7 @@ export class Pace {
     this.keptTo = now;
   }
 
-  /** The share of the time with work in hand in which the primary was not late, in whole percent. */
+  /** The share of the busy time in which the primary was not late, in whole percent. */
   get percent(): number {
     return this.busyMs === 0 ? 100 : Math.round((100 * (this.busyMs - this.busyLateMs)) / this.busyMs);
   }

@@ -1,5 +1,5 @@
-// PBFT as a core: Castro and Liskov, OSDI 1999, over chained blocks (ADR 1). One switch; each arm is a rule of docs/spec.md by name.
-// [GEN-2] Everything it knows comes through `step` and the constructor; nothing here asks the world.
+// PBFT as a core: Castro and Liskov, OSDI 1999, over chained blocks (ADR 1). Dispatches each input to its rule in docs/spec.md.
+// [GEN-2] All information comes through `step` and the constructor.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { InvariantViolation, unreachable } from '../base/assert.ts';
@@ -58,7 +58,7 @@ import { mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 export class Pbft extends Shell implements Core {
   protected readonly s: State;
 
-  /** From what the log and the guard gave back; empty ones for a new chain. Throws where they contradict each other. */
+  /** Starts from the recovered log and guard, which are empty for a new chain. Throws if they contradict each other. */
   constructor(options: CoreOptions, recovery: Recovery, now: Millis) {
     super(now);
     const s = newState(options, recovery.inherited?.ledger ?? null, now);
@@ -105,7 +105,7 @@ export class Pbft extends Shell implements Core {
     switch (input.type) {
       case 'refused':
         return onRefusedPledge(s, input.pledge);
-      case 'read': // CFT-RP-4: of a quorum of heads whoever asks can tell
+      case 'read': // CFT-RP-4: the client asks a quorum for their heads instead
         s.out.reads.push({ id: input.id, refused: 'reads-unsupported' });
         return;
       case 'connected':
@@ -127,7 +127,7 @@ export class Pbft extends Shell implements Core {
 
   #onConnected(replica: ReplicaId): void {
     const { s } = this;
-    // It had no way to be heard before.
+    // The primary could not reach this replica until now.
     if (replica === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
     s.out.say(replica, statusOf(s));
     sayAgainTo(s, replica);
@@ -194,7 +194,7 @@ export class Pbft extends Shell implements Core {
     }
   }
 
-  /** Messages of the view just entered that came before it. */
+  /** Processes the messages that arrived before their view was entered. */
   #replayEarly(): void {
     const { s } = this;
     const kept = [...s.early.values()].flat();
@@ -255,10 +255,7 @@ export class Pbft extends Shell implements Core {
     return explainBundle(this.s, digest);
   }
 
-  /**
-   * [FLR-1] The core whose snapshot this is, of a replica with these options; or why these bytes are none of this software. They may come from
-   * anywhere: for looking at what happened, never for a replica that votes.
-   */
+  /** [FLR-1] Restores a core from untrusted bytes, or returns why they are invalid. For inspection only, never for a replica that votes. */
   static restore(options: CoreOptions, snapshot: Bytes): Pbft | SnapshotRefusal {
     const nothing: Recovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
     return new Pbft(options, nothing, asMillis(0)).restored(snapshot);
@@ -267,7 +264,7 @@ export class Pbft extends Shell implements Core {
 
 const tick = (s: State): void => s.catchUp.tick(s);
 
-/** Reaches the base, accepts proposals, prepares, decides: as far as it goes. */
+/** Reaches the base, accepts proposals, prepares and decides, as far as possible. */
 function advance(s: State): void {
   if (s.view.mode === 'active') {
     reachBase(s);

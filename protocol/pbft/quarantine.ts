@@ -1,6 +1,6 @@
-// A replica whose memory of its own votes is lost: it follows and votes for nothing, until whatever it may have signed cannot matter
-// any more. Castro and Liskov, "Proactive recovery in a Byzantine-fault-tolerant system" (OSDI 2000), section 4, estimate the highest
-// sequence number of a recovering replica from its peers in the same way; why the bounds below hold is docs/adr/0006-amnesia.md.
+// A replica that has forgotten its votes follows the chain without voting, until those votes can no longer matter. Castro and Liskov,
+// "Proactive recovery in a Byzantine-fault-tolerant system" (OSDI 2000), section 4, estimate a recovering replica's highest sequence number
+// in the same way. docs/adr/0006-amnesia.md explains why the bounds hold.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -19,19 +19,19 @@ export interface Quarantine {
   readonly answered: Set<ReplicaId>;
   /** The highest height that an answer proves to be prepared, decided or stable, and at least the one that the epoch starts from. */
   proven: Height;
-  /** This key is not known to have signed anything in this view or above but a request for it. */
+  /** In this view and above, the key is not known to have signed anything, except a view-change for this view. */
   viewFrom: number;
   /** The highest height that this key is known to have signed. */
   signedHeight: Height;
   readonly since: Millis;
   askAt: Millis;
-  /** Once something above the bound is decided: what it will abstain from. It votes again when the others have entered a view above that. */
+  /** The limits for future votes, set once a block above the bound is decided. Voting resumes when the others enter a higher view. */
   terms: Readmission | null;
-  /** The guard has been asked to. */
+  /** True once the guard has been asked to record the terms. */
   asked: boolean;
 }
 
-/** No vote is signed at or below these, and no view-change for the view after it. */
+/** No vote is signed at or below this view or height, and no view-change for the next view. */
 export interface Readmission {
   readonly view: View;
   readonly height: Height;
@@ -41,7 +41,7 @@ export function beginQuarantine(s: State, { nonce, abstained }: QuarantineStart)
   s.quarantine = {
     nonce,
     answered: new Set(),
-    // [REC-10] All of this epoch stands above the block that it starts from, and whoever votes in it has decided that one.
+    // [REC-10] Every voter of this epoch has decided its start block, and votes only above that block.
     proven: s.ledger.document.start.height,
     viewFrom: (abstained.view ?? -1) + 1,
     signedHeight: abstained.height,
@@ -53,21 +53,21 @@ export function beginQuarantine(s: State, { nonce, abstained }: QuarantineStart)
   s.out.muted = true;
 }
 
-/** What a log that is still there shows of the key's words, before following overwrites it: the view asked for, the highest block accepted. */
+/** Returns the view and the highest accepted height in a surviving log. Call this before following the chain overwrites them. */
 export function tracesIn({ hardState, accepted }: RecoveredLog, epoch: Epoch): Readmission {
   const hard = hardState === null ? undefined : decodeHardState(hardState);
-  // Views begin anew with each epoch.
+  // Views restart in each epoch.
   if (hard?.epoch !== epoch) return { view: asView(0), height: accepted.at(-1)?.height ?? asHeight(0) };
   return { view: hard?.view ?? asView(0), height: accepted.at(-1)?.height ?? asHeight(0) };
 }
 
-/** [REC-3] No vote of this key, in flight or in whoever's hand, stands above this height; null: too few have answered to know. */
+/** [REC-3] Returns a height above which no vote of this key exists anywhere. Null if too few peers have answered. */
 export function boundOf(s: State, { answered, proven, signedHeight }: Quarantine): Height | null {
   if (answered.size < s.quorums.quorum) return null;
   return asHeight(Math.max(horizonAbove(proven, s.parameters), signedHeight));
 }
 
-/** [REC-2] Asks again and again whoever has not answered; [REC-4] and leaves, in a view that is late enough. */
+/** [REC-2] Repeats the request to peers that have not answered. [REC-4] Asks for readmission once the view is high enough. */
 export function onQuarantineTime(s: State, quarantine: Quarantine): void {
   if (s.now >= quarantine.askAt && quarantine.terms === null) {
     quarantine.askAt = plus.millis(s.now, 2 * s.parameters.heartbeatMs);
@@ -77,20 +77,20 @@ export function onQuarantineTime(s: State, quarantine: Quarantine): void {
   }
   quarantine.terms ??= termsOf(s, quarantine);
   const { terms } = quarantine;
-  // [REC-5] It asks for no view itself: a request that nobody heard would be forgotten with the next memory (ADR 6).
+  // [REC-5] Send no view-change: if nobody received it, another loss of memory would leave no trace of it (ADR 6).
   if (terms === null || quarantine.asked || s.view.number <= terms.view || isPrimary(s)) return;
   assert(s.prepared !== null, 'the terms rest on a prepared certificate');
   quarantine.asked = true;
   s.out.readmit = { ...terms, prepared: s.prepared };
 }
 
-/** [REC-4] Whatever this key has signed is past, as far as heights go; null: not yet. */
+/** [REC-4] Returns the terms once the chain has passed every height that this key may have signed. Null until then. */
 function termsOf(s: State, quarantine: Quarantine): Readmission | null {
   const bound = boundOf(s, quarantine);
   const { headCertificate: certificate, prepared } = s;
   if (bound === null || certificate === null) return null;
   if (certificate.height <= bound || s.ledger.height < certificate.height) return null;
-  // Later than whatever this key has committed: view-changes that carry it deny nothing of that (ACC-3).
+  // The certificate must be later than every commit of this key, so that view-changes with it deny none of them (ACC-3).
   if (prepared === null || prepared.height <= bound) return null;
   return { view: asView(Math.max(certificate.view, quarantine.viewFrom - 1)), height: bound };
 }
@@ -104,18 +104,18 @@ export function onStanding(s: State, signed: Verified<Standing>): void {
   const { commit, prepared, stable, asked } = message;
   for (const proof of [commit, prepared, stable])
     if (proof !== null && proof.height > quarantine.proven) quarantine.proven = proof.height;
-  // Its own key's word: nobody can have made it up.
+  // This replica's own signature cannot be forged.
   if (asked !== null && asked.sender === s.self)
     quarantine.viewFrom = Math.max(quarantine.viewFrom, asked.message.view);
   const bound = boundOf(s, quarantine);
   if (bound !== null) s.out.events.push({ type: 'quarantine-bounded', height: bound });
 }
 
-/** [REC-2] Nobody in quarantine answers: it has forgotten what the answer would have to show. */
+/** [REC-2] Answers a peer in quarantine. A replica that is in quarantine itself has forgotten the answer, and stays silent. */
 export function onFetchStanding(s: State, { message, sender }: Verified<FetchStanding>): void {
   const peer = peerOf(s, sender);
   if (s.quarantine !== null) return;
-  // The answer is large, and whoever asks may be a liar.
+  // Limit the rate: the answer is large, and the sender may be faulty.
   if (peer.standingShownAt !== null && s.now - peer.standingShownAt < s.parameters.heartbeatMs) return;
   peer.standingShownAt = s.now;
   const asked = s.viewChanges.get(sender) ?? null;
@@ -130,13 +130,13 @@ export function onFetchStanding(s: State, { message, sender }: Verified<FetchSta
   });
 }
 
-/** [REC-5] The guard remembers what it abstains from: from here on this replica is like any other, in the view that it has followed into. */
+/** [REC-5] Ends the quarantine once the guard has recorded the terms. The replica then votes normally in its current view. */
 export function onReadmitted(s: State, { view, height }: Readmission): void {
   s.quarantine = null;
   s.ownWords.givenUp = Math.max(s.ownWords.givenUp, view);
   s.ownWords.view = Math.max(s.ownWords.view, view + 1);
   s.out.muted = false;
   s.out.events.push({ type: 'readmitted', view, height });
-  s.out.lock = s.prepared; // it may have gone on meanwhile
+  s.out.lock = s.prepared; // it may have risen during the write
   pledgeAccepted(s);
 }

@@ -1,4 +1,4 @@
-// The start of a replica, from what its log and its guard give back. Nothing is voted for here that was not voted for before.
+// Starts a replica from its log and its guard. Repeats earlier votes, but casts no new ones.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -24,7 +24,7 @@ export function recover(s: State, { log, inherited = null, connected, guard, qua
   rememberOwnWords(s, log, guard);
   if (inherited !== null) inherit(s, inherited);
   if (log !== null) recoverLedger(s, log, (certificate) => noteCommitCertificate(s, certificate));
-  if (quarantine !== null) return; // REC-1: it is shown the view by the others, and votes for nothing that it finds
+  if (quarantine !== null) return; // REC-1: peers will send the view, and recovered blocks get no vote
   s.prepared = guard.lock;
   if (log !== null)
     for (const { bytes } of log.accepted) {
@@ -46,7 +46,7 @@ function goOnWith(s: State, connected: readonly ReplicaId[]): void {
   s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);
 }
 
-/** [REC-9] First: what the log holds of this key's votes must be known by the guard as well. */
+/** [REC-9] Must run first, because this key's votes in the log are checked against these bounds. */
 function rememberOwnWords(s: State, log: RecoveredLog | null, guard: Recovery['guard']): void {
   s.ownWords.givenUp = Math.max(guard.led ?? -1, guard.abstained ?? -1);
   s.ownWords.view = guard.view;
@@ -54,7 +54,7 @@ function rememberOwnWords(s: State, log: RecoveredLog | null, guard: Recovery['g
   const heights = [log?.checkpoint, log?.decided.at(-1), accepted, guard.lock].map((at) => at?.height ?? 0);
   s.ownWords.height = Math.max(s.ledger.height, ...heights, guard.height ?? 0);
 }
-/** The view is the highest that the log or the guard knows of. What the log does not know of it was never signed: both are durable before. */
+/** Recovers the highest view in the log or the guard. A pledge that the log lacks was never signed, because signing waits for both writes. */
 function recoverView(s: State, hard: HardState | null, guard: Recovery['guard'], context: WireContext): void {
   if (hard !== null) {
     s.view = activeView(s, hard.view, null);
@@ -73,7 +73,7 @@ function recoverView(s: State, hard: HardState | null, guard: Recovery['guard'],
     }
   }
   if (guard.view > s.view.number && guard.request) {
-    // [GRD-18] Asked for, and the log does not know: the same bytes again, and not another view.
+    // [GRD-18] Only the guard knows of this view-change. Pledge the same bytes again, not a later view.
     const message = known(decodePayload('view-change', guard.request, context));
     assert(
       message.kind === 'view-change' && message.view === guard.view,
@@ -82,18 +82,18 @@ function recoverView(s: State, hard: HardState | null, guard: Recovery['guard'],
     s.view = changingView(s, guard.view);
     s.out.pledge(message);
   } else if (guard.view > s.view.number) {
-    // Entered, or led: a quorum had asked for it.
+    // This replica entered or led the view, so a quorum had asked for it.
     startViewChange(s, next.view(guard.view), 'restarted in the middle of a view change');
   } else if (isPrimary(s) && guard.led !== null && guard.led >= s.view.number) {
-    // [PBFT-PP-6] What it proposed last may not be on its disk; and it cannot lead the view again, also if it never opened it.
+    // [PBFT-PP-6] The last proposals may not be on disk. This replica cannot lead the view again, even if it never opened it.
     startViewChange(s, next.view(s.view.number), 'this replica led the view and has restarted');
   }
 }
 
 /**
- * [PBFT-PP-8] The blocks accepted in the current view, as far as they form a chain from the decided head, through the base of the view where that
- * is not decided yet; their votes are signed again. All of them: a block that was voted for and forgotten would let this replica accept
- * another chain in the same view, and votes stand for ancestors (ADR 1).
+ * [PBFT-PP-8] Recovers the blocks accepted in the current view, and pledges their votes again. They must form a chain from the decided
+ * head, through the view's base if that is undecided. None may be left out: a vote also covers ancestors, and a forgotten block would let
+ * this replica accept another chain in the same view (ADR 1).
  */
 function recoverChain(s: State, log: RecoveredLog | null, context: WireContext): void {
   if (s.view.newView !== null) {

@@ -1,5 +1,5 @@
-// What a PBFT replica knows: one object, changed only by the rules in this folder. Nothing here is durable by itself; what must
-// survive a crash is named in hard-state.ts, in the log's records and in the guard's marks.
+// The state of a PBFT replica: one object, changed only by the rules in this folder. It is not durable.
+// Only the hard state (hard-state.ts), the log's records and the guard's marks survive a crash.
 
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
@@ -17,9 +17,9 @@ import type { Timing } from './timeouts.ts';
 import type { ViewState } from './view.ts';
 
 export interface Peer extends SharedPeer {
-  /** When it was last shown the new-view of our view. */
+  /** When the peer was last sent the current new-view. */
   shownNewViewAt: Millis | null;
-  /** When it was last told this replica's standing. */
+  /** When the peer was last sent a `standing` message. */
   standingShownAt: Millis | null;
 }
 
@@ -42,12 +42,12 @@ export interface State extends SharedState {
   // ---- undecided
   /** Accepted in this view, by rising height from the decided head + 1, each extending the one before. The pool reads it here, in every protocol. */
   chain: Extension[];
-  /** What the primary of the view that was left last had voted for by proposing it, for the certificates that others show of that view. */
+  /** The previous primary's proposals as prepares, for comparison with certificates of that view. */
   proposedBefore: readonly Verified<Vote>[];
   /** The highest prepared certificate ever held, by view, then height. The guard's file holds it. Never goes back. */
   prepared: Certificate | null;
 
-  /** While what this key has signed is not known: nothing is pledged, and the view is followed, never left by itself. Then null for good. */
+  /** Set while this key's earlier votes are unknown. The replica then pledges nothing and starts no view change. Afterwards always null. */
   quarantine: Quarantine | null;
   readonly ownWords: OwnWords;
 
@@ -57,19 +57,19 @@ export interface State extends SharedState {
   readonly lonely: Map<ReplicaId, Millis>;
   /** When one of them was last followed; null: none was. */
   lonelyFollowedAt: Millis | null;
-  /** What the timeout follows from. */
+  /** The measurements that determine the timeout. */
   readonly timing: Timing;
   viewChangeCount: number;
-  /** Whom this replica has given evidence against since its start: what else they sign twice is not worth checking a large message for. */
+  /** Members accused since the start. More evidence against them is not worth verifying a large message. */
   readonly accused: Set<ReplicaId>;
   /** Messages of views this replica has not entered yet, by sender. */
   readonly early: Map<ReplicaId, Verified<PbftMessage>[]>;
 
   // ---- pool and timers
-  /** What is held against the primary. */
+  /** The account of the primary's delays. */
   readonly pace: Pace;
   readonly peers: Map<ReplicaId, Peer>;
-  /** Which of them vote: for explain.ts alone. */
+  /** Which peers vote. Only explain.ts uses the result. */
   readonly turnout: Turnout;
   /** When this replica last lost its quorum, and until when a proposal from then may still come. */
   cutOff: { readonly since: Millis; readonly until: Millis } | null;
@@ -110,7 +110,7 @@ export { hexOf } from '../base/types.ts';
 /** The last block this replica accepted in its view, or the decided head: the parent of the next one. */
 export const parentOf = (s: State): Pick<Block, 'header' | 'hash'> => s.chain.at(-1)?.block ?? s.ledger.head;
 
-/** Where it is. */
+/** Returns the height and hash of `parentOf(s)`. */
 export function tip(s: State): { readonly height: Height; readonly hash: Hash } {
   const { header, hash } = parentOf(s);
   return { height: header.height, hash };
@@ -119,10 +119,10 @@ export function tip(s: State): { readonly height: Height; readonly hash: Hash } 
 /** The accepted block at a height above the decided head. */
 export const acceptedAt = (s: State, height: Height): Extension | undefined => s.chain[height - s.ledger.height - 1];
 
-/** Heights above this are not looked at: votes and proposals for them are bounded by it. */
+/** Votes and proposals above this height are ignored, which bounds their memory. */
 export const horizonOf = (s: State): Height => horizonAbove(s.ledger.height, s.parameters);
 
-/** Whether enough peers are connected for a quorum with this replica: timers that blame others run only then (a cut-off replica blames itself first). */
+/** True if this replica and its connected peers form a quorum. Timers that blame others run only then. */
 export function seesQuorum(s: State): boolean {
   let connected = 1;
   for (const peer of s.peers.values()) if (peer.connected) connected += 1;

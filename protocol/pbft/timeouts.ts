@@ -1,16 +1,17 @@
-// How long a replica waits for others before it asks for the next view. Castro and Liskov, OSDI 1999, section 4.4, double the timeout with each view that
-// fails. After minutes of trouble one silent primary would then cost minutes. So timeouts come back with the network, and the longest are rare.
+// How long a replica waits before it asks for the next view. Castro and Liskov, OSDI 1999, section 4.4, double the timeout with each failed
+// view. After minutes of trouble, one silent primary would then cost minutes. Here timeouts shrink when the network recovers, and the
+// longest are rare.
 
 import type { Height, Millis, View } from '../base/types.ts';
 import { type State, seesQuorum } from './state.ts';
 
-/** The timeout is T doubled so often, at most. */
+/** The base timeout T is doubled at most this many times. */
 const DOUBLINGS_MAX = 8;
-/** So many views that fail in a row double it in every view. The longer timeouts are for every second, fourth, eighth view. */
+/** Up to this many doublings apply in every view. Longer timeouts apply only in every second, fourth or eighth view. */
 const USUAL_DOUBLINGS_MAX = 3;
-/** More are not counted: they allow no longer timeout. */
+/** More failed views would not lengthen the timeout. */
 const FAILED_MAX = 34;
-/** Rounds that say how long a round takes here. More than half of them must be slow before the timeout follows. */
+/** The number of measured rounds. More than half must be slow before the timeout grows. */
 const ROUNDS = 9;
 
 /** How long recent views and rounds took. */
@@ -21,7 +22,7 @@ export interface Timing {
   rounds: readonly number[];
   /** When the last of them ended. */
   roundAt: Millis;
-  /** T doubled so often gives a usual round twice the time that it takes. */
+  /** The doublings of T that are needed to cover twice the median round. */
   needed: number;
 }
 
@@ -33,7 +34,7 @@ export function timeoutOf(s: State): number {
   return s.parameters.viewTimeoutMs * 2 ** Math.min(doublings, DOUBLINGS_MAX);
 }
 
-/** What the views that failed ask for. With twice as many of them the longest timeout is twice as long. */
+/** Returns the doublings due to failed views. Twice as many failures double the longest timeout. */
 function doublingsFor({ timing: { failed }, view, quorums }: State): number {
   if (failed <= USUAL_DOUBLINGS_MAX) return failed;
   const more = Math.floor(Math.log2(failed + 1 - USUAL_DOUBLINGS_MAX));
@@ -41,8 +42,8 @@ function doublingsFor({ timing: { failed }, view, quorums }: State): number {
 }
 
 /**
- * 0 for every second view, 1 for every fourth, and so on. All replicas reckon the same, so they are patient in the same view. Each primary gets its
- * share of the patient views: with an even number of members that takes one more step a turn.
+ * Returns 0 for every second view, 1 for every fourth, and so on. So all replicas use long timeouts in the same views.
+ * If n is even, each rotation shifts by one, so that every primary gets its share of those views.
  */
 function rarity(view: View, n: number): number {
   let place = n % 2 === 0 ? view + Math.floor(view / n) : view;
@@ -78,14 +79,14 @@ function forgetFailedViews({ timing }: State): void {
   timing.failed >>= 1;
 }
 
-/** Nothing waits to be ordered: while something does, only a decision says that the timeout is long enough. */
+/** True if nothing waits to be ordered. Otherwise only a decision shows that the timeout is long enough. */
 const isQuiet = (s: State): boolean =>
   s.chain.length === 0 &&
   s.view.base === null &&
   s.view.proposals.size === 0 &&
   s.pool.overdue(s.ledger, s.now, 1).length === 0;
 
-/** Whether a quorum, this replica included, has lately said that it is active in this view. */
+/** True if a quorum, including this replica, has recently reported that it is active in this view. */
 function hearsQuorum(s: State): boolean {
   if (s.view.mode !== 'active' || !seesQuorum(s)) return false;
   let heard = 1;

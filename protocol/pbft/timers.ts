@@ -15,13 +15,13 @@ import { noteFailedView, noteHeartbeat, timeoutOf } from './timeouts.ts';
 import { followTheLonely, startViewChange } from './view-change.ts';
 
 /**
- * Blocks that may pass a bundle over before the primary is to blame: few that had room for it, for an honest primary that has it takes
- * it then; many full ones, for others may rightly come first.
+ * How many blocks may skip a bundle before the primary is blamed. Few if they had room, because an honest primary would include the bundle.
+ * Many if they were full, because other bundles may rightly come first.
  */
 const PASSED_ROOMY_MAX = 8;
 const PASSED_FULL_MAX = 256;
 
-/** Retransmissions are at most so many T apart. */
+/** The longest pause between retransmissions, in T. */
 const RESENT_TIMEOUTS_MAX = 4;
 
 export function onTime(s: State): void {
@@ -56,7 +56,7 @@ export function statusOf(s: State) {
   return {
     kind: 'status',
     epoch: s.epoch,
-    // [REC-5] What it follows until then is nothing that it takes part in.
+    // [REC-5] In quarantine, report the awaited view: this replica takes no part in lower ones.
     view: asView(Math.max(s.view.number, awaited + 1)),
     // A primary in quarantine leads nobody.
     active: s.view.mode === 'active' && s.view.number > awaited && !(s.quarantine !== null && isPrimary(s)),
@@ -70,7 +70,7 @@ export function statusOf(s: State) {
   } as const;
 }
 
-/** [PBFT-VC-1] Three reasons to give a primary up. None of them counts while this replica is cut off from a quorum: then it is to blame. */
+/** [PBFT-VC-1] Starts a view change if the primary seems faulty. A replica that is cut off from a quorum blames itself instead. */
 function suspectPrimary(s: State): void {
   const timeout = timeoutOf(s);
   if (!seesQuorum(s)) return restTimers(s);
@@ -82,18 +82,18 @@ function suspectPrimary(s: State): void {
   const since = (at: Millis) => s.now - Math.max(at, s.view.since);
   if (!isPrimary(s) && since(s.primaryHeardAt) > timeout) return give('no heartbeat of the primary');
   const undecided = s.chain.length > 0 || s.view.base !== null || s.view.proposals.size > 0;
-  // [PACE-3] Not a view that fails: the next one gets no longer timers for it.
+  // [PACE-3] This is not a failed view, so the timeout does not grow.
   if (!isPrimary(s) && s.pace.isTooSlow(s.parameters)) {
     s.pace.gaveUp(s.now);
     return startViewChange(s, next.view(s.view.number), `the primary orders ${s.pace.percent} % of what it could`);
   }
-  // A primary that is heard and has work in hand is given twice the time: measured at full load on two cores, large blocks take longer than
-  // T now and then, and a view change would only add to the load.
+  // A primary that is alive and busy gets twice the time. Measured at full load on two cores, large blocks sometimes take longer than T,
+  // and a view change would only add load.
   if (undecided && since(Math.max(s.decidedAt, s.waitingSince) as Millis) > 2 * timeout)
     return give('accepted blocks are not decided');
   if (isPrimary(s) || s.now < s.requestsCheckedAt) return;
   s.requestsCheckedAt = plus.millis(s.now, s.parameters.heartbeatMs);
-  // [REQ-2] [REQ-5] A bundle that could have been ordered: the primary orders nothing at all, or passes this one over for others.
+  // [REQ-2] [REQ-5] A bundle could have been ordered, but the primary orders nothing or skips it.
   for (const waiting of s.pool.overdue(s.ledger, plus.millis(s.now, -timeout), 16)) {
     if (since(waiting.since) <= timeout) continue;
     if (since(s.decidedAt) > timeout) return give('a bundle waits and nothing is ordered');
@@ -103,17 +103,17 @@ function suspectPrimary(s: State): void {
   }
 }
 
-/** [PACE-3] What the time since the last step says of the primary: all that while, things stood as they do before this step's inputs. */
+/** [PACE-3] Accounts for the time since the last step. Runs before the inputs, while the state is still that of the elapsed time. */
 export function keepAccounts(s: State): void {
   s.stalls.keep(s.now, s.parameters.viewTimeoutMs);
   const mayJudge = s.view.mode === 'active' && s.quarantine === null && !isPrimary(s) && couldPropose(s);
   s.pace.keep(s.now, mayJudge ? s.pool.owedSince(s.ledger, s.chain) : null, s.chain.length > 0, s.parameters);
 }
 
-/** [PACE-4] Whether the primary could propose the next block, as far as this replica is one to tell. */
+/** [PACE-4] True if this replica can tell that the primary could propose the next block. */
 function couldPropose(s: State): boolean {
   if (s.view.base !== null || !seesQuorum(s)) return false;
-  // Behind the others: what is missing here may have been proposed, and decided, long ago.
+  // If this replica is behind, its waiting bundles may have been decided long ago.
   if (s.catchUp.active || (s.headCertificate?.height ?? 0) > s.ledger.height) return false;
   return tip(s).height < s.checkpoints.stableHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval; // PBFT-PP-7
 }
@@ -125,7 +125,7 @@ export function blameSelf(s: State, what: Stall['what'], ms: number): void {
   forgive(s, ms);
 }
 
-/** [STALL-2] [STALL-4] A primary that finds itself unfit asks for the next view before it is given up; the others follow at once (STALL-3). */
+/** [STALL-2] [STALL-4] If this primary finds itself unfit, asks for the next view and returns true. The others follow at once (STALL-3). */
 function handsOver(s: State): boolean {
   const { viewTimeoutMs } = s.parameters;
   if (s.stalls.ms > s.stalls.msMax(viewTimeoutMs)) {
@@ -140,7 +140,7 @@ function handsOver(s: State): boolean {
     s.now - Math.max(s.decidedAt, s.waitingSince, s.view.since) <= timeoutOf(s)
   )
     return false;
-  // A view may begin above undecided blocks: a vote for its base, or for what stands above, is one for them too.
+  // A view may begin above undecided blocks. A vote for its base, or for a higher block, covers them too.
   if (s.chain.some(({ block }) => hasOthersVote(s, block))) return false;
   noteFailedView(s);
   startViewChange(
@@ -154,7 +154,7 @@ function handsOver(s: State): boolean {
 const hasOthersVote = (s: State, { header, hash }: Block): boolean =>
   s.view.votes.voters('prepare', header.height, hash).some((id) => id !== s.self);
 
-/** [STALL-6] It is to be taken away: as when it finds itself unfit, the others follow at once (STALL-3). */
+/** [STALL-6] Transfers leadership before a planned stop. The others follow at once (STALL-3). */
 export function onHandOver(s: State): void {
   if (s.view.mode !== 'active' || s.quarantine !== null || !isPrimary(s) || !seesQuorum(s)) return;
   const view = next.view(s.view.number);
@@ -162,14 +162,14 @@ export function onHandOver(s: State): void {
   startViewChange(s, view, 'this primary hands over');
 }
 
-/** Nothing is anybody's fault before now: this replica is cut off. */
+/** Resets the timers: this replica is cut off, so no peer is to blame. */
 function restTimers(s: State): void {
   forgive(s, s.now);
   const since = s.cutOff !== null && s.now <= s.cutOff.until ? s.cutOff.since : s.now;
   s.cutOff = { since, until: plus.millis(s.now, 2 * timeoutOf(s)) };
 }
 
-/** This replica itself was late by so much: everybody is given that time again, and no more. */
+/** Extends every timer by the length of this replica's own stall. */
 function forgive(s: State, lateMs: number): void {
   const later = (at: Millis): Millis => plus.millis(at, Math.min(lateMs, s.now - at));
   s.view.since = later(s.view.since);
@@ -180,14 +180,14 @@ function forgive(s: State, lateMs: number): void {
   if (s.view.quorumAskedAt !== null) s.view.quorumAskedAt = later(s.view.quorumAskedAt);
 }
 
-/** [PBFT-HB-2] When nothing moves, what was pledged and proposed is said again: a connection may have lost it. */
+/** [PBFT-HB-2] Without progress, retransmits pledges and proposals, which a connection may have lost. */
 function sayAgain(s: State): void {
   const stuck =
     s.view.mode === 'changing' ||
     s.chain.length > 0 ||
     s.view.base !== null ||
     s.checkpoints.ownVotes(s.self).length > 0;
-  // However long the timeout has become: what is lost until then is waited for.
+  // Cap the pause even if the timeout is long, because a lost message blocks progress until then.
   const pause = Math.max(
     Math.min(timeoutOf(s) / 2, RESENT_TIMEOUTS_MAX * s.parameters.viewTimeoutMs),
     s.parameters.heartbeatMs,
@@ -203,7 +203,7 @@ export function sayAgainTo(s: State, to: ReplicaId | 'all'): void {
   } else {
     if (s.view.newView !== null && (to !== 'all' || isPrimary(s))) s.out.resend.push({ to, signed: s.view.newView });
     if (s.view.leading) {
-      // What lies up to the base was proposed in an older view, perhaps by this very replica: the new-view shows it.
+      // Blocks up to the base were proposed in an older view, perhaps by this replica. The new-view covers them.
       const base = s.view.newView === null ? 0 : (baseOf(s.view.newView.message)?.certificate.height ?? 0);
       for (const { block } of s.chain)
         if (block.header.height > base)

@@ -12,7 +12,7 @@ import { changingView, type ViewState } from './view.ts';
 /** [PBFT-VC-1] [PBFT-VC-2] Stops voting below `view` and asks for it; the request leaves when that promise is durable. */
 export function startViewChange(s: State, view: View, reason: string): void {
   assert(view > s.view.number, 'views never go back');
-  if (s.quarantine !== null) return; // REC-1: it may not ask, and follows those who do
+  if (s.quarantine !== null) return; // REC-1: a replica in quarantine only follows
   replaceView(s, changingView(s, view));
   s.viewChangeCount += 1;
   persistHardState(s);
@@ -33,7 +33,7 @@ export function replaceView(s: State, view: ViewState): void {
   s.turnout.beginView(s.now, s.parameters.viewTimeoutMs);
 }
 
-/** [PBFT-VC-1] Once in a step: a primary that is proved faulty is given up. */
+/** [PBFT-VC-1] Starts a view change if this step found evidence against the primary. */
 export function leaveGuiltyPrimary(s: State): void {
   if (s.view.mode !== 'active' || s.quarantine !== null) return; // REC-1
   const primary = primaryOf(s, s.view.number);
@@ -42,15 +42,15 @@ export function leaveGuiltyPrimary(s: State): void {
 }
 
 /**
- * [PBFT-PP-9] A vote stands for the blocks below it, so in one view a replica votes for one chain: where the others have decided another
- * one it votes no more. That is what makes votes of one view for two chains a proof of guilt (EVD-3), however many are faulty.
+ * [PBFT-PP-9] Leaves the view if the others decided a different chain. A vote covers the blocks below it, so a replica votes for one chain
+ * per view. Votes for two chains in one view therefore prove guilt (EVD-3), however many replicas are faulty.
  */
 export function leaveContradicted(s: State): void {
   if (s.view.contradicted && s.view.mode === 'active')
     startViewChange(s, next.view(s.view.number), 'what was decided is not what this replica voted for in this view');
 }
 
-/** [PBFT-VC-5] The guard remembers a vote that this replica does not: it is silent for the rest of the view, and asks for the next one. */
+/** [PBFT-VC-5] Asks for the next view, because the guard remembers a vote of this view that the core has forgotten. */
 export function onRefusedPledge(s: State, pledge: ReplicaPledge): void {
   const isVote = pledge.kind === 'prepare' || pledge.kind === 'commit';
   if (!isVote || pledge.view !== s.view.number || s.view.mode !== 'active') return;
@@ -61,7 +61,7 @@ export function onViewChange(s: State, signed: Verified<ViewChange>): void {
   const { message, sender } = signed;
   compareViewChange(s, signed);
   if (message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active')) {
-    // [PBFT-NV-5] It asks for a view that has begun, or is over: show it the proof.
+    // [PBFT-NV-5] The sender asks for a view that has begun or is over. Send it the proof.
     if (s.view.mode === 'active') resendNewView(s, sender);
     return;
   }
@@ -70,7 +70,7 @@ export function onViewChange(s: State, signed: Verified<ViewChange>): void {
   s.viewChanges.set(sender, String(message.view), signed);
 }
 
-/** [PBFT-VC-3] [PBFT-VC-4] [PBFT-NV-1] What the view-changes seen so far allow: to join others, to time the new primary, to open the view. */
+/** [PBFT-VC-3] [PBFT-VC-4] [PBFT-NV-1] Acts on the received view-changes: joins them, times the new primary, or opens the view. */
 export function followViewChanges(s: State): void {
   if (s.quarantine !== null) return; // REC-1
   for (;;) {
@@ -81,7 +81,7 @@ export function followViewChanges(s: State): void {
     startViewChange(s, smallest, `${higher.length} replicas asked for it`);
   }
   if (s.view.mode !== 'changing') return;
-  // Who asks for a later view has given this one up too: replicas whose requests lie a view apart still time each other out.
+  // Requests for later views count too, so that replicas whose requests are one view apart still time out.
   if (askersOf(s).length < s.quorums.quorum) return;
   s.view.quorumAskedAt ??= s.now;
   const asking = s.viewChanges.withKey(String(s.view.number));
@@ -98,13 +98,13 @@ export function followViewChanges(s: State): void {
   s.out.pledge(newView);
 }
 
-/** [PBFT-NV-5] Shows the new-view of the active view to a peer whose status says that it is not in it; not at every status. */
+/** [PBFT-NV-5] Sends the current new-view to a peer whose status shows that it has not entered the view. */
 export function showNewView(s: State, to: ReplicaId, status: Status): void {
   if (status.view > s.view.number || (status.view === s.view.number && status.active)) return;
   resendNewView(s, to);
 }
 
-/** Not more often than every other heartbeat: a new-view is large, and whoever asks for it may be a liar. */
+/** Sends at most once in two heartbeats: a new-view is large, and the peer may be faulty. */
 function resendNewView(s: State, to: ReplicaId): void {
   const peer = peerOf(s, to);
   if (s.view.newView === null) return;
@@ -114,8 +114,8 @@ function resendNewView(s: State, to: ReplicaId): void {
 }
 
 /**
- * [STALL-3] Its own primary asks for a later view: it proposes here no more, so nobody waits for its silence to be noticed. One view further, however
- * far it asks, for it may be lying; it can give up no view but its own.
+ * [STALL-3] If the primary asks for a later view, follows without a timeout, because no more proposals will come.
+ * Advances by only one view: the primary may be lying, and may give up only its own view.
  */
 export function followPrimary(s: State): void {
   if (s.view.mode !== 'active' || isPrimary(s)) return;
@@ -143,7 +143,7 @@ export function followTheLonely(s: State): void {
   const mayFollow = s.lonelyFollowedAt === null || s.now - s.lonelyFollowedAt > UNFOLLOWED_TIMEOUTS * viewTimeoutMs;
   if (!mayFollow || longestAlone(s, s.view.number) <= LONELY_TIMEOUTS * viewTimeoutMs) return;
   s.lonelyFollowedAt = s.now;
-  // By one view: nobody honest asks for a view that lies further above one that a quorum has asked for (ADR 6).
+  // Advance by one view: an honest replica is never further above a view that a quorum has asked for (ADR 6).
   startViewChange(s, next.view(s.view.number), 'a replica has waited for a later view alone for long');
 }
 
@@ -155,7 +155,7 @@ function longestAlone(s: State, view: View): number {
   return longest;
 }
 
-/** The view that a replica asks for, or says that it waits for without a request (REC-5); -1: none. */
+/** Returns the view that a replica asks for, or awaits according to its status (REC-5). -1 if there is none. */
 function awaitedBy(s: State, replica: ReplicaId, { status }: Peer): number {
   const asked = s.viewChanges.get(replica)?.message.view ?? -1;
   return status === null || status.active ? asked : Math.max(asked, status.view);
@@ -166,7 +166,7 @@ function noteFollowed(s: State): void {
   if (longestAlone(s, s.view.number) > (LONELY_TIMEOUTS * s.parameters.viewTimeoutMs) / 2) s.lonelyFollowedAt = s.now;
 }
 
-/** Who has asked for the view this replica asks for, or for a later one. */
+/** Returns the replicas that ask for the same view as this one, or for a later view. */
 export const askersOf = (s: State): ReplicaId[] =>
   s.viewChanges
     .entries()

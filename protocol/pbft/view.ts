@@ -24,18 +24,18 @@ interface AnyView {
   resentAt: Millis;
   /** The guard remembers that this replica leads the view, and the replica has not restarted since. */
   leading: boolean;
-  /** What was accepted in this view is not what was decided: this replica leaves the view before it votes again (PBFT-PP-9). Of an active view. */
+  /** True if this active view accepted a block other than the decided one. The replica leaves the view before it votes again (PBFT-PP-9). */
   contradicted: boolean;
   /** Proposals of this view that are not yet accepted, by height: they came early, or wait for their time. */
   readonly proposals: Map<Height, Verified<PrePrepare>>;
-  /** What the primary proposed in this view, by height, to notice a second one. */
+  /** The primary's proposals in this view, by height, to detect a second one. */
   readonly proposed: Map<Height, Verified<PrePrepare>>;
   readonly votes: VoteBox;
   /** Heights of this view for which a commit was pledged. */
   readonly commitPledged: Set<Height>;
   /** When the blocks of this view were accepted and prepared here: for explain.ts and pace.ts. */
   readonly phases: Map<Height, { readonly acceptedAt: Millis; preparedAt: Millis | null }>;
-  /** This replica's own signed votes of this view, by height, to say again. */
+  /** This replica's signed votes in this view, by height, for retransmission. */
   readonly pledged: Map<Height, Verified<Vote>[]>;
 }
 

@@ -1,11 +1,11 @@
-// Which messages are worth their check, and which of them cannot wait for the next step (LOOP-1, LOOP-2). Asked before a signature is looked at.
+// Decides, before any signature is checked, which messages are worth verifying and which need a step at once (LOOP-1, LOOP-2).
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../base/types.ts';
 import type { PrePrepare, Status, Vote } from '../wire/replica-messages.ts';
 import { horizonOf, type State } from './state.ts';
 
-/** [LOOP-2] Up to a quorum of votes that count, and no vote of what is over; but whatever contradicts one that was counted (ACC-1). */
+/** [LOOP-2] True if the vote is still needed for a quorum, or contradicts a counted vote (ACC-1). */
 export function wantsVote(
   s: State,
   { kind, view, height, hash }: Vote,
@@ -38,7 +38,7 @@ function isShort(s: State, { kind, height, hash }: Cast, others: ReadonlySet<Rep
 
 const nobody: ReadonlySet<ReplicaId> = new Set();
 
-/** A quorum with what is counted, and with those of `others`; or a contradiction to what is counted. */
+/** True if the vote completes a quorum with the counted votes and `others`, or contradicts a counted vote. */
 export function mayComplete(s: State, vote: Vote, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean {
   const { kind, height, hash } = vote;
   const counted = s.view.votes.of(kind, height, sender);
@@ -48,7 +48,7 @@ export function mayComplete(s: State, vote: Vote, sender: ReplicaId, others: Rea
   return count >= s.quorums.quorum;
 }
 
-/** Of a peer that is where it was, or behind, the next step hears soon enough. */
+/** True if the status needs a step now. The status of a peer that is unchanged or behind can wait. */
 export function tellsNews(
   s: State,
   { epoch, view, active, height, stable, lowest }: Status,
@@ -60,7 +60,7 @@ export function tellsNews(
   return epoch !== s.epoch || view !== s.view.number || active !== known.active || lowest !== known.lowest || isAhead;
 }
 
-/** A proposal is dear to check: only its view's primary's, near enough, and not one that is here already. */
+/** True if the proposal is new and within the horizon, or is for a view not yet entered. Proposals are expensive to verify. */
 export function wantsProposal(s: State, { view, block }: PrePrepare): boolean {
   const { height } = block.header;
   if (view < s.view.number || height <= s.ledger.height) return false;

@@ -1,4 +1,4 @@
-// What a Raft server waits for (crash/explain.ts). [WHY-1] Nothing here changes anything.
+// Reports what a Raft server waits for (crash/explain.ts). [WHY-1] Read-only.
 
 import { type Height, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
@@ -7,17 +7,17 @@ import type { CrashState } from '../crash/state.ts';
 import type { Wait } from '../explanation.ts';
 
 export interface Standing {
-  /** The view that it follows, or leads, or runs for. */
+  /** The view in which this server is follower, leader or candidate. */
   readonly view: View;
-  /** Whether it leads, or hears who does. */
+  /** True if this server leads or has a live leader. */
   readonly active: boolean;
   readonly leader: ReplicaId;
-  /** Of a candidate: who votes for it; null: it is none. */
+  /** A candidate's voters. Null in other roles. */
   readonly votes: readonly ReplicaId[] | null;
   readonly election: Election;
-  /** Of a leader: the end of its log; null: it is none. */
+  /** The end of a leader's log. Null in other roles. */
   readonly last: Height | null;
-  /** Who is known to hold the entry at this index. */
+  /** Returns the servers known to hold the entry at this index. */
   readonly holders: (height: Height) => readonly ReplicaId[];
 }
 

@@ -1,5 +1,6 @@
-// What a Raft server must remember beside its log entries: Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm (2014), figure 2,
-// "persistent state". And where its log ends, for what lies above in the store was cut off.
+// Raft's "persistent state", without the entries: Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm (2014), figure
+// 2.
+// It includes the end of the log, because truncated entries may remain in the store.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
@@ -7,14 +8,14 @@ import type { Epoch, Height, ReplicaId, View } from '../base/types.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../base/types.ts';
 
 export interface HardState {
-  /** The epoch that the rest is of. */
+  /** The epoch to which the other fields belong. */
   readonly epoch: Epoch;
   readonly term: View;
   /** Null: nobody in this term. */
   readonly votedFor: ReplicaId | null;
   /** The last entry of the log, decided or not. */
   readonly last: Height;
-  /** [RAFT-L-5] Entries up to here may not follow the state below them; 0: none. */
+  /** [RAFT-L-5] Entries up to this height might not extend the installed checkpoint; 0 if there are none. */
   readonly unsure: Height;
 }
 
@@ -34,7 +35,7 @@ export function encodeHardState({ epoch, term, votedFor, last, unsure }: HardSta
     .done();
 }
 
-/** Bytes that this replica wrote and the log has checked; undefined where a newer version, or another protocol, wrote them. */
+/** Decodes trusted bytes from the log. Returns undefined if a newer version or another protocol wrote them. */
 export function decodeHardState(bytes: Bytes): HardState | undefined {
   if (bytes.length !== HARD_STATE_BYTES) return undefined;
   const reader = new LayoutReader(bytes);

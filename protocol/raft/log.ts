@@ -1,5 +1,5 @@
-// The log of a Raft server above what it has decided: Ongaro and Ousterhout (2014), section 5.3. Below that, every entry is a block, and blocks that are
-// decided never differ: so the log matches there whatever its terms were, and terms are remembered above it alone.
+// The undecided part of a Raft log: Ongaro and Ousterhout (2014), section 5.3. Decided entries are blocks, which are the same on all
+// servers. So logs always match there, and only undecided entries keep their terms.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -13,19 +13,19 @@ export interface Entry {
   readonly value: Block;
 }
 
-/** What of a log two servers compare before one votes for the other. */
+/** The part of a log that a voter compares with the candidate's. */
 export interface LogEnd {
   /** Every entry up to here is decided. */
   readonly decided: Height;
-  /** The last entry; `decided` where there is none above it. */
+  /** The index of the last entry; `decided` if none is undecided. */
   readonly last: Height;
-  /** Of the last entry; 0 where it is a decided one. */
+  /** The term of the last entry; 0 if that entry is decided. */
   readonly lastTerm: View;
 }
 
 /**
- * [RAFT-E-3] Section 5.4.1, where terms of decided entries are not kept: a candidate that has decided all that the voter's log holds has every committed
- * entry of it; else both must have undecided entries, and the candidate's last one the later term, or the same and no lower index.
+ * [RAFT-E-3] Section 5.4.1, without the terms of decided entries. True if the candidate has decided up to the end of the voter's log.
+ * Otherwise both need undecided entries, and the candidate's last entry needs a later term, or the same term and no lower index.
  */
 export function isUpToDate(candidate: LogEnd, voter: LogEnd): boolean {
   if (candidate.decided >= voter.last) return true;
@@ -37,10 +37,10 @@ export class EntryLog {
   #decided: Height = asHeight(0);
   /** From `#decided` + 1 on, without a gap. */
   #entries: Entry[] = [];
-  /** Of the entry at `#decided`, where it was decided from this log. */
+  /** The term of the entry at `#decided`, if it was decided from this log. */
   #decidedTerm: View | null = null;
 
-  /** [RAFT-L-4] After a restart: what lies above `last`, or does not follow, was cut off. */
+  /** [RAFT-L-4] Restores the log after a restart. Entries above `last` or after a gap were truncated, and are skipped. */
   restore(decided: Height, last: Height, entries: readonly { height: Height; ballot: View; value: Block }[]): void {
     this.#decided = decided;
     for (const { height, ballot, value } of entries)
@@ -64,25 +64,25 @@ export class EntryLog {
     return this.#entries[height - this.#decided - 1];
   }
 
-  /** 0: not known, or no such entry. */
+  /** Returns 0 if the term is unknown or the entry does not exist. */
   termAt(height: number): View {
     if (height === this.#decided) return this.#decidedTerm ?? asView(0);
     return this.at(height)?.term ?? asView(0);
   }
 
-  /** [RAFT-L-1] Whether it holds the entry before the ones that are to be appended: what is decided always matches. */
+  /** [RAFT-L-1] True if the log holds the entry that precedes the new ones. A decided entry always matches. */
   matches(prev: Height, term: View): boolean {
     return prev <= this.#decided || (term !== 0 && this.termAt(prev) === term);
   }
 
-  /** [RAFT-L-3] Section 5.4.2, figure 8: what a leader of this term may commit by counting who holds it; with it all before it. */
+  /** [RAFT-L-3] Section 5.4.2, figure 8: true if the leader of `term` may commit this entry, and all before it, by counting replicas. */
   mayCount(height: Height, term: View): boolean {
     return height > this.#decided && this.termAt(height) === term;
   }
 
   /**
-   * [RAFT-L-2] Puts an entry where it belongs, and cuts off what contradicts it, with all that follows; the same entry changes nothing. The records make it
-   * durable. An entry that is decided is not looked at.
+   * [RAFT-L-2] Stores an entry and adds its records. Removes a conflicting entry and all that follow.
+   * Returns false if the entry is already present or its height is decided.
    */
   put(entry: Entry, records: LogRecord[]): boolean {
     const { height } = entry.value.header;
@@ -101,7 +101,7 @@ export class EntryLog {
     return true;
   }
 
-  /** Everything up to this height is decided, by this log or by blocks of others. */
+  /** Drops the entries up to a decided height. `isOwn` is false if the block was fetched. */
   decide(height: Height, isOwn: boolean): void {
     if (height <= this.#decided) return;
     const term = isOwn ? this.termAt(height) : asView(0);
@@ -110,7 +110,7 @@ export class EntryLog {
     this.#decidedTerm = term === 0 ? null : term;
   }
 
-  /** What was appended above blocks that others have decided need not follow them. */
+  /** Drops all undecided entries, which might not extend a fetched block. */
   cut(): void {
     this.#entries = [];
   }

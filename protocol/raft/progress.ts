@@ -1,16 +1,16 @@
-// What a Raft leader knows of the others' logs: Ongaro and Ousterhout (2014), figure 2, nextIndex and matchIndex.
+// A Raft leader's knowledge of the other logs: Ongaro and Ousterhout (2014), figure 2, nextIndex and matchIndex.
 
 import { asHeight, type Height, type Millis, next, type ReplicaId } from '../base/types.ts';
 
 export class Progress {
-  /** Up to where each log, the leader's own too, is known to be the leader's, durably. */
+  /** The index up to which each log, including the leader's own, durably matches the leader's. */
   #match = new Map<ReplicaId, Height>();
-  /** What each follower is sent next. */
+  /** The next index to send to each follower. */
   #next = new Map<ReplicaId, Height>();
-  /** When a log was last found to end sooner than was thought. */
+  /** When each follower's next index was last moved back, and to which index. */
   #backedUp = new Map<ReplicaId, { readonly to: Height; readonly when: Millis }>();
 
-  /** A new leader knows nothing, and hopes for the best. */
+  /** A new leader assumes that every follower is up to date. */
   start(followers: readonly ReplicaId[], from: Height): void {
     this.clear();
     for (const replica of followers) this.#next.set(replica, from);
@@ -38,7 +38,7 @@ export class Progress {
     this.#next.set(replica, from);
   }
 
-  /** False: that was known. */
+  /** Records a match. Returns false if it was already known. */
   matched(replica: ReplicaId, match: Height): boolean {
     if (match <= (this.#match.get(replica) ?? 0)) return false;
     this.#match.set(replica, match);
@@ -47,7 +47,7 @@ export class Progress {
     return true;
   }
 
-  /** The highest index that so many logs hold; undefined: none. */
+  /** Returns the highest index that `quorum` logs hold, if any. */
   heldBy(quorum: number): Height | undefined {
     return [...this.#match.values()].sort((a, b) => b - a)[quorum - 1];
   }
@@ -57,7 +57,7 @@ export class Progress {
     return by.sort((a, b) => a - b);
   }
 
-  /** Whether to send again from the entry after `last`. Of many that were sent ahead each is rejected: they are sent again once in `pauseMs`. */
+  /** True if entries after `last` must be retransmitted. Every pipelined entry causes a rejection, so this happens only once in `pauseMs`. */
   backUp(
     replica: ReplicaId,
     last: Height,

@@ -1,6 +1,6 @@
 // Raft: Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm (extended version, 2014), sections 5 and 6; pre-vote and check-quorum as in
-// Ongaro's dissertation, sections 6.2 and 9.6. Where it differs: an entry is decided at a replica by delivering it, so the log above the decided head is all
-// there is of it (log.ts), snapshots are the checkpoints of every protocol here, and who is far behind takes blocks from anyone (engine/catch-up.ts).
+// Ongaro's dissertation, sections 6.2 and 9.6. Differences: delivered entries become blocks, so the log holds only undecided ones (log.ts).
+// Snapshots are the checkpoints that all protocols share. A server that is far behind fetches blocks from any peer (engine/catch-up.ts).
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -34,7 +34,7 @@ import { newState, newTerm, type RaftState, type Term } from './state.ts';
 export class Raft extends CrashCore {
   readonly #log = new EntryLog();
   readonly #election: Election;
-  /** Of a leader. */
+  /** Used only by a leader. */
   readonly #progress = new Progress();
   #r: RaftState;
 
@@ -46,7 +46,7 @@ export class Raft extends CrashCore {
     this.#log.restore(this.s.ledger.height, hard?.last ?? asHeight(0), accepted);
     this.#r = newState(this.s.ledger.height, hard);
     if (recovery.guard.view > this.#term.number) {
-      // The log lost a vote that the guard remembers: whoever it was for, nobody else gets one in that term.
+      // The log lost a vote that the guard remembers. Vote for nobody else in that term.
       this.#r.term = newTerm(recovery.guard.view, this.s.self);
       this.#persist();
     }
@@ -59,7 +59,7 @@ export class Raft extends CrashCore {
     return this.#r.term;
   }
 
-  /** Term and leader in one number that rises, and names its leader as every protocol's views do: term n + leader. */
+  /** term * n + leader: a rising number that identifies its leader, like the views of the other protocols. */
   protected get ballot(): View {
     return this.#election.followed;
   }
@@ -88,7 +88,7 @@ export class Raft extends CrashCore {
     return this.#election.begun;
   }
 
-  /** [RAFT-E-1] Section 5.1: a higher term makes a follower of everyone. */
+  /** [RAFT-E-1] Section 5.1: a server that sees a higher term becomes a follower. */
   #enterTerm(term: View): void {
     if (term <= this.#term.number) return;
     this.#follow();
@@ -105,7 +105,7 @@ export class Raft extends CrashCore {
     this.sayStatusSoon();
   }
 
-  /** [RAFT-E-4] Pre-vote: a majority must say that it hears no leader either. It is said in every status, so it costs no message. */
+  /** [RAFT-E-4] Pre-vote: a majority must report that it has no leader. Every status carries this, so it costs no extra message. */
   #runForLeader(): void {
     if (this.#election.hears(this.s) || this.s.now < this.#electionAt() || this.#r.unsure > this.#log.decided) return;
     if (isLeaderless(this.s)) this.#campaign('no leader is heard');
@@ -118,7 +118,7 @@ export class Raft extends CrashCore {
     return this.#election.dueAt(this.s, { rank, round: this.#term.number, first: this.#term.number === 0 });
   }
 
-  /** [RAFT-E-2] Its own vote is one like every other: durable before it asks for others. */
+  /** [RAFT-E-2] Starts an election. The candidate's own vote becomes durable before it requests others. */
   #campaign(reason: string): void {
     const { s } = this;
     this.#enterTerm(next.view(this.#term.number));
@@ -139,7 +139,7 @@ export class Raft extends CrashCore {
     if (this.#term.votes.size >= this.s.quorums.quorum) this.#lead();
   }
 
-  /** [RAFT-L-3] A leader begins with an entry of its own term, for it may commit no other by counting (section 5.4.2, figure 8). */
+  /** [RAFT-L-3] A leader first appends an entry of its own term, because it may commit no other by counting (section 5.4.2, figure 8). */
   #lead(): void {
     const { s } = this;
     this.#term.role = 'leader';
@@ -153,7 +153,7 @@ export class Raft extends CrashCore {
     this.sayStatusSoon();
   }
 
-  /** [RAFT-E-6] Brought up to date by what a leader sends anyway. */
+  /** [RAFT-E-6] Normal replication brings the successor up to date. */
   protected override get lead(): Lead | null {
     if (!this.leads) return null;
     return {
@@ -166,7 +166,7 @@ export class Raft extends CrashCore {
     };
   }
 
-  /** [CFT-H-3] The leader that it follows, or followed until now, tells it to run: nobody need be asked first. */
+  /** [CFT-H-3] Starts an election without a pre-vote, at the request of the latest leader. */
   #onTimeoutNow(term: View, sender: ReplicaId): void {
     if (this.#term.role !== 'follower' || term !== this.#term.number || this.#r.unsure > this.#log.decided) return;
     if (this.#election.followed === this.#viewOf(term, sender)) this.#campaign('the leader hands over');
@@ -197,7 +197,7 @@ export class Raft extends CrashCore {
         if (message.view === 0 || this.ownerOf(message.view) !== sender) return;
         if (message.active && message.view >= this.#term.number * this.members)
           this.#election.heard(this.s, message.view);
-        // It says itself that it leads no more.
+        // The leader reports that it has stepped down.
         else if (!message.active && this.#election.leader === message.view) this.#election.lost(this.s);
         return;
       }
@@ -232,7 +232,7 @@ export class Raft extends CrashCore {
     else this.#term.ack = signed;
   }
 
-  /** [RAFT-E-2] One vote a term, for a log that is up to date; [RAFT-E-4] none while a leader is heard, which it would only unseat. */
+  /** [RAFT-E-2] Grants one vote per term, to an up-to-date log. [RAFT-E-4] While the leader is alive, other candidates get none. */
   #onRequestVote({ message, sender }: Verified<RequestVote>): void {
     const { s } = this;
     const { term } = message;
@@ -260,7 +260,7 @@ export class Raft extends CrashCore {
     if (entry !== null && (entry.value.header.height !== prev + 1 || entry.term > term || !isValue(entry.value)))
       return s.out.refuse(sender, message.kind, 'not-an-entry');
     if (prev > this.#log.last || !this.#log.matches(prev, prevTerm)) return this.#backUp(prev, sender);
-    // Far ahead: catch-up brings what is decided. [RAFT-L-3] But nothing of earlier terms is without an entry of this one, and those may reach so far.
+    // Beyond the horizon, rely on catch-up. [RAFT-L-3] But take a no-op: older entries may reach that far, and cannot commit without it.
     if (prev + 1 > this.horizon && entry?.value.bundles.length !== 0) return;
     if (entry !== null && this.#log.put(entry, s.out.records)) {
       this.hold(entry.value);
@@ -273,7 +273,7 @@ export class Raft extends CrashCore {
     this.#commit(asHeight(Math.min(message.decided, this.#term.matched)));
   }
 
-  /** [RAFT-L-1] Section 5.3, fast back-up: where the log ends, or the term that contradicts begins. */
+  /** [RAFT-L-1] Section 5.3, fast back-up: reports the end of the log, or the start of the conflicting term. */
   #backUp(prev: Height, leader: ReplicaId): void {
     let last = Math.min(prev - 1, this.#log.last);
     const wrong = prev <= this.#log.last ? this.#log.termAt(prev) : asView(0);
@@ -288,7 +288,7 @@ export class Raft extends CrashCore {
   #onReject({ message, sender }: Verified<RaftReject>): void {
     this.#enterTerm(message.term);
     if (!this.leads || message.term !== this.#term.number) return;
-    // What is decided here is no entry any more: blocks bring it, from anyone.
+    // Decided entries have left this log. The follower fetches them as blocks from any peer.
     if (message.last < this.#log.decided) return;
     const { now, parameters } = this.s;
     if (!this.#progress.backUp(sender, message.last, { now, pauseMs: parameters.heartbeatMs })) return;
@@ -331,11 +331,11 @@ export class Raft extends CrashCore {
       this.decideValue(entry.value);
       this.#r.deciding = false;
     }
-    // [EPO-12] The others learn that the epoch has ended, too: this is the last that is said in it.
+    // [EPO-12] The epoch's last message tells the followers that it has ended.
     if (this.isOver) this.#tellDecided();
   }
 
-  /** The others decide it with the next entry, where one leaves in this step, or with this. */
+  /** Sends the commit index, unless an entry has already carried it. */
   #tellDecided(): void {
     if (!this.leads || this.#log.decided <= this.#term.told) return;
     this.#term.told = this.#log.decided;
@@ -348,7 +348,7 @@ export class Raft extends CrashCore {
     if (!this.#r.deciding) this.#r.dirty = true;
   }
 
-  /** [RAFT-L-5] A block that others have decided: what this log has there makes the same block, or is not committed, with all that follows it. */
+  /** [RAFT-L-5] If the local entry does not yield the fetched block, that entry and all later ones are uncommitted, and are dropped. */
   protected override fetched(block: Block): void {
     const { height } = block.header;
     const entry = this.#log.at(height);
@@ -361,8 +361,8 @@ export class Raft extends CrashCore {
   }
 
   /**
-   * [RAFT-L-5] A state that others have decided. Entries above it may have been committed with this replica's help, so they are kept; but whether they follow what was
-   * decided cannot be told, so it does not lead with them.
+   * [RAFT-L-5] Keeps the entries above a fetched checkpoint, because they may have been committed with this replica's help.
+   * If they might not extend the checkpoint, this replica does not lead with them.
    */
   protected override installing(header: BlockHeader): void {
     const entry = this.#log.at(header.height);
@@ -372,7 +372,7 @@ export class Raft extends CrashCore {
     this.#follow();
   }
 
-  /** As many entries at a time as the window allows, each with what the pool holds. */
+  /** Appends bundles from the pool in as many entries as the window allows. */
   protected propose(): void {
     const { s } = this;
     if (!this.leads) return;
@@ -387,7 +387,7 @@ export class Raft extends CrashCore {
     }
   }
 
-  /** [RAFT-E-2] [RAFT-L-4] Term, vote and end of the log are durable with whatever is said of them. */
+  /** [RAFT-E-2] [RAFT-L-4] The term, the vote and the end of the log become durable in the same write as the pledges that depend on them. */
   protected flush(): void {
     const { s } = this;
     const { number: term, toAck: match } = this.#term;
@@ -417,7 +417,7 @@ export class Raft extends CrashCore {
     const { viewTimeoutMs: timeout } = s.parameters;
     if (this.#term.role === 'follower') return this.#runForLeader();
     const waited = s.now - this.#election.since > timeout;
-    // [RAFT-E-5] Check-quorum: nobody leads whom no majority answers.
+    // [RAFT-E-5] Check-quorum: step down if no majority answers.
     if (!waited || (this.leads && this.heardWithin(timeout) >= s.quorums.quorum)) return;
     this.#follow();
     this.#election.failed(s);

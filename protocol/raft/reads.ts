@@ -1,4 +1,5 @@
-// Read-index: Ongaro, Consensus: Bridging Theory and Practice (2014), section 6.4; Ongaro and Ousterhout (2014), section 8. What is asked, and when, stands in crash/reads.ts.
+// Read-index: Ongaro, Consensus: Bridging Theory and Practice (2014), section 6.4; Ongaro and Ousterhout (2014), section 8.
+// crash/reads.ts sends the queries.
 
 import { asHeight, asView } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
@@ -7,8 +8,8 @@ import type { CrashState } from '../crash/state.ts';
 import type { RaftState } from './state.ts';
 
 /**
- * [RAFT-R-1] Whatever was committed before this leader's term stands below the first entry of its term, and what was committed in it, it knows itself. So a read waits for that entry.
- * Who answers has voted in no later term, and so has the majority that a later leader would have needed.
+ * [RAFT-R-1] A read waits for the first entry of the leader's term, which is above all earlier commits. The leader knows its own commits.
+ * A server replies only if it has voted in no later term, so a majority of replies rules out a later leader.
  */
 export function readingOf(s: CrashState, { term, committed }: RaftState, election: Election): Reading {
   const n = s.genesis.members.length;

@@ -1,4 +1,4 @@
-// How a leader's log reaches its followers: section 5.3 of the paper. What each of them lacks is sent without waiting for answers (progress.ts).
+// Log replication: section 5.3 of the paper. The leader sends missing entries without waiting for replies (progress.ts).
 
 import { asHeight, type Height, plus, type ReplicaId } from '../base/types.ts';
 import type { Audience } from '../core.ts';
@@ -26,7 +26,7 @@ export function replicateLast(leader: Replicating): void {
   r.term.told = r.committed;
 }
 
-/** Everything that this replica was not sent yet, one entry a message, without waiting for answers. */
+/** Sends a follower all unsent entries, one per message, without waiting for replies. */
 export function replicate(leader: Replicating, to: ReplicaId): void {
   const { log, progress } = leader;
   for (let at = nextFor(leader, to); at <= log.last; at++) sayAppend(leader, to, asHeight(at - 1), log.at(at) ?? null);

@@ -1,26 +1,23 @@
-// What a Raft server knows beside its log (log.ts), what is decided (crash/state.ts) and who is heard (crash/election.ts): Ongaro and Ousterhout
-// (2014), figure 2. Nothing here is durable by itself.
+// A Raft server's state in memory: Ongaro and Ousterhout (2014), figure 2.
+// See also log.ts (entries), crash/state.ts (decided blocks) and crash/election.ts (the leader).
 
 import { asHeight, asView, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Appended, Verified } from '../wire/replica-messages.ts';
 import type { HardState } from './hard-state.ts';
 
-/**
- * [GEN-3] What is true in one term only. The number of a term never changes: a new term replaces the whole object. So nothing that was gathered in
- * one term is said or counted in the next.
- */
+/** [GEN-3] The state of one term. A new term replaces the whole object, so nothing from one term is sent or counted in the next. */
 export interface Term {
-  /** Durable with whatever is said in it; never runs back. */
+  /** Durable before any pledge of this term is sent. Never decreases. */
   readonly number: View;
   votedFor: ReplicaId | null;
   role: 'follower' | 'candidate' | 'leader';
-  /** Of a candidate: who votes for it. */
+  /** At a candidate: its voters. */
   readonly votes: Set<ReplicaId>;
-  /** Of a leader: the first entry of its own term. */
+  /** At a leader: the first entry of its term. */
   first: Height;
-  /** Of a leader: up to where it has told the others that entries are committed. */
+  /** At a leader: the commit index that it last sent. */
   told: Height;
-  /** Of a follower: up to where its log is its leader's. */
+  /** At a follower: the index up to which its log matches the leader's. */
   matched: Height;
   /** [RAFT-L-6] The match to be pledged at the end of the step; null: none. */
   toAck: Height | null;
@@ -32,11 +29,11 @@ export interface RaftState {
   term: Term;
   /** The term, the vote or the end of the log changed in this step. */
   dirty: boolean;
-  /** Up to where entries are committed, as far as known. */
+  /** The highest index known to be committed. */
   committed: Height;
-  /** [RAFT-L-5] Entries up to here stand above a state of others that nothing links them to; 0: none. */
+  /** [RAFT-L-5] Entries up to this height might not extend the installed checkpoint; 0 if there are none. */
   unsure: Height;
-  /** The block that is being decided comes of this log's entry. */
+  /** True while a block is being decided from this log's own entry. */
   deciding: boolean;
 }
 
