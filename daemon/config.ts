@@ -1,6 +1,6 @@
-// What one replica needs to know that is not the chain's business: where its files lie, where it listens, how it logs, how much
-// it keeps. What all replicas must agree on stands in the genesis document instead. JSON, read once, checked as a whole: an
-// unknown field is an error, since a misspelt limit that silently does nothing is worse.
+// The local settings of one replica: paths, addresses, logging and retention. Settings that all replicas must share are in the genesis
+// document. The JSON file is read once and checked as a whole. An unknown field is an error, so that a misspelt limit is not silently
+// ignored.
 
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
@@ -12,7 +12,7 @@ import { asHash, type Hash } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import { reasonOf } from '../storage/errors.ts';
 
-/** Of a config file or a genesis document. */
+/** The largest config file or genesis document. */
 export const fileBytesMax = 1 << 20;
 
 const port = z.int().min(1).max(65_535);
@@ -26,7 +26,7 @@ const memberName = z.string().regex(/^[a-z0-9-]{1,32}$/, 'a name of 1 to 32 char
 const peerUrl = z.url({ protocol: /^wss?$/, error: 'an address such as ws://10.0.0.2:7000 or wss://host:7000' });
 const count = (low: number, high: number) => z.int().min(low).max(high);
 
-/** Less has no room for a few blocks and a state; more is no flight recorder but an archive. */
+/** The minimum holds one state and a few blocks. Above the maximum, the flight recorder would be an archive. */
 const RECORDER_MIB_MIN = 16;
 const RECORDER_MIB_MAX = 65_536;
 const recorderSizes = `0, or ${RECORDER_MIB_MIN} to ${RECORDER_MIB_MAX}`;
@@ -36,7 +36,7 @@ const limitsSchema = z.strictObject({
   clientsMax: count(1, 100_000).default(1024),
   /** Clients from one address. */
   connectionsPerAddressMax: count(1, 100_000).default(512),
-  /** Bytes that wait for one client whose reader has stalled, before its connection is ended. */
+  /** A client is disconnected if more bytes than this wait for it to read them. */
   clientBufferedBytesMax: count(2 << 20, 1 << 30).default(16 << 20),
 });
 
@@ -57,7 +57,7 @@ const configSchema = z.strictObject({
     .strictObject({
       host,
       port,
-      /** Names besides `host` under which the door may be asked (DOOR-1). */
+      /** Host names that the HTTP API accepts besides `host` (DOOR-1). */
       names: z.array(hostName).max(64).default([]),
       keepAliveSeconds: count(1, 3_600).default(120),
     })
@@ -73,7 +73,7 @@ const configSchema = z.strictObject({
     .default(1_000_000),
   retainMiB: count(64, 2 ** 32).optional(),
   diskReserveMiB: count(0, 2 ** 32).optional(),
-  /** What of the core's inputs is kept on disk for `synod replay`; 0: nothing. */
+  /** Disk space for the core's inputs, which `synod replay` reads. 0 turns recording off. */
   recorderMiB: z
     .int({ error: recorderSizes })
     .refine((mib) => mib === 0 || (mib >= RECORDER_MIB_MIN && mib <= RECORDER_MIB_MAX), recorderSizes)
@@ -81,7 +81,7 @@ const configSchema = z.strictObject({
   limits: limitsSchema.prefault({}),
 });
 
-/** What the file holds, before defaults: `synod init` writes this. */
+/** The content of the file before defaults are applied, as `synod init` writes it. */
 export type NodeConfigDocument = z.input<typeof configSchema>;
 export type NodeLimits = z.output<typeof limitsSchema>;
 
@@ -93,39 +93,39 @@ export interface NodeConfig {
   /** Which member of the genesis document this replica is. */
   readonly member: string;
   readonly key: string;
-  /** The key that takes its place when a change of the epoch says so; null: none. */
+  /** The key that replaces `key` when an epoch change names it, or null. */
   readonly nextKey: string | null;
   /** Null: the passphrase comes from SYNOD_PASSPHRASE, or the key is not sealed. */
   readonly passphraseFile: string | null;
   readonly dataDir: string;
   /** The replication log, in `dataDir`. */
   readonly logDir: string;
-  /** What this key has signed (keys/guard.ts), in `dataDir`; `synod init` makes it, since only a new key may begin without one. */
+  /** The vote guard's file (keys/guard.ts), in `dataDir`. `synod init` creates it, because only a new key may start without one. */
   readonly signState: string;
-  /** The links that prove this replica's epoch (epochs/epochs.ts), in `dataDir`. */
+  /** The epoch proofs (epochs/epochs.ts), in `dataDir`. */
   readonly epochsFile: string;
-  /** What other replicas were seen to do wrong (evidence/evidence.ts), in `dataDir`. */
+  /** Evidence against other replicas (evidence/evidence.ts), in `dataDir`. */
   readonly evidenceDir: string;
   /** The flight recorder's segments (recorder/), in `dataDir`. */
   readonly recorderDir: string;
   /** Peers and clients connect here. */
   readonly listen: Address & { readonly behindProxy?: boolean | undefined };
-  /** Public keys in hex, by name: these clients always find a place, and each has a budget of its own. */
+  /** Public keys in hex, by name. These clients can always connect, and each has its own budget. */
   readonly clients: Readonly<Record<string, string>>;
   /** Where the other members listen. */
   readonly peers: ReadonlyMap<string, string>;
-  /** Where nodes that are no members serve what they follow: for one that observes, beside the members and where it reaches none. */
+  /** Addresses of non-members that serve the chain. An observer uses them beside the members, or alone if it reaches no member. */
   readonly sources: ReadonlyMap<string, string>;
-  /** Health, metrics, status; null: none. */
+  /** Serves health, metrics and status. Null turns the HTTP API off. */
   readonly http: HttpAddress | null;
   readonly log: { readonly level: LogLevel; readonly format: LogFormat };
-  /** Decided blocks that are kept at least; what is older may be dropped at a checkpoint. */
+  /** The least number of decided blocks to keep. Older ones may be dropped at a checkpoint. */
   readonly retainBlocks: number | 'all';
   /** Old blocks are dropped if the kept ones take more. Absent: no such limit. */
   readonly retainMiB?: number | undefined;
   /** With less free space the disk is low. Absent: 128 MiB, or a tenth of a smaller volume. */
   readonly diskReserveMiB?: number | undefined;
-  /** Of the flight recorder's files, in MiB; 0: nothing is recorded. */
+  /** The total size of the flight recorder's files. 0 turns recording off. */
   readonly recorderMiB: number;
   readonly limits: Readonly<NodeLimits>;
 }
@@ -143,7 +143,7 @@ export interface HttpAddress extends Address {
 export type LogLevel = 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'fatal' | 'silent';
 export type LogFormat = 'json' | 'pretty';
 
-/** `field` names what to change, `problem` why; the command line makes the sentence. */
+/** `field` names what to change, and `problem` gives the reason. The command line builds a sentence from both. */
 export interface ConfigProblem {
   readonly refused:
     | 'config-unreadable'
@@ -203,7 +203,7 @@ export const dataPaths = (dataDir: string) => ({
   recorderDir: join(dataDir, RECORDER_FOLDER),
 });
 
-/** [REC-23] Beside the genesis document: the hashes of the recoveries that are accepted here, one on a line. As much is believed of them as of the document. */
+/** [REC-23] The file beside the genesis document that lists accepted recoveries, one hash per line. It is trusted as much as that document. */
 export const recoveriesFile = (genesis: string): string => join(dirname(genesis), 'recoveries');
 
 function readRecoveries(file: string): readonly Hash[] | ConfigProblem {
@@ -213,12 +213,12 @@ function readRecoveries(file: string): readonly Hash[] | ConfigProblem {
   const bytes = hashes.map((line) => fromHex(line));
   if ('problem' in read || bytes.some((each) => each?.length !== 32))
     return { refused: 'genesis-invalid', file, field: '(file)', problem: 'one hash on each line, in hex' };
-  return bytes.map((each) => asHash(each!)); // as just seen
+  return bytes.map((each) => asHash(each!)); // checked above
 }
 
 export interface LoadedGenesis {
   readonly genesis: Genesis;
-  /** The document as it stands in the file: its hash is the chain id. */
+  /** The exact bytes of the file. Their hash is the chain id. */
   readonly document: Bytes;
 }
 
@@ -233,7 +233,7 @@ export function loadGenesis(crypto: Crypto, file: string): LoadedGenesis | Confi
   return { genesis: recoveries.length === 0 ? genesis : { ...genesis, recoveries }, document: read.bytes };
 }
 
-/** What only shows with both files at hand: the member exists, and every other member has an address. */
+/** Checks that this member is in the genesis document, and that every other member has an address. */
 export function checkAgainstGenesis(config: NodeConfig, genesis: Genesis): ConfigProblem | undefined {
   const refuse = (field: string, problem: string): ConfigProblem => ({
     refused: 'config-genesis',
@@ -259,7 +259,7 @@ export function passphraseSource(passphraseFile: string | null): PassphraseSourc
     : { from: 'file', path: passphraseFile };
 }
 
-/** "peers.north: unknown field" for the first thing that is wrong. */
+/** Returns the first problem, such as "peers.north: unknown field". */
 function firstIssue(error: z.ZodError): [field: string, problem: string] {
   const issue = error.issues[0];
   if (issue === undefined) return ['(file)', 'invalid'];

@@ -1,11 +1,11 @@
 #!/usr/bin/env node
-// The `synod` program: every command is a file in cli/, errors come out at one place, and the exit code says how it went.
+// The `synod` program. Each command is a file in cli/. Errors are printed in one place, and the exit code gives the result.
 
 import { closeDebugger, takeSignals } from './signals.ts';
 
 const args = process.argv.slice(2);
 takeSignals({ hold: args[0] === 'start' });
-// Loaded only now: that takes a while, and a signal may come meanwhile.
+// Import only now, because loading takes a while and a signal may arrive meanwhile.
 const { run } = await import('./cli/program.ts');
 closeDebugger();
 process.exitCode = await run(args);

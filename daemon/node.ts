@@ -1,4 +1,4 @@
-// A member as a process. Its life has five phases: open the files, listen, run an epoch, enter the next epoch, stop.
+// A member as a process. It has five phases: open the files, listen, run an epoch, enter the next epoch, stop.
 // services/services.ts opens the parts that observers have too. docs/architecture.md has the picture.
 
 import { equalBytes, toHex } from '../crypto/bytes.ts';
@@ -41,10 +41,10 @@ import { DiskWatch, dropRecordings } from './services/disk.ts';
 import { type NodeContext, openContext, openServices, type Services } from './services/services.ts';
 import type { TransportEpoch } from './transport/peers.ts';
 
-/** An exit code: something fatal; or its epoch has ended, and it is no member of the next one; or nobody in reach leads out of it (EPO-19). */
+/** A number: the exit code of a fatal error. `ended`: not a member of the next epoch. `behind`: no peer helps it to finish its epoch (EPO-19). */
 export type NodeEnd = number | 'ended' | 'behind';
 
-/** How long the end of a replica that must stop waits for evidence and for the last bytes of a recording that are being written. */
+/** After a fatal error, how long to wait until evidence and the recording are written. */
 const LAST_WORDS_MS_MAX = 2_000;
 
 /** The open vote guards. A change of the key replaces them. */
@@ -110,12 +110,12 @@ export class MemberNode {
   /** Opens the node's files, and makes the core from them. */
   static async #open(context: NodeContext, keys: readonly OwnKey[], between: Between): Promise<MemberNode> {
     const { config, genesis: first, document, metrics, logger, resources } = context;
-    // The guard says what the log must hold, and the log says which epoch the guard is of.
+    // The guard gives the position that the log must have reached, and the log gives the guard's epoch.
     const latest = await openLatestGuard(config, keys, first.chainId);
     const guards: Guards = { current: latest, spare: null };
     resources.defer(() => guards.current.close());
     resources.defer(() => guards.spare?.close());
-    // Not every file system tells its free space.
+    // Not every file system reports its free space.
     await dropRecordings(config, logger).catch(() => undefined);
     const { log, recovered } = await openNodeLog(context, latest.state.floor);
 
@@ -129,7 +129,7 @@ export class MemberNode {
     if (guard.state.epoch !== own.epoch) guard.beginEpoch(own.epoch);
     const epochs = await keepEpochs({ path: config.epochsFile, genesis: first, log, document: own, logger });
     if (epochs.last.epoch > own.epoch && between.stays !== true) throw new EpochOver(epochs.last.epoch);
-    // Following overwrites what the log still shows of this key's votes.
+    // Record this key's votes from the log now, because following the chain overwrites them.
     if (guard.state.quarantined) await guard.abstain(tracesIn(recovered, own.epoch));
     guards.spare = await openSpare(guard, config, keys, first.chainId);
 
@@ -354,19 +354,19 @@ function transportEpoch({ config, first, guards, epochs, logger }: Parts, { own,
   };
 }
 
-/** The numbers in an epoch of those whose keys are members' in it as in the term before. */
+/** Maps peers of the previous epoch run to their numbers in this epoch. Omits peers whose keys are no longer members' keys. */
 function numbersIn({ members }: EpochDocument, { genesis }: EpochRun, peers: readonly ReplicaId[]): ReplicaId[] {
   const keys = new Set(peers.map((peer) => toHex(genesis.members[peer]!.publicKey)));
   return members.filter(({ publicKey }) => keys.has(toHex(publicKey))).map(({ id }) => id);
 }
 
-/** [EPO-16] Who comes under one of these was a member, and is told so. */
+/** [EPO-16] Returns the keys of earlier epochs. A node that connects with a retired key is told so. */
 function keysBefore(epochs: EpochChain, epoch: Epoch): ReadonlySet<string> {
   const earlier = epochs.documents.filter((document) => document.epoch < epoch);
   return new Set(earlier.flatMap(({ members }) => members.map(({ publicKey }) => toHex(publicKey))));
 }
 
-/** Resolves with the next block that this replica decides; or after a view's time, or when there is no more time. */
+/** Resolves when this replica decides its next block, after one view timeout, or on abort. */
 function firstBlock(replica: Replica, ended: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const done = () => {

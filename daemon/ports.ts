@@ -1,5 +1,5 @@
-// The seams inside the daemon, as types: the loop (replica/replica.ts) knows neither sockets nor HTTP; the transport and the doors know
-// nothing of the protocol. main.ts plugs them together.
+// The interfaces between the daemon's parts. The loop (replica/replica.ts) knows neither sockets nor HTTP. The transport and the APIs know
+// nothing of the protocol. node.ts connects them.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -16,63 +16,63 @@ import type { LogStore } from '../storage/log-store.ts';
 
 export type { Lane };
 
-/** Authenticated links to the other replicas. Frames are whole, encoded and signed; delivery is at most once, in order per lane. */
+/** Authenticated connections to the peers. Frames are whole, encoded and signed. Delivery is at most once, in order per lane. */
 export interface PeerTransport {
-  /** Drops the frame, and counts it, where the peer is away or its queue is full: the core says again what matters. */
+  /** If the peer is disconnected or its queue is full, a frame is dropped and counted. The core retransmits important messages. */
   send(to: ReplicaId, frame: Bytes, lane: Lane): void;
   broadcast(frame: Bytes, lane: Lane): void;
-  /** The peer broke a rule that an honest one never breaks: end the connection, for a while. `isSigned`: false if only the connection says who it was. */
+  /** Disconnects a peer for a while, because it broke the protocol. `isSigned` is false if only the connection identifies the sender. */
   punish(peer: ReplicaId, code: string, isSigned?: boolean): void;
   connectedPeers(): readonly ReplicaId[];
   close(): Promise<void>;
 }
 
-/** What the transport calls. Never throws, never blocks. */
+/** The transport's callbacks. They must not throw or block. */
 export interface PeerEvents {
   /** A whole frame from an authenticated peer; `bytes` is the frame as received (within FRAME_BYTES_MAX), not yet decoded. */
-  /** `key`: [EPO-23] it came under one that the peer has proved for a later epoch; whether that is its key then, the epochs say. */
+  /** [EPO-23] `key` is set if the peer used a key that it proved for a later epoch. That epoch's document must confirm the key. */
   frame(from: ReplicaId, bytes: Bytes, key?: Bytes): void;
   connected(peer: ReplicaId): void;
   disconnected(peer: ReplicaId): void;
 }
 
-/** The replica as the doors (gateway.ts, http.ts) and the metrics see it. */
+/** The replica as the gateway, the HTTP API and the metrics see it. */
 export interface ReplicaPort {
   readonly genesis: Genesis;
-  /** Of the present epoch. */
+  /** The document of the current epoch. */
   readonly document: EpochDocument;
   readonly self: ReplicaId;
   readonly crypto: Crypto;
   readonly log: LogStore;
-  /** A checked bundle (decodeBundle and the client's signature); the verdict arrives through `admission`. False: the input queue is full, say busy. */
+  /** Takes a decoded bundle with a verified signature. The verdict arrives through `admission`. False if the queue is full: answer `busy`. */
   submit(bundle: SignedBundle): boolean;
-  /** Everything that anyone was told of before this call stands at or below it, and is decided here (CFT-RP-1); or why it cannot be had. In bounded time. */
+  /** Resolves in bounded time to a refusal, or to a height decided here that covers every result reported before this call (CFT-RP-1). */
   readPoint(): Promise<ReadPoint>;
-  /** What the core says of itself, of a height and of a bundle (protocol/core.ts). */
+  /** The core's reports on itself, a height and a bundle (protocol/core.ts). */
   explain(): Explanation;
   explainHeight(height: Height): HeightExplanation;
   explainBundle(digest: Hash): BundleExplanation;
-  /** How long the synced write that is under way has taken, in ms; 0: none is. */
+  /** Returns how long the current synced write has taken, or 0 if there is none. */
   writingMs(): number;
   /** The last decided height, with a certificate that covers it once one is known. */
   head(): { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
   /** Returns the function that ends the subscription. */
   subscribe(events: ReplicaEvents): () => void;
-  /** Stops taking bundles, gives what is in flight a moment, closes. Resolves when everything is on disk and closed. */
+  /** Refuses new bundles, waits briefly for those in flight, and closes. Resolves when everything is on disk and closed. */
   drain(): Promise<void>;
 }
 
 export interface ReplicaEvents {
-  /** Newly decided blocks, rising. Certificates as in core.ts: null where a later block covers it, nearly always of the same call. */
+  /** Newly decided blocks, in order. A certificate is null if a later block covers it, nearly always in the same call (core.ts). */
   decided?(blocks: readonly Proven[]): void;
-  /** `bundle-invalid`: it was admitted in an earlier epoch, and no block of this one may hold it (EPO-15). */
+  /** `bundle-invalid`: the bundle was admitted in an earlier epoch, but is invalid in this one (EPO-15). */
   admission?(digest: Hash, code: AdmissionCode | 'bundle-invalid'): void;
   event?(event: CoreEvent): void;
   /** The process must end: a write failed, or an invariant broke. The cause has been logged. */
   fatal?(error: Error): void;
   /**
-   * The epoch has ended: this replica does nothing more, and the next epoch begins with another (EPO-12), when `written` is true: all of this one is
-   * durable. False: it has not come to that, and `fatal` says why.
+   * The epoch has ended, and this replica does nothing more. `written` resolves to true when the whole epoch is durable; then the next
+   * replica may begin (EPO-12). If it resolves to false, `fatal` gives the reason.
    */
   ended?(end: EpochEnd, written: Promise<boolean>): void;
 }

@@ -1,5 +1,5 @@
-// Signals. Node opens its debugger on SIGUSR1, and every user of the host can read a process through an open debugger. Most other signals
-// end a process without a word. The program loads this file before all others, so it imports nothing of ours.
+// Handles signals. Node opens its debugger on SIGUSR1, and any user of the host can then read the process's memory. Most other signals end
+// a process silently. The program loads this file first, so it imports nothing of ours.
 
 import inspector from 'node:inspector';
 import { isatty } from 'node:tty';
@@ -9,12 +9,12 @@ export type ProcessEvent = NodeJS.Signals | 'debugger';
 
 /** Each of these asks a replica to end. */
 const ending: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGABRT', 'SIGPWR', 'SIGXCPU'];
-/** A write beyond the limit of a file's size fails, besides: the writer sees that. */
+/** Ignoring SIGXFSZ is safe, because the write that exceeds the file size limit fails too. */
 const ignored: readonly NodeJS.Signals[] = [
   ...(['SIGHUP', 'SIGUSR1', 'SIGUSR2', 'SIGALRM', 'SIGVTALRM', 'SIGXFSZ', 'SIGIO', 'SIGSTKFLT'] as const),
-  // V8's profiler works by this one.
+  // V8's profiler uses this signal.
   ...(/--(cpu-)?prof/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`) ? [] : (['SIGPROF'] as const)),
-  // A terminal stops a process that writes to it from the background. With a listener the write would be tried again at once, for ever.
+  // A terminal stops a background process that writes to it. With a listener, the write would be retried forever.
   ...([0, 1, 2].some(isatty) ? [] : (['SIGTSTP', 'SIGTTIN', 'SIGTTOU'] as const)),
 ];
 
@@ -23,7 +23,7 @@ export const asksToEnd = (event: ProcessEvent): boolean => event !== 'debugger' 
 export const inWords = (event: ProcessEvent): string =>
   event === 'debugger' ? 'a debugger was open and has been closed: synod allows none' : `${event} is ignored`;
 
-/** Node acts on a signal from before the listener when its own thread gets its turn, which takes long on a busy host. */
+/** Node handles a signal from before the listener on its own thread, which may run much later on a busy host. */
 const CHECK_MS = 250;
 
 let tell = (event: ProcessEvent): void => void process.stderr.write(`synod: ${inWords(event)}\n`);
@@ -45,7 +45,7 @@ export function takeSignals({ hold }: { readonly hold: boolean }): void {
 }
 
 function listenTo(signal: NodeJS.Signals): void {
-  // Node's options may have set some, which write the memory to a file.
+  // Node's options may have added listeners that write the memory to a file.
   process.removeAllListeners(signal);
   process.on(signal, () => tell(signal));
 }
@@ -54,7 +54,7 @@ function listenTo(signal: NodeJS.Signals): void {
 export function closeDebugger(): void {
   if (inspector.url() === undefined) return;
   inspector.close();
-  // Each signal that Node has not acted on yet would open it again. Now that fails: no host has this address (RFC 5737).
+  // A pending signal would reopen the debugger. Make that fail with an address that no host has (RFC 5737).
   inspector.open(0, '192.0.2.1');
   inspector.close();
   tell('debugger');

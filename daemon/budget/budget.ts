@@ -6,13 +6,13 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { calibrate, type Prices } from './prices.ts';
 
 export const BUDGET_LIMITS = {
-  /** Of the event loop, for all accounts together, while blocks are being decided. */
+  /** The share of the event loop for all accounts together, while blocks are being decided. */
   share: 0.6,
-  /** Work that orders nothing is charged so many times its price. It gets a tenth of a busy event loop at most. */
+  /** The price factor for work that orders nothing. Such work gets at most a tenth of a busy event loop. */
   surcharge: 6,
   /** An account that owes more waits. */
   creditMicros: 50_000,
-  /** A key has an account of its own when its connection is so old. Until then all keys of an address share one. */
+  /** A key gets its own account when its connection reaches this age. Until then all keys of an address share one. */
   keyAgeMs: 10_000,
   /** Beyond these, debtors share one account. */
   addressesMax: 256,
@@ -30,13 +30,13 @@ interface Debt {
 }
 
 export interface BudgetOptions {
-  /** True while votes wait, or have just now. Otherwise clients may have all of the event loop. */
+  /** True if votes are waiting, or were a moment ago. Otherwise clients may use all of the event loop. */
   readonly isBusy: () => boolean;
   /** Keys in hex. Each counts as an address of its own. */
   readonly named?: ReadonlySet<string> | undefined;
   /** Default: measured now. */
   readonly prices?: Prices;
-  /** Milliseconds of a clock that never runs back. */
+  /** A monotonic clock, in milliseconds. */
   readonly now?: () => number;
 }
 
@@ -44,7 +44,7 @@ export class Budget {
   readonly prices: Prices;
   readonly #options: BudgetOptions;
   readonly #now: () => number;
-  /** By address, then by key or purpose. A debt outlives its connection, so that connecting again buys nothing. */
+  /** By address, then by key or purpose. A debt outlives its connection, so reconnecting does not help. */
   readonly #debts = new Map<string, Map<string, Debt>>();
   #paidAt: number;
   #timer: NodeJS.Timeout | null = null;
@@ -143,7 +143,7 @@ export class Account {
     this.#debt().micros += micros;
   }
 
-  /** For all other work: handshakes, questions, history, and bundles that are refused. */
+  /** For all other work: handshakes, queries, history, and refused bundles. */
   surcharge(micros: number): void {
     this.charge(BUDGET_LIMITS.surcharge * micros);
   }
@@ -157,7 +157,7 @@ export class Account {
     return true;
   }
 
-  /** Runs a job whose price shows only while it runs. An account has one such job at a time, so it overdraws by one job at most. */
+  /** Runs a job whose price is not known in advance. An account runs one such job at a time, so it overdraws by at most one job. */
   async run<Result>(job: () => Promise<Result>): Promise<Result> {
     const debt = this.#debt();
     debt.jobs += 1;

@@ -25,7 +25,7 @@ export interface Prices {
   readonly byte: number;
 }
 
-/** The fastest of so many tries counts: the load of the host only ever adds time. */
+/** The fastest try counts, because load on the host can only add time. */
 const TRIES = 24;
 const HASHES = 32;
 

@@ -9,7 +9,7 @@ import type { EpochEnd } from '../../protocol/verify/place.ts';
 import { decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 
-/** The accepted blocks that lead from the decided head to this one, rising; null: one of them is not here. */
+/** Returns the accepted blocks from the decided head up to `end`, in order. Null if one is missing. */
 export function blocksUpTo(
   end: Pick<EpochEnd, 'height' | 'hash'>,
   { log, recovered }: { readonly log: Pick<LogStore, 'head'>; readonly recovered: Pick<RecoveredLog, 'accepted'> },

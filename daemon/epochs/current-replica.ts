@@ -1,5 +1,4 @@
-// The replicas of one process, one for each epoch, as the one that the transport, the doors and the metrics know (EPO-12, ADR 10): whoever
-// speaks to it need not know which of them answers.
+// A process runs one replica for each epoch. This class presents them as one to the transport, the APIs and the metrics (EPO-12, ADR 10).
 
 import { toHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -18,7 +17,7 @@ import { Passage } from './passage.ts';
 export class CurrentReplica implements ReplicaPort, PeerEvents {
   #now: Replica;
   readonly #subscribers = new Set<ReplicaEvents>();
-  /** What may not stand in the next epoch is refused for good, and those who wait for it are told. */
+  /** Bundles that are invalid in the next epoch are refused permanently, and their clients are told. */
   readonly #passage = new Passage((digest, code) => {
     for (const each of this.#subscribers) each.admission?.(digest, code);
   });
@@ -32,8 +31,8 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   }
 
   /**
-   * [EPO-15] [EPO-22] The next one takes over, at once: who is connected, what waited in the pool, and what has come since the other one ended. Frames
-   * are from whoever has the key under which they came; [EPO-23] if that is another one now, the same member must have it.
+   * [EPO-15] [EPO-22] Switches to the next replica at once, with the connections, the pooled bundles, and all input since the epoch ended.
+   * A frame belongs to the member that has its key. [EPO-23] If that key is new, it must belong to the same member.
    */
   enter(next: Replica, transport: PeerTransport, waiting: readonly SignedBundle[]): void {
     const { members, protocol } = this.#now.genesis;
@@ -45,7 +44,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
     const destination = { to: next.document, crypto: next.crypto, submit: next.submit.bind(next) };
     this.#passage.begin([...waiting, ...bundles], protocol, destination);
     for (const { from, frame, key } of frames) {
-      const sender = members[from]!; // the transport knows members alone
+      const sender = members[from]!; // the transport knows only members
       const member = memberOf.get(toHex(key ?? sender.publicKey));
       if (member !== undefined && (key === undefined || member.name === sender.name)) next.frame(member.id, frame);
     }
@@ -89,7 +88,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
     return this.#now.overloaded();
   }
 
-  // ---- what the doors ask -------------------------------------------------------------------------------------------
+  // ---- for the APIs -------------------------------------------------------------------------------------------------
 
   get genesis(): Genesis {
     return this.#now.genesis;
@@ -112,7 +111,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   readPoint(): ReturnType<ReplicaPort['readPoint']> {
     return this.#now.readPoint();
   }
-  /** [WHY-9] A core knows the guilty of its own life alone. The evidence on disk outlives it. */
+  /** [WHY-9] Adds the culprits from the evidence on disk. A core knows only those that it has found itself. */
   explain(): Explanation {
     const explanation = this.#now.explain();
     const kept = this.#evidence.guiltyAmong(this.genesis.members);

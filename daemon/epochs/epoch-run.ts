@@ -1,5 +1,5 @@
-// One epoch of a replica: a core that goes on from the log, or from what the core before has left, and the loop around it. Begun when the process starts, and
-// again at each end of an epoch, over the same log, connections and doors (EPO-12, EPO-22).
+// One epoch of a replica: a core and its loop. The core starts from the log, or from the state of the previous core. A run begins when the
+// process starts and whenever an epoch ends. All runs share the log, the connections and the APIs (EPO-12, EPO-22).
 
 import { randomBytes } from 'node:crypto';
 import { equalBytes } from '../../crypto/bytes.ts';
@@ -34,18 +34,15 @@ import { version } from '../version.ts';
 /** Signatures remembered as valid: a few windows of votes of a large cluster. */
 const SEEN_SIGNATURES_MAX = 8_192;
 
-/**
- * What may stand between the parts: nothing, but in the tests that play an adversary around a real replica (test/support/lying-replica.ts). Code hands
- * it over; no flag, file or message of a replica leads here.
- */
+/** Hooks for tests that put an adversary around a real replica (test/support/lying-replica.ts). Only code can set them: no flag, file or message can. */
 export interface Between {
   core?(core: Core, place: { readonly genesis: Genesis; readonly self: ReplicaId }): void;
   peers?(transport: PeerTransport): PeerTransport;
-  /** [EPO-32] True: it starts in the epoch of its log even if that has ended, because nobody could lead it out. */
+  /** [EPO-32] If true, the replica starts in its log's epoch even if that has ended, because no node could serve the missing blocks. */
   readonly stays?: boolean;
 }
 
-/** What outlives an epoch. */
+/** The parts that outlive an epoch. */
 export interface Surroundings {
   readonly config: NodeConfig;
   /** With the members of epoch 0. */
@@ -55,7 +52,7 @@ export interface Surroundings {
   readonly disk: { readonly isLow: boolean };
   readonly metrics: Metrics;
   readonly evidence: EvidenceBook;
-  /** Null: the operator wants none. */
+  /** Null if recording is off. */
   readonly recorder: Recorder | null;
   readonly logger: Logger;
   readonly between: Between;
@@ -63,11 +60,11 @@ export interface Surroundings {
 
 export interface Beginning {
   readonly own: EpochDocument;
-  /** What the core starts from: what the log holds, or what the term before left. */
+  /** The core's initial state, from the log or from the previous epoch run. */
   readonly from: Pick<Recovery, 'log' | 'inherited' | 'connected'>;
-  /** Of the key that this replica has in this epoch. */
+  /** The guard of this replica's key in this epoch. */
   readonly guard: Guard;
-  /** The guard's, in this epoch: it need not have come so far before the replica is started. */
+  /** The guard's state in this epoch. The guard need not enter the epoch until the replica starts. */
   readonly marks: GuardState;
   readonly self: ReplicaId;
 }
@@ -81,7 +78,7 @@ export interface EpochRun {
 }
 
 /**
- * [EPO-12] Waits for nothing, and takes no turn before its replica is started.
+ * [EPO-12] Builds the run synchronously. It takes no turn until its replica is started.
  * @throws GuardError guard-memory-lost
  */
 export function beginEpochRun(
@@ -94,7 +91,7 @@ export function beginEpochRun(
   const genesis = genesisOf(first, own);
   const { quarantined, abstained } = state;
   if (isSealed(state)) throw new GuardError('guard-sealed', { member: config.member, epoch });
-  // [CFT-R-1] A promise that is forgotten, or what was accepted under one, would be missing in every quorum that this replica is in.
+  // [CFT-R-1] A forgotten promise or accepted value would be missing from every quorum that includes this replica.
   if (!isByzantine(own.protocol) && (quarantined || abstained.view !== null))
     throw new GuardError('guard-memory-lost', { member: config.member, epoch });
   const core = makeCore(
@@ -120,7 +117,7 @@ export function beginEpochRun(
     document: own,
     parameters: genesis.parameters,
     seen: new SeenSignatures(SEEN_SIGNATURES_MAX),
-    // What a client gave to this replica, it has decoded and checked already.
+    // Bundles from this replica's clients are already decoded and checked.
     knownBundle: (digest) => core.pooled(digest),
     bundleVerified: (bundle) => {
       const known = core.pooled(bundle.digest);
@@ -148,7 +145,7 @@ export function beginEpochRun(
   return { own, genesis, self, core, replica };
 }
 
-/** One for all epochs; null: the operator wants none. */
+/** Returns the recorder that all epochs share. Null if recording is off. */
 export function recorderOf(
   { recorderMiB, recorderDir, member }: NodeConfig,
   beginning: Pick<Surroundings, 'first' | 'metrics' | 'logger'> &

@@ -1,5 +1,5 @@
-// What a replica does that hears too few others: they may have gone on to epochs in which it knows nobody. It asks at every address that it knows,
-// whoever answers there, for the links of later epochs; they prove themselves.
+// If a replica reaches too few peers, the network may be in a later epoch with other members. The scout asks every known address for later
+// epoch proofs. Any node may answer, because the proofs are verified.
 
 import { mkdir } from 'node:fs/promises';
 import { type Learnt, learnEpochs } from '../../client/epochs.ts';
@@ -15,29 +15,29 @@ import type { NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 import { readEpochs, writeEpochs } from './epochs.ts';
 
-/** For each step of one conversation. */
+/** The timeout for each step of a query. */
 const answerMsMax = 3_000;
 const pauseMsMin = 1_000;
 const pauseMsMax = 15_000;
-/** Between two questions while enough others are connected: old members may be all of them. */
+/** The interval between queries while enough peers are connected. All of those peers may be former members. */
 const compareEveryMs = 30_000;
-/** So long may a replica take to leave an epoch whose end is known, if enough others are connected. */
+/** How long a replica with enough connected peers may take to leave an epoch whose end is known. */
 const leaveMsMax = 60_000;
 
 export interface ScoutParts {
   /** The epoch that this replica is in. */
   readonly own: EpochDocument;
-  /** What is learnt is added. */
+  /** The scout adds the epochs that it learns. */
   readonly epochs: EpochChain;
-  /** From the config, and of the members of every epoch that is known. */
+  /** Returns the addresses from the config and from every known epoch. */
   readonly addresses: () => readonly string[];
-  /** Fewer others are connected than it takes to have an honest one among them. */
+  /** True if too few peers are connected to be sure that one is honest. */
   readonly isLonely: () => boolean;
   /** The last decided block; at height 0 that of the genesis document. */
   readonly head: () => { readonly height: Height; readonly hash: Hash };
-  /** More epochs are known. */
+  /** Called when more epochs are known. */
   readonly learnt: () => Promise<void>;
-  /** [EPO-19] The epoch has ended, by proof, and nobody brings this replica out of it. Called once. */
+  /** [EPO-19] Called once if the epoch has provably ended, and no peer helps this replica to reach the end. */
   readonly behind: () => void;
   /** [EPO-32] This replica has decided a block that is not in the history that ended the epoch. Called once. */
   readonly forked: (height: Height) => void;
@@ -49,7 +49,7 @@ export class EpochScout {
   #timer: NodeJS.Timeout | undefined;
   #pauseMs = pauseMsMin;
   #next = 0;
-  /** Where it stood when it was found to be behind for the first time; null: it is not, or has moved since. */
+  /** The height at which this replica was last found to be behind, or null. */
   #stuckAt: number | null = null;
   #closed = false;
   #compareAt = 0;
@@ -85,11 +85,11 @@ export class EpochScout {
     if (epochs.last.epoch === own.epoch) await this.#ask();
     if (this.#closed) return;
     if (epochs.last.epoch > own.epoch) {
-      // Somebody may still be answering what it asked for.
+      // A peer may still be answering this replica's requests.
       if (this.#stuckAt === head().height) {
         logger.warn(
           { epoch: own.epoch, latest: epochs.last.epoch },
-          'this epoch has ended, and nobody in reach leads out of it',
+          'this epoch has ended, and no reachable peer serves its last blocks',
         );
         return behind();
       }
@@ -100,7 +100,7 @@ export class EpochScout {
     this.#schedule(this.#pauseMs * (0.5 + Math.random() / 2));
   }
 
-  /** [EPO-32] Members of an epoch that has ended can keep a replica in it, and sign what they like there. */
+  /** [EPO-32] Checks for later epochs. Members of an ended epoch could keep a replica there, and sign any blocks for it. */
   async #compare(): Promise<void> {
     const { own, epochs, behind, logger } = this.#parts;
     const now = performance.now();
@@ -109,7 +109,7 @@ export class EpochScout {
       if (now - this.#overSince > leaveMsMax) {
         logger.warn(
           { epoch: own.epoch, latest: epochs.last.epoch },
-          'this epoch has ended, and its members do not lead out of it',
+          'this epoch has ended, and its members do not serve its last blocks',
         );
         return behind();
       }
@@ -120,14 +120,14 @@ export class EpochScout {
     this.#schedule(pauseMsMin);
   }
 
-  /** One address each time. */
+  /** Asks one address per call. */
   async #ask(): Promise<void> {
     const { addresses, epochs, learnt, logger } = this.#parts;
     const all = addresses();
     const url = all[this.#next++ % Math.max(1, all.length)];
     if (url === undefined) return;
     const answer = await askAt(url, epochs);
-    if (answer.fork !== null) logger.error({ url, code: answer.code }, 'this node tells another end of an epoch');
+    if (answer.fork !== null) logger.error({ url, code: answer.code }, 'this node reports a different end of an epoch');
     sayUnknownRecovery(url, answer, logger);
     if (answer.epochs === 0) return logger.debug({ url, code: answer.code }, 'asked for later epochs');
     logger.info({ url, latest: epochs.last.epoch }, 'later epochs are known');
@@ -137,7 +137,7 @@ export class EpochScout {
 
 function askAt(url: string, epochs: EpochChain): Promise<Learnt> {
   const { chainId } = epochs.last;
-  // Of nobody: what is asked for is public.
+  // Any key will do, because epoch proofs are public.
   const signer = clientSigner(SecretKey.generate(), chainId);
   return learnEpochs({
     url,
@@ -150,7 +150,7 @@ function askAt(url: string, epochs: EpochChain): Promise<Learnt> {
   });
 }
 
-/** [REC-23] The others have gone on, and this one does not follow before its own operator says so. */
+/** [REC-23] Logs a recovery that this replica does not follow until its own operator accepts it. */
 function sayUnknownRecovery(url: string, { code }: Learnt, logger: Logger): void {
   if (code === 'recovery-unknown')
     logger.error(
@@ -159,7 +159,7 @@ function sayUnknownRecovery(url: string, { code }: Learnt, logger: Logger): void
     );
 }
 
-/** [EPO-32] Asks every address that is known here, before this replica believes its peers. What is learnt is in the file of epochs then. */
+/** [EPO-32] Asks every known address for later epochs before this replica trusts its peers. Stores the result in the epochs file. */
 export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logger: Logger): Promise<void> {
   const epochs = (await readEpochs(config.epochsFile, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
   const before = epochs.last.epoch;
@@ -170,7 +170,7 @@ export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logge
   await writeEpochs(config.epochsFile, epochs, genesis);
 }
 
-/** The operator's own word first, then every epoch's. */
+/** Returns the configured addresses first, then those of every epoch. */
 export function knownAddresses(epochs: EpochChain, peers: Iterable<string>): string[] {
   const addresses = new Set(peers);
   for (const { members } of epochs.documents)

@@ -1,5 +1,5 @@
-// The epochs of a replica on disk: which one it starts in, and the links that prove it. The log alone says which (EPO-12); the file of links is for
-// whoever asks, and is completed from the log at each start.
+// A replica's epoch proofs on disk. Only the log determines the epoch in which the replica starts (EPO-12). The epochs file exists to serve
+// others, and is completed from the log at each start.
 
 import { readFile } from 'node:fs/promises';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
@@ -39,17 +39,17 @@ export interface EpochsOptions {
   readonly logger: Logger;
 }
 
-/** [EPO-11] What is known of the epochs up to this one; durable, as far as the log or the file knows them. */
+/** [EPO-11] Returns the known epochs. Completes the file from the log, up to this epoch if possible. */
 export async function keepEpochs({ path, genesis, log, document, logger }: EpochsOptions): Promise<EpochChain> {
   const chain = (await readEpochs(path, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
   const before = chain.last.epoch;
-  // The file is written behind the log, which may have ended more than one epoch since.
+  // The file is written after the log, so it may be several epochs behind.
   while (chain.last.epoch < document.epoch) {
     const link = await linkOutOf(log, chain.last.epoch, genesis);
     if (link === null || 'refused' in chain.add(link)) {
       logger.warn(
         { epoch: chain.last.epoch, path },
-        'the link out of this epoch is missing: no later proofs are served',
+        'the proof of the end of this epoch is missing: no later proofs are served',
       );
       break;
     }
@@ -59,7 +59,7 @@ export async function keepEpochs({ path, genesis, log, document, logger }: Epoch
   return chain;
 }
 
-/** [EPO-30] Throws if the log holds another block where a known link has the end of an epoch. */
+/** [EPO-30] Throws if the log and a known epoch proof disagree about the last block of an epoch. */
 async function checkHistory(log: LogStore, { documents }: EpochChain): Promise<void> {
   for (const { epoch, start } of documents) {
     const { height, hash } = start;
@@ -70,15 +70,15 @@ async function checkHistory(log: LogStore, { documents }: EpochChain): Promise<v
   }
 }
 
-/** [EPO-11] One epoch more, with the link that proves it. */
+/** [EPO-11] Appends one epoch with its proof. */
 export function addEpoch(chain: EpochChain, { next, link: { certificate, ...link } }: EpochEnd, logger: Logger): void {
   assert(certificate !== null, 'the caller of a core has put its proof in');
-  // Where links of earlier epochs are missing, this one proves nothing (keepEpochs has said so).
+  // If earlier epoch proofs are missing, this one proves nothing. keepEpochs has logged that.
   if (!chain.append(next, { ...link, certificate }))
     logger.warn({ epoch: next.epoch }, 'this epoch is not added to those that are served');
 }
 
-/** Null: there is no such file, or it does not hold. */
+/** Returns null if the file is missing or invalid. */
 export async function readEpochs(path: string, genesis: Genesis, logger: Logger): Promise<EpochChain | null> {
   let bytes: Bytes;
   try {
@@ -89,11 +89,11 @@ export async function readEpochs(path: string, genesis: Genesis, logger: Logger)
   }
   const chain = decodeEpochsFile(bytes, genesis);
   if (chain instanceof EpochChain) return chain;
-  logger.warn({ path, code: chain.refused, problem: chain.problem }, 'the file of epochs does not hold');
+  logger.warn({ path, code: chain.refused, problem: chain.problem }, 'the epochs file is invalid');
   return null;
 }
 
-/** The last block of an epoch, with its certificate and its control transaction; null: it is not here. */
+/** Builds an epoch proof from the epoch's last block, certificate and control transaction. Null if the log lacks them. */
 async function linkOutOf(log: LogStore, epoch: Epoch, genesis: Genesis): Promise<Bytes | null> {
   const height = await lastOf(log, epoch);
   const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 1 << 20 });
@@ -107,7 +107,7 @@ async function linkOutOf(log: LogStore, epoch: Epoch, genesis: Genesis): Promise
   return control === null ? null : encodeEpochProof({ headerBytes: block.headerBytes, certificate, control });
 }
 
-/** The highest block here that is of no later epoch: epochs rise with the height. */
+/** Returns the highest stored height in this epoch or an earlier one. Epochs rise with the height. */
 async function lastOf(log: LogStore, epoch: Epoch): Promise<Height> {
   let [from, to]: [number, number] = [log.lowest, log.head];
   while (from < to) {
@@ -120,6 +120,6 @@ async function lastOf(log: LogStore, epoch: Epoch): Promise<Height> {
   return asHeight(from);
 }
 
-/** What is known of the epochs, durably: as it is now. */
+/** Durably writes the epochs that are known now. */
 export const writeEpochs = (path: string, chain: EpochChain, { chainId }: Genesis): Promise<void> =>
   writeWhole(path, encodeEpochsFile(chainId, chain.links));

@@ -19,14 +19,14 @@ export interface OwnKey {
   readonly secret: SecretKey;
 }
 
-/** [KEY-8] The key, and the one that is to follow it. Once in a process: later, the passphrase may not be there any more. */
+/** [KEY-8] Loads the key and the next key. Call it once per process, because the passphrase may be gone later. */
 export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, logger: Logger): Promise<OwnKey[]> {
   const keys: OwnKey[] = [];
   const passphrase = readOnce(passphraseSource(passphraseFile));
   for (const path of [key, nextKey]) {
     if (path === null) continue;
     const { secret, sealed } = await loadKey({ path, passphrase });
-    if (!sealed) logger.warn({ key: path }, 'the key is not sealed: whoever reads the file can vote in its name');
+    if (!sealed) logger.warn({ key: path }, 'the key is not sealed: anyone who reads the file can vote with it');
     keys.push({ path, secret });
   }
   return keys;
@@ -57,7 +57,7 @@ async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey
   return guard;
 }
 
-/** [KEY-8] False if this key has no sign-state. Throws now what would otherwise be thrown at the block that makes it a member's key. */
+/** [KEY-8] False if this key has no sign-state. If the guard cannot be opened, throws now, before the key becomes a member's key. */
 export async function hasGuard(config: NodeConfig, key: OwnKey, chainId: Hash): Promise<boolean> {
   if (!existsSync(signStateOf(config, key.path))) return false;
   await (await openGuardOf(config, key, chainId)).close();
@@ -65,8 +65,8 @@ export async function hasGuard(config: NodeConfig, key: OwnKey, chainId: Hash): 
 }
 
 /**
- * Of the key that has signed last: it is the one that has seen the most of the log. That of a key which was replaced says what the log held
- * then, and the log has forgotten so long ago.
+ * Opens the guard of the key that signed last, which knows the latest log position. The guard of a replaced key names a position that the
+ * log may have dropped long ago.
  */
 export async function openLatestGuard(config: NodeConfig, keys: readonly OwnKey[], chainId: Hash): Promise<Guard> {
   const paths = keys.map(({ path }) => signStateOf(config, path));
@@ -87,7 +87,7 @@ interface Place {
   readonly key: OwnKey;
 }
 
-/** This replica's number and key in an epoch, or why it has none. */
+/** Returns this replica's number and key in an epoch, or why it has none. */
 export function placeIn(
   { epoch, members }: EpochDocument,
   config: NodeConfig,
@@ -101,7 +101,7 @@ export function placeIn(
   return { self: member.id, key };
 }
 
-/** Of this key: one of the guards that are open, or another one. Those are left as they are. */
+/** Returns the open guard for this key, or opens it. Closes none. */
 export async function guardOf(
   open: readonly (Guard | null)[],
   key: OwnKey,
@@ -113,8 +113,8 @@ export async function guardOf(
 }
 
 /**
- * [EPO-23] The guard of the key that is to follow this one; null: there is none. At the switch everybody would wait for its disk, and
- * [KEY-8] one that cannot be opened would end this replica there.
+ * [EPO-23] Opens the guard of the next key early; null if there is none. Otherwise all members would wait for this disk at the switch.
+ * [KEY-8] Also, a guard that cannot be opened would stop this replica at the switch.
  */
 export async function openSpare(
   guard: Guard,

@@ -1,5 +1,5 @@
-// A node that is no member, or that has fallen behind its epoch: it follows the blocks of those who are members, or of others that follow, checks them as any
-// client does, writes them to its own log, and serves them. Where a change of the epoch makes it a member, it starts as every member does, from that log.
+// Runs a node that is not a member, or whose epoch has ended without it. The node follows members or other observers, verifies their blocks
+// as a client does, and stores and serves them. If an epoch change makes the node a member, it starts from that log.
 
 import { fetchCheckpoint } from '../../client/checkpoint.ts';
 import { learnEpochs } from '../../client/epochs.ts';
@@ -29,37 +29,37 @@ import { hasGuard, type OwnKey } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { openNodeLog } from './own-log.ts';
 
-/** Between two lines of the log that say how far it has come. */
+/** The interval between progress messages. */
 const progressMs = 2_000;
 /** Records that wait for a disk that does not keep up. */
 const HELD_RECORDS_MAX = 1_024;
 /** Payload bytes of the blocks among them. */
 const HELD_BYTES_MAX = 16 << 20;
-/** Of these, what is written at once while more comes than the disk takes one by one: each step of a write waits for its turn on a busy thread. */
+/** The size of a write while the observer is far behind. Small writes are slow, because each step waits for a busy thread. */
 const BULK_BYTES = 4 * bulkBytesMin;
 const BULK_RECORDS = HELD_RECORDS_MAX / 2;
-/** Before it tries again where nobody can be reached, or nothing can be taken. */
+/** The pause before a retry, if no node is reachable or none has usable data. */
 const pauseMs = 1_000;
-/** For each step of a conversation about epochs. */
+/** The timeout for each step of a query for epochs. */
 const learnMsMax = 3_000;
-/** Between two comparisons of the epochs while it follows: those who would contradict may not have been in reach before. */
+/** The interval for comparing epochs again. Nodes with a different history may have been unreachable before. */
 const compareEveryMs = 60_000;
-/** For each step of a conversation about a checkpoint. */
+/** The timeout for each step of a checkpoint download. */
 const answerMsMax = 10_000;
 
 export interface ObserveOptions {
   readonly config: NodeConfig;
   readonly keys: readonly OwnKey[];
-  /** `member`: until a change of the epoch makes it one. `latest`: until it is in the last epoch that is known, whoever its members are; an epoch: the same, and in that one at least. */
+  /** When to stop. `member`: once this node is a member. `latest`: in the last known epoch. An epoch: like `latest`, but not before that epoch. */
   readonly until: 'member' | 'latest' | Epoch;
   readonly logger: Logger;
-  /** Ends it early. */
+  /** Stops the observer early. */
   readonly signal: AbortSignal;
 }
 
 /**
- * [EPO-17] [EPO-19] Resolves to true when it has come so far, and to false when it was ended before. [EPO-32] Also to false if it is to become a member again,
- * and those in reach have nothing that leads on.
+ * [EPO-17] [EPO-19] Resolves to true when `until` is reached, and to false if aborted. [EPO-32] Also false if a member is catching up, and
+ * no reachable node has the next blocks.
  */
 export async function observe(options: ObserveOptions): Promise<boolean> {
   const { config, keys, until, logger, signal } = options;
@@ -67,8 +67,8 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
   const { genesis, resources } = context;
   const { sha256 } = native;
   try {
-    // Of the key that it will have, where one is to follow another.
-    const key = keys.at(-1)!; // there is one
+    // Use the next key, if there is one.
+    const key = keys.at(-1)!; // never empty
     if (until === 'member' && !(await hasGuard(config, key, genesis.chainId)))
       logger.warn({ key: key.path }, 'this key has no sign-state: it can observe, but never be the key of a member');
     const { log, recovered } = await openNodeLog(context, null);
@@ -121,7 +121,7 @@ async function serveReaders(
   const { config, metrics, logger, resources } = context;
   const { chainId } = context.genesis;
   const disk = resources.use(await DiskWatch.open({ config, log: port.log, recorder: null, meter: metrics, logger }));
-  // An observer signs no vote, so nothing guards this key here (GRD-11 holds all the same).
+  // An observer signs no vote, so this key needs no guard here (GRD-11 still holds).
   const { signStatement } = clientSigner(secret, chainId);
   const services = await openServices(context, {
     replica: port,
@@ -153,11 +153,11 @@ interface Following {
   readonly observer: Observer;
   readonly port: ObserverPort;
   readonly write: (records: readonly LogRecord[]) => Promise<unknown>;
-  /** More epochs are known. */
+  /** Called when more epochs are known. */
   readonly learnt: () => Promise<void>;
-  /** Nothing more is wanted. */
+  /** True if the goal is reached. */
   readonly isThere: () => boolean;
-  /** [EPO-32] It is left if nothing comes. */
+  /** [EPO-32] If true, stop following when no blocks arrive. */
   readonly givesUp: boolean;
   readonly config: NodeConfig;
   readonly genesis: Genesis;
@@ -167,7 +167,7 @@ interface Following {
   readonly signal: AbortSignal;
 }
 
-/** [EPO-25] Of the last epoch that is known; and whoever was a member before, as far as the operator says where. */
+/** [EPO-25] Returns the addresses of the last known epoch's members, and of former members that the config lists. */
 export function addressesOf(
   { peers, member: own }: Pick<NodeConfig, 'peers' | 'member'>,
   epochs: EpochChain,
@@ -182,8 +182,8 @@ export function addressesOf(
 }
 
 /**
- * To the members, and to sources beside them. Where no f+1 members can be reached at the operator's addresses: at those that the epoch names, and then to
- * sources alone.
+ * Connects to the members and the sources. If fewer than f+1 members answer at the configured addresses, tries the epoch's addresses, and
+ * then only the sources.
  */
 async function reach({ config, genesis, epochs, logger }: Following): Promise<Client | null> {
   const sources = [...config.sources].map(([name, url]) => ({ name, url }));
@@ -210,8 +210,9 @@ const warnOfFork = (logger: Logger, source: string): void =>
   );
 
 /**
- * [EPO-30] Asks everybody for the epochs before anything is believed: keys of an epoch that has ended can sign any history of it. Throws if another end is told
- * than the one known here, and nothing says which is right: nothing is kept here yet, or [EPO-31] of the nodes that the operator has named no fewer tell the other one.
+ * [EPO-30] Asks all nodes for their epochs before trusting any block, because the keys of an ended epoch can sign any history of it. Throws
+ * if nodes report different ends and this node cannot choose. That is so if it has stored nothing yet, or [EPO-31] if at least as many
+ * configured nodes disagree as agree.
  */
 async function learnAll({ observer, learnt, config, genesis, epochs, signer, logger }: Following): Promise<void> {
   const asked = new Set<string>();
@@ -240,8 +241,8 @@ async function learnAll({ observer, learnt, config, genesis, epochs, signer, log
 }
 
 /**
- * Through every epoch, as far as it goes: the client finds the members of the next one by itself. Returns true if it may be left because nobody can be
- * reached, or nothing came for a minute.
+ * Follows the chain across epochs; the client finds new members by itself. Returns true if the caller may give up, because no node is
+ * reachable or nothing arrived for a minute.
  */
 async function follow(following: Following): Promise<boolean> {
   const { observer, port, write, learnt, isThere, givesUp, config, epochs, logger, signal } = following;
@@ -269,7 +270,7 @@ async function follow(following: Following): Promise<boolean> {
     });
   }, compareEveryMs);
   const held: LogRecord[] = [];
-  /** Of the blocks that are held or being written. */
+  /** Payload bytes of the blocks that are held or being written. */
   let bytes = 0;
   const spent = new SpentBytes();
   let writing: Promise<unknown> | null = null;
@@ -283,7 +284,7 @@ async function follow(following: Following): Promise<boolean> {
       pump();
     });
   };
-  // What comes while a write is under way shares the next one. Far behind, where more comes at once, it waits for what is worth files of its own.
+  // Blocks that arrive during a write share the next write. When far behind, wait until the blocks are worth their own files.
   const pump = () => {
     if (writing !== null || held.length === 0) return;
     const isBehind = client.head().height > observer.height + observer.document.parameters.window;
@@ -298,13 +299,13 @@ async function follow(following: Following): Promise<boolean> {
   };
   const isFull = () => held.length > HELD_RECORDS_MAX || bytes > HELD_BYTES_MAX;
   let saidAt = performance.now();
-  /** It is where it was to come. */
+  /** Set when the goal is reached. */
   let leaving: NodeJS.Timeout | null = null;
   try {
     port.saw(client.head().height);
     const least = observer.document.parameters.retainBlocksMin;
     const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
-    // Blocks that it would forget again at once.
+    // Skip blocks that would be pruned at once.
     if (client.head().height - observer.height > retain) await takeCheckpoint(following, client);
     for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({
       from: observer.height + 1,
@@ -315,13 +316,12 @@ async function follow(following: Following): Promise<boolean> {
       const { epoch } = observer.document;
       held.push(...observer.take(block, certificate, epochs.recoveredAt(epoch, { height: header.height, hash })));
       bytes += header.payloadBytes;
-      // The frame lay in pieces before it was one.
+      // The frame arrived in chunks, which are garbage now.
       spent.add(header.payloadBytes);
       port.saw(client.head().height);
       port.took({ block, certificate });
       pump();
-      // What is written has its place in memory until it is: the stream waits, no longer than until there is room, so that the disk and the processor
-      // work at the same time.
+      // Blocks stay in memory until they are written. Wait only until there is room, so that disk and processor work in parallel.
       while (writing !== null && isFull()) await writing;
       if (performance.now() - saidAt > progressMs) {
         saidAt = performance.now();
@@ -334,7 +334,8 @@ async function follow(following: Following): Promise<boolean> {
       logger.info({ epoch: observer.document.epoch, height: observer.height }, 'the epoch has ended');
       await flush();
       await learnt();
-      // [EPO-24] The others begin the epoch before they meet anybody; if they cannot without this one, it comes all the same.
+      // [EPO-24] The other members begin the epoch before they connect to newcomers. If they cannot begin without this node, join after a
+      // timeout.
       clearTimeout(leaving ?? undefined);
       leaving = isThere() ? setTimeout(end, observer.document.parameters.viewTimeoutMs) : null;
     }
@@ -356,7 +357,7 @@ async function follow(following: Following): Promise<boolean> {
   return isIdle;
 }
 
-/** [EPO-20] From whoever has one above the head. False: nobody has. */
+/** [EPO-20] Installs a checkpoint above the head, from any node. False if no node has one. */
 async function takeCheckpoint(following: Following, client: Client): Promise<boolean> {
   const { observer, port, write, learnt, genesis, epochs, signer, logger } = following;
   for (const { name, url } of client.status()) {
@@ -374,7 +375,7 @@ async function takeCheckpoint(following: Following, client: Client): Promise<boo
       logger.debug({ name, code: state.refused }, 'no checkpoint from this node');
       continue;
     }
-    // The links of the epochs before it are in no block that will be here.
+    // Store the earlier epoch proofs first, because this log will not have their blocks.
     await learnt();
     const { height, epoch } = state.certificate;
     await write(observer.install(state));

@@ -1,4 +1,4 @@
-// A node that observes, as the doors and the metrics see it: what it has followed, and that it takes nothing.
+// An observer as the APIs and the metrics see it. It serves the blocks that it has followed, and accepts no bundles.
 
 import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
@@ -29,7 +29,7 @@ export class ObserverPort implements ReplicaPort {
   readonly #subscribers = new Set<ReplicaEvents>();
   #head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
   #seen: Height = asHeight(0);
-  /** When it last took a block, or fell behind; null: it is not behind. */
+  /** When the observer last received a block, or fell behind. Null if it is not behind. */
   #behindSince: Millis | null = null;
   #writingSince: Millis | null = null;
 
@@ -39,7 +39,7 @@ export class ObserverPort implements ReplicaPort {
     this.#head = { height: parts.observer.height, hash: parts.observer.hash, certificate: null };
   }
 
-  /** As the present epoch runs it. */
+  /** With the members and parameters of the current epoch. */
   get genesis(): Genesis {
     return genesisOf(this.#parts.genesis, this.#parts.observer.document);
   }
@@ -53,14 +53,14 @@ export class ObserverPort implements ReplicaPort {
     return asReplicaId(this.#parts.observer.document.members.length);
   }
 
-  /** The highest height that a certificate was seen for. */
+  /** Records the highest height for which a certificate was seen. */
   saw(height: Height): void {
     if (height <= this.#seen) return;
     this.#seen = height;
     if (height > this.#head.height) this.#behindSince ??= this.#parts.now();
   }
 
-  /** Followed, and handed to the log in this order. */
+  /** Reports a followed block, in the same order as the log gets it. */
   took(decided: Decided): void {
     const { block, certificate } = decided;
     const { height } = block.header;
@@ -70,7 +70,7 @@ export class ObserverPort implements ReplicaPort {
     for (const each of this.#subscribers) each.decided?.([decided as Proven]); // the follower has verified its proof
   }
 
-  /** A checkpoint has taken the place of all that was here. */
+  /** Reports that a checkpoint has replaced all earlier state. */
   installed(height: Height): void {
     this.#head = { height, hash: this.#parts.observer.hash, certificate: null };
     this.#behindSince = height < this.#seen ? this.#parts.now() : null;
@@ -81,13 +81,13 @@ export class ObserverPort implements ReplicaPort {
     this.#writingSince = underWay ? this.#parts.now() : null;
   }
 
-  // ---- what the doors ask --------------------------------------------------------------------------------------------
+  // ---- for the APIs --------------------------------------------------------------------------------------------------
 
   submit(): boolean {
     return false;
   }
 
-  /** It votes with nobody, and nobody would answer it. */
+  /** Always refuses, because no member would confirm an observer's read. */
   readPoint(): ReturnType<ReplicaPort['readPoint']> {
     return Promise.resolve({ refused: 'reads-unsupported' });
   }
@@ -115,7 +115,7 @@ export class ObserverPort implements ReplicaPort {
       viewChanges: 0,
       timeoutMs: viewTimeoutMs,
       baseTimeoutMs: viewTimeoutMs,
-      // It votes with nobody.
+      // An observer does not vote.
       quorum: 0,
       window,
       catchUp: since === null || !isBehind ? null : { since, what: 'blocks', asked: [], passedOver: [], chunks: null },

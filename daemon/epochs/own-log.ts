@@ -1,4 +1,5 @@
-// The log that a node starts from. If a recovery has ended its epoch (docs/adr/0013-recovery.md), this is where the log goes on in the next one: no core takes part in that.
+// Opens the log that a node starts from. If a recovery has ended its epoch (docs/adr/0013-recovery.md), this file moves the log to the next
+// epoch, without a core.
 
 import { native } from '../../crypto/native.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -17,13 +18,13 @@ import { blocksUpTo } from './accepted-chain.ts';
 import { readEpochs } from './epochs.ts';
 import { forkedHistory } from './history-error.ts';
 
-/** Decided blocks that the log keeps in memory for whoever is a little behind. */
+/** The log keeps this many bytes of decided blocks in memory, for nodes that are slightly behind. */
 const RECENT_BYTES_MAX = 16 << 20;
 
 export interface OwnLogOptions {
   readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks'>;
   readonly genesis: Genesis;
-  /** Where the log must be at least; sequence 0, or null: anywhere. */
+  /** The position that the log must have reached. Null or sequence 0 allows any. */
   readonly floor: LogPosition | null;
   readonly logger: Logger;
 }
@@ -41,7 +42,7 @@ export async function openNodeLog(context: NodeContext, floor: LogPosition | nul
   return own;
 }
 
-/** @throws StorageError; HistoryError history-fork: a recovery has left out what is decided here */
+/** @throws StorageError; HistoryError history-fork if a recovery has left out a block that is decided here */
 export async function openOwnLog(
   kv: KeyValueStore,
   { config, genesis, floor, logger }: OwnLogOptions,
@@ -57,8 +58,9 @@ export async function openOwnLog(
 }
 
 /**
- * [REC-24] If a recovery that is accepted here has ended the epoch of this log, decides the blocks up to the end and writes the state of the next epoch. Whoever
- * lacks one of the blocks goes on as it is, and takes them from the others (EPO-19). A crash on the way costs nothing, since the next start comes here again.
+ * [REC-24] If an accepted recovery has ended this log's epoch, decides the blocks up to the end and writes the next epoch's state. If a
+ * block is missing, the log stays unchanged, and the node fetches the blocks from others (EPO-19). A crash is harmless, because the next
+ * start repeats this.
  */
 async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLogOptions, 'floor'>): Promise<OwnLog> {
   const { log, recovered } = own;
@@ -71,7 +73,7 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   const { height, hash } = observer;
   if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);
   const blocks = blocksUpTo(end, own, genesis);
-  const link = decodeEpochProof(epochs.links[epoch]!); // it has led to the end
+  const link = decodeEpochProof(epochs.links[epoch]!); // `end` came from this proof
   if (blocks === null || isRefusal(link)) return own;
   for (const block of blocks) {
     const next = epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash });

@@ -16,9 +16,9 @@ export interface Destination extends Pick<Epochs, 'to' | 'crypto'> {
 }
 
 export class Passage {
-  /** Tells those who wait for a bundle that it is given up. */
+  /** Tells the clients that wait for a bundle that it was dropped. */
   readonly #refuse: Refuse;
-  /** `from`: the protocol under which it was taken in. */
+  /** `from` is the protocol under which the bundle was admitted. */
   #waiting: { readonly bundle: SignedBundle; readonly from: Protocol }[] = [];
   #bytes = 0;
   #turn: NodeJS.Immediate | null = null;
@@ -27,14 +27,14 @@ export class Passage {
     this.#refuse = refuse;
   }
 
-  /** The first turn is taken at once. What still waits from an earlier epoch goes to the new destination, too. */
+  /** Takes the first turn at once. Bundles that still wait from an earlier epoch also go to the new destination. */
   begin(bundles: readonly SignedBundle[], from: Protocol, destination: Destination): void {
     for (const bundle of bundles) this.#push(bundle, from);
     if (this.#turn !== null) clearImmediate(this.#turn);
     this.#take(destination);
   }
 
-  /** Whether a client's new bundle has to wait behind these, because it may follow one of them in its session. */
+  /** True if new bundles must queue here, because they may follow a waiting bundle in their session. */
   get isOpen(): boolean {
     return this.#waiting.length > 0;
   }

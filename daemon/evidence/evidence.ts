@@ -1,6 +1,6 @@
-// What this replica has seen others do wrong, kept on its disk: one witness file for each piece of evidence, and one for each new-view that
-// it entered, which an audit needs where a chain has forked over a view change. Written beside the loop: no vote waits for it, and a disk
-// that fails here is reported, for the log's own writes will end the replica.
+// Stores evidence against other replicas, one witness file for each piece. Each new-view that this replica entered also gets a file, which
+// an audit needs if the chain forked across a view change. No vote waits for these writes. A disk error is only logged here, because the
+// log's own writes will stop the replica.
 
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -20,7 +20,7 @@ import type { Logger, Meter } from '../ports.ts';
 import { offenceInWords } from './offences.ts';
 import { decodeWitness, encodeProvenWitness, encodeWitness, readWitness, WITNESS_BYTES_MAX } from './witness-file.ts';
 
-/** [ACC-2] The oldest pieces stay: what a culprit does later proves no more. New-views go the other way: the newest stay. */
+/** [ACC-2] The oldest pieces are kept, because later offences prove nothing more. Of the new-views, the newest are kept. */
 export const EVIDENCE_LIMITS = {
   piecesPerMemberMax: 16,
   bytesPerMemberMax: 4 << 20,
@@ -31,16 +31,16 @@ export const EVIDENCE_LIMITS = {
 export interface KeptPiece {
   /** Names the piece and its file: the first 16 bytes of its SHA-256, in hex. */
   readonly id: string;
-  /** Its number in the epoch of the conflict. */
+  /** The culprit's number in the epoch of the conflict. */
   readonly culprit: ReplicaId;
-  /** Its name: in another epoch the number may be somebody else's. */
+  /** The culprit's name. In another epoch the number may belong to another member. */
   readonly name: string;
   /** The key that signed both statements. */
   readonly publicKey: Bytes;
   readonly conflict: Conflict;
-  /** Of its file. */
+  /** The size of the file. */
   readonly bytes: number;
-  /** When it was kept, in milliseconds since 1970. */
+  /** When the piece was stored, in milliseconds since 1970. */
   readonly keptAt: number;
 }
 
@@ -51,34 +51,34 @@ export interface KeptNewView {
   readonly bytes: number;
 }
 
-/** What the HTTP door shows. */
+/** The evidence that the HTTP API serves. */
 export interface EvidenceSource {
   readonly pieces: readonly KeptPiece[];
   readonly newViews: readonly KeptNewView[];
-  /** The witness file of this name; null: there is none. */
+  /** Returns the witness file with this id, or null. */
   read(id: string): Promise<Bytes | null>;
 }
 
 export interface EvidenceOptions {
   readonly directory: string;
-  /** Of the epoch at hand (genesisOf). */
+  /** With the members of the current epoch (genesisOf). */
   readonly genesis: Genesis;
-  /** For what was kept in earlier ones. */
+  /** Needed to verify evidence from earlier epochs. */
   readonly epochs?: EpochChain | undefined;
   readonly crypto: Crypto;
   readonly meter: Meter;
   readonly logger: Logger;
 }
 
-/** Of a whole file of evidence. */
+/** Only completely written files have this suffix. */
 export const WITNESS_SUFFIX = '.witness';
-/** Views begin anew in each epoch. */
+/** View numbers restart in each epoch. */
 const newViewId = (epoch: number, view: View): string => `new-view-${epoch === 0 ? '' : `${epoch}-`}${view}`;
 
 export class EvidenceBook implements EvidenceSource {
   #options: EvidenceOptions;
   readonly #pieces = new Map<string, KeptPiece>();
-  /** What is proved already: one piece for a member, an offence and a place. */
+  /** The offences that are already proven. One piece is kept for each member, offence and place. */
   readonly #places = new Set<string>();
   /** By id. */
   readonly #newViews = new Map<string, KeptNewView>();
@@ -88,7 +88,7 @@ export class EvidenceBook implements EvidenceSource {
     this.#options = options;
   }
 
-  /** Reads what is there; a file that does not hold is reported and left as it is. @throws a system error where the directory cannot be had */
+  /** Loads the stored files. An invalid file is logged and left unchanged. @throws a system error if the directory is not accessible */
   static async open(options: EvidenceOptions): Promise<EvidenceBook> {
     const book = new EvidenceBook(options);
     await mkdir(options.directory, { recursive: true, mode: 0o700 });
@@ -96,7 +96,7 @@ export class EvidenceBook implements EvidenceSource {
     return book;
   }
 
-  /** The next epoch: what is found from now on is about its members. */
+  /** Enters the next epoch. New evidence refers to its members. */
   enter(genesis: Genesis): void {
     this.#options = { ...this.#options, genesis };
   }
@@ -105,7 +105,7 @@ export class EvidenceBook implements EvidenceSource {
     return [...this.#pieces.values()];
   }
 
-  /** [WHY-9] Of these members, those whose present key is proven guilty here. */
+  /** [WHY-9] Returns the members against whose current key evidence is stored. */
   guiltyAmong(members: Genesis['members']): ReplicaId[] {
     const keys = new Set(this.pieces.map(({ publicKey }) => toHex(publicKey)));
     return keys.size === 0 ? [] : members.flatMap(({ id, publicKey }) => (keys.has(toHex(publicKey)) ? [id] : []));
@@ -115,7 +115,7 @@ export class EvidenceBook implements EvidenceSource {
     return [...this.#newViews.values()].sort((a, b) => a.epoch - b.epoch || a.view - b.view);
   }
 
-  /** [ACC-2] One more pair of statements. What it proves already, or has no room for, is counted and not kept. */
+  /** [ACC-2] Stores a pair of conflicting statements. If the offence is already proven or there is no room, only counts it. */
   found({ culprit, first, second }: Evidence): void {
     const { genesis, epochs, crypto, meter, logger } = this.#options;
     const peer = genesis.members[culprit]?.name ?? String(culprit);
@@ -123,8 +123,8 @@ export class EvidenceBook implements EvidenceSource {
     const piece = encodeEvidence(evidenceOf(genesis, first, second));
     const proven = verifyEvidence(piece, { genesis, crypto, epochs });
     if ('refused' in proven) {
-      // A bug of ours, and no reason to stop a replica that orders.
-      logger.error({ peer, code: proven.refused, field: proven.field }, 'evidence was reported that does not hold');
+      // This is our own bug, but no reason to stop a working replica.
+      logger.error({ peer, code: proven.refused, field: proven.field }, 'invalid evidence was reported');
       return;
     }
     const fields = { peer, ...proven.conflict };
@@ -140,7 +140,7 @@ export class EvidenceBook implements EvidenceSource {
     this.#write({ id, content, at: kept.keptAt, onFailure: () => this.#drop(kept) });
   }
 
-  /** The new-view that this replica entered a view by, out of the records that it writes anyway. */
+  /** Stores each new-view with which this replica entered a view. Takes them from the log records. */
   entered(records: readonly LogRecord[]): void {
     const { genesis } = this.#options;
     for (const record of records) {
@@ -166,7 +166,7 @@ export class EvidenceBook implements EvidenceSource {
     return bytes === null ? null : this.#proven(bytes);
   }
 
-  /** [WIRE-37] For a stranger, who has the genesis document alone; on disk the links stand once, in the file of epochs. */
+  /** [WIRE-37] Adds the epoch proofs, for a reader that has only the genesis document. On disk they are stored once, in the epochs file. */
   #proven(bytes: Bytes): Bytes {
     const { genesis, epochs, crypto } = this.#options;
     const records = epochs === undefined ? [] : decodeWitness(bytes, genesis.chainId);
@@ -240,7 +240,7 @@ export class EvidenceBook implements EvidenceSource {
       const witness = readWitness(bytes, genesis, crypto, epochs);
       const problem = 'refused' in witness ? witness : null;
       if (problem !== null || 'refused' in witness) {
-        logger.warn({ id, code: problem?.refused, problem: problem?.problem }, 'this file of evidence does not hold');
+        logger.warn({ id, code: problem?.refused, problem: problem?.problem }, 'this evidence file is invalid');
         continue;
       }
       for (const { proven } of witness.pieces) {
@@ -263,7 +263,7 @@ const nameOf = (culprit: ReplicaId, { offence, epoch, view, height }: Conflict):
 interface Write {
   readonly id: string;
   readonly content: Bytes;
-  /** Milliseconds since 1970: the file's time, which says when it was kept. */
+  /** The modification time to give the file, in milliseconds since 1970. */
   readonly at: number;
   readonly onFailure: () => void;
 }
@@ -274,7 +274,7 @@ interface StoredFile {
   readonly at: number;
 }
 
-/** The witness files of a directory, oldest first; drafts that a crash left are passed over. */
+/** Returns the witness files of a directory, oldest first. Skips temporary files that a crash has left. */
 async function filesIn(directory: string): Promise<readonly StoredFile[]> {
   const found: StoredFile[] = [];
   for (const name of await readdir(directory)) {
@@ -287,7 +287,7 @@ async function filesIn(directory: string): Promise<readonly StoredFile[]> {
   return found.sort((a, b) => a.at - b.at || (a.id < b.id ? -1 : 1));
 }
 
-/** Everything in a replica's directory as one witness file, whether or not it runs; null: nothing is there. */
+/** Returns all of a replica's evidence as one witness file, or null if there is none. The replica may be running. */
 export async function collectWitness(
   directory: string,
   genesis: Genesis,

@@ -1,4 +1,4 @@
-// What a proven piece of evidence says, in words.
+// Describes a proven offence in words.
 
 import type { Conflict, Offence } from '../../protocol/verify/verify.ts';
 

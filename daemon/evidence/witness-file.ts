@@ -1,6 +1,6 @@
-// A witness file: what replicas have seen others sign, for `synod verify` and `synod audit`. A tag of 16 bytes, the chain id, then records:
-// what it is as one byte, its length as 4 bytes big-endian, and links of the chain of epochs, pieces of evidence or frames (docs/wire.md, "Witness files").
-// Small enough to be read whole.
+// A witness file holds signed messages for `synod verify` and `synod audit`. It has a 16-byte tag, the chain id, and then records. A record
+// is a type byte, a 4-byte big-endian length, and an epoch proof, a piece of evidence or a frame (docs/wire.md, "Witness files"). A file is
+// small enough to be read whole.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -24,10 +24,10 @@ const tag = domainTag('synod-v1:witness');
 const PREFIX_BYTES = 16 + 32;
 const SIGNATURE_BYTES = 64;
 const HEAD_BYTES = 1 + 4;
-/** Of a whole file. */
+/** The size limit of one file. */
 export const WITNESS_BYTES_MAX = 256 << 20;
 
-/** Links first: they prove the epochs that the others are of. */
+/** Epoch proofs (`link`) come first in a file, because the other records depend on them. */
 const SORTS = { evidence: 1, frame: 2, link: 3 } as const;
 
 export interface WitnessRecord {
@@ -35,7 +35,7 @@ export interface WitnessRecord {
   readonly bytes: Bytes;
 }
 
-/** What a file proves: every piece holds, every statement is signed by its sender and sound inside. */
+/** The verified content of a file. Every piece is valid, and every statement is valid and signed by its sender. */
 export interface Witness {
   readonly pieces: readonly { readonly bytes: Bytes; readonly proven: ProvenEvidence }[];
   readonly statements: readonly { readonly frame: Bytes; readonly signed: Verified<ReplicaMessage> }[];
@@ -46,7 +46,7 @@ export interface WitnessProblem {
   readonly problem: string;
 }
 
-/** Does a file with these first bytes claim to be one? */
+/** True if these bytes start with the tag of a witness file. */
 export const isWitnessFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
 
 export function encodeWitness(chainId: Hash, records: readonly WitnessRecord[]): Bytes {
@@ -57,7 +57,7 @@ export function encodeWitness(chainId: Hash, records: readonly WitnessRecord[]):
   return concat(tag, chainId, ...parts);
 }
 
-/** [EVD-4] The records of a file of this chain, nothing checked but its form. */
+/** [EVD-4] Returns the records of a file. Checks only the format and the chain id. */
 export function decodeWitness(bytes: Bytes, chainId: Hash): readonly WitnessRecord[] | WitnessProblem {
   const malformed = (problem: string): WitnessProblem => ({ refused: 'witness-file-malformed', problem });
   if (bytes.length < PREFIX_BYTES || !isWitnessFile(bytes)) return malformed('not a witness file');
@@ -71,7 +71,7 @@ export function decodeWitness(bytes: Bytes, chainId: Hash): readonly WitnessReco
     const number = head.u8();
     const length = head.u32();
     const sort = sortOf(number);
-    if (sort === undefined) return malformed(`record ${records.length + 1} is of no known sort`);
+    if (sort === undefined) return malformed(`record ${records.length + 1} has an unknown type`);
     if (length > left) return malformed(`it ends in the middle of record ${records.length + 1}`);
     // Millions of empty records would take far more memory than their file.
     if (length < SIGNATURE_BYTES) return malformed(`record ${records.length + 1} is too short to hold a signature`);
@@ -85,7 +85,7 @@ export function decodeWitness(bytes: Bytes, chainId: Hash): readonly WitnessReco
 const sortOf = (number: number): WitnessRecord['sort'] | undefined =>
   (['evidence', 'frame', 'link'] as const).find((sort) => SORTS[sort] === number);
 
-/** The epoch that a piece or a statement is of; null: it has none, or is nothing of the sort. */
+/** Returns the epoch of a piece or a statement. Null if the record has none or is malformed. */
 export function epochOfRecord(
   { sort, bytes }: WitnessRecord,
   parameters: Parameters,
@@ -102,7 +102,7 @@ export function epochOfRecord(
   return !isRefusal(message) && 'epoch' in message ? message.epoch : null;
 }
 
-/** [WIRE-37] These records as a file that proves itself, as far as the links to their epochs are known. */
+/** [WIRE-37] Encodes the records together with the epoch proofs that they need, as far as those are known. */
 export function encodeProvenWitness(
   { chainId, parameters }: Pick<Genesis, 'chainId' | 'parameters'>,
   records: readonly WitnessRecord[],
@@ -115,8 +115,8 @@ export function encodeProvenWitness(
 }
 
 /**
- * [EVD-4] All of it, each record checked, or why the first one that does not hold proves nothing.
- * @param epochs of the genesis document, and whatever else is known; those that the file proves are added
+ * [EVD-4] Verifies every record. Returns the content, or the problem of the first invalid record.
+ * @param epochs the known epochs; those that the file proves are added
  */
 export function readWitness(
   bytes: Bytes,
@@ -136,7 +136,7 @@ export function readWitness(
     });
     if (record.sort === 'link') {
       if (index > links.count)
-        return refuse({ refused: 'witness-file-malformed', field: 'a link behind other records' });
+        return refuse({ refused: 'witness-file-malformed', field: 'an epoch proof after other records' });
       const problem = links.take(record.bytes);
       if (problem !== null) return refuse({ refused: problem.refused, field: problem.problem });
       continue;
@@ -156,7 +156,7 @@ export function readWitness(
   return { pieces, statements };
 }
 
-/** Of the epoch that the statement names, where that is known; else of the first, which refuses it. */
+/** Returns the context of the statement's epoch. If that is unknown, returns the first epoch's, which refuses the statement. */
 function contextOf(
   record: WitnessRecord,
   { genesis, crypto, epochs }: { readonly genesis: Genesis; readonly crypto: Crypto; readonly epochs: EpochChain },

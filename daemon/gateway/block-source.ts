@@ -1,5 +1,4 @@
-// Decided blocks as the doors need them: the bytes to stream, and receipts for any of their bundles. From the replica as they
-// are decided, or from the log.
+// Decided blocks as the APIs need them: bytes to stream, and receipts for their bundles. Blocks come from the replica or from the log.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { MerkleTree } from '../../crypto/tree.ts';
@@ -10,7 +9,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { transactionTree } from '../../protocol/chain/transaction-tree.ts';
 import type { BundleReceipt } from '../../protocol/wire/client-messages.ts';
 
-/** A block with what makes a stranger believe it: the headers up to one that has a certificate, and that certificate. */
+/** A block with its proof: the headers up to a certified block, and that certificate. */
 export interface CertifiedChain {
   readonly block: Block;
   readonly links: readonly Bytes[];
@@ -23,11 +22,11 @@ export interface CertifiedChain {
 export interface Delivered {
   readonly receipt: BundleReceipt;
   readonly bundle: SignedBundle;
-  /** Of its block. */
+  /** Makes the receipts of the bundle's block. */
   readonly maker: ReceiptMaker;
 }
 
-/** Makes the receipts of one block; the tree is built once, with the first of them or with the block. */
+/** Makes the receipts of one block. The tree is built once, with the block or for the first receipt. */
 export class ReceiptMaker {
   readonly chain: CertifiedChain;
   readonly #sha256: Sha256;
@@ -70,7 +69,7 @@ export class ReceiptMaker {
     return this.deliver(this.chain.block.bundles.findIndex((bundle) => equalBytes(bundle.digest, digest)));
   }
 
-  /** What proves one transaction of the block under the header's transaction root, from the leaf up. */
+  /** Returns the proof of one transaction under the header's transaction root, from the leaf up. */
   inclusionProof(transactionIndex: number): Bytes[] {
     return this.#treeOfBlock().inclusionProof(transactionIndex);
   }

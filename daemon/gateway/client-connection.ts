@@ -1,5 +1,5 @@
-// One authenticated client at the door: takes its frames in turn, checks them, and tells it what becomes of its bundles. Whatever
-// arrives, nothing throws: a frame that an honest client never sends ends the connection with a code.
+// One authenticated client of the gateway. Checks the client's frames in turn, and reports the outcome of its bundles. No input causes a
+// throw: a frame that no honest client sends closes the connection with a code.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
@@ -37,7 +37,7 @@ import type { PoolShares } from './pool-shares.ts';
 import type { ReceiptTracker, TrackerCode, Waiting } from './receipt-tracker.ts';
 import type { FrameSealer } from './seal-frames.ts';
 
-/** What all connections share. */
+/** The parts that all connections share. */
 export interface GatewayParts {
   readonly replica: ReplicaPort;
   readonly limits: GatewayLimits;
@@ -51,11 +51,11 @@ export interface GatewayParts {
   readonly turns: FairTurns;
   readonly now: () => number;
   draining(): boolean;
-  /** A connection's part of what all connections together may wait for. */
+  /** Returns one connection's share of the limit on waiting bundles. */
   evenShare(): number;
   /** A sealed answer from the log's newest stable checkpoint. */
   state(question: QueryCheckpoint | QueryState): Promise<Bytes>;
-  /** A sealed answer with links from this epoch on. */
+  /** Returns a sealed answer with the epoch proofs from this epoch on. */
   epochsFrame(from: Epoch): Bytes;
   /** The sealed head of this replica. */
   headFrame(): Bytes;
@@ -64,11 +64,11 @@ export interface GatewayParts {
   streams(change: 1 | -1): void;
 }
 
-/** The bundles of a connection that has ended are still in the pool. They count against its address for so long. */
+/** The bundles of a closed connection are still in the pool. They count against its address for this long. */
 const LEFT_BEHIND_MS = 5_000;
-/** The pool is bounded in bundles too, so a small one counts as so many bytes. */
+/** The pool also limits the number of bundles, so a small bundle counts as this many bytes. */
 const BUNDLE_COST_MIN = POOL_LIMITS.poolCostMax / POOL_LIMITS.poolBundlesMax;
-/** The handshake has paid for so many sessions. */
+/** The handshake has paid for this many sessions. */
 const SESSIONS_FREE = 1;
 const POLL_MS_MIN = 900;
 /** A transaction costs two hashes however small it is. Below this size its bytes do not pay for them. */
@@ -78,7 +78,7 @@ const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costO
 export class ClientConnection implements ClientEvents, Worker, Waiting {
   readonly account: Account;
   merit = 0;
-  /** Whose share of the pool its bundles take: its address, or its key if the operator has named it. */
+  /** The owner of the pool share that this client uses: its address, or its key if the operator has named it. */
   readonly #holder: string;
   /** The bundles of `#waiting`, by signature. */
   readonly #checked = new Map<string, SignedBundle>();
@@ -92,7 +92,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   /** By digest in hex: the bundles whose receipt is outstanding, and since when. */
   readonly #waiting = new Map<string, { readonly bundle: SignedBundle; readonly since: number }>();
   #stream: FollowStream | null = null;
-  /** Questions about stored bundles are answered in the order in which they were asked. */
+  /** Queries for stored bundles are answered in order. */
   #queries: Promise<void> = Promise.resolve();
   #queriesOpen = 0;
   #sessions = 0;
@@ -143,9 +143,9 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
 
   // ---- in turn ----
 
-  /** One frame; true: there are more. */
+  /** Handles one frame. Returns true if more are waiting. */
   step(): boolean {
-    // Who does not take the answers is not asked for more questions; `drained` brings the turn back.
+    // Stop reading from a client that does not read its answers. `drained` resumes.
     if (!this.#open || !this.#writable()) {
       if (this.#open) this.#pause();
       return false;
@@ -174,7 +174,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (!isClientKind(frame.kind)) return this.#end('kind-not-for-replicas');
     this.#gateway.meter.count('synod_client_frames_total', { kind: frame.kind });
     if (frame.kind === 'submit') return this.#submit(frame);
-    // Everything but a bundle speaks for the connection, so it must come from the key that the connection has proved.
+    // Only bundles may be relayed. Other frames must come from the key that the connection has proved.
     if (!equalBytes(frame.sender, this.#socket.clientKey)) return this.#end('sender-not-the-client');
     const message = decodePayload(frame.kind, frame.payload, this.#gateway.wire);
     if (isRefusal(message)) return this.#end(message.refused);
@@ -199,12 +199,12 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       case 'query-epochs':
         return this.#sendAsked(this.#gateway.epochsFrame(message.from));
       default:
-        // isClientKind leaves only the seven above; the types of the wire cannot say it.
+        // isClientKind allows only the kinds above, but the types cannot express that.
         return this.#end('kind-not-for-replicas');
     }
   }
 
-  /** Every client asks for the head now and then. Returns true if this question keeps that pace. */
+  /** Every client polls the head. Returns true if this query is no more frequent than usual. */
   #isPoll(): boolean {
     const before = this.#polledAt;
     this.#polledAt = this.#gateway.now();
@@ -233,10 +233,10 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.account.charge(transactions * prices.transaction);
     if (isRefusal(bundle)) {
       this.#refused(bundle.refused);
-      // True of these bytes, whoever brings them.
+      // This verdict depends only on the bytes, not on the sender.
       return this.#answer(digestOf(), 'bundle-invalid');
     }
-    // What is wrong from here on is this frame, not the bundle: a signed word against its digest could be shown to its client.
+    // Later faults are in the frame, not in the bundle. Do not sign a refusal of the digest: a relay could show it to the bundle's client.
     if (!equalBytes(frame.sender, bundle.client)) return this.#end('bundle-sender');
     if (this.#gateway.draining()) return this.#answer(bundle.digest, 'busy');
     const key = keyOf(bundle.digest);
@@ -244,7 +244,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (!known && this.#waiting.size >= Math.min(limits.connectionBundlesMax, this.#gateway.evenShare()))
       return this.#answer(bundle.digest, 'busy');
     const signed = bundleSigningBytes(replica.genesis.chainId, bundle.digest);
-    // Checking it cost us as much as making it would have cost them; an honest client or relay never sends one.
+    // The check is as expensive as signing, and no honest client or relay sends a bad signature.
     if (!replica.crypto.verify(bundle.client, signed, bundle.signature)) return this.#end('bundle-signature');
     this.#chargeForOthers(bundle);
     const control = controlVerdict(bundle, replica.crypto, replica.document);
@@ -264,7 +264,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
 
   #hand(bundle: SignedBundle, key: string): void {
     const { replica, tracker, now } = this.#gateway;
-    // First the place at the tracker: the verdict may come before submit returns.
+    // Register with the tracker first, because the verdict may come before submit returns.
     if (!tracker.wait(bundle.digest, this)) return this.#answer(bundle.digest, 'busy');
     const before = this.#waiting.get(key);
     if (before === undefined) {
@@ -273,7 +273,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       this.#gateway.shares.hold(this.#holder, roomOf(bundle));
     }
     if (replica.submit(bundle)) return;
-    // The replica takes nothing now. What this connection waited for before, it still waits for.
+    // The replica is busy. If the connection already waited for this bundle, it keeps waiting.
     if (before === undefined) {
       this.#release(key);
       tracker.forget(bundle.digest, this);
@@ -297,7 +297,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       const looked = this.#open ? await tracker.look(digest, this.account).catch(() => null) : null;
       this.#queriesOpen -= 1;
       if (!this.#open) return;
-      // Nobody has looked, and an empty answer would say that somebody has.
+      // The lookup failed. An empty answer would claim that the bundle is not there.
       if (looked === null) return this.#end('log-read-failed');
       const { found, lowest, height } = looked;
       this.#outbox.answer({ question, digest, lowest, height }, found?.receipt ?? null);
@@ -305,7 +305,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     });
   }
 
-  /** One after the other, and in turn with the questions about bundles: a state is large, and nobody is to have it faster than it is taken. */
+  /** Queues the query behind all earlier ones. A state is large, so it must not be read faster than the client receives it. */
   #queryState(question: QueryCheckpoint | QueryState): void {
     const { limits, state } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
@@ -352,7 +352,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.#stream.wake();
   }
 
-  /** New blocks are there. */
+  /** Called when new blocks are available. */
   wake(): void {
     this.#stream?.wake();
   }
@@ -391,7 +391,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
 
   // ---- out ----
 
-  /** A sealed frame. A reader that has stalled beyond the limit is ended instead. */
+  /** Sends a sealed frame. Closes the connection instead if too many bytes are unread. */
   send(frame: Bytes): void {
     if (!this.#open) return;
     if (this.#socket.bufferedBytes > this.#gateway.limits.bufferedBytesMax) return this.#end('reader-stalled');
@@ -414,7 +414,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   #answer(digest: Hash, code: BundleAdmission['code']): void {
     const { replica } = this.#gateway;
     if (code !== 'pooled') this.account.surcharge(this.account.prices.frame);
-    // Not the head that was delivered: a state taken from peers is above it, and may be what passed the bundle.
+    // Use the core's height. A state from peers may be above the delivered head, and may be the reason for this verdict.
     const { height } = code === 'expired' || code === 'sequence-passed' ? replica.explain() : replica.head();
     this.#outbox.admission({ digest, code, height });
   }
@@ -426,7 +426,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   #end(code: string): void {
     if (!this.#open) return;
     this.#refused(code);
-    // What was said before it still counts.
+    // Earlier answers are still valid, so send them.
     if (code !== 'reader-stalled') this.#outbox.flush();
     this.#socket.close(code);
     this.closed();

@@ -1,15 +1,15 @@
-// Turns for whoever has work, one step each, in rotation: a client with a thousand frames waiting costs another client one step
-// of delay, not a thousand. After its time is used up the rest waits until the event loop has served the other replicas.
+// Runs workers round-robin, one step each. So a client with a thousand waiting frames delays another client by only one step. When the time
+// of a turn is used up, the rest waits until the event loop has served the peers.
 
 export interface Worker {
-  /** Does one small piece of work; true: there is more. Never throws. */
+  /** Does one small piece of work. Returns true if there is more. Never throws. */
   step(): boolean;
 }
 
 export class FairTurns {
   readonly #turnMsMax: number;
   readonly #now: () => number;
-  /** In order of their turns. A worker stands here at most once, so connectionsMax bounds it. */
+  /** In the order of their turns. Each worker appears at most once, so connectionsMax bounds the size. */
   readonly #rotation = new Set<Worker>();
   #scheduled = false;
 
@@ -32,7 +32,7 @@ export class FairTurns {
   #run(): void {
     this.#scheduled = false;
     const until = this.#now() + this.#turnMsMax;
-    // A set yields its entries in the order of insertion, those that are added while it is walked included.
+    // A set iterates in insertion order, and includes entries that are added meanwhile.
     for (const worker of this.#rotation) {
       this.#rotation.delete(worker);
       if (worker.step()) this.#rotation.add(worker);

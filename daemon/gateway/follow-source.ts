@@ -20,7 +20,7 @@ export interface FrameWanted {
 
 export interface FollowFrame {
   readonly frame: Uint8Array;
-  /** Blocks of the stream in it, at least one; headers above its last block do not count. */
+  /** The number of stream blocks in the frame, at least one. Headers above the stream's last block do not count. */
   readonly blocks: number;
 }
 
@@ -62,8 +62,8 @@ export class FollowSource {
   }
 
   /**
-   * The first of the wanted blocks; undefined: not here, or not provable yet. A frame ends at a certified block where it can. Where the
-   * last block of the stream is not certified itself, the headers above it follow, up to one that is: proof, and no part of the stream.
+   * Returns a frame with the first wanted blocks. Undefined if they are missing or not yet provable. If possible, a frame ends at a
+   * certified block. If the stream's last block has no certificate, the headers up to a certified block follow, only as proof.
    */
   async frame(wanted: FrameWanted, account: Account): Promise<FollowFrame | undefined> {
     const { from, to, headersOnly, endsAtTo } = wanted;
@@ -86,7 +86,7 @@ export class FollowSource {
     const places = placed.filter(({ place }) => place).length;
     const key = `${from}:${blocks.length}:${links.length}:${headersOnly}:${places}`;
     const frame = recent === undefined ? seal() : this.#recent.frame(key, seal);
-    // What came from the log for it, and the frame itself, are garbage as soon as it is sent.
+    // The data from the log and the frame become garbage as soon as the frame is sent.
     if (recent === undefined) this.#spent.add(frame.length);
     const { prices } = account;
     const copying = frame.length * prices.byte;

@@ -1,23 +1,23 @@
-// One client's stream of decided blocks. It always asks by height, first the recent blocks in memory and then the log, so history
-// and the live end join without a gap or a duplicate by construction. At most one read is under way, of a bounded size, and none
-// while the reader has unsent bytes or no credit: a slow reader holds one frame of memory here.
+// One client's stream of decided blocks. It always reads by height, from memory or else from the log, so old and new blocks join without a
+// gap or a duplicate. At most one bounded read runs, and none while the client has a backlog or no credit. So a slow client uses the memory
+// of one frame.
 
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Follow, FollowEnd } from '../../protocol/wire/client-messages.ts';
 import type { Account } from '../budget/budget.ts';
 import type { FollowSource } from './follow-source.ts';
 
-/** Credit that a stream may hold: grants beyond it are forgotten. */
+/** The most credit that a stream may hold. Grants beyond it are ignored. */
 const creditBlocksMax = 65_536;
 
-/** How soon a block is looked for again that is decided and not readable yet. */
+/** The retry delay for a block that is decided but not yet readable. */
 const retryMs = 20;
 
 export interface FollowStreamParts {
   readonly request: Follow;
   readonly source: FollowSource;
   readonly account: Account;
-  /** Has the connection room for one more frame? */
+  /** True if the connection has room for one more frame. */
   writable(): boolean;
   send(frame: Uint8Array, blocks: number): void;
   /** The stream has ended by itself; nothing is called after it. */
@@ -56,7 +56,7 @@ export class FollowStream {
     this.#pump().then(
       () => {
         this.#pumping = false;
-        // A wake between the last look and now must not be lost.
+        // Do not lose a wake that came after the last check.
         if (this.#woken) this.wake();
       },
       (error: unknown) => {
@@ -84,7 +84,7 @@ export class FollowStream {
     }
   }
 
-  /** Sends one frame; false: nothing to send before the next wake. */
+  /** Sends one frame. Returns false if there is nothing to send before the next wake. */
   async #sendSome(): Promise<boolean> {
     const { source, request, account } = this.#parts;
     const lowest = source.lowest();
@@ -105,7 +105,7 @@ export class FollowStream {
     const batch = await account.run(async () => (this.#stopped ? undefined : await source.frame(wanted, account)));
     if (this.#stopped) return false;
     if (batch === undefined) {
-      // Pruned while it was read: the next round says so.
+      // The block was pruned during the read. The next round reports that.
       if (source.lowest() > from) return true;
       // Decided, gone from memory, and not durable yet.
       this.#wakeLater();

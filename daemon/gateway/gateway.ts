@@ -1,4 +1,4 @@
-// The client door: takes the authenticated connections that the transport hands over and serves them from the replica and its log.
+// The gateway takes authenticated client connections from the transport, and serves them from the replica and its log.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { Server } from '../../loop/server.ts';
@@ -31,22 +31,22 @@ export interface GatewayOptions {
   /** This replica's own key and the guard's function for statements (keys/). */
   readonly publicKey: () => Bytes;
   readonly signStatement: SignStatement;
-  /** All epochs that are known. Absent: the first one alone. */
+  /** All known epochs. Default: only the first. */
   readonly epochs?: Pick<EpochChain, 'links' | 'endOf'>;
   /** Keys of the clients that the operator has named, in hex. */
   readonly named?: ReadonlySet<string>;
   readonly limits?: Partial<GatewayLimits>;
-  /** Milliseconds of a clock that never runs back; default performance.now. */
+  /** A monotonic clock, in milliseconds. Default: performance.now. */
   readonly now?: () => number;
 }
 
-/** A replica counts as busy for so long after a decision, or after the start of a view change. */
+/** A replica counts as busy for this long after a decision, or after the start of a view change. */
 const BUSY_MS = 2_000;
 
 export class Gateway {
   /** Shared with the transport and the HTTP API. */
   readonly budget: Budget;
-  /** Shared with the HTTP door. */
+  /** Shared with the HTTP API. */
   readonly tracker: ReceiptTracker;
   readonly reader: LogReader;
   readonly #parts: GatewayParts;
@@ -80,7 +80,7 @@ export class Gateway {
       wire: stored,
     });
     this.reader = new LogReader({ log: replica.log, wire: stored, epochs: options.epochs });
-    // The tracker first: what it hears is older than what the streams send.
+    // The tracker subscribes first, so that it sees each block before the streams send it.
     this.tracker = new ReceiptTracker({
       replica,
       reader: this.reader,
@@ -97,7 +97,7 @@ export class Gateway {
       replica,
       limits,
       meter,
-      // Of the epoch at hand.
+      // Uses the parameters of the current epoch.
       get wire() {
         return { sha256, parameters: replica.genesis.parameters };
       },
@@ -142,17 +142,17 @@ export class Gateway {
     return this.#connections.size;
   }
 
-  /** [EPO-22] Another epoch has begun: everyone should learn of it, and streams begin or go on. */
+  /** [EPO-22] Announces a new epoch to all clients, and wakes their streams. */
   enter(epoch: Epoch): void {
     this.#parts.source.enter();
-    // [WIRE-35] Before anything that its members sign, so that nobody has to ask for it first.
+    // [WIRE-35] Send the epoch proof before anything that the new members sign, so that no client has to ask for it.
     const frame = this.#parts.epochsFrame(epoch);
     for (const connection of [...this.#connections]) connection.send(frame);
     this.#announceHead();
     for (const connection of this.#connections) connection.wake();
   }
 
-  /** Takes over a connection whose client has proved its key; one too many is closed with a code. */
+  /** Takes over an authenticated client connection. Above the limit, closes it with a code. */
   accept(socket: ClientSocket): ClientEvents {
     const connection = new ClientConnection(socket, this.#parts);
     if (this.#draining || this.#connections.size >= this.#parts.limits.connectionsMax) {
@@ -164,13 +164,13 @@ export class Gateway {
     return connection;
   }
 
-  /** No bundle is taken from now on, and streams end; receipts of what is in flight still go out. */
+  /** Refuses new bundles and ends the streams. Bundles in flight still get their receipts. */
   drain(): void {
     this.#draining = true;
     for (const connection of this.#connections) connection.drain();
   }
 
-  /** After the replica has drained. */
+  /** Call this after the replica has drained. */
   close(): void {
     this.#draining = true;
     this.#unsubscribe();
@@ -178,7 +178,7 @@ export class Gateway {
     this.tracker.close();
   }
 
-  /** Everyone should learn where to send next; once for a turn, whatever happened in it. */
+  /** Tells all clients where to send next, at most once per turn. */
   #announceHead(): void {
     if (this.#headDue || this.#connections.size === 0) return;
     this.#headDue = true;
@@ -189,7 +189,7 @@ export class Gateway {
     });
   }
 
-  /** [EPO-20] As peers are answered (loop/server.ts). */
+  /** [EPO-20] Gives the same answers as peers get (loop/server.ts). */
   async #stateAnswer(question: QueryCheckpoint | QueryState): Promise<CheckpointHere | StateHere> {
     if (question.kind === 'query-checkpoint') {
       const proof = await this.#server.answer({ kind: 'fetch-checkpoint' });
@@ -216,7 +216,7 @@ export class Gateway {
   }
 }
 
-/** [WIRE-35] As many as one answer holds; the first of them always fits. */
+/** [WIRE-35] Returns as many epoch proofs as fit into one answer. The first always fits. */
 function epochsFrom(from: Epoch, known: readonly Bytes[]): Epochs {
   const links: Bytes[] = [];
   let bytes = 0;

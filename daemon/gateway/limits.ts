@@ -1,4 +1,4 @@
-// Every bound of the client door in one place. Genesis holds what all replicas must agree on; these are this replica's own business.
+// All limits of the gateway. They are local to this replica; limits that all replicas must share are in the genesis document.
 
 import { POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
 
@@ -13,13 +13,13 @@ export interface GatewayLimits {
   readonly connectionBundlesMax: number;
   /** Bundles of all connections whose receipt is outstanding; above half of it a connection gets no more than its even share. */
   readonly waitingBundlesMax: number;
-  /** Of the pool, in its bytes of memory, for the clients of this replica together. Other replicas forward their clients' bundles too. */
+  /** Bytes of pool memory for all clients of this replica. Other replicas forward their clients' bundles too. */
   readonly poolRoom: number;
   /** Time that client frames may take in one turn of the event loop, before peers get their turn again. */
   readonly turnMsMax: number;
-  /** Bytes unsent on a connection above which nothing is read for it: no history, no further frames. */
+  /** Above this many unsent bytes, no blocks or frames are read for a connection. */
   readonly bufferedBytesHigh: number;
-  /** Bytes unsent on a connection that end it: its reader has stalled. Below the transport's own limit, which says no code here. */
+  /** Above this many unsent bytes, a connection is closed as stalled. Lower than the transport's limit, which sends no code. */
   readonly bufferedBytesMax: number;
   /** Bytes of block bodies in one frame of a stream, or one read of the log. */
   readonly followBytesMax: number;
@@ -28,7 +28,7 @@ export interface GatewayLimits {
   /** Recently decided blocks kept for all streams together. */
   readonly recentBlocksMax: number;
   readonly recentBytesMax: number;
-  /** Questions about stored bundles that one connection may have open. */
+  /** Open queries for stored bundles, per connection. */
   readonly queriesMax: number;
 }
 

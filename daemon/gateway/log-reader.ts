@@ -1,5 +1,5 @@
-// The log as the doors read it: blocks for streams, and blocks with what proves them. A log that contradicts itself throws, as the
-// store does; that is for the replica to end by, never for a client to cause.
+// Reads blocks and their proofs from the log, for the APIs. Like the store, it throws if the log is inconsistent. Such an error is a reason
+// to stop the replica, and no client can cause one.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Steps } from '../../crypto/tree.ts';
@@ -29,7 +29,7 @@ import type { RangeWanted } from './recent-blocks.ts';
 
 /** More than LINKS_MAX headers with the largest certificates. */
 const linksBytesMax = 1 << 20;
-/** A turn ends after so many hashes: one or two milliseconds. */
+/** A turn ends after this many hashes: one or two milliseconds. */
 const turnCostMax = 1024;
 
 export class LogReader {
@@ -37,7 +37,7 @@ export class LogReader {
   readonly #wire: WireContext;
   readonly places: Places;
 
-  /** @param options.epochs those whose ends are known; absent: none */
+  /** @param options.epochs the epochs whose ends are known; default: none */
   constructor(options: {
     readonly log: LogStore;
     readonly wire: WireContext;
@@ -49,7 +49,7 @@ export class LogReader {
     this.#wire = { ...wire, parameters: storedParameters(wire.parameters) };
   }
 
-  /** The lowest block that is still here; head + 1 where there is none. */
+  /** Returns the lowest stored height, or head + 1 if no block is stored. */
   lowest(): Height {
     return this.#log.lowest;
   }
@@ -63,9 +63,9 @@ export class LogReader {
     return this.#log.findBundle(digest);
   }
 
-  /** A block with what proves it; undefined where it is not here, or nothing certifies it yet. */
+  /** Returns a block with its proof. Undefined if it is missing or not yet certified. */
   async certifiedChain(height: Height): Promise<CertifiedChain | undefined> {
-    // One block is always given, whatever the budget.
+    // The log returns one block even if that exceeds bytesMax.
     const { blocks, proof } = await this.#log.readDecidedRange({
       from: height,
       to: height,
@@ -78,7 +78,7 @@ export class LogReader {
     return { block: await inTurns(this.#block(stored)), links: proof.map(({ header }) => header), certificate };
   }
 
-  /** Blocks for a stream, from `from` on; empty where that is not here. */
+  /** Returns blocks for a stream, starting at `from`. Empty if that block is missing. */
   async followed(wanted: RangeWanted & { readonly headersOnly: boolean }): Promise<readonly FollowedBlock[]> {
     const { from, bytesMax, headersOnly } = wanted;
     const to = asHeight(Math.min(wanted.to, from + wanted.blocksMax - 1));
@@ -90,7 +90,7 @@ export class LogReader {
     }));
   }
 
-  /** The headers above a height, up to the first that is certified; empty where there is none yet. */
+  /** Returns the headers above a height, up to the first certified one. Empty if none is certified yet. */
   async linksAbove(height: Height): Promise<readonly FollowedBlock[]> {
     const from = asHeight(height + 1);
     const to = asHeight(height + LINKS_MAX);
@@ -142,7 +142,7 @@ function certificateOf(bytes: Bytes | null): Certificate | null {
   return certificate;
 }
 
-/** The bundles of a body as they are, without hashing: the store has checked the bytes, and the follower checks everything. */
+/** Splits a body into bundles without hashing. The store has checked the bytes, and the follower verifies everything. */
 function bundlesOf({ height, bytes }: StoredBlock): readonly BundleBytes[] {
   const bundles = splitBody(bytes.body, Number.POSITIVE_INFINITY);
   if ('refused' in bundles) throw new Error(`log: the body of block ${height} is not what was written`);

@@ -1,5 +1,5 @@
-// What one connection is to be told about its bundles: collected over a turn of the event loop, then sealed into as few frames as
-// the wire allows, because each costs a signature.
+// Collects one connection's verdicts and receipts during a turn of the event loop. Sends them in as few frames as possible, because each
+// frame costs a signature.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
@@ -32,7 +32,7 @@ export class Outbox {
     this.#schedule();
   }
 
-  /** The answer to a question, at once, and behind what was to be said before it. */
+  /** Sends the answer to a query at once, after all queued messages. */
   answer(answer: QueryAnswer, receipt: BundleReceipt | null): void {
     this.flush();
     this.#send(this.#sealer.seal({ kind: 'receipts', answer, receipts: receipt === null ? [] : [receipt] }));

@@ -22,13 +22,13 @@ export class Places {
     this.#options = options;
   }
 
-  /** Whether the end of the block's epoch is known here, and lies above the block. */
+  /** True if the end of the block's epoch is known, and is above the block. */
   isNeeded({ epoch, height }: Standing): boolean {
     const end = this.#options.epochs?.endOf(epoch);
     return end !== undefined && height < end.height;
   }
 
-  /** Null: the block needs none, or the log does not hold both the block and the end. */
+  /** Returns null if the block needs no such proof, or if the log lacks the block or the end. */
   async of({ epoch, height }: Standing): Promise<Place | null> {
     const end = this.#options.epochs?.endOf(epoch);
     if (end === undefined || height >= end.height) return null;
@@ -36,8 +36,8 @@ export class Places {
   }
 
   /**
-   * The same consecutive blocks, with as many places as a follower needs: on the last certified block, and before more than LINKS_MAX of them wait. A
-   * block that ends its epoch proves itself. Waits for nothing if no epoch among them has ended.
+   * Adds to consecutive blocks the places that a follower needs: on the last certified block, and at least every LINKS_MAX blocks. The last
+   * block of an epoch needs none. Returns synchronously if none of their epochs has ended.
    */
   put(blocks: readonly FollowedBlock[]): readonly FollowedBlock[] | Promise<readonly FollowedBlock[]> {
     const first = blocks[0] === undefined ? undefined : decodeHeader(blocks[0].headerBytes);
@@ -61,7 +61,7 @@ export function placeField(place: Place | null | undefined) {
   return place ? { place: placeForm(place) } : {};
 }
 
-/** Which of these blocks prove the others. */
+/** Returns the indexes of the blocks that prove the others. */
 function provingIn(blocks: readonly FollowedBlock[]): ReadonlySet<number> {
   const proving = new Set<number>();
   const certified = blocks.flatMap(({ certificate }, index) => (certificate === null ? [] : [index]));

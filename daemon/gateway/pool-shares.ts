@@ -7,7 +7,7 @@ export class PoolShares {
   readonly #factor: number;
   #free: number;
 
-  /** With a factor, an address may hold so many times what is free. */
+  /** An address may hold `factor` times the free room. */
   constructor(room: number, factor = 1) {
     this.#factor = factor;
     this.#free = room;

@@ -1,5 +1,6 @@
-// Who waits for which bundle, for both doors. The tracker hears the replica's verdicts and decided blocks, builds receipts only for
-// what somebody waits for, and answers a retry of a decided bundle with its stored receipt: exactly once, and told as often as asked.
+// Tracks which clients of the gateway and the HTTP API wait for which bundles. It receives the replica's verdicts and decided blocks, and
+// builds only the receipts that clients wait for. A retry of a decided bundle gets the stored receipt, so the bundle is ordered exactly
+// once.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
@@ -10,7 +11,7 @@ import type { Meter, ReplicaPort } from '../ports.ts';
 import { type CertifiedChain, type Delivered, ReceiptMaker } from './block-source.ts';
 import type { LogReader } from './log-reader.ts';
 
-/** Whoever waits for bundles: a connection, or the HTTP door. Called from the tracker, never re-entrantly from `wait`. */
+/** A waiter: a connection, or the HTTP API. The tracker never calls it from inside `wait`. */
 export interface Waiting {
   /** Pays if a receipt must be made from the log. */
   readonly account?: Account;
@@ -18,31 +19,31 @@ export interface Waiting {
   delivered(bundles: readonly Delivered[], source: 'live' | 'stored'): void;
   /** `final`: nothing more follows for this digest. */
   admission(digest: Hash, code: TrackerCode, final: boolean): void;
-  /** What was delivered leaves at once. */
+  /** Sends the delivered receipts at once. */
   hurry?(): void;
 }
 
-/** `busy`: the replica refuses it, and whether it was decided before could not be looked up. */
+/** `busy`: the replica refuses the bundle, and the tracker could not check whether it was decided before. */
 export type TrackerCode = AdmissionCode | 'busy' | 'bundle-invalid';
 
-/** What was found of a bundle, and where: it is in no certified block from `lowest` to `height` but the one that was found. */
+/** The result of a search for a bundle. No certified block from `lowest` to `height` holds it, except the one in `found`. */
 export interface Looked {
   readonly found: Delivered | null;
   readonly lowest: Height;
   readonly height: Height;
 }
 
-/** Decided blocks that wait for a later block's certificate: more than a window of them never come without one. */
+/** Decided blocks that wait for a later block's certificate. A certificate comes at least once per window. */
 const uncertifiedBlocksMax = 256;
 /** Decided blocks that the log has not made durable yet; the loop writes them within milliseconds. */
 const freshBlocksMax = 512;
 /** Blocks whose tree is kept for the retries of many bundles at once. */
 const storedBlocksMax = 4;
-/** Who waits for a decision is told at once where it is not more than so many. */
+/** Up to this many waiters get their receipts without delay. */
 const promptMax = 8;
 /** Look-ups in the log at once; the others wait for their turn. */
 const lookupsMax = 8;
-/** Look-ups that wait; beyond it a refused bundle is not looked up. Questions always are: each asker has one at a time. */
+/** Above this many queued lookups, refused bundles are not looked up. Queries always are, since each client runs one at a time. */
 const lookupsWaitingMax = 4096;
 
 interface Entry {
@@ -57,7 +58,7 @@ export class ReceiptTracker {
   readonly #bundlesMax: number;
   readonly #entries = new Map<string, Entry>();
   #uncertified: Decided[] = [];
-  /** Rising: what the replica has decided and the log does not show yet. */
+  /** Decided blocks that the log does not show yet, by rising height. */
   #fresh: ReceiptMaker[] = [];
   readonly #stored = new Map<number, ReceiptMaker>();
   #lookups = 0;
@@ -85,7 +86,7 @@ export class ReceiptTracker {
     return this.#entries.size;
   }
 
-  /** False: no place is left. Waiting twice for one digest is waiting once. */
+  /** Returns false if the tracker is full. A second call for the same digest and waiter has no effect. */
   wait(digest: Hash, waiting: Waiting): boolean {
     const key = keyOf(digest);
     const entry = this.#entries.get(key);
@@ -106,7 +107,7 @@ export class ReceiptTracker {
     if (entry.waiting.size === 0) this.#entries.delete(key);
   }
 
-  /** A decided block with what proves it; undefined where it is not here. */
+  /** Returns a decided block with its proof. Undefined if it is missing. */
   async chain(height: Height, account?: Account): Promise<CertifiedChain | undefined> {
     const fresh = this.#fresh.find((maker) => maker.chain.block.header.height === height);
     return fresh?.chain ?? (await runFor(account, () => this.#read(height, account)));
@@ -122,12 +123,12 @@ export class ReceiptTracker {
     return chain;
   }
 
-  /** The receipt of a decided bundle; null where the log does not hold it, or nothing certifies it yet. */
+  /** Returns the receipt of a decided bundle. Null if the bundle is not in the log, or not yet certified. */
   async find(digest: Hash, account?: Account): Promise<Delivered | null> {
     return (await this.look(digest, account)).found;
   }
 
-  /** As find, and which blocks were looked into. Rejects where the log cannot be read. */
+  /** Like `find`, but also returns the searched range. Rejects if the log cannot be read. */
   async look(digest: Hash, account?: Account): Promise<Looked> {
     let height = this.#reader.head();
     for (const maker of this.#fresh) {
@@ -135,21 +136,21 @@ export class ReceiptTracker {
       if (header.height <= height) continue;
       const found = maker.find(digest);
       if (found !== null) return { found, lowest: this.#reader.lowest(), height };
-      // Decided, and looked into, though not durable yet.
+      // This block counts as searched, though it is not durable yet.
       if (header.height === height + 1) height = header.height;
     }
     account?.surcharge(account.prices.lookup);
     const at = await this.#heightOf(digest);
     const maker = at === undefined ? undefined : await runFor(account, () => this.#makerAt(at, account));
     const found = maker?.find(digest) ?? null;
-    // `lowest` as it is afterwards: what was forgotten meanwhile was not looked into. A block that cannot be shown yet was not, either.
+    // The range excludes blocks that were pruned during the search, and a block that cannot be proved yet.
     const top = at === undefined || found !== null ? height : asHeight(Math.min(height, at - 1));
     return { found, lowest: this.#reader.lowest(), height: top };
   }
 
   async #heightOf(digest: Hash): Promise<Height | undefined> {
     if (this.#lookups >= lookupsMax) {
-      // The place of the one that ends is handed over, so the count stays.
+      // A finished lookup passes its slot on, so the count does not change.
       await new Promise<void>((resolve) => this.#lookupQueue.push(resolve));
     } else this.#lookups += 1;
     try {
@@ -161,11 +162,11 @@ export class ReceiptTracker {
     }
   }
 
-  /** Of a block in the log; undefined where it is there no more, or nothing certifies it yet. */
+  /** Returns the maker for a stored block. Undefined if the block is pruned or not yet certified. */
   async #makerAt(height: Height, account: Account | undefined): Promise<ReceiptMaker | undefined> {
     const { places } = this.#reader;
     const kept = this.#stored.get(height);
-    // Not one that was made before its epoch ended.
+    // Do not reuse a maker from before the end of its epoch.
     if (kept !== undefined && (kept.chain.place || !places.isNeeded(kept.chain.block.header))) return kept;
     const chain = await this.#read(height, account);
     if (chain === undefined) return undefined;
@@ -214,7 +215,7 @@ export class ReceiptTracker {
       }
     }
     for (const [waiting, bundles] of deliveries) waiting.delivered(bundles, 'live');
-    // Each costs a signature: with many the other replicas would wait for it.
+    // Each flush costs a signature. Many of them would delay the other replicas.
     if (deliveries.size <= promptMax) for (const waiting of deliveries.keys()) waiting.hurry?.();
     this.#meter.gauge('synod_bundles_waiting', this.#entries.size);
   }
@@ -227,13 +228,13 @@ export class ReceiptTracker {
     else this.#refuse(entry, code);
   }
 
-  /** [SES-6] What was decided before is answered with its receipt; only what is neither decided nor pooled is refused. */
+  /** [SES-6] Answers a decided bundle with its receipt. Refuses only a bundle that is neither decided nor pooled. */
   async #settle(entry: Entry, code: AdmissionCode): Promise<void> {
     const key = keyOf(entry.digest);
     if (code === 'known') tell(entry, code, false);
     let stored = await this.#findQuietly(entry);
     if (stored === null && code !== 'known' && this.#entries.get(key) === entry) {
-      // The verdict may come a moment before the delivery of the block that is its reason.
+      // The verdict may come just before the delivery of the block that caused it.
       await new Promise<void>((resolve) => setImmediate(resolve));
       stored = await this.#findQuietly(entry);
     }
@@ -248,7 +249,7 @@ export class ReceiptTracker {
     if (code !== 'known') this.#refuse(entry, stored === null ? code : 'busy');
   }
 
-  /** Undefined: not looked up. A log that cannot be read is the store's to report and the replica's to end for. */
+  /** Returns undefined if the lookup was skipped or failed. The store reports read errors, and the replica stops for them. */
   async #findQuietly({ digest, waiting: [first] }: Entry): Promise<Delivered | null | undefined> {
     if (this.#lookupQueue.length >= lookupsWaitingMax) return undefined;
     return await this.find(digest, first?.account).catch(() => undefined);

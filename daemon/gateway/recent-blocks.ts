@@ -1,5 +1,4 @@
-// The last decided blocks, once for all streams, and the last frames made of them: followers at the head share both, so one more
-// of them costs no read, no encoding and no signature.
+// Caches the last decided blocks and their frames for all streams. So one more follower at the head costs no read, encoding or signature.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Height } from '../../protocol/base/types.ts';
@@ -20,7 +19,7 @@ export interface RangeWanted {
 
 interface Kept {
   readonly decided: Decided;
-  /** As it lies in a frame, at most. */
+  /** An upper bound of the block's size in a frame. */
   readonly bytes: number;
 }
 
@@ -57,7 +56,7 @@ export class RecentBlocks {
     if (drop > 0) this.#blocks = this.#blocks.slice(drop);
   }
 
-  /** The first of the wanted blocks, at least one; undefined: `from` is not here, ask the log. */
+  /** Returns the first wanted blocks, at least one. Undefined if `from` is not cached: read the log then. */
   range({ from, to, bytesMax, blocksMax }: RangeWanted): readonly Decided[] | undefined {
     const first = this.#blocks[0]?.decided.block.header.height;
     if (first === undefined || from < first || from >= first + this.#blocks.length) return undefined;
@@ -85,7 +84,7 @@ export class RecentBlocks {
     return made;
   }
 
-  /** They were sealed with a key that may be replaced. */
+  /** Forgets the cached frames, because their key may have been replaced. */
   dropFrames(): void {
     this.#frames.clear();
   }

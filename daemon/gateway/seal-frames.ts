@@ -1,5 +1,5 @@
-// Makes the frames that this replica sends to clients. A signature costs about 50 us, the most expensive part of an answer, so the
-// callers put into one message what one turn of the event loop has produced, and one frame of a stream serves all its readers.
+// Builds the frames for clients. A signature takes about 50 us, the most expensive part of an answer. So callers put the output of one turn
+// of the event loop into one message, and all readers of a stream share its frames.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type GatewayMessage, provesItself } from '../../protocol/wire/client-messages.ts';
@@ -10,7 +10,7 @@ import { encodePayload } from '../../protocol/wire/payload.ts';
 /** [WIRE-18] */
 const unsigned = new Uint8Array(64);
 
-/** The guard's function for what binds nobody. */
+/** The guard's function for signing statements that are not votes. */
 export type SignStatement = (kind: string, payload: Bytes) => Bytes;
 
 export interface FrameSealer {
@@ -18,7 +18,7 @@ export interface FrameSealer {
 }
 
 export function frameSealer(options: {
-  /** Asked for each frame: another epoch may bring another key. */
+  /** Called for each frame, because the key may change with the epoch. */
   readonly publicKey: () => Bytes;
   readonly signStatement: SignStatement;
 }): FrameSealer {

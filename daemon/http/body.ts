@@ -1,4 +1,4 @@
-// Reads a request's body within bounds: its own, and one for all bodies together, so that many slow uploads cannot fill the memory.
+// Reads request bodies. One limit applies to each body and one to all together, so that many slow uploads cannot fill the memory.
 
 import type { IncomingMessage } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -6,7 +6,7 @@ import type { PoolShares } from '../gateway/pool-shares.ts';
 import { type Exchange, isFault } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 
-/** Reads the whole body and passes it to `use`, or says why not. The memory counts for the address until `use` has ended. */
+/** Reads the whole body and passes it to `use`, or returns a problem. The memory counts against the address until `use` has ended. */
 export async function withBody<Result>(
   { request, address }: Exchange,
   { bytesMax, memory }: { readonly bytesMax: number; readonly memory: PoolShares },
@@ -14,12 +14,14 @@ export async function withBody<Result>(
 ): Promise<Result | Problem> {
   const tooLarge = problem('body-too-large', `a body has at most ${bytesMax} bytes`, { field: 'content-length' });
   const announced = request.headers['content-length'];
-  // Node's parser has refused anything but digits, and a length beside chunks.
+  // Node's parser has refused a length that is not a number, or that comes with chunked encoding.
   const length = announced === undefined ? undefined : Number(announced);
   if (length !== undefined && length > bytesMax) return tooLarge;
   const encoding = request.headers['content-encoding'];
   if (encoding !== undefined && encoding !== 'identity')
-    return problem('content-encoding-unsupported', 'bodies are taken as they are', { field: 'content-encoding' });
+    return problem('content-encoding-unsupported', 'compressed bodies are not supported', {
+      field: 'content-encoding',
+    });
   const reserved = length ?? bytesMax;
   if (!memory.hasRoom(address)) return problem('busy', 'too many uploads at once', { retryAfterSeconds: 1 });
   memory.hold(address, reserved);
@@ -32,15 +34,14 @@ export async function withBody<Result>(
   }
 }
 
-/** Copies into memory of its own: a chunk of one byte would keep all of the socket's buffer alive. */
+/** Copies the body into a new buffer. A chunk of one byte would keep the socket's whole buffer alive. */
 function collect(request: IncomingMessage, bytesMax: number, tooLarge: Problem): Promise<Bytes | Problem | null> {
   return new Promise((resolve) => {
     const body = Buffer.allocUnsafeSlow(bytesMax);
     let bytes = 0;
     request.on('data', (chunk: Buffer) => {
       if (bytes + chunk.length > bytesMax) {
-        // The rest is read and thrown away, until the clock of the request ends it: a client that is cut off while it sends never
-        // reads the answer.
+        // Discard the rest until the request times out. A client that is disconnected while it sends never reads the answer.
         request.removeAllListeners('data');
         request.resume();
         resolve(tooLarge);

@@ -1,11 +1,11 @@
-// The GET routes about evidence: what is kept, and each piece as the file that `synod verify` takes.
+// The GET routes for evidence: the list, and each piece as a file for `synod verify`.
 
 import type { EvidenceSource } from '../evidence/evidence.ts';
 import { offenceInWords } from '../evidence/offences.ts';
 import { type Exchange, json, type Reply } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 
-/** For a door in front of a replica that keeps none. */
+/** For a node that stores no evidence. */
 export const noEvidence: EvidenceSource = { pieces: [], newViews: [], read: async () => null };
 
 export function evidenceList({ pieces, newViews }: EvidenceSource): Reply {

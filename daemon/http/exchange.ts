@@ -10,18 +10,18 @@ export interface Reply {
   readonly contentType: string;
   readonly body: string | Bytes;
   readonly headers?: Readonly<Record<string, string>>;
-  /** A short form of the same, where the answers under way take too much memory already; without it the client is told to wait. */
+  /** Returns a shorter reply, for when pending replies use too much memory. If absent, the client is told to retry. */
   readonly lean?: () => Reply;
 }
 
 export interface Exchange {
   readonly request: IncomingMessage;
-  /** Segments of the path where the route has a name in braces; not checked. */
+  /** The path parameters, named by the braces in the route. Not validated. */
   readonly path: ReadonlyMap<string, string>;
   readonly query: Query;
   /** The client's address; for IPv6, its /64. */
   readonly address: string;
-  /** Of the client's address. */
+  /** The account of the client's address. */
   readonly account: Account;
   /** Resolves when the client has gone away. */
   readonly gone: Promise<void>;
@@ -61,13 +61,13 @@ export function problemReply({ status, code, message, field, retryAfterSeconds }
   return json(status, { error }, retryAfterSeconds === undefined ? {} : { 'retry-after': String(retryAfterSeconds) });
 }
 
-/** Each parameter at most once and none that is not known: a misspelt one that silently does nothing is worse. */
+/** Refuses repeated and unknown parameters, so that a misspelt one is not silently ignored. */
 export function parseQuery(text: string, known: readonly string[]): Query | Problem {
   const query = new Map<string, string>();
   for (const [name, value] of new URLSearchParams(text)) {
     const field = name.slice(0, 64);
     if (!known.includes(name)) return problem('query-invalid', `known here: ${known.join(', ') || 'none'}`, { field });
-    if (query.has(name)) return problem('query-invalid', 'stands twice', { field });
+    if (query.has(name)) return problem('query-invalid', 'appears twice', { field });
     query.set(name, value);
   }
   return query;

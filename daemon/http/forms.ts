@@ -57,23 +57,23 @@ function bundlesForm(block: Block, encoding: Encoding) {
   }));
 }
 
-/** What part of a bundle an answer is about. */
+/** The part of a bundle that an answer covers. */
 export interface Part {
   /** Index in the bundle. */
   readonly first: number;
   readonly count: number;
 }
 
-/** Of all the receipts in one answer: what proves the epochs stands in each of them. */
+/** The limit for all epoch proofs in one answer. Every receipt repeats them. */
 const epochsCharsMax = 16 << 20;
 
-/** Do so many receipts of one epoch go into one answer? */
+/** True if `count` receipts of this epoch fit into one answer. */
 export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain, 'links'>): boolean {
   const links = epochs.links.slice(0, epoch);
   return 2 * count * links.reduce((bytes, link) => bytes + link.length, 0) <= epochsCharsMax;
 }
 
-/** Where transactions stand, and, unless `epochs` is null, the receipt of each: a file that `synod verify` takes as it is. */
+/** Returns the position of the transactions. Unless `epochs` is null, adds a receipt for each, in the format of `synod verify`. */
 export function committedForm(delivered: Delivered, { first, count }: Part, epochs: EpochChain | null) {
   const { bundle, receipt, maker } = delivered;
   const { header, hash } = maker.chain.block;
@@ -90,7 +90,7 @@ export function committedForm(delivered: Delivered, { first, count }: Part, epoc
   };
 }
 
-/** [WIRE-26] The same as transactionReceipt of protocol/verify/verify.ts gives, from the block's tree, so that many of them cost O(log n) each. */
+/** [WIRE-26] Returns the same as transactionReceipt in protocol/verify/verify.ts. Reuses the block's tree, so each receipt costs O(log n). */
 export function transactionReceipts(
   { bundle, receipt, maker }: Delivered,
   { first, count }: Part,

@@ -1,5 +1,5 @@
-// Who may ask the HTTP door in a browser. The door has no login: it trusts whoever reaches its port. A browser on that host, or behind that
-// firewall, reaches it, too, and runs pages of strangers.
+// Protects the HTTP API from web pages. The API has no login, and trusts anyone who reaches its port. A browser on the same host or behind
+// the same firewall reaches the port too, and runs untrusted pages.
 
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
@@ -9,15 +9,15 @@ export class HostNames {
   readonly #host: string;
   readonly #names: ReadonlySet<string>;
 
-  /** Where the door listens, and what else the config file names. */
+  /** `host` is the listening address, and `names` are further names from the config file. */
   constructor(host: string, names: readonly string[]) {
     this.#host = host.toLowerCase();
     this.#names = new Set(names.map((name) => name.toLowerCase()));
   }
 
   /**
-   * [DOOR-1] [DOOR-2] Why these headers get no answer; null: they do. Programs that send neither header are no browsers. An address needs no
-   * check: a page can make its own name lead here, and not an address.
+   * [DOOR-1] [DOOR-2] Returns why these headers are refused, or null. A program that sends neither header is not a browser. An IP address
+   * needs no check, because a page can rebind only a name to this host.
    */
   refuse({ host = '', origin }: IncomingHttpHeaders): Problem | null {
     const name = nameIn(host);
@@ -47,7 +47,7 @@ export class HostNames {
   }
 }
 
-/** `node-0` of `Node-0.:8080`, `::1` of `[::1]:8080`. */
+/** Returns `node-0` for `Node-0.:8080`, and `::1` for `[::1]:8080`. */
 function nameIn(authority: string): string {
   const [, address, name = ''] = /^(?:\[([^\]]*)\]|([^:]*))(?::\d*)?$/.exec(authority) ?? [
     undefined,

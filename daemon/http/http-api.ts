@@ -1,5 +1,5 @@
-// The HTTP door: a small JSON interface for programs without the client SDK, and what operators probe and scrape. On a port of its
-// own, so that whoever may watch a replica need not reach its peers' port.
+// The HTTP API: a small JSON interface for programs without the client SDK, with probes and metrics for operators. It has its own port, so
+// that monitoring needs no access to the peers' port.
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -32,7 +32,7 @@ export interface HttpListen {
   readonly host: string;
   /** 0: any free one, see HttpApi.port. */
   readonly port: number;
-  /** Other names that lead here (DOOR-1). */
+  /** Other host names of this node (DOOR-1). */
   readonly names?: readonly string[];
   /** How long a connection may wait for its next request. */
   readonly keepAliveSeconds?: number;
@@ -41,20 +41,20 @@ export interface HttpListen {
 export interface HttpApiOptions {
   readonly listen: HttpListen;
   readonly replica: ReplicaPort;
-  /** Its tracker and its reader of the log are shared. */
+  /** The HTTP API shares the gateway's tracker and log reader. */
   readonly gateway: Gateway;
   readonly meter: Meter;
   readonly metrics: MetricsSource;
   readonly genesisDocument: Bytes;
-  /** All that are known, as they come. */
+  /** All known epochs. New ones are added to this chain. */
   readonly epochs: EpochChain;
   readonly node: NodeInfo;
-  /** Signs what is submitted over HTTP; null: this door only reads. */
+  /** Signs the bundles for HTTP submissions. Null makes the API read-only. */
   readonly signer: ClientSigner | null;
   /** Default: none is kept. */
   readonly evidence?: EvidenceSource;
   readonly limits?: Partial<HttpLimits>;
-  /** An answer failed for a reason that is no request's fault. */
+  /** Called for an internal error, which is not the request's fault. */
   readonly onError?: (error: unknown, route: string) => void;
 }
 
@@ -67,10 +67,10 @@ export class HttpApi {
   readonly #submitter: Submitter | null;
   readonly #health = new LoopHealth();
   readonly #refusals: RecentRefusals;
-  /** Connections whose last request has its answer, though perhaps not all of its body has come. */
+  /** Connections whose last request was answered, perhaps before its whole body arrived. */
   readonly #answered = new WeakSet<Duplex>();
   readonly #connections = new Set<Duplex>();
-  /** Those without a request, the one that has waited longest first. */
+  /** Connections without a request, longest idle first. */
   readonly #idle = new Set<Duplex>();
   /** Requests being answered, by address. */
   readonly #requests: PoolShares;
@@ -78,7 +78,7 @@ export class HttpApi {
   #draining = false;
   #closing: Promise<void> | null = null;
 
-  /** Resolves when it listens; rejects where the address cannot be had. */
+  /** Resolves when the server listens. Rejects if it cannot bind the address. */
   static async listen(options: HttpApiOptions): Promise<HttpApi> {
     const door = new HttpApi(options);
     await new Promise<void>((resolve, reject) => {
@@ -152,13 +152,13 @@ export class HttpApi {
     return typeof address === 'object' && address !== null ? address.port : 0;
   }
 
-  /** Nothing is submitted from now on, and /readyz says so; what is in flight is still answered. */
+  /** Refuses new submissions, and makes /readyz report that. Requests in flight are still answered. */
   drain(): void {
     this.#draining = true;
     this.#submitter?.drain();
   }
 
-  /** Lets open requests end, for a moment. */
+  /** Gives open requests a moment to finish, then closes. */
   close(): Promise<void> {
     this.drain();
     this.#closing ??= new Promise((resolve) => {
@@ -183,7 +183,7 @@ export class HttpApi {
       changed();
     };
     this.#connections.add(socket);
-    // [DOOR-3] One that waits for nothing makes room.
+    // [DOOR-3] Close an idle connection to make room.
     const [longest] = this.#idle;
     if (this.#isFull && longest !== undefined) {
       left(longest);
@@ -223,7 +223,7 @@ export class HttpApi {
       if (!('route' in matched) && matched.allow !== null)
         reply = { ...reply, headers: { ...reply.headers, allow: matched.allow } };
     } catch (error) {
-      // The log could not be read, or a bug: never the request's fault, and its cause is for the log, not for the client.
+      // A read error or a bug. Log the cause, but do not show it to the client.
       this.#options.onError?.(error, name);
       reply = problemReply(problem('internal', 'this replica could not answer'));
     }
@@ -263,7 +263,7 @@ export class HttpApi {
     await whenSolvent(account, () => account.surcharge(account.prices.frame));
   }
 
-  /** [BUD-2] Answers a question when its address can pay for it. */
+  /** [BUD-2] Answers a query when its address can pay for it. */
   async #read(route: Route, exchange: Exchange): Promise<Reply | Problem> {
     const { account } = exchange;
     if (account.waiting >= this.#limits.waitingPerAddressMax)
@@ -302,7 +302,7 @@ function sizeOf({ body }: Reply): number {
   return typeof body === 'string' ? Buffer.byteLength(body) : body.length;
 }
 
-/** What Node's parser or its clocks refuse comes before any request, so the answer is written by hand. */
+/** Answers a parse error or a timeout. Node has no response object then, so this writes raw HTTP. */
 function refuseConnection(error: NodeJS.ErrnoException, socket: Duplex): void {
   if (!socket.writable || error.code === 'ECONNRESET') {
     socket.destroy();

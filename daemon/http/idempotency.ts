@@ -1,6 +1,5 @@
-// Idempotency-Key: a POST that is repeated with the same key and the same body joins the first one and gets its answer, instead of
-// being ordered twice. Remembered by this process, for the keys used last; who must be sure across restarts uses the client SDK, whose
-// bundles are deduplicated by the chain itself.
+// Idempotency-Key: a repeated POST with the same key and body gets the first one's answer, and is not ordered twice. Only this process
+// remembers the recent keys. For a guarantee across restarts, use the client SDK: the chain itself deduplicates its bundles.
 
 import { BoundedCache } from '../../crypto/cache.ts';
 import { type Problem, problem } from './problem.ts';
@@ -11,14 +10,14 @@ const keysMax = 1024;
 interface Entry {
   readonly bodyDigest: string;
   readonly job: Job;
-  /** It was refused, so the next one with the key begins anew. */
+  /** If true, the next request with this key starts a new job. */
   refused: boolean;
 }
 
 export class IdempotencyKeys {
   readonly #entries = new BoundedCache<Entry>(keysMax);
 
-  /** The job that was submitted under this key; null: none. @param key the header as it came */
+  /** Returns the job that was submitted with this key, or null. @param key the raw header */
   find(key: string | string[] | undefined, bodyDigest: () => string): Job | Problem | null {
     if (key === undefined) return null;
     if (typeof key !== 'string' || !/^[\x21-\x7e]{1,128}$/.test(key))

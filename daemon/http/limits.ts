@@ -1,33 +1,33 @@
-// Every bound of the HTTP door in one place.
+// All limits of the HTTP API.
 
 export interface HttpLimits {
   readonly connectionsMax: number;
-  /** Beyond these: on them only probes are answered. */
+  /** Extra connections above connectionsMax, on which only probes are answered. */
   readonly probeConnectionsMax: number;
   /** Requests being answered. */
   readonly requestsMax: number;
-  /** Questions of one address that wait for its budget of time. */
+  /** Queries of one address that wait for its time budget. */
   readonly waitingPerAddressMax: number;
   readonly headerBytesMax: number;
   /** From a connection's first byte to the end of its headers. */
   readonly headersMsMax: number;
   /** To the end of the body. */
   readonly requestMsMax: number;
-  /** A connection without a request. Longer than a load balancer keeps one (60 s is common), or it sends a request into a closed one. */
+  /** For a connection between requests. Must exceed a load balancer's timeout (often 60 s), or the balancer may use a closed connection. */
   readonly keepAliveMsMax: number;
-  /** A connection on which nothing moves at all; longer than a POST may wait. */
+  /** For a connection without any traffic. Longer than a POST may wait. */
   readonly idleMsMax: number;
-  /** How often the two times above are looked at. */
+  /** How often headersMsMax and requestMsMax are checked. */
   readonly checkMs: number;
   /** Memory of all bodies that are being received. */
   readonly bodiesBytesMax: number;
   /** Memory of all answers that are being sent. */
   readonly answersBytesMax: number;
-  /** How long open requests may take when the door closes. */
+  /** How long open requests may take when the API closes. */
   readonly closeMsMax: number;
 }
 
-/** [BUD-7] An address may hold so many times what is still free. A load balancer is one address, and gets seven eighths. */
+/** [BUD-7] An address may hold this many times the free room. A load balancer is one address, and gets seven eighths. */
 export const SHARE_FACTOR = 7;
 
 export const defaultHttpLimits: HttpLimits = {

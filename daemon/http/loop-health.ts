@@ -4,7 +4,7 @@ import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 
 const windowMs = 5_000;
 const resolutionMs = 20;
-/** Half of a window's delays beyond this is a process that does not serve. */
+/** If a window's median delay is above this, the process counts as unresponsive. */
 const medianDelayMsMax = 1_000;
 
 export class LoopHealth {
@@ -21,7 +21,7 @@ export class LoopHealth {
     this.#timer.unref();
   }
 
-  /** Of the last whole window. */
+  /** Returns the figures of the last complete window. */
   read(): { readonly responsive: boolean; readonly medianMs: number; readonly maxMs: number } {
     return { responsive: this.#last.medianMs <= medianDelayMsMax, ...this.#last };
   }

@@ -1,4 +1,4 @@
-// What the HTTP door refuses, as a stable code with a status. Sentences are for people and may change; codes are documented in
+// The errors of the HTTP API, each with a stable code and a status. Messages are for people and may change. Codes are documented in
 // openapi.json and never change their meaning.
 
 const statuses = {

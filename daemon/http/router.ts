@@ -1,11 +1,11 @@
-// Which route a request is for.
+// Finds the route for a request.
 
 import type { Route } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 
 export type Matched =
   | { readonly route: Route; readonly path: ReadonlyMap<string, string>; readonly search: string }
-  | { readonly problem: Problem /** The methods of that path, where there is one. */; readonly allow: string | null };
+  | { readonly problem: Problem /** The allowed methods, if the path exists. */; readonly allow: string | null };
 
 const urlCharsMax = 2048;
 
@@ -19,7 +19,7 @@ export function matchRoute(routes: readonly Route[], method: string, url: string
   for (const route of routes) {
     const found = segmentsOf(route.path, path);
     if (found === undefined) continue;
-    // A HEAD is a GET whose body stays here.
+    // HEAD is GET without the response body.
     if (method === route.method || (method === 'HEAD' && route.method === 'GET')) return { route, path: found, search };
     allowed.push(...(route.method === 'GET' ? ['GET', 'HEAD'] : [route.method]));
   }

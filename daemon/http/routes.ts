@@ -1,4 +1,4 @@
-// Every route of the HTTP door. openapi.json describes exactly these; a test compares the two.
+// All routes of the HTTP API. A test checks that openapi.json describes exactly these.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';

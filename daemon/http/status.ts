@@ -1,4 +1,4 @@
-// Where this replica stands, for people and probes: explain() with the members' names, and whether it is ready, with the reason in words.
+// This replica's status, for people and probes: explain() with the members' names, and whether the replica is ready, or why not.
 
 import { toHex } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
@@ -22,7 +22,7 @@ export interface NotReady {
   readonly message: string;
 }
 
-/** Null: caught up, in an active view, and a quorum answers. The same codes and words as /v1/why has. */
+/** Returns null if the replica is caught up, in an active view, and reaches a quorum. Uses the codes and words of /v1/why. */
 export function notReady(explanation: Explanation, genesis: Genesis, draining: boolean): NotReady | null {
   for (const cause of diagnose({ explanation, draining, writingMs: 0 }).causes) {
     const { code } = cause;
@@ -47,7 +47,7 @@ export interface NodeInfo {
   readonly version: string;
   /** Milliseconds since 1970, when the process started. */
   readonly startedAt: number;
-  /** The name of a node that is no member, and observes. */
+  /** The node's name, if it is an observer. */
   readonly observer?: string;
 }
 

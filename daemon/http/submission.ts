@@ -1,4 +1,4 @@
-// What a POST to /v1/transactions may carry, from untrusted bytes to a list of transactions within the chain's limits.
+// Parses the untrusted body of POST /v1/transactions into transactions within the chain's limits.
 
 import { isUtf8 } from 'node:buffer';
 import { fromBase64 } from '../../crypto/base64.ts';
@@ -6,16 +6,16 @@ import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { type Problem, problem } from './problem.ts';
 
-/** What surrounds the transactions in a bundle, and each of them: upper bounds of the encoding (docs/wire.md, "Bundles"). */
+/** Upper bounds of the encoding overhead, per bundle and per transaction (docs/wire.md, "Bundles"). */
 const bundleOverheadBytes = 128;
 const transactionOverheadBytes = 5;
-/** More than a valid body has, so that a body with a small mistake is told which. */
+/** More than a valid body has, so that a small mistake gets a precise error. */
 const bracketsMax = 64;
 const fieldsMax = 16;
 
 export interface Submission {
   readonly transactions: readonly Bytes[];
-  /** What they take in a bundle, at most. */
+  /** An upper bound of their size in a bundle. */
   readonly bundleBytes: number;
 }
 
@@ -33,7 +33,7 @@ export function parseSubmission(
         return problem('content-type-unsupported', 'JSON must be UTF-8', { field: 'content-type' });
       return fromJson(body, parameters);
     default:
-      // Neither type is one that a web page may send to another site unasked, so a visited page cannot submit here.
+      // A web page cannot send either type to another site without a CORS preflight, so it cannot submit here.
       return problem(
         'content-type-unsupported',
         'send application/json, or application/octet-stream for one transaction',
@@ -45,8 +45,8 @@ export function parseSubmission(
 }
 
 /**
- * Why a body is not worth parsing; null: it is. JSON.parse takes 100 ms for half a megabyte of fields, and 35 ms for as much nesting. A valid
- * body has a comma for each transaction, two brackets that open, and none of these in its strings.
+ * Returns a problem if the body is too complex to parse, or null. JSON.parse takes 100 ms for half a megabyte of fields, and 35 ms for as
+ * much nesting. A valid body has one comma per transaction and two opening brackets, and neither in its strings.
  */
 function tooRich(body: Bytes, { bundleTransactionsMax }: Parameters): Problem | null {
   let commas = 0;

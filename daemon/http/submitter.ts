@@ -1,9 +1,9 @@
-// Submits what comes over HTTP as bundles of a client key of this replica's own. Requests that arrive together share a bundle, since
-// one signature may stand for many transactions.
+// Submits transactions from HTTP as bundles, signed with this replica's own client key. Requests that arrive together share a bundle and
+// its signature.
 //
-// Each of a few sessions has at most one bundle in flight. So a bundle that was refused leaves no gap behind it: its sequence is
-// used again by the next one, and nothing is ever submitted twice. A request is refused only when it is certain that its transactions
-// were not ordered and never will be, for whoever is refused sends again.
+// Each of a few sessions has at most one bundle in flight. So a refused bundle leaves no gap: the next bundle reuses its sequence, and
+// nothing is submitted twice. A refused client will retry. So a request is refused only if its transactions certainly were not ordered and
+// never will be.
 
 import { randomSession } from '../../client/runtime.ts';
 import { isSoonForgotten, lacksRoom, type NoRoom, validBlocksOf } from '../../client/session-rules.ts';
@@ -22,9 +22,9 @@ import { SHARE_FACTOR } from './limits.ts';
 import type { Submission } from './submission.ts';
 
 const sessionsMax = 8;
-/** Of the requests that wait for a place in a bundle. The limit on open requests bounds their number. */
+/** Bytes of the requests that wait for a bundle. The limit on open requests bounds their number. */
 const queuedBytesMax = 16 << 20;
-/** How long a bundle may be ordered, in blocks. After it, it is refused for ever, and its transactions may be sent again. */
+/** How long a bundle is valid, in blocks. An expired bundle is never ordered, so its transactions may be sent again. */
 const validBlocksWanted = 3584;
 /** New sessions tried for one request before it is given up. */
 const attemptsMax = 3;
@@ -40,18 +40,18 @@ export interface Placed {
 }
 
 export interface CommittedJob extends Placed {
-  /** Null: ordered, or perhaps ordered, in blocks that this replica does not have. Another one has the receipt, if there is one. */
+  /** Null if the bundle may be in blocks that this replica lacks. If there is a receipt, another replica has it. */
   readonly delivered: Delivered | null;
 }
 
 type Outcome<T> = T | { readonly refused: SubmitRefusal };
 
-/** One request's transactions on their way. Both promises always resolve, unless the replica never moves again. */
+/** The pending transactions of one request. Both promises always resolve, unless the replica makes no more progress. */
 export interface Job {
   readonly transactions: readonly Bytes[];
   readonly accepted: Promise<Outcome<Placed>>;
   readonly committed: Promise<Outcome<CommittedJob>>;
-  /** Where it is, as soon as it is signed; null while it waits for a bundle. */
+  /** Set when the job's bundle is signed. Null until then. */
   readonly placed: Placed | null;
 }
 
@@ -66,7 +66,7 @@ interface OpenJob extends Job {
 
 interface Session {
   id: number;
-  /** Of the bundle in flight, or of the next one. */
+  /** The sequence of the bundle in flight, or of the next one. */
   sequence: number;
   /** Height at which the replicas may forget this session (SES-3). */
   validUntil: number;
@@ -76,7 +76,7 @@ interface Session {
 interface Flight {
   readonly digest: Hash;
   readonly jobs: readonly OpenJob[];
-  /** The decided height when it was signed: it can only stand above it. */
+  /** The decided height at signing. The bundle can only be in a higher block. */
   readonly above: Height;
 }
 
@@ -108,7 +108,7 @@ export class Submitter implements Waiting {
   submit({ transactions, bundleBytes }: Submission, address: string): Job | { readonly refused: SubmitRefusal } {
     if (this.#draining) return { refused: 'draining' };
     if (!this.#shares.hasRoom(address)) return { refused: 'busy' };
-    // Peers would blame this replica for it, as for a bundle that is wrongly signed.
+    // Peers would punish this replica for an invalid control transaction, as for a bad signature.
     if (!isControlSound({ transactions }, this.#replica.crypto, this.#replica.document))
       return { refused: 'control-refused' };
     const job = openJob(transactions, bundleBytes, address);
@@ -118,13 +118,13 @@ export class Submitter implements Waiting {
     return job;
   }
 
-  /** Takes a request back that has found no bundle yet; false: it is on its way already. */
+  /** Withdraws a queued request. Returns false if it is already in a bundle. */
   withdraw(job: Job): boolean {
     const index = this.#queue.findIndex(({ committed }) => committed === job.committed);
     if (index < 0) return false;
     for (const queued of this.#queue.splice(index, 1)) {
       this.#shares.hold(queued.address, -queued.bundleBytes);
-      // For whoever has joined it, and so that its Idempotency-Key begins anew.
+      // Answer the requests that joined this job, and free its Idempotency-Key.
       refuse(queued, 'busy');
     }
     return true;
@@ -137,8 +137,8 @@ export class Submitter implements Waiting {
   }
 
   /**
-   * [EPO-15] The epoch has ended: what is in flight goes on in the next one, with another submitter. Who waits for it is told where to ask, and not
-   * made to wait until the doors close.
+   * [EPO-15] Called when the epoch has ended. Bundles in flight continue in the next epoch, without this submitter. Their clients are told
+   * at once where to ask for the receipt.
    */
   handOver(): void {
     this.drain();
@@ -171,19 +171,19 @@ export class Submitter implements Waiting {
       for (const job of flight.jobs) if (job.placed !== null) job.accept(job.placed);
       return;
     }
-    // Its place stays taken until it was looked for, or the next bundle would have its sequence.
+    // Keep the session occupied until the lookup ends. Otherwise the next bundle would get the same sequence.
     if (code === 'expired') return void this.#expired(digest);
     const landed = this.#land(digest);
     if (landed === null) return;
     switch (code) {
       case 'sequence-passed':
       case 'busy':
-        // Passed: this key signs here alone, and no more in a session where the fate of a bundle is unknown, so it is this very bundle that
-        // was ordered, in blocks that this replica took over with a state. Busy: nobody could look whether it was.
+        // Passed: only this process has the key, and it abandons a session if a bundle's outcome is unknown. So this same bundle was
+        // ordered, in blocks that a state transfer skipped. Busy: the tracker could not check whether the bundle was ordered.
         return this.#elsewhere(landed);
       case 'sequence-gap':
       case 'sequence-taken':
-        // The session was forgotten: what was refused goes into a fresh one.
+        // The replicas forgot the session. Retry in a new one.
         renew(landed.session);
         return this.#again(landed.jobs);
       default:
@@ -191,7 +191,7 @@ export class Submitter implements Waiting {
     }
   }
 
-  /** Out of date: refused, if it stands in none of the blocks in which it could. After a state was taken over they may not be here. */
+  /** Refuses an expired bundle only if all blocks that could hold it were searched. After a state transfer, some may be missing. */
   async #expired(digest: Hash): Promise<void> {
     const looked = await this.#tracker.look(digest).catch(() => null);
     if (looked?.found) return this.delivered([looked.found]);
@@ -203,7 +203,7 @@ export class Submitter implements Waiting {
     this.#refuseAll(jobs, 'not-ordered');
   }
 
-  /** Ordered, or perhaps ordered, but not here: sent again it could be ordered twice. The request ends with where to ask for its receipt. */
+  /** Tells the clients where to ask for the receipt. The bundle may be in blocks that this replica lacks, so a retry could order it twice. */
   #elsewhere({ session, jobs }: Landed): void {
     renew(session);
     for (const job of jobs) {
@@ -232,7 +232,7 @@ export class Submitter implements Waiting {
     }
   }
 
-  /** As many waiting requests as fit into one bundle, at least one. */
+  /** Takes as many queued requests as fit into one bundle, at least one. */
   #takeJobs(): OpenJob[] {
     const { bundleBytesMax, bundleTransactionsMax } = this.#replica.genesis.parameters;
     let bytes = 0;
@@ -241,7 +241,7 @@ export class Submitter implements Waiting {
     for (const job of this.#queue) {
       bytes += job.bundleBytes;
       transactions += job.transactions.length;
-      // [EPO-8] A change of the epoch stands alone: nobody else's transactions are to be refused with it.
+      // [EPO-8] A control transaction gets its own bundle, so that no other request is refused with it.
       const isAlone = job.transactions.some(isControl);
       if (count > 0 && (bytes > bundleBytesMax || transactions > bundleTransactionsMax || isAlone)) break;
       this.#shares.hold(job.address, -job.bundleBytes);
@@ -268,7 +268,7 @@ export class Submitter implements Waiting {
     const digest = asHash(crypto.sha256(payload));
     const signature = this.#signer.signBundle(digest);
     const bundle = decodeBundle({ payload, signature }, { sha256: crypto.sha256, parameters: genesis.parameters });
-    // They were checked under the limits of an earlier epoch.
+    // The transactions were checked against the limits of an earlier epoch.
     if (isRefusal(bundle)) return this.#refuseAll(jobs, 'not-ordered');
     let firstInBundle = 0;
     for (const job of jobs) {
@@ -317,7 +317,7 @@ export class Submitter implements Waiting {
 }
 
 function newSession(): Session {
-  // Drawn, so that no two processes with one key, one after the other or by mistake at once, meet in a session.
+  // Random, so that two processes with the same key never share a session.
   return { id: randomSession(), sequence: 1, validUntil: 0, flight: null };
 }
 

@@ -17,9 +17,9 @@ import type { Job, SubmitRefusal, Submitter } from './submitter.ts';
 const waitMsDefault = 10_000;
 export const waitMsMax = 60_000;
 
-/** What surrounds the transactions in a JSON body of the largest bundle. */
+/** The JSON overhead in the body for the largest bundle. */
 const bodyOverheadBytes = 16 << 10;
-/** A byte of a body or an answer is scanned, converted and copied. It is charged as so many hashed bytes. */
+/** A byte of a body or an answer is scanned, converted and copied. It is charged as this many hashed bytes. */
 const passesPerByte = 8;
 
 const sentences: Record<SubmitRefusal, string> = {
@@ -27,15 +27,15 @@ const sentences: Record<SubmitRefusal, string> = {
   draining: 'this replica is shutting down',
   'disk-low': 'the disks of too many members are nearly full',
   'pool-full': 'too many bundles wait to be ordered',
-  'client-quota': 'too many transactions of this door wait to be ordered',
+  'client-quota': 'too many transactions from this HTTP API wait to be ordered',
   'sessions-full': 'the chain has no room for another session',
-  'control-refused': 'the change of the epoch does not hold, or may not end this epoch; `synod control show` says why',
+  'control-refused': 'the control transaction is invalid, or may not end this epoch; `synod control show` says why',
   'not-ordered': 'the transactions were not ordered and never will be, so they may be sent again',
 };
 
 export interface TransactionsOptions {
   readonly submitter: Submitter | null;
-  /** Of the epoch at hand. */
+  /** Returns the parameters of the current epoch. */
   readonly parameters: () => Parameters;
   /** For the bodies that are not parsed yet. */
   readonly memory: PoolShares;
@@ -116,7 +116,7 @@ export class Transactions {
     const part: Part = { first: committed.firstInBundle, count };
     if (delivered === null) return underWay('pending', toHex(digest), part);
     const { epochs } = this.#options;
-    // It is decided, so it must never look refused: where memory is short the receipts are left for the client to fetch.
+    // A decided request must never look refused. If memory is short, omit the receipts: the client can fetch them.
     const lean = () => json(200, committedForm(delivered, part, null));
     if (!withReceipts || !receiptsFit(delivered.receipt.certificate.epoch, count, epochs)) return lean();
     return await whenSolvent(account, () => {
@@ -144,14 +144,14 @@ interface Following {
   readonly late: Promise<null>;
 }
 
-/** Taken, and not known to be decided: where to ask for the rest. */
+/** Returns the reply for a request that is accepted but not known to be decided, with the URL of its receipt. */
 function underWay(status: 'accepted' | 'pending', bundle: string, { first, count }: Part): Reply {
   const location = `/v1/bundles/${bundle}?first=${first}&count=${count}`;
   return json(202, { status, bundle, firstInBundle: first, transactionCount: count, location }, { location });
 }
 
 function refusal(refused: SubmitRefusal): Problem {
-  // Sent again, a change of the epoch would be refused again.
+  // A retry of a refused control transaction would fail again.
   return problem(refused, sentences[refused], refused === 'control-refused' ? {} : { retryAfterSeconds: 1 });
 }
 

@@ -21,7 +21,7 @@ import { type Problem, problem } from './problem.ts';
 
 /** Explanations that read the log at once. */
 const readsMax = 2;
-/** How far down a transaction is looked for: no index leads from a transaction to its block. */
+/** The number of recent blocks to search for a transaction. Transactions have no index. */
 const blocksSearchedMax = 64;
 
 export interface WhyParts {
@@ -39,7 +39,7 @@ export class Why {
     this.#parts = parts;
   }
 
-  /** Also what it was made from: whoever asks several replicas puts their explanations together (daemon/why/network.ts). */
+  /** Returns the diagnosis and its input, so that a caller can combine the explanations of several replicas (daemon/why/network.ts). */
   why() {
     const { replica, draining } = this.#parts;
     const { genesis, self } = replica;
@@ -104,7 +104,7 @@ export class Why {
   async #heightFacts(height: Height, account: Account): Promise<HeightFacts> {
     const { replica, tracker } = this.#parts;
     const { log, genesis } = replica;
-    // The log first: what is decided meanwhile is then decided for the core as well.
+    // Read the log first, so that the core's answer is at least as recent.
     const chain = await tracker.chain(height, account);
     const explanation = replica.explainHeight(height);
     const isPruned = height < log.lowest && explanation.stage === 'decided';
@@ -211,7 +211,7 @@ export class Why {
     return decided === null ? { ...none, digest: null, stage: 'unknown' } : { ...none, ...decided };
   }
 
-  /** In the newest blocks, as far as it costs a few milliseconds. */
+  /** Searches the newest blocks, for a few milliseconds at most. */
   async #decidedTransaction(asked: Hash, account: Account) {
     const { replica, tracker } = this.#parts;
     const { sha256 } = replica.crypto;
@@ -286,14 +286,14 @@ function decidedFacts({
   };
 }
 
-/** What a replica says of itself (daemon/why/diagnosis.ts). */
+/** Returns a replica's report about itself (daemon/why/diagnosis.ts). */
 const reportOf = (replica: ReplicaPort, draining: boolean): Report => ({
   explanation: replica.explain(),
   draining,
   writingMs: Math.round(replica.writingMs()),
 });
 
-/** A bundle that is in a block stands where the block does. */
+/** A bundle in a block has the stage of that block. */
 function stageIn({ explanation: { stage } }: HeightFacts): BundleStage {
   return stage === 'unknown' ? 'proposed' : stage === 'pruned' ? 'decided' : stage;
 }

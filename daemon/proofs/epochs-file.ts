@@ -1,6 +1,6 @@
-// The chain of epochs in a file: what a replica keeps and serves (`GET /v1/epochs`), and every verifier reads beside the genesis document. 16 bytes
-// `synod-v1:epochs` and a zero, the chain id, then for each link its length as 4 bytes big-endian and its bytes (docs/wire.md). Nothing in it is
-// believed: each link is checked with the epoch before.
+// The file of epoch proofs. A replica stores and serves it (`GET /v1/epochs`), and verifiers read it beside the genesis document. Format:
+// `synod-v1:epochs` and a zero (16 bytes), the chain id, then each proof after its 4-byte big-endian length (docs/wire.md). The file is not
+// trusted: each proof is verified against the previous epoch.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -11,7 +11,7 @@ import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 
 const tag = domainTag('synod-v1:epochs');
 const PREFIX_BYTES = 16 + 32;
-/** Some thousand epochs of a large network. */
+/** Enough for a few thousand epochs of a large network. */
 export const EPOCHS_FILE_BYTES_MAX = 64 << 20;
 
 export function encodeEpochsFile(chainId: Bytes, links: readonly Bytes[]): Bytes {
@@ -20,7 +20,7 @@ export function encodeEpochsFile(chainId: Bytes, links: readonly Bytes[]): Bytes
 
 export type EpochsFileProblem = { readonly refused: string; readonly problem: string };
 
-/** [EPO-11] The epochs that these bytes prove, or what is wrong with them. */
+/** [EPO-11] Returns the epochs that these bytes prove, or the problem. */
 export function decodeEpochsFile(bytes: Bytes, genesis: Genesis): EpochChain | EpochsFileProblem {
   const malformed = (problem: string): EpochsFileProblem => ({ refused: 'epochs-file-malformed', problem });
   if (bytes.length < PREFIX_BYTES || !equalBytes(bytes.subarray(0, 16), tag)) return malformed('not a file of epochs');

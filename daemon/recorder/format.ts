@@ -1,6 +1,6 @@
-// A segment of a flight recording as a file: a tag of 16 bytes, then records, each behind a head of 12 bytes: the length of its body, the CRC-32
-// of its body, and the CRC-32 of these eight bytes, all big-endian. The first record says whose it is, the second holds the core's
-// state, the others are its steps. Where everything was written the last record is an end. docs/operations.md says what people do with it.
+// The file format of a flight recorder segment: a 16-byte tag, then records. Each record has a 12-byte head: the body's length, the body's
+// CRC-32, and the CRC-32 of these eight bytes, all big-endian. The first record identifies the replica, the second holds the core's state,
+// and the others are steps. A complete segment closes with an end record. For usage, see docs/operations.md.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
@@ -15,11 +15,11 @@ const HEAD_BYTES = 12;
 const TYPE = { head: 1, state: 2, step: 3, threw: 4, end: 5 } as const;
 /** A segment is read whole; no recorder writes larger ones. */
 export const SEGMENT_BYTES_MAX = 256 << 20;
-/** A segment is full with so many steps, however small they are: a reader has a place for each. */
+/** The most steps in a segment, however small they are. A reader needs memory for each. */
 export const STEPS_MAX = 1 << 20;
-/** Of a state that a segment begins with: writing a larger one would hold the loop for longer than a heartbeat. */
+/** The largest initial state of a segment. Writing a larger one would block the loop for longer than a heartbeat. */
 export const STATE_BYTES_MAX = 32 << 20;
-/** Of an error's sentence. */
+/** The longest error message. */
 const TEXT_MAX = 2_000;
 /** Room that every segment keeps for its end. */
 export const END_BYTES_MAX = 128;
@@ -40,14 +40,14 @@ export const endings = ['full', 'stopped', 'disk-slow', 'paced'] as const;
 export type Ending = (typeof endings)[number];
 
 export interface SegmentHead {
-  /** Of the segment, from 1; the next one has this plus one. */
+  /** Segments are numbered consecutively from 1. */
   readonly number: number;
   readonly chainId: Hash;
   readonly replica: ReplicaId;
   readonly member: string;
-  /** Of synod. */
+  /** The version of synod. */
   readonly software: string;
-  /** When the process began, in milliseconds since 1970: segments of one process have one. */
+  /** When the process started, in milliseconds since 1970. The same in all its segments. */
   readonly startedAt: number;
   /** Steps that were not recorded between the segment before and this one, and why. */
   readonly gap: Gap;
@@ -61,16 +61,16 @@ export interface SegmentHead {
 export interface SegmentEnd {
   readonly why: Ending;
   readonly steps: number;
-  /** SHA-256 of the snapshot after the last step: of the state that the next segment begins with. Null: none was taken. */
+  /** SHA-256 of the snapshot after the last step, with which the next segment begins. Null if none was taken. */
   readonly state: Bytes | null;
 }
 
 export interface StepRecord {
-  /** Of the Ready (protocol/recording/recording.ts); null: the core threw. */
+  /** The digest of the Ready (protocol/recording/recording.ts). Null if the core threw. */
   readonly digest: number | null;
-  /** What the core threw; empty where it did not. */
+  /** The error that the core threw, or empty. */
   readonly threw: string;
-  /** What encodeStep gave, one behind the other. */
+  /** The concatenated parts from encodeStep. */
   readonly inputs: Bytes;
 }
 
@@ -82,19 +82,19 @@ export function encodeHead(head: SegmentHead): Bytes {
   return concat(tag, ...record(TYPE.head, [encodeMsgpack([RECORDING_VERSION, ...fields])]));
 }
 
-// Records are given in parts, to be written one behind the other: what is large in them is not copied.
+// A record is returned as parts to write in order, so that large data is not copied.
 
 export const encodeState = (snapshot: Bytes): readonly Bytes[] => record(TYPE.state, [], [snapshot]);
 
 export function encodeStepRecord(digest: number, [small, ...large]: readonly Bytes[]): readonly Bytes[] {
-  return record(TYPE.step, [new LayoutWriter(4).u32(digest).done(), small!], large); // encodeStep gives one at least
+  return record(TYPE.step, [new LayoutWriter(4).u32(digest).done(), small!], large); // never empty
 }
 
 /** Bytes of a step's record. */
 export const stepRecordBytes = (step: readonly Bytes[]): number => HEAD_BYTES + 1 + 4 + lengthOf(step);
 
 export function encodeThrew(error: unknown, step: readonly Bytes[]): readonly Bytes[] {
-  // Well formed: half of a pair of surrogates has no UTF-8.
+  // Replace lone surrogates, which UTF-8 cannot encode.
   const text = String(error)
     .slice(0, TEXT_MAX)
     .replace(/\p{Surrogate}/gu, '?')
@@ -107,7 +107,7 @@ export const encodeEnd = ({ why, steps, state }: SegmentEnd): readonly Bytes[] =
 
 export const lengthOf = (parts: readonly Bytes[]): number => parts.reduce((sum, part) => sum + part.length, 0);
 
-/** `small` is copied behind the head, so that a record of a small step is one part and the disk's call has few of them. */
+/** Copies `small` after the head. So a small step is one part, and the write call gets few buffers. */
 function record(type: number, small: readonly Bytes[], large: readonly Bytes[] = []): readonly Bytes[] {
   const start = new Uint8Array(HEAD_BYTES + 1 + lengthOf(small));
   start[HEAD_BYTES] = type;
@@ -126,7 +126,7 @@ function record(type: number, small: readonly Bytes[], large: readonly Bytes[] =
 
 // ---- reading --------------------------------------------------------------------------------------------------------
 
-/** How a segment ends: with its end; between two records, for the process was killed or still runs; in the middle of one; or damaged. */
+/** How a segment ends. `end`: with its end record. `cut`: between records, as the process was killed or still runs. `torn`: inside a record. */
 export type Stop =
   | { readonly kind: 'end' | 'cut' | 'torn' }
   | { readonly kind: 'damaged'; readonly at: number; readonly problem: string };
@@ -134,7 +134,7 @@ export type Stop =
 export interface Segment {
   readonly head: SegmentHead;
   readonly snapshot: Bytes;
-  /** As far as they can be read. */
+  /** The steps that could be read. */
   readonly steps: readonly StepRecord[];
   readonly end: SegmentEnd | null;
   readonly stop: Stop;
@@ -145,7 +145,7 @@ export interface SegmentRefusal {
   readonly problem: string;
 }
 
-/** [FLR-3] Bytes of a file that anyone may have written: never throws. Read up to where it ends, is torn or damaged; refused where not even the state is whole. */
+/** [FLR-3] Parses untrusted bytes up to the end or the first bad record. Refuses them if the state is incomplete. Never throws. */
 export function readSegment(bytes: Bytes): Segment | SegmentRefusal {
   if (bytes.length < tag.length || !equalBytes(bytes.subarray(0, tag.length), tag))
     return { refused: 'recording-malformed', problem: 'not a segment of a flight recording' };
@@ -191,7 +191,7 @@ function withoutState(stop: Stop | null): SegmentRefusal {
   return { refused: 'recording-malformed', problem: 'it ends before the state that its steps begin from' };
 }
 
-/** The body of the record that begins here, or why there is none. */
+/** Returns the body of the record at this offset, or why there is none. */
 function recordAt(bytes: Bytes, at: number): Bytes | Stop {
   const left = bytes.length - at;
   if (left === 0) return { kind: 'cut' };
@@ -199,14 +199,14 @@ function recordAt(bytes: Bytes, at: number): Bytes | Stop {
   const reader = new LayoutReader(bytes.subarray(at, at + HEAD_BYTES));
   const [length, bodyCrc, headCrc] = [reader.u32(), reader.u32(), reader.u32()];
   if (crc32(bytes.subarray(at, at + 8)) !== headCrc) {
-    // Blocks that a power cut has kept from the disk read as zeros.
+    // After a power loss, unwritten disk blocks read as zeros.
     if (bytes.subarray(at).every((byte) => byte === 0)) return { kind: 'torn' };
-    return { kind: 'damaged', at, problem: 'the checksum of a length does not hold' };
+    return { kind: 'damaged', at, problem: 'the checksum of a length is wrong' };
   }
   if (length > left - HEAD_BYTES) return { kind: 'torn' };
   const body = bytes.subarray(at + HEAD_BYTES, at + HEAD_BYTES + length);
   if (length === 0 || crc32(body) !== bodyCrc)
-    return { kind: 'damaged', at, problem: 'the checksum of a record does not hold' };
+    return { kind: 'damaged', at, problem: 'the checksum of a record is wrong' };
   return body;
 }
 
@@ -224,7 +224,7 @@ function headIn(body: Bytes): SegmentHead | SegmentRefusal {
     body.subarray(1),
   );
   if (body[0] !== TYPE.head || !isNumber(version))
-    return { refused: 'recording-malformed', problem: 'it does not say whose it is' };
+    return { refused: 'recording-malformed', problem: 'it does not identify its replica' };
   if (version !== RECORDING_VERSION)
     return {
       refused: 'recording-version',
@@ -240,9 +240,9 @@ function headIn(body: Bytes): SegmentHead | SegmentRefusal {
     !isBytes(genesis) ||
     !(epoch === null || isBytes(epoch))
   )
-    return { refused: 'recording-malformed', problem: 'it does not say whose it is' };
+    return { refused: 'recording-malformed', problem: 'it does not identify its replica' };
   if (!isBytes(chainId) || chainId.length !== 32)
-    return { refused: 'recording-malformed', problem: 'it does not say of which chain it is' };
+    return { refused: 'recording-malformed', problem: 'it does not identify its chain' };
   return {
     number,
     chainId: asHash(chainId),

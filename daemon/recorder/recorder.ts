@@ -1,6 +1,6 @@
-// The flight recorder: the inputs of every step of the core, in a ring of segments on disk, so that `synod replay` can run the same steps again
-// (docs/adr/0007-flight-recorder.md). Beside the loop, never in its way: appends into memory, writes that nobody waits for, no sync. Whatever
-// fails here is counted and logged, and the ring goes on with a new segment.
+// The flight recorder writes the inputs of every core step to a ring of segments, so that `synod replay` can repeat the steps
+// (docs/adr/0007-flight-recorder.md). The loop never waits for it: it buffers in memory, writes in the background, and never syncs. A
+// failure is counted and logged, and recording continues in a new segment.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Hash, Millis, ReplicaId } from '../../protocol/base/types.ts';
@@ -28,49 +28,49 @@ import type { SegmentFile, SegmentFolder } from './segment-files.ts';
 
 type RecordedCore = Pick<Core, 'snapshot'>;
 
-/** What the loop calls, around each step of the core. Never throws, never waits. */
+/** The loop calls these around each step of the core. They never throw or wait. */
 export interface StepRecorder {
   before(core: RecordedCore, inputs: readonly Input[], now: Millis): void;
   after(ready: AnyReady): void;
-  /** The core threw: the last thing that a recording can show, and what it is for. */
+  /** Records that the core threw, and ends the recording. This case is the main purpose of the recorder. */
   threw(error: unknown): void;
 }
 
-/** [FLR-6] Nothing of a key: what a recording holds is what the core was given, and a core has none. */
+/** [FLR-6] No secret key is here. A recording holds only the core's inputs, and a core has no secret key. */
 export interface RecorderOptions {
   readonly folder: SegmentFolder;
-  /** Of all files together, at most. */
+  /** The limit for all files together. */
   readonly bytesMax: number;
   readonly chainId: Hash;
   readonly genesisDocument: Bytes;
-  /** Of the epoch that the core is in. */
+  /** The core's current epoch. */
   readonly epoch: EpochDocument;
   readonly self: ReplicaId;
   readonly member: string;
-  /** Of synod. */
+  /** The version of synod. */
   readonly software: string;
   /** When this process began, in milliseconds since 1970. */
   readonly startedAt: number;
   readonly sha256: (bytes: Bytes) => Bytes;
   readonly meter: Meter;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
-  /** Milliseconds from any moment, never back. */
+  /** A monotonic clock, in milliseconds. */
   readonly monotonic?: () => number;
 }
 
 export const RECORDER_LIMITS = {
-  /** The oldest goes when a new one begins, so three quarters of the ring are always there. */
+  /** A new segment replaces the oldest, so three quarters of the ring always remain. */
   segments: 4,
-  /** Segments that ended before they were full are small, and there may be more of them; in a ring of many GiB, twice those that fill it. */
+  /** The file limit, which allows for small segments that ended early. A ring of many GiB may have twice the files that fill it. */
   filesMin: 64,
-  /** Bytes that wait for the disk, beside the state that a segment begins with: then the rest of the segment is left out. */
+  /** If more bytes wait for the disk, the segment ends early. Its initial state does not count. */
   waitingBytesMax: 16 << 20,
-  /** Written when so much waits, or after so long. */
+  /** A write starts when this many bytes wait, or after flushMs. */
   flushBytes: 1 << 20,
   flushMs: 100,
-  /** Snapshots take one part in so many of the time at most: a small ring at full load has gaps, not a slower replica. */
+  /** Snapshots take at most 1/pace of the time. At full load a small ring gets gaps, and does not slow the replica. */
   pace: 50,
-  /** After a failure, before the next segment. */
+  /** The pause between a failure and the next segment. */
   pauseMs: 5_000,
 } as const;
 
@@ -89,7 +89,7 @@ interface OpenSegment {
   readonly start: number;
 }
 
-/** In the order in which the disk gets it. */
+/** Disk operations, which run in order. */
 type Work =
   | { readonly type: 'begin'; readonly head: Omit<SegmentHead, 'number'>; readonly parts: readonly Bytes[] }
   | { readonly type: 'append'; readonly parts: readonly Bytes[] };
@@ -99,22 +99,22 @@ export class Recorder implements StepRecorder {
   readonly #segmentBytesMax: number;
   readonly #monotonic: () => number;
   #segment: OpenSegment | null = null;
-  /** The inputs of the step that runs; null: it is not recorded. */
+  /** The inputs of the running step. Null if it is not recorded. */
   #running: readonly Bytes[] | null = null;
   #missed = 0;
   #gap: Gap = 'start';
   #resumeAt = Number.NEGATIVE_INFINITY;
   #snapshotAt = Number.NEGATIVE_INFINITY;
   #snapshotMs = 0;
-  /** Said once, until a segment begins again. */
+  /** True if a warning was logged since the last successful write. */
   #complained = false;
   #closed = false;
 
-  // ---- on its way to the disk
+  // ---- not yet written
   #parts: Bytes[] = [];
   #partBytes = 0;
   #work: Work[] = [];
-  /** Bytes of both, and of the write under way. */
+  /** Bytes of `#parts`, `#work` and the current write. */
   #waiting = 0;
   #timer: NodeJS.Timeout | null = null;
   #writing: Promise<void> | null = null;
@@ -164,7 +164,7 @@ export class Recorder implements StepRecorder {
     this.#flush();
   }
 
-  /** The steps of this core follow, in a segment of their own; nothing of that is written at once, for others wait for what the core is to say. */
+  /** Starts a new segment for this core. Writes it later, because peers wait for the core's first messages. */
   enter(place: Pick<RecorderOptions, 'epoch' | 'self'>, core: RecordedCore): void {
     if (this.#closed) return;
     try {
@@ -173,14 +173,14 @@ export class Recorder implements StepRecorder {
       this.#snapshotAt = Number.NEGATIVE_INFINITY;
       this.#resumeAt = Number.NEGATIVE_INFINITY;
       if (this.#gap === 'none') this.#gap = 'start';
-      // Now, and not with its first step, which has others waiting.
+      // Take the snapshot now, because peers wait for the first step.
       this.#hasPlaceFor(core, 0);
     } catch (error) {
       this.#failed(error);
     }
   }
 
-  /** Ends the segment, and resolves when all is written or has failed. `core`: to say what state it ended in. */
+  /** Ends the segment with a hash of the core's final state. Resolves when all writes have finished or failed. */
   async close(core: RecordedCore): Promise<void> {
     if (this.#segment !== null && !this.#closed) {
       try {
@@ -195,7 +195,7 @@ export class Recorder implements StepRecorder {
     await this.#closeFile();
   }
 
-  /** [DISK-3] Records nothing for so long, and closes its file, so that deleting the file frees its space. */
+  /** [DISK-3] Pauses recording for `ms` and closes the file, so that deleting the file frees its space. */
   async rest(ms: number): Promise<void> {
     if (this.#segment !== null) this.#end('disk-slow', null);
     this.#pause('disk-slow', ms);
@@ -204,7 +204,7 @@ export class Recorder implements StepRecorder {
     if (this.#segment === null) await this.#closeFile();
   }
 
-  /** Bytes that the disk has not taken yet. */
+  /** Bytes that are not written yet. */
   get waitingBytes(): number {
     return this.#waiting;
   }
@@ -216,7 +216,7 @@ export class Recorder implements StepRecorder {
     this.#options.meter.count('synod_recorder_missed_total', { why: this.#gap });
   }
 
-  /** [FLR-4] Whether a record of so many bytes can be written: in this segment, or in the next one. */
+  /** [FLR-4] True if a record of this size can be written. Starts the next segment if necessary. */
   #hasPlaceFor(core: RecordedCore, bytes: number): boolean {
     const segment = this.#segment;
     if (segment !== null && this.#waiting + bytes > RECORDER_LIMITS.waitingBytesMax + segment.start) {
@@ -225,7 +225,7 @@ export class Recorder implements StepRecorder {
     }
     const hasRoom = segment !== null && segment.bytes + bytes + END_BYTES_MAX <= this.#segmentBytesMax;
     if (hasRoom && segment.steps < STEPS_MAX) return true;
-    // The disk has not taken yet what it was given before.
+    // Earlier writes are still pending.
     if (segment === null && this.#waiting > RECORDER_LIMITS.waitingBytesMax / 2)
       return this.#pause('disk-slow', RECORDER_LIMITS.pauseMs);
     const readyAt = this.#snapshotAt + RECORDER_LIMITS.pace * this.#snapshotMs;
@@ -244,7 +244,7 @@ export class Recorder implements StepRecorder {
     return this.#pause(why, RECORDER_LIMITS.pauseMs);
   }
 
-  /** Null: it would take more than half of a segment, or too long. */
+  /** Returns null if the snapshot would fill more than half a segment, or take too long. */
   #snapshot(core: RecordedCore): Bytes | null {
     const began = this.#monotonic();
     const snapshot = core.snapshot(Math.min(STATE_BYTES_MAX, this.#segmentBytesMax / 2));
@@ -260,7 +260,7 @@ export class Recorder implements StepRecorder {
     const head = { chainId, replica: self, member, software, startedAt, genesis, epoch };
     const state = encodeState(snapshot);
     const gap = { gap: this.#gap, missed: this.#missed };
-    // Its number is known when the folder is looked at; as many bytes as the largest one has.
+    // The number is not known until the folder is listed, so reserve room for the largest.
     const start = encodeHead({ ...head, ...gap, number: Number.MAX_SAFE_INTEGER }).length + lengthOf(state);
     if (start + bytes + END_BYTES_MAX > this.#segmentBytesMax) return this.#tooLarge('step-too-large');
     this.#segment = { bytes: start, steps: 0, start };
@@ -273,7 +273,7 @@ export class Recorder implements StepRecorder {
   }
 
   #end(why: Ending, snapshot: Bytes | null): void {
-    const { steps } = this.#segment!; // called with one
+    const { steps } = this.#segment!; // a segment is open
     const state = snapshot === null ? null : this.#options.sha256(snapshot);
     this.#append(encodeEnd({ why, steps, state }));
     this.#hold();
@@ -286,7 +286,7 @@ export class Recorder implements StepRecorder {
     return false;
   }
 
-  /** [FLR-4] Counted, said once, and the ring goes on at the next segment. */
+  /** [FLR-4] Counts the error and logs it once. Recording continues with the next segment. */
   #failed(error: unknown): void {
     const code = error instanceof Error && 'code' in error ? String(error.code) : 'internal';
     this.#options.meter.count('synod_recorder_errors_total', { code });
@@ -314,7 +314,7 @@ export class Recorder implements StepRecorder {
     this.#parts.push(...parts);
     this.#partBytes += bytes;
     this.#waiting += bytes;
-    this.#segment!.bytes += bytes; // called with one
+    this.#segment!.bytes += bytes; // a segment is open
     if (this.#partBytes >= RECORDER_LIMITS.flushBytes) this.#flush();
     else this.#flushSoon();
   }
@@ -330,7 +330,7 @@ export class Recorder implements StepRecorder {
     if (this.#work.length > 0) this.#write();
   }
 
-  /** What was appended takes its place among the work. */
+  /** Moves the appended parts to the work queue. */
   #hold(): void {
     if (this.#partBytes === 0) return;
     this.#work.push({ type: 'append', parts: this.#parts });
@@ -354,7 +354,7 @@ export class Recorder implements StepRecorder {
     for (let work = this.#work.shift(); work !== undefined; work = this.#work.shift()) {
       const waited = lengthOf(work.parts);
       const parts = work.type === 'begin' ? await this.#beginFile(work) : work.parts;
-      // Null: what came before it has failed, and this is the rest of it.
+      // The file is null if an earlier write of this segment failed.
       if (work.type === 'append') await this.#file?.append(parts);
       this.#options.meter.count('synod_recorder_bytes_total', {}, lengthOf(parts));
       this.#waiting = Math.max(0, this.#waiting - waited);
@@ -372,7 +372,7 @@ export class Recorder implements StepRecorder {
     try {
       await this.#file.append(parts);
     } catch (error) {
-      // Without its state a segment is good for nothing.
+      // A segment without its state is useless.
       await this.#closeFile();
       await folder.remove(number).catch(() => undefined);
       throw error;
@@ -380,7 +380,7 @@ export class Recorder implements StepRecorder {
     return parts;
   }
 
-  /** [FLR-4] The oldest segments go until a whole new one has its place. Returns the new one's number. */
+  /** [FLR-4] Deletes the oldest segments until a full new one fits. Returns the new segment's number. */
   async #makeRoom(): Promise<number> {
     const { folder, bytesMax } = this.#options;
     const segments = await folder.list();
@@ -397,7 +397,7 @@ export class Recorder implements StepRecorder {
   async #closeFile(): Promise<void> {
     const file = this.#file;
     this.#file = null;
-    // What it could not keep it has said when it was written.
+    // The writes have already reported any error.
     await file?.close().catch(() => undefined);
   }
 }

@@ -1,34 +1,34 @@
-// The folder of a flight recorder: one file for each segment, named by its number. Nothing is synced: what the kernel has, a killed process
-// leaves behind, and a power cut is no reason to make every vote wait.
+// The flight recorder's folder: one file for each segment, named by its number. Nothing is synced. Data in the kernel survives a killed
+// process, and surviving a power loss is not worth delaying every vote.
 
 import { type FileHandle, mkdir, open, readdir, stat, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Bytes } from '../../crypto/bytes.ts';
 
 export interface SegmentFile {
-  /** All of them, in this order, at the end. */
+  /** Appends all parts, in order. */
   append(parts: readonly Bytes[]): Promise<void>;
   close(): Promise<void>;
 }
 
-/** What a recorder needs of its folder; tests have one whose disk is full. */
+/** The folder operations that a recorder needs. Tests use this to simulate a full disk. */
 export interface SegmentFolder {
-  /** By rising number. Files of other names are not looked at. */
+  /** Returns the segments by rising number. Ignores other files. */
   list(): Promise<readonly { readonly number: number; readonly bytes: number }[]>;
-  /** A new, empty file; fails where there is one. */
+  /** Creates an empty file. Fails if it exists. */
   create(number: number): Promise<SegmentFile>;
   remove(number: number): Promise<void>;
 }
 
 const NAME = /^(\d{10})\.flight$/;
 export const segmentName = (number: number): string => `${String(number).padStart(10, '0')}.flight`;
-/** Null: no file of a recorder. */
+/** Returns null if this is not the name of a segment. */
 export const segmentNumber = (name: string): number | null => {
   const digits = NAME.exec(name)?.[1];
   return digits === undefined ? null : Number(digits);
 };
 
-/** Made with the first segment. */
+/** The directory is created with the first segment. */
 export function folderAt(directory: string): SegmentFolder {
   return {
     async list() {
@@ -55,7 +55,7 @@ export function folderAt(directory: string): SegmentFolder {
 async function appendAll(file: FileHandle, parts: readonly Bytes[]): Promise<void> {
   let { bytesWritten: done } = await file.writev(parts);
   for (const part of parts) {
-    // Rare: a disk that fills takes less than all, and says why at the next write.
+    // A nearly full disk may write only a part. The next write then reports the error.
     if (done < part.length) await file.appendFile(part.subarray(done));
     done = Math.max(0, done - part.length);
   }

@@ -1,5 +1,5 @@
-// The replica's two clocks (STALL-5). Timers run by the monotonic one, which nobody can set. The wall clock is for the time in blocks: what it shows is
-// passed on as it is, for the core knows what the others' show (BLK-9).
+// The replica's two clocks (STALL-5). Timers use the monotonic clock, which nobody can set. Block times use the wall clock. Its value is
+// passed on uncorrected, because the core compares it with the peers' clocks (BLK-9).
 
 import { asMillis, type Millis } from '../../protocol/base/types.ts';
 
@@ -19,7 +19,7 @@ export class Clock {
     this.#monotonicBegan = monotonic();
   }
 
-  /** Whole milliseconds, never less than before, at the pace of the monotonic clock; since 1970 by the wall clock as it stood at the start. */
+  /** Returns whole milliseconds since 1970: the wall clock at the start, plus the monotonic time since then. Never decreases. */
   now(): Millis {
     return asMillis(Math.floor(this.#now));
   }

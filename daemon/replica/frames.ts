@@ -1,4 +1,4 @@
-// What peers send, as bytes: decoded, opened under their keys, and checked, for the inbox of the loop (loop/inbox.ts).
+// Decodes and verifies the frames from peers, for the loop's inbox (loop/inbox.ts).
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type InboxParts, type Opener, PeerInbox } from '../../loop/inbox.ts';
@@ -43,7 +43,7 @@ export function frameInbox({ core, verify, meter, refused, requested }: FrameInb
   return new PeerInbox({ core, opener, now: () => performance.now(), refused, requested, dropped });
 }
 
-/** As if the peer had this key already: to open what it says. What that holds is checked as everybody's. */
+/** Returns a context in which the peer already has this key, only to open its frame. The content is verified as usual. */
 const underKey = (verify: VerifyContext, from: ReplicaId, publicKey: Bytes): VerifyContext => ({
   ...verify,
   members: verify.members.map((member) => (member.id === from ? { ...member, publicKey } : member)),

@@ -1,11 +1,11 @@
-// How long this process itself was held up, for the core's `stalled` inputs (STALL-1): delays of the event loop, in which garbage collection and a
-// machine that pauses show as well, and frames that have waited for their turn.
+// Measures this process's own stalls, for the core's `stalled` inputs (STALL-1). It counts the waiting time of frames, and event loop
+// delays, which include garbage collection and pauses of the machine.
 
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 
 const resolutionMs = 10;
 
-/** One for the process, as the loop is; never ends, and keeps no process alive. */
+/** One histogram per process. It is never disabled, and does not keep the process alive. */
 let ofThisLoop: IntervalHistogram | null = null;
 
 function loopDelays(): IntervalHistogram {
@@ -18,13 +18,13 @@ function loopDelays(): IntervalHistogram {
 }
 
 export class LoopLag {
-  /** Delays up to this are everyday. */
+  /** Delays up to this are normal. */
   readonly #quietMs: number;
   readonly #now: () => number;
   readonly #histogram: IntervalHistogram | null;
   #readAt: number;
   #toldAt: number;
-  /** Until then, what the histogram shows is the stall that the core has seen. */
+  /** Until this time, the histogram shows a stall that the core already knows. */
   #ownedUntil = 0;
 
   /** `delays`: false in tests that have a clock of their own. */
@@ -37,15 +37,15 @@ export class LoopLag {
   }
 
   /**
-   * Whole milliseconds since the last call in which this process was held up; called with each step of the core. `lateMs`: how late the step
-   * is, which the core sees by itself. `oldestFrameAt`: when the oldest frame came that is not read yet; null: all are read.
+   * Returns the whole milliseconds of stall since the last call. Called for each core step. `lateMs` is the step's delay, which the core
+   * sees by itself. `oldestFrameAt` is the arrival time of the oldest unread frame, or null.
    */
   take(lateMs: number, oldestFrameAt: number | null): number {
     const now = this.#now();
     const since = now - this.#toldAt;
     this.#toldAt = now;
     if (lateMs > this.#quietMs) {
-      // The histogram would say it once more, now or in a moment.
+      // The histogram would report the same stall again.
       this.#ownedUntil = now + this.#quietMs;
       return 0;
     }
@@ -53,7 +53,7 @@ export class LoopLag {
     return Math.floor(Math.max(behind ? since : 0, this.#delayMs(now)));
   }
 
-  /** The longest delay since the last look, where it was a stall; looked at once a heartbeat. */
+  /** Returns the longest delay since the last check if it was a stall, else 0. Checks once per heartbeat. */
   #delayMs(now: number): number {
     if (this.#histogram === null || now - this.#readAt < this.#quietMs) return 0;
     const ms = this.#histogram.max / 1e6 - resolutionMs;

@@ -1,4 +1,4 @@
-// The mouth of the daemon: it drives the persister of the loop (loop/persister.ts) with the real log, guard, timers and sockets.
+// The daemon's output side. It drives the loop's persister (loop/persister.ts) with the real log, guard, timers and sockets.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { GuardRefusal } from '../../keys/errors.ts';
@@ -41,7 +41,7 @@ export class Speaker implements Voice {
   readonly #persister: Persister;
   #writing: Promise<void> | null = null;
   #lazy: NodeJS.Timeout | null = null;
-  /** A write begins before the loop goes on. */
+  /** True if a write is scheduled for the next tick. */
   #persisting = false;
   #stopped = false;
 
@@ -57,17 +57,17 @@ export class Speaker implements Voice {
     this.#transport = transport;
   }
 
-  /** What waits to be written. */
+  /** The data that waits to be written. */
   get waiting(): Persister['waiting'] {
     return this.#persister.waiting;
   }
 
-  /** How long the write under way has taken; 0: none is. */
+  /** How long the current write has taken, or 0 if there is none. */
   get writingMs(): number {
     return this.#persister.writingMs;
   }
 
-  /** [STALL-1] Whole milliseconds that writes have held this replica up, since the last call. */
+  /** [STALL-1] Returns the whole milliseconds for which writes have stalled this replica since the last call. */
   takeStallMs(): number {
     return this.#persister.takeStallMs();
   }
@@ -77,7 +77,7 @@ export class Speaker implements Voice {
     this.#persistSoon();
   }
 
-  /** Writes what waits, however little it is; resolves when nothing is left. */
+  /** Writes all pending data. Resolves when nothing is left. */
   async flush(): Promise<void> {
     while (!this.#stopped && (this.#writing !== null || !this.#persister.isEmpty)) {
       if (this.#writing === null) this.#persist();
@@ -96,7 +96,7 @@ export class Speaker implements Voice {
     if (this.#writing !== null || this.#stopped) return;
     const { due } = this.#persister;
     if (due === 'now') {
-      // After the sockets have been flushed (transport/flusher.ts): the others check a proposal while its primary writes it down.
+      // Write after the sockets are flushed (transport/flusher.ts), so that peers check a proposal while the primary stores it.
       if (!this.#persisting) process.nextTick(() => this.#persist());
       this.#persisting = true;
     }
@@ -139,7 +139,7 @@ export class Speaker implements Voice {
     this.#parts.meter.observe(name, performance.now() - started);
   }
 
-  /** Null: the guard does not hold exactly this promise. */
+  /** Returns null if the guard has not recorded exactly this pledge. */
   sign({ pledge, payload }: EncodedPledge): Verified<ReplicaPledge> | null {
     try {
       const signature = this.#parts.guard.sign(pledge, payload);
@@ -158,7 +158,10 @@ export class Speaker implements Voice {
 
   // ---- sending ----------------------------------------------------------------------------------------------------
 
-  /** Signs and sends what binds nobody, at once. A proposal's signature is this replica's prepare, which the guard allows it to give ahead of its mark. */
+  /**
+   * Signs and sends at once a message that is not a pledge. A proposal's signature is this replica's prepare, which the guard allows before
+   * the mark is written.
+   */
   sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void {
     const { guard, self } = this.#parts;
     const payload = encodePayload(message);
@@ -174,8 +177,8 @@ export class Speaker implements Voice {
   }
 
   /**
-   * Null where it would contradict what was signed before, and in a view that is burned for that (GRD-17): the prepare beside it is refused
-   * as well, and the core hears of that. Any other refusal is a bug.
+   * Returns null if the proposal contradicts an earlier signature, or if such a conflict has burned the view (GRD-17). The guard then
+   * refuses the matching prepare too, and the core is told. Any other refusal is a bug.
    */
   #signProposal({ view, block }: PrePrepare): Bytes | null {
     const { epoch, height } = block.header;

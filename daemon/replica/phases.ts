@@ -1,4 +1,4 @@
-// How long a block spends in each phase, from when this replica first saw its proposal. For the metrics alone.
+// Measures how long a block spends in each phase after this replica first sees its proposal. Used only for metrics.
 
 import type { Height } from '../../protocol/base/types.ts';
 import type { Meter } from '../ports.ts';

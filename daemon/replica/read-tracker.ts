@@ -1,4 +1,4 @@
-// Who waits for a read point of this replica's core, which always answers in its time (CFT-RP-4); only an end leaves some without.
+// Tracks the callers that wait for a read point. The core always answers in bounded time (CFT-RP-4), unless it stops.
 
 import type { ReadAnswer } from '../../protocol/core.ts';
 import type { ReadPoint } from '../ports.ts';
@@ -26,7 +26,7 @@ export class ReadTracker {
     }
   }
 
-  /** [EPO-12] The core answers no more: whoever waits asks the next one. */
+  /** [EPO-12] Refuses all reads, because the core has stopped. Callers can retry with the next core. */
   close(): void {
     this.#closed = true;
     for (const resolve of this.#waiting.values()) resolve({ refused: 'read-unconfirmed' });

@@ -1,5 +1,5 @@
-// What drives the loop around a core (loop/loop.ts) in production, with real sockets, timers and files, and the only caller of a core there: turns are
-// taken when something has come or the core wants one, and what it decides goes out to the doors. One transaction's way is told in docs/architecture.md.
+// Drives the loop (loop/loop.ts) with real sockets, timers and files. In production, only this class calls a core. It takes a turn when
+// input arrives or the core's timer is due, and passes decided blocks to the APIs. docs/architecture.md follows one transaction through it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -42,9 +42,9 @@ export interface ReplicaParts {
   readonly meter: Meter;
   readonly logger: Logger;
   readonly evidence: Pick<EvidenceBook, 'found' | 'entered'>;
-  /** Null: the operator wants none. */
+  /** Null if recording is off. */
   readonly recorder: StepRecorder | null;
-  /** [CFT-PR-1] Given where the members are trusted: the proof of a block is this replica's word. */
+  /** [CFT-PR-1] Set in crash-fault mode, in which this replica's signature is the proof of a block. */
   readonly witness?: Witness | undefined;
   /** The head that was recovered. */
   readonly head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
@@ -63,7 +63,7 @@ export class Replica implements ReplicaPort, PeerEvents {
   #alarmAt: Millis = asMillis(0);
   #stopped = false;
   #draining = false;
-  /** It led as it was to end, and gives its place away. */
+  /** True if this replica is transferring leadership before it stops. */
   #handsOver = false;
   #fatal: Error | null = null;
   readonly #requests = new Map<ReplicaId, number>();
@@ -157,7 +157,7 @@ export class Replica implements ReplicaPort, PeerEvents {
 
   // ---- a turn -----------------------------------------------------------------------------------------------------
 
-  /** After the sockets were read and before the loop sleeps: one turn over all that has arrived. */
+  /** Schedules one turn for all input, after the sockets are read and before the event loop sleeps. */
   #wake(): void {
     if (this.#turn !== null || this.#stopped || this.#loop.hasEnded || this.#transport === null) return;
     this.#turn = setImmediate(() => {
@@ -183,7 +183,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     recorder?.before(core, inputs, now);
     const started = performance.now();
     const ready = this.#stepped(inputs, now);
-    // What the core itself wants done: it is what a replay comes to again, without a key.
+    // Record the core's unchanged output, which a replay can reproduce without a key.
     recorder?.after(ready);
     meter.observe('synod_step_ms', performance.now() - started);
     meter.observe('synod_step_inputs', inputs.length);
@@ -196,7 +196,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     if (proposed !== null) this.#phases.saw(proposed);
   }
 
-  /** What proves that somebody else is guilty may be the very thing that stops this replica (REC-9, PBFT-C-3): it is kept all the same. */
+  /** Steps the core, and stores its evidence even if it throws. The evidence may be the reason for the throw (REC-9, PBFT-C-3). */
   #stepped(inputs: readonly Input[], now: Millis): Ready {
     const { core, evidence, recorder } = this.#parts;
     try {
@@ -225,11 +225,11 @@ export class Replica implements ReplicaPort, PeerEvents {
     this.#transport?.punish(from, code, what === 'message');
   }
 
-  /** To all who want to know. */
+  /** Reports the results of a turn to subscribers, metrics and the logger. */
   #tell(ready: Ready): void {
     for (const admission of ready.admissions) this.#admitted(admission);
     this.#reads.answered(ready.reads);
-    // Every one of these codes says that an honest replica would not have sent it.
+    // Each of these codes means that no honest replica would send the message.
     for (const { from, code, kind } of ready.refusals) this.#refused(from, code, kind, 'message');
     for (const evidence of ready.evidence) this.#parts.evidence.found(evidence);
     this.#parts.evidence.entered(ready.records);
@@ -244,7 +244,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     this.#setAlarm();
   }
 
-  /** Takes no further turn. Whoever runs this replica makes the next epoch ready meanwhile, and begins it when all of this one is on disk. */
+  /** Takes no further turn. The owner prepares the next epoch meanwhile, and begins it when this epoch is durable. */
   #end(end: EpochEnd): void {
     this.#reads.close();
     this.#parts.logger.info({ epoch: end.next.epoch - 1, height: end.next.start.height }, 'the epoch has ended');
@@ -252,7 +252,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     for (const subscriber of this.#subscribers) subscriber.ended?.(end, written);
   }
 
-  /** Every step names a new time, nearly always a later one: an alarm that is set for an earlier one is let ring, and then set again. */
+  /** Sets the timer. Nearly every step moves the wake time later, so an earlier timer is left to fire and is then set again. */
   #setAlarm(): void {
     if (this.#alarm !== null) {
       if (this.#alarmAt <= this.#loop.wakeAt) return;
@@ -280,13 +280,13 @@ export class Replica implements ReplicaPort, PeerEvents {
         if (answer !== null && !this.#stopped) this.#speaker.sendStatement(from, answer);
       })
       .catch((error: unknown) => {
-        // Asked before the end, answered after it: the log is closed by then.
+        // After a stop the log is closed, so a pending request may fail.
         if (!this.#stopped) this.#die(error);
       })
       .finally(() => this.#requests.set(from, (this.#requests.get(from) ?? 1) - 1));
   }
 
-  // ---- what goes out to the doors ---------------------------------------------------------------------------------
+  // ---- output to the APIs -----------------------------------------------------------------------------------------
 
   #deliver(blocks: readonly Proven[]): void {
     const { meter } = this.#parts;
@@ -361,7 +361,7 @@ export class Replica implements ReplicaPort, PeerEvents {
 
   // ---- the end ----------------------------------------------------------------------------------------------------
 
-  /** [CFT-H-1] [STALL-6] A leader hands over first, so that nobody waits until its silence is noticed. */
+  /** [CFT-H-1] [STALL-6] A leader transfers leadership first, so that the peers need not wait for a timeout. */
   async drain(): Promise<void> {
     this.#draining = true;
     this.#input({ type: 'hand-over' });
@@ -379,7 +379,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     this.stop();
   }
 
-  /** [EPO-12] After the end of the epoch: stops, and gives away what has come since. */
+  /** [EPO-12] Stops, and returns the input that has arrived since the epoch ended. */
   leave(): Left<Bytes> {
     this.stop();
     return this.#loop.leave();

@@ -16,7 +16,7 @@ const LOOKS_PER_MINUTE = 60_000 / LOOK_MS;
 const TREND_MINUTES = 60;
 /** Bytes that the log keeps beside the payloads: header, certificate, signatures and index. */
 const [BLOCK_BYTES, BUNDLE_BYTES] = [1_024, 160];
-/** The budget in bytes is kept to one part in so many. */
+/** The byte budget is accurate to 1/MARKS. */
 const MARKS = 256;
 
 type DiskConfig = Pick<NodeConfig, 'dataDir' | 'recorderDir' | 'retainMiB' | 'diskReserveMiB'>;
@@ -39,14 +39,14 @@ export async function dropRecordings(config: DiskConfig, logger: Pick<Log, 'warn
   }
 }
 
-/** [DISK-1] How many of the newest blocks fit into so many bytes. It counts what is written, since files shrink only long after a deletion. */
+/** [DISK-1] Computes how many of the newest blocks fit into a byte limit. Counts written bytes, since files shrink long after a deletion. */
 export class BlockBudget {
   readonly #bytesMax: number;
   /** Bytes of all blocks up to a height, rising. */
   readonly #marks: { readonly height: number; readonly bytes: number }[];
   #head: { readonly height: number; readonly bytes: number };
 
-  /** `found` is the log at the start. Its blocks are taken to be of one size. */
+  /** `found` is the log at the start. Its blocks are assumed to have equal sizes. */
   constructor(bytesMax: number, found: { readonly lowest: number; readonly head: number; readonly bytes: number }) {
     this.#bytesMax = bytesMax;
     this.#head = { height: found.head, bytes: found.bytes };
@@ -77,7 +77,7 @@ interface DiskParts {
 }
 
 export class DiskWatch {
-  /** [DISK-2] True from when less than the reserve is free, until half as much more is free again. */
+  /** [DISK-2] Becomes true when less than the reserve is free, and false when 1.5 times the reserve is free. */
   isLow = false;
   readonly #parts: DiskParts;
   readonly #blocks: BlockBudget | null;
@@ -116,7 +116,7 @@ export class DiskWatch {
   }
 
   async #keepLooking(): Promise<void> {
-    // If the volume fails, the next write says so, and ends the replica.
+    // If the volume fails, the next write reports that and stops the replica.
     await this.#look().catch(() => undefined);
     this.#timer = setTimeout(() => {
       this.#looking = this.#keepLooking();

@@ -27,7 +27,7 @@ export function socketLimits(
   const fit = (places: number) => Math.min(places, Math.max(PLACES_MIN, Math.floor((places * free) / wanted)));
   const clientsMax = fit(limits.clientsMax);
   if (free < wanted)
-    log.warn({ filesMax, clientsMax }, 'few files may be open, so fewer clients find a place: raise ulimit -n');
+    log.warn({ filesMax, clientsMax }, 'the open file limit is low, so fewer clients can connect: raise ulimit -n');
   const { connectionsPerAddressMax, clientBufferedBytesMax } = limits;
   return {
     transport: { clientsMax, connectionsPerAddressMax, unauthenticatedMax: fit(unauthenticatedMax) },

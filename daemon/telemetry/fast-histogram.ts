@@ -1,5 +1,5 @@
-// What a counter or a histogram adds up between two scrapes, in plain numbers. prom-client finds the place of every single value by a string
-// that it makes of all labels: measured, three hundredths of what a busy replica does.
+// Accumulates counters and histograms in plain numbers between scrapes. prom-client builds a string of all labels for every value, which
+// took a measured 3% of a busy replica's time.
 
 import { Histogram, type HistogramConfiguration, type MetricValueWithName } from 'prom-client';
 import { assert } from '../../protocol/base/assert.ts';
@@ -20,7 +20,7 @@ export class Cells<C> {
     this.#make = make;
   }
 
-  /** Throws on a label that is none of the series. */
+  /** Throws if a label does not belong to the series. */
   at(labels: Labels): C {
     const names = this.#names;
     const key = names.length === 1 ? (labels[names[0]!] ?? '') : names.map((name) => labels[name] ?? '').join('\u0000');
@@ -37,7 +37,7 @@ export class Cells<C> {
       Object.keys(labels).every((label) => names.includes(label)),
       () => `metrics: a label of ${Object.keys(labels).join(', ')} is not in the table`,
     );
-    // The fold has a place of its own beyond the bound.
+    // The 'other' cell does not count against the limit.
     const isOther = names.length > 0 && this.#cells.size >= labelSetsMax;
     const place = isOther ? other(names) : key;
     const known = this.#cells.get(place);
@@ -50,7 +50,7 @@ export class Cells<C> {
 
 const other = (names: readonly string[]): string => names.map(() => 'other').join('\u0000');
 
-/** As prom-client's, with observations that cost an addition. */
+/** Like prom-client's Histogram, but an observation costs only an addition. */
 export class Distribution extends Histogram {
   readonly #options: { readonly name: string; readonly help: string };
   readonly #bounds: readonly number[];
@@ -78,7 +78,7 @@ export class Distribution extends Histogram {
     cell.sum += value;
   }
 
-  /** What the registry asks, and what `get` of the class above rests on. */
+  /** Called by the registry, and by `get` of the base class. */
   async getForPromString(): Promise<object> {
     const { name, help } = this.#options;
     const values: MetricValueWithName<string>[] = [];
@@ -97,7 +97,7 @@ export class Distribution extends Histogram {
 
 interface Observed {
   readonly labels: Labels;
-  /** Values up to each bound and above the one before; the last: above all. */
+  /** The count for each bucket, not cumulative. The last counts values above all bounds. */
   readonly inBuckets: Float64Array;
   sum: number;
 }

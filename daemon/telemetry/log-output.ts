@@ -1,9 +1,9 @@
-// Log lines on their way to a file or a pipe. Neither has to take them: a reader may stand still, and a disk may be full. That costs lines, never
-// a vote, and it must not keep a process alive that has to end: only a process that has ended is started again.
+// Buffers log lines for a file or a pipe. If the reader stalls or the disk is full, lines are lost, but never votes. Pending lines must not
+// keep a failed process alive, because it is restarted only after it exits.
 
 import { write, writeSync } from 'node:fs';
 
-/** What a stalled reader may make us hold; what comes after it is dropped. */
+/** The buffer limit for a stalled reader. Further lines are dropped. */
 const waitingBytesMax = 4 << 20;
 /** How long the last lines may take, once the process ends. */
 const flushMsMax = 1_000;
@@ -45,7 +45,7 @@ export class LogOutput {
     });
   }
 
-  /** Writes what is left, and gives up when that fails or takes too long. The last thing before the process ends. */
+  /** Writes the remaining lines just before the process exits. Gives up on an error or a timeout. */
   flush(): void {
     const end = performance.now() + flushMsMax;
     let bytes = this.#take();
@@ -73,5 +73,5 @@ export class LogOutput {
   }
 }
 
-/** A pipe whose reader is slow. */
+/** True if the error comes from a pipe with a slow reader. */
 const isBusy = (error: unknown): boolean => error instanceof Error && 'code' in error && error.code === 'EAGAIN';

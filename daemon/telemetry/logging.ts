@@ -1,5 +1,5 @@
-// Structured logs: one JSON object a line on standard output, or the same for human eyes. Writing never blocks the replica: a
-// reader that stands still costs log lines, not votes.
+// Structured logs on standard output: one JSON object per line, or a format for people. Writing never blocks the replica, so a stalled
+// reader costs log lines, not votes.
 
 import pino, { type Logger } from 'pino';
 import { prettyFactory } from 'pino-pretty';
@@ -11,13 +11,13 @@ export type { Logger } from 'pino';
 export interface LogOptions {
   readonly level: LogLevel;
   readonly format: LogFormat;
-  /** Stands in every line. */
+  /** Appears in every line. */
   readonly member: string;
 }
 
 export interface Logs {
   readonly logger: Logger;
-  /** Writes what is left, synchronously and not for long: the last thing before the process ends. */
+  /** Writes the remaining lines synchronously, with a short timeout. Call it just before the process exits. */
   flush(): void;
 }
 
@@ -28,7 +28,7 @@ export function createLogs({ level, format, member }: LogOptions): Logs {
     base: { member },
     timestamp: pino.stdTimeFunctions.isoTime,
     formatters: { level: (label: string) => ({ level: label }) },
-    // Belt and braces: no caller logs a secret (blueprint, section 8).
+    // Only a precaution: no caller logs a secret.
     redact: { paths: ['passphrase', 'secret', 'privateKey', '*.passphrase', '*.secret', '*.privateKey'] },
   };
   const colorize = process.stdout.isTTY === true && !process.env.NO_COLOR;

@@ -1,6 +1,5 @@
-// The figures of one daemon as Prometheus series. Every series stands in the table below, with its help text; a name that does
-// not is a bug and throws. Parts report times in milliseconds under names that end in _ms; what the table calls _seconds is exported in
-// seconds, the base unit of Prometheus, and reported as _ms.
+// The daemon's Prometheus metrics. The table below lists every series with its help text; any other name is a bug and throws. Callers
+// report times in milliseconds, under names that end in _ms. They are exported as _seconds, the base unit of Prometheus.
 
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
@@ -40,7 +39,7 @@ export const seriesTable = {
   synod_peer_height: { type: 'gauge', help: 'Height that a peer claims.', labels: ['peer'] },
   synod_peer_votes_ratio: {
     type: 'gauge',
-    help: 'Share of the recent places for which the votes of a peer were heard; 1 if none was looked at.',
+    help: 'Share of the recent places for which the votes of a peer arrived; 1 if none was checked.',
     labels: ['peer'],
   },
   synod_failures_tolerated: {
@@ -57,11 +56,11 @@ export const seriesTable = {
     help: 'How far the chain is ahead of the clocks; 0: not by more than the drift.',
   },
   synod_waits: { type: 'gauge', help: 'Things this replica waits for, by what they are.', labels: ['what'] },
-  synod_quarantined: { type: 'gauge', help: '1 while this replica votes for nothing, for its memory was lost.' },
+  synod_quarantined: { type: 'gauge', help: '1 while this replica does not vote, because it lost its state.' },
   synod_view_changes_total: { type: 'counter', help: 'View changes begun.' },
   synod_primary_pace_ratio: {
     type: 'gauge',
-    help: 'Share of the time with work in hand in which the primary was not late, in this view; 1 at the primary itself.',
+    help: 'Share of the time with pending work in which the primary was not late, in this view; 1 at the primary itself.',
   },
   synod_primary_late_seconds: { type: 'gauge', help: 'How late the primary has been, less what was forgiven.' },
 
@@ -89,12 +88,12 @@ export const seriesTable = {
     labels: ['kind'],
     buckets: fastSeconds,
   },
-  synod_refusals_total: { type: 'counter', help: 'What peers sent and was refused.', labels: ['code', 'kind'] },
+  synod_refusals_total: { type: 'counter', help: 'Refused messages from peers.', labels: ['code', 'kind'] },
   synod_admissions_total: { type: 'counter', help: 'Verdicts on bundles.', labels: ['code'] },
   synod_evidence_total: { type: 'counter', help: 'Proofs of misbehaviour of a replica, as seen.', labels: ['peer'] },
   synod_evidence_kept: { type: 'gauge', help: 'Proofs of misbehaviour of a replica on disk.', labels: ['peer'] },
   synod_events_total: { type: 'counter', help: 'Events of the core.', labels: ['type'] },
-  synod_guard_refusals_total: { type: 'counter', help: 'What the guard refused to sign.', labels: ['code'] },
+  synod_guard_refusals_total: { type: 'counter', help: 'Messages that the guard refused.', labels: ['code'] },
 
   // Disk.
   synod_log_write_seconds: { type: 'histogram', help: 'One synced write of the log.', buckets: fastSeconds },
@@ -129,7 +128,7 @@ export const seriesTable = {
   synod_transport_frames_out_total: { type: 'counter', help: 'Frames sent.', labels: ['lane'] },
   synod_transport_bytes_out_total: { type: 'counter', help: 'Bytes sent.', labels: ['lane'] },
   synod_transport_frames_dropped_total: { type: 'counter', help: 'Frames dropped for a full queue.', labels: ['lane'] },
-  synod_transport_throttled_total: { type: 'counter', help: 'Times a flood was not read on.', labels: ['lane'] },
+  synod_transport_throttled_total: { type: 'counter', help: 'Times a flood was throttled.', labels: ['lane'] },
   synod_transport_dials_total: { type: 'counter', help: 'Attempts to connect to a peer.', labels: ['lane'] },
   synod_transport_disconnects_total: { type: 'counter', help: 'Connections to a peer that ended.', labels: ['peer'] },
   synod_transport_punished_total: { type: 'counter', help: 'Peers cut off for a broken rule.', labels: ['peer'] },
@@ -141,16 +140,16 @@ export const seriesTable = {
   synod_queue_depth: { type: 'gauge', help: 'Entries of a queue of the loop.', labels: ['queue'] },
   synod_queue_bytes: { type: 'gauge', help: 'Bytes of a queue of the loop.', labels: ['queue'] },
 
-  // Client doors.
+  // Gateway and HTTP API.
   synod_client_connections: { type: 'gauge', help: 'Authenticated client connections.' },
   synod_client_frames_total: { type: 'counter', help: 'Frames from clients.', labels: ['kind'] },
   synod_client_refusals_total: { type: 'counter', help: 'Frames from clients that were refused.', labels: ['code'] },
   synod_bundles_waiting: { type: 'gauge', help: 'Bundles whose receipt some client waits for.' },
   synod_receipts_sent_total: { type: 'counter', help: 'Receipts sent to clients.', labels: ['source'] },
-  synod_submit_seconds: { type: 'histogram', help: 'From a bundle at the door to its receipt.', buckets: slowSeconds },
+  synod_submit_seconds: { type: 'histogram', help: 'Time from submission to receipt.', buckets: slowSeconds },
   synod_follow_streams: { type: 'gauge', help: 'Open follow streams.' },
   synod_followed_blocks_total: { type: 'counter', help: 'Blocks sent to followers.' },
-  synod_http_connections: { type: 'gauge', help: 'Open connections of the HTTP door.' },
+  synod_http_connections: { type: 'gauge', help: 'Open connections of the HTTP API.' },
   synod_http_requests_total: {
     type: 'counter',
     help: 'HTTP requests, by route and status.',
@@ -170,14 +169,14 @@ const eventLoopResolutionMs = 10;
 
 interface Counted {
   readonly type: 'counter';
-  /** Of a set of labels, since the last scrape. */
+  /** The count for each set of labels since the last scrape. */
   readonly cells: Cells<{ readonly labels: Labels; by: number }>;
   readonly metric: Counter;
 }
 
 interface Gauged {
   readonly type: 'gauge';
-  /** Under which labels a value goes. */
+  /** The labels under which a value is exported. */
   readonly cells: Cells<Labels>;
   readonly metric: Gauge;
 }
@@ -192,7 +191,7 @@ type Series = (Counted | Gauged | Observing) & {
   readonly scale: number;
 };
 
-/** What a scrape asks the replica; the loop also knows how full its queues are. */
+/** The part of a replica that a scrape reads. Only a replica with a loop has queue depths. */
 export interface Watched extends Pick<ReplicaPort, 'explain' | 'log'> {
   queueDepths?(): {
     readonly frames: number;
@@ -238,7 +237,7 @@ export class Metrics implements Meter {
     metric.add(labels, value * scale);
   }
 
-  /** From now on every scrape asks this replica where it stands. */
+  /** From now on every scrape reads this replica's status. */
   watch(replica: Watched): void {
     this.#watched = replica;
   }
@@ -309,11 +308,11 @@ export class Metrics implements Meter {
       {},
       now.viewChanges < this.#viewChanges ? now.viewChanges : now.viewChanges - this.#viewChanges,
     );
-    // Fewer than before: of another epoch.
+    // The count restarts with each epoch.
     this.#viewChanges = now.viewChanges;
   }
 
-  /** What was counted since the last scrape. */
+  /** Passes the counts since the last scrape to prom-client. */
   #handOver(): void {
     for (const series of this.#series.values()) {
       if (series.type !== 'counter') continue;
@@ -327,7 +326,7 @@ export class Metrics implements Meter {
   #find<T extends Series['type']>(name: string, type: T): Extract<Series, { readonly type: T }> {
     const series = this.#series.get(name);
     assert(series !== undefined && series.type === type, () => `metrics: ${name} is not a ${type} of the table`);
-    // The cast: the line above has looked.
+    // The assertion above makes the cast safe.
     return series as Extract<Series, { readonly type: T }>;
   }
 

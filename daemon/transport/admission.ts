@@ -15,7 +15,7 @@ export const HANDSHAKES_PER_MEMBER_MAX = 4;
 interface Entry {
   readonly key: string;
   readonly socket: Socket;
-  /** Its address; after a knock, the member's name. */
+  /** The remote address, or the member's name after a knock. */
   host: string;
   readonly deadline: number;
 }
@@ -43,11 +43,11 @@ export class Admission {
     return this.#waiting.size;
   }
 
-  /** [NET-4] A TCP connection has come. It always gets a place, if need be that of another stranger. */
+  /** [NET-4] Admits a new TCP connection. Displaces another stranger if necessary. */
   add(socket: Socket, now: number): void {
     const host = addressGroup(socket.remoteAddress);
     const key = keyOf(socket);
-    // Gone before it was looked at.
+    // The socket is already closed.
     if (host === undefined || this.#waiting.has(key)) return void socket.destroy();
     const { unauthenticatedMax, unauthenticatedPerAddressMax, handshakeMsMax } = this.#limits;
     const neighbours = this.#strangers.at(host);
@@ -79,17 +79,17 @@ export class Admission {
     return entry !== undefined && this.#members.at(entry.host).has(entry);
   }
 
-  /** It has proved who it is, and has a place as a member or as a client. */
+  /** Stops tracking the handshake of a socket that now counts as a member or a client. */
   authenticated(socket: Socket): void {
     const entry = this.#waiting.get(keyOf(socket));
     if (entry !== undefined) this.#remove(entry);
   }
 
-  /** Ends those whose handshake has taken too long. */
+  /** Closes sockets whose handshake has taken too long. */
   sweep(now: number): void {
     const stalled = now - this.#sweptAt > 2 * this.#limits.sweepMs;
     this.#sweptAt = now;
-    // This process stood still: what they sent meanwhile is read first.
+    // This process stalled. First read the data that arrived meanwhile.
     if (stalled) return;
     for (const entry of this.#waiting.values()) {
       if (entry.deadline > now) return;
@@ -101,7 +101,7 @@ export class Admission {
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  /** Ends the oldest socket that is silent, or else the oldest. The younger half has had no time to speak. */
+  /** Closes the oldest silent socket, or else the oldest. Spares the younger half, which has had no time to send. */
   #displace(among: ReadonlySet<Entry>, code: string): void {
     const older = [...among].slice(0, Math.ceil(among.size / 2));
     const entry = older.find(({ socket }) => socket.bytesRead === 0) ?? older[0];
@@ -115,7 +115,7 @@ export class Admission {
   }
 
   #remove(entry: Entry): void {
-    // The number of a port may be in use again before its last owner's close is heard of.
+    // A port number may be reused before the previous socket's close event arrives.
     if (this.#waiting.get(entry.key) === entry) this.#waiting.delete(entry.key);
     this.#strangers.delete(entry);
     this.#members.delete(entry);
@@ -126,7 +126,7 @@ function keyOf(socket: Socket): string {
   return `${socket.remoteAddress}:${socket.remotePort}`;
 }
 
-/** What one host may own: an IPv4 address, or an IPv6 network of 64 bits. */
+/** Returns the addresses that count as one host: an IPv4 address, or an IPv6 /64 network. */
 export function addressGroup(address: string | undefined): string | undefined {
   if (address === undefined || !address.includes(':')) return address;
   const mapped = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address);

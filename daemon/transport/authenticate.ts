@@ -1,6 +1,5 @@
-// Drives the handshake (protocol/wire/handshake.ts, which is pure) over one connection: decodes, signs, sends, and says goodbye. All of
-// it happens inside the connection's own callbacks, so that no frame can slip in between the handshake and what follows it. Its
-// deadline is the caller's business.
+// Runs the pure handshake (protocol/wire/handshake.ts) over one connection: decodes, signs, sends, and closes on failure. Everything runs
+// in the connection's callbacks, so no frame can arrive between the handshake and the next handler. The caller enforces the deadline.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -10,19 +9,19 @@ import { encodeHandshakePayload, Handshake, type HandshakeMessage, type Peer } f
 import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import { type Connection, closeCode } from './connection.ts';
 
-/** Who this replica is, and whom it lets in. */
+/** This replica's identity, and the members that it accepts. */
 export interface Credentials {
   readonly crypto: Crypto;
   readonly chainId: Hash;
-  /** Asked at every handshake. */
+  /** Called for every handshake. */
   readonly epoch: () => Epoch;
-  /** Of the current epoch; asked at every handshake. */
+  /** Returns the members of the current epoch. Called for every handshake. */
   readonly members: () => readonly Member[];
-  /** Whether a key was a member's in an earlier epoch. Default: none was. */
+  /** True if the key belonged to a member in an earlier epoch. Default: false. */
   readonly isRetired?: (key: Bytes) => boolean;
   /** This replica's public key, 32 bytes. */
   readonly key: Bytes;
-  /** The guard's function for what binds nobody: 64 bytes. */
+  /** The guard's function for signing statements that are not votes. Returns 64 bytes. */
   readonly signStatement: (kind: string, payload: Bytes) => Bytes;
   /** 32 bytes, fresh from the system's random source. */
   readonly nonce: () => Bytes;
@@ -36,9 +35,9 @@ export interface AuthenticateOptions {
   readonly expected: Bytes | null;
   /** [NET-1] True if the handshake must sign the TLS connection under it. */
   readonly isBound: boolean;
-  /** Called once, unless `refused` is. The connection's handlers are the receiver's from now on. */
+  /** Called once on success. The callee then owns the connection's handlers. */
   readonly done: (peer: Peer, session: ConnectionKeys) => void;
-  /** Called once, unless `done` is; the connection has been closed. */
+  /** Called once on failure, after the connection is closed. */
   readonly refused: (code: string) => void;
 }
 
@@ -87,7 +86,7 @@ export function authenticate({
   for (const message of handshake.start()) connection.send(sealed(message, credentials));
 }
 
-/** [EPO-23] What the other end is told before anything under the present key. Null: it knows this key. */
+/** [EPO-23] Returns the frame that must precede any use of the current key. Null if the other end already knows this key. */
 export function rekeyFrame(session: ConnectionKeys, credentials: Credentials): Bytes | null {
   const message = session.renew({ key: credentials.key, epoch: credentials.epoch() });
   return message === null ? null : sealed(message, credentials);

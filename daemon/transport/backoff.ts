@@ -1,5 +1,4 @@
-// When to dial again: exponential, each pause drawn from the upper half of its step, so that replicas that lost each other together
-// do not come back together.
+// Exponential back-off for dialling. Each pause is random within the upper half of its step, so that replicas do not all reconnect at once.
 
 export interface BackoffLimits {
   readonly backoffMsMin: number;
@@ -22,7 +21,7 @@ export class Backoff {
     const failures = this.#failures;
     this.#failures += 1;
     if (failures === 0) return 0;
-    // 2^30 steps would overflow nothing, and no cluster is patient enough to see it.
+    // Cap the exponent to avoid overflow. No real pause gets that long.
     const step = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(failures - 1, 30));
     return step * (0.5 + this.#random() / 2);
   }

@@ -62,7 +62,7 @@ export class ClientPlaces<Client extends PlacedClient> {
   }
 }
 
-/** Returns the client that has done least; of equals the oldest. */
+/** Returns the client with the least merit. On a tie, returns the oldest. */
 function idlestOf<Client extends PlacedClient>(clients: Iterable<Client>): Client | undefined {
   let idlest: Client | undefined;
   for (const client of clients) if (idlest === undefined || client.merit() < idlest.merit()) idlest = client;

@@ -6,30 +6,33 @@ import { type Connection, closeCode } from './connection.ts';
 export interface ClientSocket {
   /** The key that the client has proved, 32 bytes. */
   readonly clientKey: Bytes;
-  /** For people. */
+  /** For display only. */
   readonly address: string;
   /** The IPv4 address or IPv6 network that it comes from. */
   readonly host: string;
   /** Bytes given to `send` that the system has not taken yet. */
   readonly bufferedBytes: number;
-  /** Never throws; after the end it does nothing. The client hears of another key of this replica before anything under it. Beyond client.socketBytesMax the connection ends with `reader-stalled`. */
+  /**
+   * Never throws, and does nothing after the close. Announces a new key of this replica before using it. Above client.socketBytesMax,
+   * closes the connection with `reader-stalled`.
+   */
   send(frame: Bytes): void;
   /** Ends the connection with a stable code; `closed` follows. */
   close(code: string): void;
-  /** Stops and restarts reading from the socket. What has been read already still arrives: 64 KiB at most. */
+  /** Stops and restarts reading from the socket. Up to 64 KiB that were already read still arrive. */
   pause(): void;
   resume(): void;
 }
 
-/** What the transport calls for one client. Never throws, never blocks. */
+/** The transport's callbacks for one client. They must not throw or block. */
 export interface ClientEvents {
   /** Receipts and blocks that the client has been given. If places are short, the client with the fewest leaves. */
   readonly merit?: number;
   /** A whole frame, not yet decoded. The memory belongs to the receiver. */
   frame(bytes: Bytes): void;
-  /** `bufferedBytes` has fallen to nothing after it had been more than a little. */
+  /** Called when `bufferedBytes` falls to zero after a backlog. */
   drained(): void;
-  /** Exactly once. */
+  /** Called exactly once. */
   closed(): void;
 }
 
@@ -37,7 +40,7 @@ export interface ClientParts {
   readonly connection: Connection;
   readonly clientKey: Bytes;
   readonly bufferedBytesMax: number;
-  /** [EPO-23] What has to be said before anything else. */
+  /** [EPO-23] Returns a frame that must be sent before any other, or null. */
   readonly due: () => Bytes | null;
   readonly onClient: (socket: ClientSocket) => ClientEvents;
   readonly closed: () => void;

@@ -1,5 +1,5 @@
-// One WebSocket connection under guard, whoever is at the other end and whichever side dialled: text and floods end it, silence ends
-// it, a message that never gets finished ends it, and its reading can be stopped for more than one reason at a time.
+// One incoming or outgoing WebSocket connection, with limits. Text frames, floods, silence and unfinished messages close it. Reading can be
+// paused for several reasons at once.
 
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
@@ -36,16 +36,16 @@ export interface ConnectionParts {
   readonly random: () => number;
 }
 
-/** Why a connection is not read: its budget for this second is spent, or its owner said so. */
+/** Why reading is paused: the budget for this second is spent, or the owner asked for it. */
 export type PauseReason = 'budget' | 'owner';
 
 export class Connection {
-  /** Of the other end, for people. */
+  /** The remote address, for display. */
   readonly address: string;
   /** The IPv4 address or IPv6 network of the other end. */
   readonly host: string;
   onFrame: (bytes: Bytes) => void = () => {};
-  /** Exactly once, with a stable code: ours where this side ended it, `closed`, or `peer: ` and its words where the other did. */
+  /** Called exactly once. The code is ours if this side closed. Otherwise it is `closed`, or `peer: ` and the other side's reason. */
   onClose: (code: string) => void = () => {};
   /** The socket has room again after `bufferedBytes` was beyond its limit. */
   onDrain: () => void = () => {};
@@ -76,7 +76,7 @@ export class Connection {
   /** As of the last sweep. */
   #flushedBytes = 0;
   #backlogged = false;
-  /** What the ping said that is not answered yet; empty: none is. */
+  /** The payload of the unanswered ping, or empty. */
   #pinged = '';
   #pingedAt: number;
   #aliveAt: number;
@@ -107,17 +107,17 @@ export class Connection {
     return this.#open;
   }
 
-  /** What the process still holds for the other end. */
+  /** Bytes that this process has not sent yet. */
   get bufferedBytes(): number {
     return this.#socket.writableLength;
   }
 
-  /** Room for more: below the limit of its lane. */
+  /** True if the socket's buffer is below the lane's limit. */
   get writable(): boolean {
     return this.#open && this.#socket.writableLength < this.#limits.socketBytesMax;
   }
 
-  /** What is held of a message that has not ended. */
+  /** Bytes received of an incomplete message. */
   get unfinishedBytes(): number {
     return this.#meter.messageBytes;
   }
@@ -129,12 +129,12 @@ export class Connection {
     return socket.exportKeyingMaterial(32, 'EXPORTER-Channel-Binding', Buffer.alloc(0));
   }
 
-  /** It proved who it is: its messages may be large now. */
+  /** Allows large messages, now that the other end has proved its key. */
   authenticated(): void {
     this.#stranger = false;
   }
 
-  /** Never refuses: whoever calls asks `writable` first, or keeps to its own bound on `bufferedBytes`. */
+  /** Never refuses. The caller must check `writable` first, or limit `bufferedBytes` itself. */
   send(frame: Bytes): void {
     if (!this.#open) return;
     if (this.#corkedIn !== this.#flusher.turn) {
@@ -160,22 +160,22 @@ export class Connection {
     this.#ws.resume();
   }
 
-  /** Says goodbye with a code and a reason, and takes nothing more. */
+  /** Sends a close frame with a code and a reason, and ignores further input. */
   close(code: number, reason: string): void {
     if (!this.#open) return;
     this.#end(reason);
-    // 123 bytes are all that fits; ws throws about more.
+    // ws throws if the reason is longer than 123 bytes.
     this.#ws.close(code, printable(reason));
   }
 
-  /** For whoever is dead or abuses the connection: no goodbye. */
+  /** Closes without a close frame, for a dead or abusive peer. */
   terminate(reason: string): void {
     if (!this.#open) return;
     this.#end(reason);
     this.#ws.terminate();
   }
 
-  /** Asks whether the other end still lives; if no answer comes within probeMsMax, the sweep ends the connection. */
+  /** Checks that the other end is alive. If no answer comes within probeMsMax, the sweep closes the connection. */
   probe(): void {
     if (!this.#open || this.#probeUntil !== undefined) return;
     const now = this.#now();
@@ -188,22 +188,22 @@ export class Connection {
     if (!this.#open) return;
     const stalledMs = now - this.#sweptAt - this.#options.sweepMs;
     this.#sweptAt = now;
-    // This process stood still, and what came meanwhile has not been read yet: that is not the other end's fault.
+    // This process stalled, and has not read the latest data yet. Do not blame the other end.
     if (stalledMs > this.#options.sweepMs) {
       this.#aliveAt += stalledMs;
       this.#meter.resumed(now);
       if (this.#probeUntil !== undefined) this.#probeUntil += stalledMs;
     }
     if (this.#pinged === '' && now - this.#pingedAt >= this.#options.pingIntervalMs) this.#ping(now);
-    // Who takes what is waiting for him is alive, even if the ping stands behind it. Waiting means: the last time, too. What the
-    // kernel takes at once says nothing about who should read it.
+    // A peer that reads our backlog is alive, even if the ping is still queued. Only a backlog from the last sweep counts, because the
+    // kernel accepts some data without any reader.
     const buffered = this.#socket.writableLength;
     const flushed = this.#sentBytes - buffered;
     if (buffered > 0 && this.#backlogged && flushed > this.#flushedBytes) this.#showsLife(now);
     this.#backlogged = buffered > 0;
     this.#flushedBytes = Math.max(flushed, this.#flushedBytes);
     if (this.#paused.size > 0) {
-      // Its pong may lie among what we do not read, so only what it takes counts.
+      // The pong may be in the unread data, so judge the peer only by its reading.
       if (buffered === 0) this.#showsLife(now);
       else if (now - this.#aliveAt > this.#limits.silenceMsMax) this.terminate('reader-stalled');
       return;
@@ -238,7 +238,7 @@ export class Connection {
     this.onFrame(detached(data));
   }
 
-  /** After the parser has seen the same bytes. */
+  /** Called after the parser has seen the same bytes. */
   #read(chunk: Buffer): void {
     if (!this.#open) return;
     const now = this.#now();
@@ -266,7 +266,7 @@ export class Connection {
     setTimeout(() => this.resume('budget'), (second + 1) * 1000 - now).unref();
   }
 
-  /** No pong, but a reason to go on waiting for it. */
+  /** Extends the wait for a pong, after another sign of activity. */
   #showsLife(now: number): void {
     this.#aliveAt = now;
     if (this.#probeUntil !== undefined) this.#probeUntil = now + this.#options.probeMsMax;
@@ -274,7 +274,7 @@ export class Connection {
 
   #ping(now: number): void {
     this.#pingedAt = now;
-    // Not to be guessed, so that a pong proves that what was sent before it has been read.
+    // The payload is unpredictable, so a pong proves that the peer has read all earlier data.
     this.#pinged = Math.floor(this.#random() * 2 ** 48).toString(36);
     this.#ws.ping(this.#pinged);
   }
@@ -286,7 +286,7 @@ export class Connection {
     this.#probeUntil = undefined;
   }
 
-  /** The library refused what came, or the socket broke; `close` follows. */
+  /** The library refused the input, or the socket failed. `close` follows. */
   #failed(error: Error & { readonly code?: string }): void {
     if (this.#open) this.#end(wsRefusals[error.code ?? ''] ?? 'socket-error');
   }
@@ -306,7 +306,7 @@ export class Connection {
 
 const binary = { binary: true, compress: false, fin: true } as const;
 
-/** What ws refuses by itself, in our words. */
+/** Maps the errors of ws to our codes. */
 const wsRefusals: Readonly<Record<string, string>> = {
   WS_ERR_UNSUPPORTED_MESSAGE_LENGTH: 'message-too-large',
   WS_ERR_UNSUPPORTED_DATA_PAYLOAD_LENGTH: 'message-too-large',
@@ -323,8 +323,8 @@ const wsRefusals: Readonly<Record<string, string>> = {
 };
 
 /**
- * A small frame is a view into a read buffer of up to 64 KiB; whoever keeps a vote must not keep that. Buffer's pool of 8 KiB
- * bounds the waste; measured on Node 20.20, 200 bytes: 0.2 us, against 0.7 us for memory of the frame's own.
+ * Copies a small frame, so that a stored vote does not keep a read buffer of up to 64 KiB alive. Buffer's pool of 8 KiB limits the waste.
+ * Measured on Node 20.20 with 200 bytes: 0.2 us, against 0.7 us for a separate allocation.
  */
 function detached(data: Buffer): Bytes {
   return data.length * 2 < data.buffer.byteLength ? Buffer.from(data) : data;

@@ -1,4 +1,4 @@
-// What every part of the transport shares: options, clock, randomness, figures, log, and how a connection is made from them.
+// The things that all parts of the transport share: options, clock, randomness, metrics, log, and a factory for connections.
 
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
@@ -13,7 +13,7 @@ export interface ContextParts {
   readonly options: TransportOptions;
   readonly meter: Meter;
   readonly log: Log;
-  /** Milliseconds of a clock that never runs back. */
+  /** A monotonic clock, in milliseconds. */
   readonly now: () => number;
   /** At least 0, less than 1. */
   readonly random: () => number;
@@ -59,17 +59,17 @@ export class Context {
     });
   }
 
-  /** @param code ours, or what the other side said, which is not to be trusted as a label */
+  /** @param code ours, or text from the other side, which is not safe as a label */
   handshakeRefused(code: string, address: string, direction: 'in' | 'out'): void {
     this.tally.count('synod_transport_handshakes_refused_total', { direction, code: label(code) });
     const fields = { code: printable(code), address, direction };
-    // Our own dials are rare by their back-off; strangers must not be able to crowd them out of the log.
+    // Back-off keeps our own dials rare. Always log them, so that strangers cannot hide them.
     if (direction === 'out') this.log.warn(fields, 'handshake refused');
     else this.#refusals.warn(fields, 'handshake refused', this.now());
   }
 }
 
-/** A code as the value of a metric's label; whatever is no code of ours becomes one word. */
+/** Returns the code as a metric label, or 'other' if it does not look like one of ours. */
 function label(code: string): string {
   return /^[a-z][a-z-]{0,39}$/.test(code) ? code : 'other';
 }

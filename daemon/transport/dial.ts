@@ -30,11 +30,11 @@ export interface DialOptions {
   readonly tls: DialTls;
   readonly options: TransportOptions;
   readonly opened: (dialled: Dialled) => void;
-  /** Once, with a text for people; nothing follows it. */
+  /** Called at most once, with a readable reason. No callback follows. */
   readonly failed: (why: string) => void;
 }
 
-/** A member that dials through a proxy says so in this header, which holds its knock. */
+/** A member that dials through a proxy sends its knock in this header. */
 export const PROXY_HEADER = 'synod-proxied';
 
 /** [NET-1] True if the address is that of a TLS proxy, whose certificate is checked. Otherwise the member itself ends the TLS connection. */
@@ -51,11 +51,11 @@ export function dial({ url, knock, tls, options, opened, failed }: DialOptions):
     maxBufferedChunks: options.messageChunksMax,
     maxHeaderSize: options.headerBytesMax,
     closeTimeout: options.closeMsMax,
-    // RFC 6455 asks for unpredictable masks against browsers that attack proxies with chosen bytes. Between replicas a zero mask
-    // is as good, and a frame sent to all needs no copy of its own for each of them.
+    // RFC 6455 requires unpredictable masks, so that browsers cannot attack proxies with chosen bytes. Between replicas a zero mask is
+    // enough, and saves a copy of a broadcast frame for each peer.
     generateMask: (mask: Buffer) => mask.fill(0),
   };
-  // The certificate of a member says nothing. With one small key share, the knock fits into the first packet.
+  // A member's TLS certificate proves nothing. With one small key share, the knock fits into the first packet.
   const direct = { rejectUnauthorized: false, minVersion: 'TLSv1.3', ecdhCurve: 'X25519' } as const;
   const way = isProxied(url)
     ? { ...tls, headers: { [PROXY_HEADER]: knock } }

@@ -1,5 +1,5 @@
-// Corking: frames given to a socket in one turn of the event loop leave in one write. Without it every small frame is a system call:
-// measured on Node 20.20 between two processes, 200 bytes, 64 frames per turn: 3.4 us of the sender without, 0.9 us with it.
+// Corks sockets, so that the frames of one event loop turn share one system call. Measured on Node 20.20 between two processes, with 64
+// frames of 200 bytes per turn: the sender takes 3.4 us without corking, and 0.9 us with it.
 
 import type { Duplex } from 'node:stream';
 

@@ -1,5 +1,5 @@
-// Follows the frame boundaries of a WebSocket byte stream (RFC 6455 section 5.2) beside the parser of the library, which does not
-// tell two things that must be bounded: how long a message has been unfinished, and how many control frames came.
+// Tracks the frame boundaries of a WebSocket byte stream (RFC 6455 section 5.2). We must limit how long a message stays unfinished and how
+// many control frames arrive. The library's parser reports neither.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 
@@ -10,7 +10,7 @@ const MASKED = 0x80;
 export class FrameMeter {
   /** Control frames whose header has been seen. Only grows. */
   controlFrames = 0;
-  /** Header bytes of the current frame read so far, how many it has (known from the second byte on), and where its length ends. */
+  /** The current frame's header: bytes read, total size (known from the second byte), and the end of the length field. */
   #headerRead = 0;
   #headerLength = 2;
   #lengthEnd = 2;
@@ -21,12 +21,12 @@ export class FrameMeter {
   #open = false;
   /** Payload bytes of the open message. */
   #messageBytes = 0;
-  /** Counts messages and lone control frames, so that one unfinished thing is not taken for the next. */
+  /** Counts messages and lone control frames, to distinguish one unfinished message from the next. */
   #started = 0;
-  /** What was unfinished at the end of the last chunk, since when, and how much of it had come by then. */
+  /** The message that was unfinished after the last chunk, when its timer started, and its size at that time. */
   #unfinished: { readonly started: number; readonly since: number; readonly bytes: number } | undefined;
 
-  /** What has come of the unfinished message: held in memory until its last byte. */
+  /** Bytes received of the unfinished message. They stay in memory until it is complete. */
   get messageBytes(): number {
     return this.#open ? this.#messageBytes : 0;
   }
@@ -37,13 +37,13 @@ export class FrameMeter {
     else if (this.#unfinished?.started !== this.#started) this.resumed(now);
   }
 
-  /** The clock of an unfinished message starts again: nothing was read for a while by our own will. */
+  /** Restarts the timer of an unfinished message, after this side has paused reading. */
   resumed(now: number): void {
     if (this.#open || this.#headerRead > 0)
       this.#unfinished = { started: this.#started, since: now, bytes: this.#messageBytes };
   }
 
-  /** Whether the current message arrives slower than `bytesPerSecond`, after `graceMs`. Pings inside it do not make it faster. */
+  /** True if the current message arrives slower than `bytesPerSecond`, after `graceMs`. Pings inside the message do not count. */
   tooSlow(now: number, bytesPerSecond: number, graceMs: number): boolean {
     if (this.#unfinished === undefined) return false;
     const counted = now - this.#unfinished.since - graceMs;

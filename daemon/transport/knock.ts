@@ -1,5 +1,5 @@
-// A member shows with its first bytes that it is one, before TLS and the handshake. So it never waits behind strangers, not even at its own address.
-// A knock earns a place and nothing else: the handshake still follows.
+// A knock identifies a member in the first bytes of a connection, before TLS and the handshake. So a member never waits behind strangers,
+// even from the same address. A knock only gives admission: the handshake still follows.
 
 import { type Bytes, concat, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';

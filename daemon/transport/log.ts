@@ -1,5 +1,4 @@
-// What the transport writes into a log. Nothing that came from outside gets there unescaped or unbounded, and strangers cannot make
-// it write as fast as they connect.
+// The transport's logging. External text is escaped and truncated, and messages that strangers cause are rate-limited.
 
 export interface Log {
   debug(fields: Readonly<Record<string, unknown>>, message: string): void;
@@ -10,12 +9,12 @@ export interface Log {
 
 const textCharsMax = 120;
 
-/** Printable ASCII, bounded: no line breaks, no terminal escapes, whatever prints it. */
+/** Returns truncated, printable ASCII, without line breaks or terminal escapes. */
 export function printable(text: string): string {
   return text.slice(0, textCharsMax).replace(/[^\x20-\x7e]/g, '?');
 }
 
-/** Lets so many lines per second through and tells with the next one how many it swallowed. */
+/** Limits the lines per second. The next line reports how many were dropped. */
 export class LimitedLog {
   readonly #log: Log;
   readonly #perSecondMax: number;

@@ -1,24 +1,24 @@
-// Memory outside of the heap counts for the collector, which goes through all of the heap for it, although what a stream needs for a moment is gone with the
-// next collection of what is young. That one costs a millisecond. Measured, a replica that sends blocks from its log: 51 % of its processor time in
-// collections, and 2 % where the young are collected every 8 MiB. A heap that has become small in the meantime bears less: 54 collections of all of it in
-// the second stream from one replica, 3.5 to 5 s of processor time, and 1.6 to 2.2 s where it is every 2 MiB.
+// Off-heap memory triggers full garbage collections, although a minor collection of one millisecond would free a stream's buffers. Measured
+// on a replica that streams its log: collections took 51 % of the processor time, and 2 % with a minor one every 8 MiB. A heap that has
+// shrunk tolerates less. A replica's second stream caused 54 full collections and took 3.5 to 5 s of processor time. With a minor
+// collection every 2 MiB it took 1.6 to 2.2 s.
 
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
 setFlagsFromString('--expose-gc');
-// Cast: what the flag brings has no type.
+// The cast is needed because the exposed `gc` has no type.
 const collect = runInNewContext('gc') as (options: { readonly type: 'minor' }) => void;
 setFlagsFromString('--no-expose-gc');
 
-/** Before the collector takes them for a reason to go through all of the heap. */
+/** Less than the amount that triggers a full collection. */
 const spentBytesMax = 2 << 20;
 
-/** Of memory outside of the heap that is garbage by now, or soon. */
+/** Counts off-heap memory that is garbage, or soon will be. */
 export class SpentBytes {
   #bytes = 0;
 
-  /** Collects the young when it is time. */
+  /** Runs a minor collection when the limit is reached. */
   add(bytes: number): void {
     this.#bytes += bytes;
     if (this.#bytes < spentBytesMax) return;

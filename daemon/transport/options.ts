@@ -1,28 +1,28 @@
-// Every limit, queue and timeout of the transport, in one object, with its default beside it. Bounds against peers are generous:
-// a member proved its key, and what it sends beyond them is slowed down, not judged. Bounds against strangers are tight.
+// All limits and timeouts of the transport, with their defaults. Limits for strangers are tight. Limits for peers are generous, because a
+// member has proved its key. A peer that exceeds them is throttled, not punished.
 
 import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
 import type { Lane } from '../ports.ts';
 
-/** What one connection may do; a set for each lane and one for clients. */
+/** The limits of one connection. There is a set for each lane, and one for clients. */
 export interface ConnectionLimits {
-  /** A connection that proves neither to be read nor to be alive for this long is ended. */
+  /** A connection is closed if the other end neither reads nor answers pings for this long. */
   readonly silenceMsMax: number;
   /** Beyond these the connection is not read until the second is over: a flood waits in its sender's own buffers. */
   readonly ingressFramesPerSecondMax: number;
   readonly ingressBytesPerSecondMax: number;
-  /** What the socket may hold before frames wait (lanes) or the connection ends (clients); one turn's frames may overshoot it. */
+  /** Above this many buffered bytes, frames are queued (lanes) or the connection is closed (clients). One turn may exceed it. */
   readonly socketBytesMax: number;
 }
 
-/** A lane of a peer waits with its frames in a queue of its own while its socket is full; beyond these the oldest frame goes. */
+/** Each lane queues frames while its socket is full. Above these limits, the oldest frame is dropped. */
 export interface LaneLimits extends ConnectionLimits {
   readonly queueFramesMax: number;
   readonly queueBytesMax: number;
 }
 
 export interface TransportOptions {
-  /** WebSocket message: the largest frame and room for a change of what surrounds it. Larger ones end the connection. */
+  /** The largest WebSocket message: the largest frame, plus room for a changed envelope. A larger one closes the connection. */
   readonly messageBytesMax: number;
   /** Fragments of one message. Ours are sent whole. */
   readonly messageFragmentsMax: number;
@@ -32,14 +32,14 @@ export interface TransportOptions {
   readonly headerBytesMax: number;
   /** From the TCP connection to the end of the handshake, in both directions; TCP, TLS and HTTP included. */
   readonly handshakeMsMax: number;
-  /** A message of someone who has not proved who he is. */
+  /** The largest message before authentication. */
   readonly handshakeMessageBytesMax: number;
-  /** From the switch of an epoch until the other end of a connection has proved the key that it has now. */
+  /** The time that a peer has to prove its new key after an epoch switch. */
   readonly rekeyMsMax: number;
-  /** How long a closing connection may take to say goodbye. */
+  /** The timeout of the closing handshake. */
   readonly closeMsMax: number;
 
-  /** Clients of one address, but for those that the operator has named. */
+  /** Clients per address, except those that the operator has named. */
   readonly connectionsPerAddressMax: number;
   /** Sockets that have not finished the handshake; a newcomer beyond it displaces one of them. */
   readonly unauthenticatedMax: number;
@@ -47,18 +47,18 @@ export interface TransportOptions {
   readonly unauthenticatedPerAddressMax: number;
   /** Clients after their handshake. */
   readonly clientsMax: number;
-  /** A client that has been served, and is connected for so long, is not displaced by strangers. */
+  /** Strangers cannot displace a client that has been served and has been connected for this long. */
   readonly regularAfterMs: number;
 
-  /** Unfinished messages of all clients together; beyond it the largest of them end. */
+  /** Unfinished messages of all clients together. Above this, the connections with the largest ones are closed. */
   readonly clientUnfinishedBytesMax: number;
 
-  /** How often connections are looked at: silence, ingress rate, handshake deadline, metrics. */
+  /** The interval for checking silence, ingress rates and handshake deadlines, and for updating metrics. */
   readonly sweepMs: number;
   readonly pingIntervalMs: number;
   /** Ping, pong and close frames of one connection. Ours sends fewer than one per second. */
   readonly controlFramesPerSecondMax: number;
-  /** From the first byte of a message to its last: less than this is a slow-loris, after a grace. */
+  /** After the grace period, a message that arrives slower than this counts as a slow-loris attack. */
   readonly ingressBytesPerSecondMin: number;
   readonly ingressGraceMs: number;
   /** How long an old connection has to answer when its peer asks for a second one. */
@@ -67,17 +67,17 @@ export interface TransportOptions {
   readonly vote: LaneLimits;
   readonly bulk: LaneLimits;
   readonly client: ConnectionLimits;
-  /** While the replica is overloaded the bulk lanes are not read; this often it is asked again. */
+  /** How often to check whether the replica is still overloaded. Bulk lanes are not read meanwhile. */
   readonly overloadPollMs: number;
 
   /** The side with the higher replica id leaves the first dial to the other one for this long. */
   readonly secondDialMs: number;
-  /** Reconnection: exponential from the first to the last, each drawn from its upper half. */
+  /** Reconnection delays grow exponentially between these. Each is random within the upper half of its step. */
   readonly backoffMsMin: number;
   readonly backoffMsMax: number;
   /** A connection that lived this long resets the back-off: the next dial follows at once. */
   readonly stableMs: number;
-  /** A peer's next connection on a lane is refused if it follows the one before so soon. */
+  /** The least time between a peer's connections on one lane. Earlier ones are refused. */
   readonly connectionMsMin: number;
   /** `punish`: the first refusal lasts this long, each further one twice as long as the one before. */
   readonly punishMsMin: number;

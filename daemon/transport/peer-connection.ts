@@ -1,12 +1,12 @@
 // One lane to one peer: at most one live connection, dialled by either side, and the frames that wait for it.
 //
-// Both sides dial whenever they have none, so that one of them behind a restart, a wrong address or a one-way firewall is enough. Two
-// connections are resolved alike on both sides: the one that the lower replica id dialled stays; of two dialled by the same
-// side, the newer one, since that side would not have dialled while it had one. Where the rule keeps the old one it is also
-// probed: if it is dead without knowing (a power cut at the other end), the next attempt finds the place free.
+// Both sides dial when they have no connection. So the lane works despite one side's restart, wrong address or one-way firewall. Of two
+// connections, both sides keep the one that the lower replica id dialled. If one side dialled both, the newer one stays, because that side
+// must have lost the older one. If the old connection stays, it is probed. So a dead one (after a power loss at the other end) does not
+// block the next attempt.
 //
-// [EPO-23] A connection outlives a change of either key. From its own switch on this side says its new key first; and where the peer has to, the
-// connection is nobody's until it has: nothing on it counts, and what is for the peer waits.
+// [EPO-23] A connection survives a change of either key. After its own switch, this side first announces its new key. If the peer must
+// prove a new key, incoming frames are ignored and outgoing frames wait until it has done so.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
@@ -21,10 +21,10 @@ import { type Dialled, type DialTls, dial, isProxied } from './dial.ts';
 import { knockFor } from './knock.ts';
 import { FrameQueue } from './queue.ts';
 
-/** The first frame from the side that was dialled: the link stands, from its side too. MessagePack's nil, which no frame is. */
+/** The dialled side sends this first, to accept the connection. It is MessagePack's nil, which is never a valid frame. */
 const WELCOME: Bytes = Uint8Array.of(0xc0);
 
-/** The numbers of both ends, in the epoch at hand. Whose number is the lower one never changes: members keep their order (EPO-22). */
+/** The numbers of both ends in the current epoch. The same end is always lower, because members keep their order (EPO-22). */
 export interface LinkEnds {
   readonly self: ReplicaId;
   readonly peer: ReplicaId;
@@ -38,19 +38,19 @@ export interface PeerConnectionParts {
   readonly url: string | undefined;
   readonly tls: DialTls;
   readonly credentials: () => Credentials;
-  /** The peer's public key, in the epoch at hand. */
+  /** The peer's public key in the current epoch. */
   readonly key: Bytes;
-  /** Milliseconds for which the peer is refused; 0: it is not. */
+  /** Returns how many more milliseconds the peer is refused, or 0. */
   readonly refusedFor: () => number;
-  /** While there is no connection: whether frames wait for one instead of being dropped. */
+  /** True if frames should be queued, not dropped, while there is no connection. */
   readonly holds: () => boolean;
-  /** `key`: where it is under one that the peer has for a later epoch only. */
+  /** `key` is set if the peer uses its key of a later epoch. */
   readonly frame: (bytes: Bytes, key?: Bytes) => void;
   readonly up: () => void;
   readonly down: (code: string) => void;
 }
 
-/** What the other end has proved: the peer's key of the epoch at hand; that, and the next one already; or neither (EPO-23). */
+/** The keys that the other end has proved (EPO-23). `present`: the current one. `ahead`: also the next one. `nobody`: neither. */
 type Standing = 'present' | 'ahead' | 'nobody';
 
 interface Live {
@@ -59,18 +59,18 @@ interface Live {
   readonly dialledBySelf: boolean;
   readonly since: number;
   standing: Standing;
-  /** The last change of `standing` by an epoch. */
+  /** When an epoch switch last changed `standing`. */
   judgedAt: number;
-  /** Since the epoch at hand has begun here. */
+  /** The peer's key changes since the current epoch began here. */
   rekeys: number;
 }
 
-/** A peer that is as many epochs ahead, with another key in each of them, shakes hands anew. */
+/** A peer that is ahead by more key changes than this must repeat the handshake. */
 const REKEYS_MAX = 8;
 
 interface Attempt {
   deadline: NodeJS.Timeout | undefined;
-  /** Gives it up without a word. */
+  /** Aborts the attempt silently. */
   give: () => void;
   connection: Connection | undefined;
 }
@@ -121,8 +121,8 @@ export class PeerConnection {
   }
 
   /**
-   * [EPO-22] [EPO-23] Another epoch, in which both have other numbers, and each perhaps another key. Nothing is said of it to the owner. `isAnew`: one of them
-   * has another key; what was refused or in vain under the one before is tried at once.
+   * [EPO-22] [EPO-23] Enters an epoch with new numbers and perhaps new keys, without calling the owner. `isAnew` is true if either key has
+   * changed. A lane without a connection then dials at once.
    */
   enter(ends: LinkEnds, key: Bytes, isAnew: boolean): void {
     const isSameKey = equalBytes(this.#key, key);
@@ -145,7 +145,7 @@ export class PeerConnection {
       live.judgedAt = this.#context.now();
     }
     this.#announce(live);
-    // What has waited for the peer's proof.
+    // Send the frames that waited for the peer's proof.
     this.#drain();
   }
 
@@ -157,7 +157,7 @@ export class PeerConnection {
     else flow.dropped += 1;
   }
 
-  /** A connection that the peer dialled and proved to be its own, by its present key. */
+  /** Takes a connection that the peer dialled and authenticated with its current key. */
   arrived(connection: Connection, session: ConnectionKeys): void {
     const { self, peer } = this.#ends;
     if (this.#closed) {
@@ -174,7 +174,7 @@ export class PeerConnection {
       connection.close(closeCode.duplicate, 'duplicate');
       return;
     }
-    // Every connection makes the core say again what matters: a peer must not have that as often as it can dial.
+    // Every new connection makes the core retransmit, so limit how often a peer can cause that.
     if (!dialledBySelf && this.#context.now() - this.#attachedAt < this.#context.options.connectionMsMin) {
       connection.close(closeCode.duplicate, 'too-soon');
       return;
@@ -183,12 +183,12 @@ export class PeerConnection {
     this.#attach(connection, session, false);
   }
 
-  /** [LIVE-2] Asks whether the other end still lives. */
+  /** [LIVE-2] Checks that the other end is alive. */
   probe(): void {
     this.#live?.connection.probe();
   }
 
-  /** Reading stops (the replica is overloaded) and goes on. */
+  /** Stops reading while the replica is overloaded. */
   pause(): void {
     this.#paused = true;
     this.#live?.connection.pause('owner');
@@ -202,14 +202,14 @@ export class PeerConnection {
   /** Called every sweepMs. Connections that came in are swept by the server. */
   sweep(now: number): void {
     const live = this.#live;
-    // What is not read may be the proof.
+    // While reading is paused, the proof may be in the unread data.
     if (live?.standing === 'nobody' && !this.#paused && now - live.judgedAt > this.#context.options.rekeyMsMax)
       this.#refuse(live, 'rekey-missing');
     if (this.#live?.dialledBySelf === true) this.#live.connection.sweep(now);
     this.#attempt?.connection?.sweep(now);
   }
 
-  /** Ends the connection and dials again when the peer is welcome. */
+  /** Closes the connection, and dials again once the peer is not refused. */
   cut(code: number, reason: string): void {
     this.#abandon();
     const live = this.#live;
@@ -223,7 +223,7 @@ export class PeerConnection {
     this.#context.tally.frames[this.#parts.lane].dropped += this.#queue.clear();
   }
 
-  /** [EPO-24] The peer is no member any more: nothing counts from now on, and the connection is closed when there is time. */
+  /** [EPO-24] Ignores all further frames, because the peer is no longer a member. The connection is closed later. */
   leave(): void {
     this.#closed = true;
     this.#abandon();
@@ -246,7 +246,7 @@ export class PeerConnection {
     const { url } = this.#parts;
     const { self, peer } = this.#ends;
     if (this.#closed || url === undefined) return;
-    // Both would dial at the same moment, and one connection of two would be in vain.
+    // Without this delay both sides would dial at once, and one connection would be wasted.
     const courtesy = self > peer ? this.#context.options.secondDialMs : 0;
     const delay = Math.max(delayMs + courtesy, this.#parts.refusedFor());
     this.#timer = setTimeout(() => this.#dial(url), delay);
@@ -261,7 +261,7 @@ export class PeerConnection {
     context.tally.count('synod_transport_dials_total', { lane });
     const attempt: Attempt = { deadline: undefined, give: () => dialling.abort(), connection: undefined };
     this.#attempt = attempt;
-    /** Ends the attempt: the link stands, or why not. */
+    /** Ends the attempt. `refusal` is undefined on success. */
     const over = (refusal: string | undefined): void => {
       clearTimeout(attempt.deadline);
       if (this.#attempt !== attempt) return;
@@ -294,7 +294,7 @@ export class PeerConnection {
             connection.close(closeCode.handshake, 'no-welcome');
             return;
           }
-          // Another epoch has begun, in which it has another key.
+          // A new epoch has changed the peer's key meanwhile.
           if (!equalBytes(session.peer.key, this.#key)) {
             connection.close(closeCode.handshake, 'not-a-peer');
             return;
@@ -338,7 +338,7 @@ export class PeerConnection {
 
   #attach(connection: Connection, session: ConnectionKeys, dialledBySelf: boolean): void {
     const old = this.#live?.connection;
-    // Frames in the old one may be lost: whoever hears of it says again what matters.
+    // Frames on the old connection may be lost. Report a disconnect, so that the core retransmits.
     if (old !== undefined) {
       old.close(closeCode.duplicate, 'replaced');
       this.#detach('replaced');
@@ -368,7 +368,7 @@ export class PeerConnection {
     else if (live.standing === 'ahead') this.#parts.frame(bytes, live.session.peer.key);
   }
 
-  /** [EPO-23] What waits was signed by the key before, and goes first. */
+  /** [EPO-23] Announces this replica's new key. Queued frames go first, because the old key signed them. */
   #announce({ connection, session, standing }: Live): void {
     const frame = rekeyFrame(session, this.#parts.credentials());
     if (frame === null) return;
@@ -377,7 +377,7 @@ export class PeerConnection {
     connection.send(frame);
   }
 
-  /** [EPO-23] Nobody is punished for what is wrong here: who holds a key that was replaced may be somebody else. */
+  /** [EPO-23] Handles the peer's new key. Errors are not punished, because somebody else may hold the replaced key. */
   #rekeyed(live: Live, bytes: Bytes): void {
     const wasUp = this.isUp;
     const frame = decodeFrame(bytes);
@@ -394,7 +394,7 @@ export class PeerConnection {
       return;
     }
     if (!wasUp) return;
-    // The epoch at hand says what its key is.
+    // The peer's key for the current epoch is fixed.
     if (epoch <= this.#parts.credentials().epoch()) return this.#refuse(live, 'rekey-unexpected');
     live.standing = 'ahead';
   }

@@ -1,5 +1,5 @@
-// Every other member as one logical peer with two lanes, each a connection of its own: a block in flight never stands before a vote,
-// neither in our queues nor in the kernel's. This is the PeerTransport that the replica's loop speaks to.
+// The PeerTransport for the replica's loop. Each peer has two lanes on separate connections. So a block never delays a vote, in our queues
+// or in the kernel's.
 
 import { randomBytes } from 'node:crypto';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
@@ -17,12 +17,12 @@ import { type LinkEnds, PeerConnection } from './peer-connection.ts';
 import { Penalty } from './penalties.ts';
 import { type Arrival, type Listen, Server } from './server.ts';
 
-/** What is good for one epoch. */
+/** The settings for one epoch. */
 export interface TransportEpoch {
-  /** Null: a node that is no member. It has no peers, and serves clients alone. */
+  /** Null for an observer, which has no peers and serves only clients. */
   readonly self: ReplicaId | null;
   readonly credentials: Omit<Credentials, 'nonce'>;
-  /** ws:// or wss://, of the other members; who has none is waited for. */
+  /** The ws:// or wss:// addresses of the other members. A member without one must dial this replica. */
   readonly peers: ReadonlyMap<ReplicaId, string>;
 }
 
@@ -34,25 +34,25 @@ export interface TransportConfig extends TransportEpoch {
   readonly events: PeerEvents;
   /** A client has proved its key. Absent: clients are refused. */
   readonly onClient?: (socket: ClientSocket) => ClientEvents;
-  /** While it says true, bulk lanes are not read. */
+  /** While this returns true, bulk lanes are not read. */
   readonly overloaded: () => boolean;
   readonly meter: Meter;
   readonly log: Log;
   readonly options?: Partial<TransportOptions>;
-  /** Default: performance.now. Milliseconds of a clock that never runs back. */
+  /** A monotonic clock, in milliseconds. Default: performance.now. */
   readonly now?: () => number;
-  /** At least 0, less than 1: for jitter and for what a ping says. Default: from the system's random source. */
+  /** Returns a number in [0, 1), for jitter and ping payloads. Default: the system's random source. */
   readonly random?: () => number;
 }
 
 interface Peer {
-  /** Its number and its key in the epoch at hand. */
+  /** The peer's number and key in the current epoch. */
   id: ReplicaId;
   key: Bytes;
   readonly name: string;
   readonly url: string | undefined;
   readonly links: Readonly<Record<Lane, PeerConnection>>;
-  /** Of the key. */
+  /** Belongs to the key: a new key starts without a penalty. */
   penalty: Penalty;
 }
 
@@ -60,7 +60,7 @@ export class Transport implements PeerTransport {
   readonly #config: TransportConfig;
   readonly #context: Context;
   readonly #peers = new Map<ReplicaId, Peer>();
-  /** [EPO-24] Since the last switch, until there is time for them. */
+  /** [EPO-24] Peers that joined or left at the last switch, until `meet` handles them. */
   #comers: readonly Peer[] = [];
   #leavers: readonly Peer[] = [];
   #credentials: Credentials;
@@ -70,7 +70,7 @@ export class Transport implements PeerTransport {
   #overload: NodeJS.Timeout | undefined;
   #closed = false;
 
-  /** Listens and begins to dial. Rejects where the port cannot be had; throws on a wrong address: both are the operator's. */
+  /** Listens and begins to dial. Rejects if the port is unavailable or an address is invalid; the operator must fix both. */
   static async open(config: TransportConfig): Promise<Transport> {
     const transport = new Transport(config);
     await transport.#open();
@@ -111,7 +111,7 @@ export class Transport implements PeerTransport {
     const forMs = peer.penalty.strike(this.#context.now());
     this.#context.tally.count('synod_transport_punished_total', { peer: String(id) });
     this.#context.log.warn({ peer: id, code: printable(code), forMs }, 'peer punished');
-    // The code is told: an honest operator on the other side looks for it in his log.
+    // Send the code, so that the peer's operator finds it in their log.
     for (const lane of lanes) peer.links[lane].cut(closeCode.punished, code);
   }
 
@@ -120,8 +120,8 @@ export class Transport implements PeerTransport {
   }
 
   /**
-   * [EPO-22] [EPO-23] The next epoch. Connections to members and addresses that stay are kept, each under its member's new number; where a key is another
-   * one now, this replica's or the member's, it is proved on them. Who is no member any more is not heard from now on. [EPO-24] Who is new waits for `meet`.
+   * [EPO-22] [EPO-23] Enters the next epoch. Members with unchanged addresses keep their connections under their new numbers. New keys are
+   * proved on those connections. Former members are ignored from now on. [EPO-24] New members wait for `meet`.
    */
   enter(epoch: TransportEpoch): void {
     if (this.#closed) return;
@@ -136,14 +136,14 @@ export class Transport implements PeerTransport {
     for (const { links } of this.#leavers) for (const lane of lanes) links[lane].leave();
     this.#comers = [...this.#peers.values()].filter((peer) => !kept.has(peer) || late.includes(peer));
     clearTimeout(this.#meeting);
-    // Somebody has another address. Perhaps nothing is decided without that member.
+    // A member's address has changed. Connect now, because a quorum may need that member.
     if (this.#comers.some(({ name }) => before.some((peer) => peer.name === name))) return this.meet();
     this.#server?.hold();
-    // Whoever calls does not wait for ever.
+    // Incoming connections would time out if they were held longer.
     this.#meeting = setTimeout(() => this.meet(), this.#context.options.handshakeMsMax / 2);
   }
 
-  /** [EPO-24] Whoever has come or gone with the last switch: that can be seen to now. */
+  /** [EPO-24] Connects to the members that joined at the last switch, and disconnects those that left. */
   meet(): void {
     clearTimeout(this.#meeting);
     if (this.#closed) return;
@@ -236,9 +236,9 @@ export class Transport implements PeerTransport {
         this.#context.tally.count('synod_transport_disconnects_total', { peer: String(peer.id) });
         this.#context.log.info({ peer: peer.id, code: printable(code) }, 'peer disconnected');
         bulk.drop();
-        // [LIVE-2] What has ended this connection has often ended the other one too, without a word to either side.
+        // [LIVE-2] The same cause has often broken the other lane too, unnoticed by either side.
         bulk.probe();
-        // Whoever is in its place now is another.
+        // Another peer may have this number by now.
         if (this.#peers.get(peer.id) === peer) events.disconnected(peer.id);
       },
     });
@@ -246,7 +246,7 @@ export class Transport implements PeerTransport {
       ...common,
       lane: 'bulk',
       url: url === undefined ? undefined : laneUrl(url, 'bulk'),
-      // The peer is there, and this lane of it is a moment behind.
+      // The peer is connected, so this lane should follow soon.
       holds: () => vote.isUp,
       frame: (bytes, key) => {
         events.frame(peer.id, bytes, key);
@@ -269,7 +269,7 @@ export class Transport implements PeerTransport {
     peer.links[lane].arrived(connection, session);
   }
 
-  /** The kernel's buffers fill, then the sender's: an overloaded replica makes its peers' bulk wait where it arose. */
+  /** Pauses the bulk lanes if the replica is overloaded. The kernel's buffers then fill, and further data waits at the senders. */
   #checkOverload(): void {
     if (this.#overload !== undefined || this.#closed || !this.#config.overloaded()) return;
     for (const peer of this.#peers.values()) peer.links.bulk.pause();
@@ -310,7 +310,7 @@ const credentialsOf = ({ credentials }: TransportEpoch): Credentials => ({
 
 const systemRandom = (): number => randomBytes(6).readUIntBE(0, 6) / 2 ** 48;
 
-/** @throws TypeError on what is no URL of a WebSocket */
+/** @throws TypeError if `base` is not a WebSocket URL */
 function laneUrl(base: string, lane: Lane): string {
   const url = new URL(base);
   if (url.protocol !== 'ws:' && url.protocol !== 'wss:')

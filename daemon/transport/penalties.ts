@@ -1,5 +1,5 @@
-// Who is refused for how long: a peer that broke a rule which an honest one never breaks. The refusal ends by itself, since the
-// operator may have repaired it; it grows, since he may not.
+// Computes how long to refuse a peer that broke the protocol. A penalty expires, because the operator may have repaired the peer. It grows
+// with each further offence.
 
 export interface PenaltyLimits {
   readonly punishMsMin: number;
@@ -7,7 +7,7 @@ export interface PenaltyLimits {
   readonly punishForgetMs: number;
 }
 
-/** Of one peer. */
+/** The penalty of one peer. */
 export class Penalty {
   readonly #limits: PenaltyLimits;
   #strikes = 0;
@@ -17,11 +17,11 @@ export class Penalty {
     this.#limits = limits;
   }
 
-  /** Returns how long it is refused, in milliseconds from now. */
+  /** Records an offence. Returns how many milliseconds from now the peer is refused. */
   strike(now: number): number {
     const { punishMsMin, punishMsMax, punishForgetMs } = this.#limits;
     if (now - this.#until > punishForgetMs) this.#strikes = 0;
-    // Frames that were on their way when the first one was judged are no new crime.
+    // Frames that were in flight at the first offence do not count as new offences.
     if (now < this.#until) return this.#until - now;
     const length = Math.min(punishMsMax, punishMsMin * 2 ** Math.min(this.#strikes, 30));
     this.#strikes += 1;
@@ -29,7 +29,7 @@ export class Penalty {
     return length;
   }
 
-  /** Milliseconds it is still refused; 0: it is not. */
+  /** Returns how many more milliseconds the peer is refused, or 0. */
   remaining(now: number): number {
     return Math.max(0, this.#until - now);
   }

@@ -1,5 +1,5 @@
-// Frames of one lane that wait for room in the socket, bounded in number and in bytes. The oldest goes first when it is full: what
-// is newest is what the peer needs to follow, and the core says again what matters.
+// Frames of one lane that wait for room in the socket, limited in number and bytes. A full queue drops the oldest frame. The peer needs the
+// newest frames most, and the core retransmits important ones.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 
@@ -24,7 +24,7 @@ export class FrameQueue {
     return this.#bytes;
   }
 
-  /** Returns how many frames were dropped to keep the bounds; the new one itself if it alone is beyond them. */
+  /** Returns how many frames were dropped to keep the limits. A frame that alone exceeds them is dropped too. */
   push(frame: Bytes): number {
     this.#frames.push(frame);
     this.#bytes += frame.length;
@@ -49,7 +49,7 @@ export class FrameQueue {
     return frame;
   }
 
-  /** Empties it; returns how many frames that were. */
+  /** Empties the queue. Returns the number of dropped frames. */
   clear(): number {
     const dropped = this.size;
     this.#frames = [];

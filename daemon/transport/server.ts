@@ -1,5 +1,5 @@
-// The listener: one port for replicas and clients. It takes strangers in, within bounds, and gives away whoever proved a key: replicas
-// to the peer manager, clients to the gateway.
+// The listener: one port for replicas and clients. It admits a limited number of strangers. After authentication, it passes replicas to
+// peers.ts and clients to the gateway.
 
 import { createServer, type Server as HttpServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { createServer as createTcpServer, type Socket, type Server as TcpServer } from 'node:net';
@@ -21,14 +21,13 @@ import type { Context } from './context.ts';
 import { PROXY_HEADER } from './dial.ts';
 import { Knocks } from './knock.ts';
 
-/** Where the listener listens. */
 export interface Listen {
   readonly host: string;
   /** 0: any free one, see Server.port. */
   readonly port: number;
   /** [NET-1] True if members come through a TLS proxy, so that their handshakes cannot be bound. Default: false. */
   readonly behindProxy?: boolean | undefined;
-  /** PEM. Default: a key and a certificate that are made now. Authentication never rests on them. */
+  /** PEM. Default: a newly generated key and certificate. Authentication never depends on them. */
   readonly tls?: { readonly key: string; readonly cert: string };
 }
 
@@ -36,7 +35,7 @@ export interface Listen {
 export interface Arrival {
   readonly lane: Lane;
   readonly connection: Connection;
-  /** Under the member's key as of when the handshake began: by now it may be another's, or nobody's. */
+  /** Has the member's key from the start of the handshake. That key may no longer belong to the member. */
   readonly session: ConnectionKeys;
 }
 
@@ -50,7 +49,7 @@ export interface ServerParts {
   readonly onClient?: (socket: ClientSocket) => ClientEvents;
 }
 
-/** The paths of the port; a role may come in by its own only. */
+/** The URL paths. Each role may use only its own. */
 const paths: ReadonlyMap<string, Lane | 'client'> = new Map([
   ['/peer/vote', 'vote'],
   ['/peer/bulk', 'bulk'],
@@ -80,10 +79,10 @@ export class Server {
   readonly #connections = new Set<Connection>();
   readonly #places: ClientPlaces<PlacedClient & { readonly connection: Connection }>;
   #closing = false;
-  /** Callers whose handshake has not begun; null: nobody waits. */
+  /** Postponed handshakes. Null if handshakes are not being held. */
   #held: (() => void)[] | null = null;
 
-  /** Resolves when it listens; rejects where the address cannot be had. */
+  /** Resolves when the server listens. Rejects if it cannot bind the address. */
   static async listen(parts: ServerParts): Promise<Server> {
     const server = new Server(parts);
     await new Promise<void>((resolve, reject) => {
@@ -142,7 +141,7 @@ export class Server {
     tally.gauge('synod_transport_clients', this.clients);
   }
 
-  /** [EPO-24] Replicas that come wait with their handshakes. */
+  /** [EPO-24] Postpones the handshakes of incoming replicas until `release`. */
   hold(): void {
     this.#held ??= [];
   }
@@ -153,7 +152,7 @@ export class Server {
     for (const greet of held) greet();
   }
 
-  /** Says goodbye to everyone, waits closeMsMax at most. */
+  /** Closes all connections, and waits at most closeMsMax. */
   async close(): Promise<void> {
     if (this.#closing) return;
     this.#closing = true;
@@ -208,7 +207,7 @@ export class Server {
 
   #upgrade(request: IncomingMessage, stream: Duplex, head: Buffer): void {
     stream.on('error', () => stream.destroy());
-    // The HTTP server hands out what it accepted: a net.Socket or the TLSSocket over it.
+    // This is the socket that the HTTP server accepted: a net.Socket, or the TLSSocket over it.
     const socket = request.socket;
     const path = paths.get((request.url ?? '').split('?', 1)[0] ?? '');
     if (path === undefined || this.#closing) {

@@ -1,12 +1,12 @@
-// Figures of the transport, added up in plain numbers and handed to the meter at every sweep: a labelled counter per frame would
-// cost more than sending the frame.
+// Accumulates the transport's metrics in plain numbers, and passes them to the meter at every sweep. Updating a labelled counter would cost
+// more than sending the frame.
 
 import type { Lane, Meter } from '../ports.ts';
 
-/** What a figure is about: a lane of the peers, or the clients. */
+/** The subject of a metric: a peer lane, or the clients. */
 export type Channel = Lane | 'client';
 
-/** Distinct series that the transport makes at most; further ones are counted as `other`. Codes come from a closed set, so this never acts. */
+/** Series above this limit are counted as `other`. Codes come from a closed set, so the limit is only a precaution. */
 const seriesMax = 512;
 
 export class Tally {
@@ -30,7 +30,7 @@ export class Tally {
     this.#meter.gauge(name, value, labels);
   }
 
-  /** Hands everything over. */
+  /** Passes all counts to the meter. */
   flush(): void {
     for (const entry of this.#counts.values()) {
       if (entry.by > 0) this.#meter.count(entry.name, entry.labels, entry.by);
