@@ -1,6 +1,6 @@
-// Makes a fresh clone runnable: installs the pinned dependencies, compiles TypeScript to dist/. `npm start`, `npm test` and
-// `npm run bench` call it first; it says nothing when there is nothing to do. Plain JavaScript without a dependency, since it
-// runs before there is any.
+// Makes a fresh clone runnable: installs the pinned dependencies and compiles TypeScript to dist/. `npm start`, `npm test` and `npm run
+// bench` call it first. It prints nothing if there is nothing to do. It is plain JavaScript without dependencies, since it runs before they
+// are installed.
 
 import { spawnSync } from 'node:child_process';
 import {
@@ -20,7 +20,7 @@ import { fileURLToPath } from 'node:url';
 const NODE_MIN = [20, 19];
 const root = dirname(fileURLToPath(import.meta.url));
 const SOURCE_FOLDERS = ['bench', 'client', 'crypto', 'daemon', 'keys', 'loop', 'protocol', 'sim', 'storage', 'test'];
-/** Written after a build without errors: dist/.tsbuildinfo does not do, since a failed or type-only run touches it too. */
+/** Written after a successful build. dist/.tsbuildinfo is not enough, since a failed or type-only run also updates it. */
 const builtStamp = join(root, 'dist', '.built');
 
 requireNode();
@@ -43,14 +43,14 @@ function install() {
   const installed = timeOf(join(root, 'node_modules', '.package-lock.json'));
   if (installed !== undefined && installed >= (timeOf(join(root, 'package-lock.json')) ?? 0)) return;
   say(installed === undefined ? 'installing dependencies' : 'package-lock.json has changed, installing dependencies');
-  // Without install scripts: the native packages carry prebuilt binaries. With dev: the compiler is one of them.
+  // Skip install scripts: the native packages carry prebuilt binaries. Include dev dependencies for the compiler.
   run(npm(), ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--include=dev'], 'npm ci');
 }
 
 /**
- * The database comes as a prebuilt binary, and one that does not fit this Node ends the process with SIGABRT when it is loaded
- * (rocksdb 5.2.1 does so from Node 22 on). Better said here, once for each installation and Node, than by a dying replica. Tried is
- * what storage/open.ts gives to a new directory: rocksdb before Node 22, classic-level from there on or where rocksdb has no binary.
+ * Checks that the database runs, once per installation and Node version, so that no replica crashes on it later. A prebuilt binary that
+ * does not fit this Node aborts the process with SIGABRT (rocksdb 5.2.1 does from Node 22 on). Tries the engine that storage/open.ts would
+ * choose: rocksdb before Node 22 if it has a binary, otherwise classic-level.
  */
 function probeDatabase() {
   const stamp = join(root, 'node_modules', '.synod-database');
@@ -104,12 +104,12 @@ function build() {
   }
   const complete = [...outputs].every((path) => existsSync(path));
   const built = timeOf(builtStamp);
-  // Imported data files are compiled along.
+  // The build also includes imported data files.
   const data = filesIn(join(root, 'daemon'), '.json');
   const inputs = [...sources, ...data, join(root, 'tsconfig.json'), join(root, 'package-lock.json')];
   if (complete && built !== undefined && inputs.every((path) => (timeOf(path) ?? 0) <= built)) return;
   say(`compiling ${sources.length} files`);
-  // The incremental compiler trusts its notes and would not write a lost file again.
+  // The incremental compiler trusts its cache and would not rewrite a lost file.
   if (!complete) rmSync(join(root, 'dist', '.tsbuildinfo'), { force: true });
   const startedAt = new Date();
   run(
@@ -117,7 +117,7 @@ function build() {
     [join(root, 'node_modules', 'typescript', 'bin', 'tsc'), '-p', 'tsconfig.json'],
     'the compiler',
   );
-  // As old as the start of the build: what was edited meanwhile is newer.
+  // Date the stamp at the start of the build, so that files edited meanwhile count as newer.
   writeFileSync(builtStamp, `built by setup.mjs with Node ${process.versions.node}\n`);
   utimesSync(builtStamp, startedAt, startedAt);
 }
@@ -129,7 +129,7 @@ function run([command, ...first], args, what) {
 }
 
 function npm() {
-  // npm tells the scripts it runs where it is; that needs no shell and no PATH.
+  // npm passes its own path to its scripts. Using that path needs no shell and no PATH.
   const npmCli = process.env.npm_execpath;
   if (npmCli !== undefined && basename(npmCli) === 'npm-cli.js') return [process.execPath, npmCli];
   return process.platform === 'win32' ? ['cmd', '/c', 'npm'] : ['npm'];

@@ -1,4 +1,4 @@
-// What a client believes of the chain: the highest height with a certificate, and who leads. No single replica moves either.
+// A client's knowledge of the chain: the highest certified height, and the leader. No single replica can change either.
 
 import type { Certificate } from '../protocol/base/certificate.ts';
 import { proofOf, quorumsOf } from '../protocol/base/modes.ts';
@@ -41,7 +41,7 @@ export class ChainView {
     this.#headOfEpoch();
   }
 
-  /** The epoch whose members are talked to. */
+  /** The epoch whose members the client connects to. */
   get epoch(): Epoch {
     return this.#document.epoch;
   }
@@ -55,10 +55,7 @@ export class ChainView {
     return this.#quorums;
   }
 
-  /**
-   * The latest epoch that is known: its members, and views from 0 on. Returns the head that was believed so far, if the end of its epoch shows that it is
-   * not in the chain.
-   */
+  /** Enters the latest known epoch, at view 0. If the end of an epoch shows that the previous head is not in the chain, returns that head. */
   enter(): Certificate | null {
     this.#document = this.#epochs.last;
     this.#quorums = quorumsOf(this.#document);
@@ -67,11 +64,11 @@ export class ChainView {
     return this.#headOfEpoch();
   }
 
-  /** [EPO-30] A head of an earlier epoch is worth nothing below the end of that epoch: the end takes its place. */
+  /** [EPO-30] Replaces a head of an earlier epoch with the end of the last finished epoch. */
   #headOfEpoch(): Certificate | null {
     const before = this.#head.certificate;
     const link = decodeEpochProof(this.#epochs.links.at(-1) ?? new Uint8Array(0));
-    if ('refused' in link || before?.epoch === this.epoch) return null; // in epoch 0 there is no link
+    if ('refused' in link || before?.epoch === this.epoch) return null; // epoch 0 has no epoch proof
     const { certificate } = link;
     this.#head = { height: certificate.height, hash: certificate.hash, certificate };
     return before !== null && this.#epochs.rulesOut(before) ? before : null;
@@ -91,25 +88,25 @@ export class ChainView {
     return asReplicaId(this.#view % this.quorums.n);
   }
 
-  /** A replica's word on its head: undefined, or the code of what an honest one never says. */
+  /** Records the head that a replica reports. Returns an error code if no honest replica would send this report. */
   hear(from: ReplicaId, { epoch, view, primary, height, certificate }: Head): string | undefined {
-    // Of an epoch that this client does not know, or that is over: nothing can be made of it, and it is no lie.
+    // The epoch is unknown or over. The report is useless, but it is no lie.
     if (epoch !== this.epoch) return undefined;
     if (primary !== view % this.quorums.n) return 'head-primary';
     const code = this.hearCertificate({ height, certificate });
     if (code !== undefined) return code;
     this.#claimed[from] = view;
-    // One of so many replicas is honest: the view that all of them have reached, some honest one has reached.
+    // One of `oneHonest` replicas is honest. So if all of them have reached a view, an honest replica has.
     const sorted = [...this.#claimed].sort((a, b) => b - a);
     this.#enter(asView(sorted[this.quorums.oneHonest - 1] ?? 0));
     return undefined;
   }
 
-  /** What a node's head proves, whoever it is: undefined, or the code of what an honest one never says. */
+  /** Records the certificate in any node's head. Returns an error code if no honest node would send it. */
   hearCertificate({ height, certificate }: Pick<Head, 'height' | 'certificate'>): string | undefined {
     if (certificate === null) return undefined;
     if (certificate.height > height) return 'head-certificate';
-    // Checked only where it would teach something.
+    // Verify the certificate only if it is above the known head.
     if (certificate.height <= this.height) return undefined;
     const signers = this.#epochs.signersOf(certificate.epoch);
     if (signers === undefined || certificate.phase !== proofOf(signers).phase) return 'head-certificate';
@@ -118,7 +115,7 @@ export class ChainView {
     return undefined;
   }
 
-  /** A commit certificate that was verified. A quorum was in its view. */
+  /** Records a verified commit certificate, which also proves that a quorum was in its view. */
   certified(certificate: Certificate): void {
     if (certificate.height <= this.height) return;
     this.#head = { height: certificate.height, hash: certificate.hash, certificate };

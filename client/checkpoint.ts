@@ -1,4 +1,5 @@
-// A certified checkpoint with its state, from one node, whoever it is: the certificate proves the digest, and each chunk proves itself against it.
+// Fetches a certified checkpoint and its state from any node. The certificate proves the digest, and each chunk is checked against the
+// digest.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../crypto/merkle.ts';
@@ -9,15 +10,15 @@ import { verifyCheckpointProof } from '../protocol/verify/verify.ts';
 import type { CheckpointHere, StateHere } from '../protocol/wire/client-messages.ts';
 import { Conversation, type ConversationRequest } from './conversation.ts';
 
-/** Chunks that are asked for at once: each may be the better part of a megabyte. */
+/** Chunks requested at once. Each may have almost a megabyte. */
 const CHUNKS_IN_FLIGHT_MAX = 4;
 
 export interface CheckpointRequest extends ConversationRequest {
-  /** Only one above this height is of use. */
+  /** The checkpoint must be above this height. */
   readonly above: Height;
 }
 
-/** [EPO-20] [WIRE-36] The state at the node's newest stable checkpoint; or why there is none. Never rejects. */
+/** [EPO-20] [WIRE-36] Returns the state at the node's newest stable checkpoint, or a refusal. Never rejects. */
 export function fetchCheckpoint(request: CheckpointRequest): Promise<CertifiedState | { readonly refused: string }> {
   return new Promise((resolve) => {
     const { crypto, epochs, above } = request;
@@ -28,7 +29,7 @@ export function fetchCheckpoint(request: CheckpointRequest): Promise<CertifiedSt
       for (; proof !== null && next < STATE_CHUNKS && next - chunks.size < CHUNKS_IN_FLIGHT_MAX; next++)
         talk.ask({ kind: 'query-state', height: proof.checkpoint.height, chunk: next });
     };
-    /** Undefined, or why it proves nothing. */
+    /** Returns an error code if the proof is not valid. */
     const took = (given: CheckpointHere['proof']): string | undefined => {
       if (given === null) return 'checkpoint-none';
       const { checkpoint } = given;
@@ -46,7 +47,7 @@ export function fetchCheckpoint(request: CheckpointRequest): Promise<CertifiedSt
     const tookChunk = ({ height, chunk, found }: StateHere): string | undefined => {
       if (proof === null || height !== proof.checkpoint.height || chunk >= next || chunks.has(chunk))
         return 'state-unasked';
-      // A newer checkpoint has taken its place meanwhile.
+      // A newer checkpoint has replaced this one meanwhile.
       if (found === null) return 'state-gone';
       const leaf = leafHash(crypto.sha256, found.bytes);
       const place = { leaf, index: chunk, size: STATE_CHUNKS, proof: found.proof, root: proof.checkpoint.stateDigest };
@@ -57,7 +58,7 @@ export function fetchCheckpoint(request: CheckpointRequest): Promise<CertifiedSt
     const talk = new Conversation(request, {
       ready: () => talk.ask({ kind: 'query-checkpoint' }),
       message: (message) => {
-        // An epoch has begun meanwhile, and every client is told.
+        // An epoch has begun meanwhile, and the node notifies every client.
         if (message.kind === 'epochs') return;
         const problem =
           message.kind === 'checkpoint-here' && proof === null
@@ -72,7 +73,7 @@ export function fetchCheckpoint(request: CheckpointRequest): Promise<CertifiedSt
       ended: (code) => {
         if (code !== null || proof === null) return resolve({ refused: code ?? 'closed' });
         const { checkpoint: certificate, headerBytes } = proof;
-        // [EPO-30] The end of its epoch has come to be known while the state came.
+        // [EPO-30] The client may have learned the end of this epoch during the download.
         const isOver = epochs.endOf(certificate.epoch) !== undefined;
         resolve(isOver ? { refused: 'certificate-span' } : { certificate, headerBytes, chunks });
       },

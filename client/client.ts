@@ -30,9 +30,9 @@ import {
 } from './replica-connection.ts';
 import { bundleReceiptOf, CommittedWaiter, receiptOf, type Shape, type Waiter } from './waiter.ts';
 
-/** `accepted`: one replica says that it holds the bundle. A claim and no proof; the client stays with it until it is certain. */
+/** One replica reports that it holds the bundle. This is no proof: the client tracks the bundle until the outcome is certain. */
 export interface Accepted<R> {
-  /** Who says so; null: nobody did before the receipt itself came. */
+  /** The replica that accepted the bundle. Null if the receipt arrived first. */
   readonly replica: string | null;
   /** As `submit` with `wait: 'committed'`. */
   readonly committed: Promise<R>;
@@ -43,7 +43,7 @@ export interface ClientHead {
   readonly height: Height;
   readonly hash: Hash | null;
   readonly certificate: Certificate | null;
-  /** The view that the client believes in, and its primary. */
+  /** The current view as far as the client knows, and its primary. */
   readonly view: View;
   readonly primary: string;
 }
@@ -74,9 +74,9 @@ export class Client {
   readonly #crypto: Crypto;
   readonly #signer: ClientSigner;
   readonly #maySubmit: boolean;
-  /** To the members of the present epoch, by number: one list for all who look into it. */
+  /** Connections to the members of the current epoch, by number. The pipeline and the streams share this array. */
   readonly #links: ReplicaConnection[] = [];
-  /** To nodes that are no members: for streams alone. */
+  /** Connections to nodes that are not members, only for streams. */
   readonly #sources: readonly ReplicaConnection[];
   readonly #linkEvents: ConnectionEvents;
   readonly #chain: ChainView;
@@ -142,12 +142,12 @@ export class Client {
     this.#ticker = setInterval(() => this.#tick(), tickMs);
   }
 
-  /** The chain as its present epoch runs it. */
+  /** The genesis, with the members and parameters of the current epoch. */
   get genesis(): Genesis {
     return genesisOf(this.#first, this.epochs.last);
   }
 
-  /** For `connect`, once. */
+  /** Called once, by `connect`. */
   ready(): Promise<void> {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => this.#ready?.reject(this.#unreachable()), this.#settings.connectTimeoutMs);
@@ -188,7 +188,7 @@ export class Client {
     return this.#pipeline.session;
   }
 
-  /** Is there room in the queue for another transaction? */
+  /** True if the queue has room for another transaction. */
   get writable(): boolean {
     return this.#pipeline.queue.writable;
   }
@@ -204,8 +204,8 @@ export class Client {
   }
 
   /**
-   * Puts a transaction into the order, after all that this client submitted before. Resolves when that is proved; rejects with a
-   * ClientError (docs/client.md, "Errors"). The bytes must not change before it settles.
+   * Submits a transaction, to be ordered after all earlier ones of this client. Resolves when its position is proved. Rejects with a
+   * ClientError (docs/client.md, "Errors"). The bytes must not change before the promise settles.
    */
   submit(transaction: Bytes, options?: { readonly wait?: 'committed' }): Promise<Receipt>;
   submit(transaction: Bytes, options: { readonly wait: 'accepted' }): Promise<Accepted<Receipt>>;
@@ -219,7 +219,7 @@ export class Client {
       : this.#enqueue((resolve, reject) => push(new CommittedWaiter(receiptOf, resolve, reject)));
   }
 
-  /** One bundle of exactly these transactions: they stand next to each other in one block, or nowhere. */
+  /** Submits one bundle of exactly these transactions. They are ordered next to each other in one block, or not at all. */
   submitBundle(transactions: readonly Bytes[], options?: { readonly wait?: 'committed' }): Promise<BundleReceipt>;
   submitBundle(
     transactions: readonly Bytes[],
@@ -235,7 +235,7 @@ export class Client {
       : this.#enqueue((resolve, reject) => push(new CommittedWaiter(bundleReceiptOf, resolve, reject)));
   }
 
-  /** A promise that `run` settles; what it throws rejects it. */
+  /** Returns a promise that `run` settles. If `run` throws, the promise rejects. */
   #enqueue<R>(run: (resolve: (value: R) => void, reject: (error: ClientError) => void) => void): Promise<R> {
     if (this.#closed) return Promise.reject(new ClientError('closed'));
     if (!this.#maySubmit) return Promise.reject(new ClientError('no-key'));
@@ -249,7 +249,7 @@ export class Client {
           view,
           (receipt: R) => {
             settle(receipt);
-            // A receipt may overtake the admission; whoever proves it has accepted it.
+            // A receipt may arrive before the admission, and implies it.
             resolve({ replica: null, committed });
           },
           fail,
@@ -257,7 +257,7 @@ export class Client {
         waiter.accepted = (replica) => resolve({ replica, committed });
         push(waiter);
       });
-      // Who waits for acceptance only must not be stopped by an unhandled rejection; what push threw still reaches them.
+      // Callers that await only acceptance must not crash on an unhandled rejection. Errors of `push` still reject the outer promise.
       committed.catch(reject);
     });
   }
@@ -290,7 +290,7 @@ export class Client {
     return stream;
   }
 
-  /** [WIRE-42] The receipt with the proof that it lacks if it was made before its epoch ended. Rejects with receipt-invalid, history-fork, pruned, closed. */
+  /** [WIRE-42] Adds the proof that a receipt lacks if it was made before its epoch ended. Rejects with receipt-invalid, history-fork, pruned, closed. */
   complete(receipt: TransactionReceipt): Promise<TransactionReceipt> {
     return completeReceipt(this, receipt, this.#crypto);
   }
@@ -305,12 +305,12 @@ export class Client {
     return [...this.#links, ...this.#sources].map(({ status }) => status);
   }
 
-  /** Returns the function that removes the listener. What a listener throws is thrown in the client's own turn: let it not. */
+  /** Returns the function that removes the listener. A listener must not throw: the error would interrupt the client's own code. */
   on<Name extends ClientEventName>(name: Name, listener: Listener<Name>): () => void {
     return this.#emitter.on(name, listener);
   }
 
-  /** Ends every connection and stream. Whatever is unsettled rejects with 'closed'; it may still be ordered. */
+  /** Closes all connections and streams. Pending submissions reject with 'closed', but may still be ordered. */
   close(): Promise<void> {
     if (this.#closed) return Promise.resolve();
     this.#closed = true;
@@ -338,14 +338,14 @@ export class Client {
     });
   }
 
-  /** [EPO-25] Connections to members that stay are kept; the caller's address is good until a later epoch names another. */
+  /** [EPO-25] Keeps the connections to members that stay. The caller's address is used until a later epoch names another. */
   #relink(): void {
     const before = this.#links.splice(0);
     for (const member of mainMembers(this.epochs.last)) {
       const { name, address } = member;
       const given = this.#given.get(name);
       const url = addressOf(address, given);
-      // In the first epoch the caller says whom to use.
+      // In the first epoch, use only the replicas that the caller gave.
       if (url === undefined || (given === undefined && this.epochs.last.epoch === 0)) continue;
       const kept = before.find((link) => link.url === url && link.name === name && link.enter(member));
       this.#links.push(kept ?? this.#link({ member, name, url }, this.#linkEvents));
@@ -353,7 +353,7 @@ export class Client {
     for (const link of before) if (!this.#links.includes(link)) link.close();
   }
 
-  /** [EPO-18] More epochs are known, by links or by the blocks of a stream: the members are those of the last of them from now on. */
+  /** [EPO-18] Switches to the members of the latest epoch, learned from epoch proofs or from the blocks of a stream. */
   #enterEpoch(): void {
     const { epoch, members } = this.epochs.last;
     const forked = this.#chain.enter();
@@ -369,13 +369,13 @@ export class Client {
     this.#checkReady();
   }
 
-  /** Somebody's block is of an epoch that is not known here; null: of one that is known and not entered yet. */
+  /** Handles a block of an unknown epoch from `link`. If `link` is null, the epoch is known but not entered yet. */
   #outdated(link: ReplicaConnection | null): void {
     if (link === null) this.#learnt();
     else this.#learner.ask(link.name, link.url);
   }
 
-  /** [WIRE-35] Told where the next epoch begins, before anything that its members have signed. */
+  /** [WIRE-35] Handles epoch proofs. They arrive before anything that the new members have signed. */
   #prove(link: ReplicaConnection, links: readonly Bytes[]): void {
     const refused = learnProofs(this.epochs, links);
     if (refused?.code === 'certificate-epoch') return this.#outdated(link);
@@ -387,7 +387,7 @@ export class Client {
     return this.#given.size === 0;
   }
 
-  /** Of nodes that are no members: what they say of their head counts only as far as it is proved. */
+  /** Returns the handlers for nodes that are not members. Only the certified part of their heads counts. */
   #sourceEvents(): ConnectionEvents {
     const message = (link: ReplicaConnection, said: GatewayMessage) => {
       this.#overhear(link, said);
@@ -433,7 +433,7 @@ export class Client {
       case 'follow-end':
       case 'checkpoint-here':
       case 'state-here':
-        // Never asked for on this connection.
+        // The client never requests these on this connection.
         return link.suspect('follow-unasked');
     }
   }
@@ -472,7 +472,7 @@ export class Client {
     const now = performance.now();
     this.#checkReady();
     const { headIntervalMs } = this.#settings;
-    // A receipt tells the head too. Streams compare the heads of all replicas, to notice one that withholds blocks.
+    // A receipt also proves a head. Streams compare the heads of all replicas, to notice one that withholds blocks.
     const isInformed = now - this.#pipeline.receiptAt < 2 * headIntervalMs && this.#streams.size === 0;
     for (const link of [...this.#links, ...this.#sources]) link.tick(now, headIntervalMs * (isInformed ? 8 : 1));
     this.#pipeline.tick(now);

@@ -1,5 +1,5 @@
-// From what a replica sends about a bundle to what is believed of it. The certificate of a block is checked once, however many
-// bundles of this client stand in the block.
+// Verifies the receipts that replicas send for bundles. A block's certificate is checked once, even if the block holds many bundles of this
+// client.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { BoundedCache } from '../crypto/cache.ts';
@@ -14,17 +14,17 @@ import type { BundleReceipt } from '../protocol/wire/client-messages.ts';
 import type { ChainView } from './chain-view.ts';
 import { keyOf } from './in-flight.ts';
 
-/** A decided block, by a commit certificate for it or for a descendant. */
+/** A decided block, proved by a commit certificate for it or for a descendant. */
 export interface CertifiedHeader {
   readonly header: BlockHeader;
   readonly headerBytes: Bytes;
   readonly hash: Hash;
-  /** Headers above it, up to the one that the certificate is for. */
+  /** The headers above the block, up to the certified one. */
   readonly links: readonly Bytes[];
   readonly certificate: Certificate;
 }
 
-/** A bundle that stands in a decided block, with its proof. Its receipts share it. */
+/** A bundle in a decided block, with its proof. The receipts of its transactions share this object. */
 export interface CommittedBundle {
   readonly genesis: Genesis;
   readonly crypto: Crypto;
@@ -36,15 +36,15 @@ export interface CommittedBundle {
 
 export interface BundleClaim {
   readonly receipt: BundleReceipt;
-  /** Of the bundle that the client sent. */
+  /** The digest of the bundle that the client sent. */
   readonly digest: Hash;
   /** As the caller gave them. */
   readonly transactions: readonly Bytes[];
-  /** As they were signed: asked for only where the caller's do not fit the proof, since its bytes may have changed. */
+  /** Returns the transactions as signed. Called only if `transactions` do not fit the proof, since the caller may have changed them. */
   readonly signed: () => readonly Bytes[];
 }
 
-/** Why a receipt is not believed; an honest replica sends none like it. */
+/** Why a receipt is refused. An honest replica sends no such receipt. */
 export type ReceiptRefusal = VerifyCode | 'receipt-other-bundle' | 'receipt-proof';
 
 /** Decided blocks kept: about 2 KiB each. */
@@ -68,7 +68,7 @@ export class BlockTrust {
     this.#chain = chain;
   }
 
-  /** The bundle with its proof, all of it verified, or why not. */
+  /** Returns the bundle with its fully verified proof, or a refusal. */
   committed({
     receipt,
     digest,
@@ -128,7 +128,7 @@ export class BlockTrust {
     return block;
   }
 
-  /** [EPO-30] What a certificate alone has proven is proven no more when its epoch has ended. */
+  /** [EPO-30] Clears the cache when an epoch has ended: then a certificate alone no longer proves a block. */
   #forget(): void {
     const epoch = this.#epochs?.last.epoch;
     if (epoch === this.#epoch) return;

@@ -8,7 +8,7 @@ import { LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { Client } from './client.ts';
 import { ClientError } from './errors.ts';
 
-/** [WIRE-42] The stream proves each header against the known end of the epoch, so nobody who serves it is believed. */
+/** [WIRE-42] The stream verifies each header against the known end of the epoch, so the serving node needs no trust. */
 export async function completeReceipt(
   client: Pick<Client, 'epochs' | 'follow'>,
   receipt: TransactionReceipt,
@@ -27,7 +27,7 @@ export async function completeReceipt(
     const { certificate, place } = block;
     if (block.header.height > height) links.push(toHex(block.headerBytes));
     else if (!equalBytes(block.hash, blockHash(sha256, headerBytes))) throw new ClientError('history-fork', { height });
-    // The certificate that the receipt has stays good.
+    // The receipt's own certificate stays valid.
     else if (place !== null) return { ...receipt, place: placeForm(place) };
     if (certificate === null || (place === null && block.header.height < end.height)) continue;
     const { place: _, ...rest } = receipt;

@@ -1,4 +1,4 @@
-// From a genesis document and addresses to a client that works.
+// Creates a working client from a genesis document and addresses.
 
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
@@ -27,26 +27,26 @@ export interface ReplicaAddress {
 }
 
 export interface ConnectRequest {
-  /** The genesis, or the bytes of its document: what every proof is checked against. */
+  /** The genesis, or the bytes of its document. Every proof is checked against it. */
   readonly genesis: Genesis | Bytes;
   /**
-   * [REC-23] Hashes, in hex, of the recoveries that the caller accepts: operators have given them, and no replica is believed about them. Default: those of
-   * `genesis`, or none.
+   * [REC-23] Hashes, in hex, of the recoveries that the caller accepts. They must come from the operators, never from a replica. Default:
+   * those of `genesis`, or none.
    */
   readonly recoveries?: readonly string[];
-  /** What is known of the epochs since the first; the client adds what it learns (docs/client.md). Default: the first alone. */
+  /** The known epochs. The client adds those that it learns (docs/client.md). Default: only the first. */
   readonly epochs?: EpochChain;
   /**
-   * At least f+1 members (where members are trusted one), better all of them. Of an earlier epoch will do, as long as somebody there still
-   * knows: where the members have changed since, the client finds the present ones, at the addresses that their epoch names.
+   * At least f+1 members (one in crash-fault mode), preferably all. Members of an earlier epoch are enough if one of them knows the later
+   * epochs. The client then finds the current members at the addresses that their epoch names.
    */
   readonly replicas: readonly ReplicaAddress[];
   /**
-   * Nodes that are no members. Streams may come from them, and everything in those is proved; that it is the newest is not. With sources and
-   * no replicas a client follows only, and has nobody's word on the head.
+   * Nodes that are not members, and may serve streams. Their blocks are verified, but may not be the newest. With sources and no replicas,
+   * a client can only follow, and no member confirms its head.
    */
   readonly sources?: readonly ReplicaAddress[];
-  /** The client's key, or its seed of 32 bytes. Without one the client reads only, under a key made for the occasion. */
+  /** The client's key, or its seed of 32 bytes. Without one the client can only read, and uses a temporary key. */
   readonly key?: SecretKey | Bytes;
   /** Default: native, on node:crypto. */
   readonly crypto?: Crypto;
@@ -54,11 +54,10 @@ export interface ConnectRequest {
 }
 
 /**
- * Connects to all replicas and resolves when f+1 of them (one, where members are trusted) have proved their keys and told their heads:
- * one of those is honest.
- * The others are tried for as long as the client lives.
- * Rejects with ClientError: option-invalid, genesis-invalid, unknown-replica, too-few-replicas, connect-timeout,
- * epoch-fork.
+ * Connects to all replicas. Resolves when f+1 of them (one in crash-fault mode) have proved their keys and reported their heads: one of
+ * those is honest. The client keeps trying the others until it is closed.
+ * Rejects with ClientError: option-invalid, genesis-invalid, unknown-replica, too-few-replicas, connect-timeout, epoch-fork,
+ * recovery-unknown.
  */
 export async function connect(request: ConnectRequest): Promise<Client> {
   const { replicas, sources = [], key, crypto = remembering, options = {} } = request;
@@ -74,7 +73,7 @@ export async function connect(request: ConnectRequest): Promise<Client> {
   try {
     const unready = await client.ready().catch((error: unknown) => error);
     const known = { genesis, epochs, replicas: [...replicas, ...sources], settings, crypto };
-    // Two histories may be why too few replicas were heard.
+    // A fork of the epochs may be the reason that too few replicas answered.
     if (epochs.last.epoch > given) await compareEpochs(known, given);
     if (unready !== undefined && (await isRecovered(known))) throw new ClientError('recovery-unknown');
     if (unready !== undefined) throw unready;
@@ -93,7 +92,7 @@ interface Knowing {
   readonly crypto: Crypto;
 }
 
-/** A name that no known epoch has may be one of a later epoch: then somebody at these addresses can prove that epoch. */
+/** Checks the given replicas. An unknown name may belong to a later epoch, so the given addresses are asked for epoch proofs. */
 async function knowMembers({ genesis, epochs, replicas, settings, crypto }: Knowing): Promise<void> {
   const { openSocket } = settings;
   const timeoutMs = learnTimeoutMs(settings);
@@ -120,8 +119,8 @@ async function knowMembers({ genesis, epochs, replicas, settings, crypto }: Know
 }
 
 /**
- * [EPO-31] Somebody has told the epochs above `given`. Old keys can sign another history of them, so everybody is asked before anything is believed. Those that
- * the caller has given stand, whatever anybody tells.
+ * [EPO-31] Compares the epochs learned above `given` with those of every node, because old keys can sign a second history. The epochs that
+ * the caller gave are never questioned.
  */
 async function compareEpochs({ genesis, epochs, replicas, settings, crypto }: Knowing, given: Epoch): Promise<void> {
   const { openSocket } = settings;
@@ -136,7 +135,7 @@ async function compareEpochs({ genesis, epochs, replicas, settings, crypto }: Kn
   await Promise.all(replicas.map(ask));
 }
 
-/** [REC-23] Whether somebody is in an epoch that only a recovery explains, which the caller has not accepted. */
+/** [REC-23] True if a node's epoch comes from a recovery that the caller has not accepted. */
 async function isRecovered({ genesis: { chainId }, epochs, replicas, settings, crypto }: Knowing): Promise<boolean> {
   const signer = clientSigner(SecretKey.generate(), chainId);
   const timeoutMs = settings.connectTimeoutMs / 8;
@@ -148,12 +147,12 @@ async function isRecovered({ genesis: { chainId }, epochs, replicas, settings, c
 const isKnown = (epochs: EpochChain, name: string): boolean =>
   epochs.documents.some(({ members }) => members.some((member) => member.name === name));
 
-/** [REC-23] Those hashes beside those that the genesis has. */
+/** [REC-23] Returns the genesis with these recovery hashes added. */
 export function accepting(genesis: Genesis, recoveries: readonly string[] = []): Genesis {
   if (recoveries.length === 0) return genesis;
   const hashes = recoveries.map((hash) => fromHex(hash));
   if (hashes.some((hash) => hash?.length !== 32)) throw new ClientError('option-invalid', { option: 'recoveries' });
-  return { ...genesis, recoveries: [...(genesis.recoveries ?? []), ...hashes.map((hash) => asHash(hash!))] }; // as just seen
+  return { ...genesis, recoveries: [...(genesis.recoveries ?? []), ...hashes.map((hash) => asHash(hash!))] }; // checked above
 }
 
 function readGenesis(crypto: Crypto, document: Bytes): Genesis {

@@ -1,5 +1,5 @@
-// A short conversation with one node, whoever answers at its address and under whatever key: for what proves itself. The node proves its key as
-// in every handshake; nothing is made of it.
+// A short exchange with any node at one address, for data that carries its own proof. The node proves a key in the handshake, but any key
+// is accepted.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -22,7 +22,7 @@ import type { MessageSocket, OpenSocket } from './socket.ts';
 export interface ConversationRequest {
   readonly url: string;
   readonly chainId: Hash;
-  /** What the asker knows of the epochs. */
+  /** The epochs that the caller knows. */
   readonly epochs: EpochChain;
   readonly crypto: Crypto;
   readonly signer: ClientSigner;
@@ -32,10 +32,10 @@ export interface ConversationRequest {
 }
 
 export interface ConversationEvents {
-  /** It may be asked now. */
+  /** The node is ready for queries. */
   ready(): void;
   message(message: GatewayMessage): void;
-  /** Once, and nothing after it, whoever ended it. The code of whoever asked; else why the node or the connection did. */
+  /** Called once, as the last event. `code` is the caller's argument to `end`, or the reason why the node or the connection failed. */
   ended(code: string | null): void;
 }
 
@@ -58,7 +58,7 @@ export class Conversation {
     });
   }
 
-  /** Signed by the asker. Each question gives the node its time anew. */
+  /** Signs and sends a query, and restarts the timeout. */
   ask(question: QueryEpochs | QueryCheckpoint | QueryState): void {
     this.#restartTimer();
     this.#send(question);
@@ -101,15 +101,15 @@ export class Conversation {
       return this.#events.ready();
     }
     const { kind, payload } = frame;
-    // Under whatever key.
+    // Any key is accepted.
     if (kind === 'rekey') return;
     if (!isGatewayKind(kind)) return this.end('frame-kind');
     const { crypto, epochs } = this.#request;
-    // What is asked for proves itself, so no signature of the frame is looked at.
+    // The answers carry their own proofs, so the frame's signature is not checked.
     const message = decodePayload(kind, payload, { sha256: crypto.sha256, parameters: epochs.last.parameters });
     if (isRefusal(message)) return this.end(message.refused);
-    // A view has changed meanwhile, and every client is told.
-    // The cast: of a kind of the door, as just seen.
+    // Ignore heads: after a view change the node sends one to every client.
+    // The cast is safe: isGatewayKind was checked above.
     if (kind !== 'head') this.#events.message(message as GatewayMessage);
   }
 

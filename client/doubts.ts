@@ -1,6 +1,6 @@
-// When is it certain that a bundle will never be ordered? When f+1 replicas have shown it: one of them is honest. What a replica
-// shows is a signed answer to a question that this client drew just for it, so that no answer of before, and none to anybody else, can
-// stand in for it; and it names the blocks that it looked into, so that it cannot be taken for more than it is.
+// Decides when it is certain that a bundle will never be ordered: f+1 replicas must show this, so that one of them is honest. Each replica
+// signs an answer to a query with a fresh random number, so nobody can replay an older answer or another client's. The answer names the
+// blocks that the replica searched, and counts only for those.
 
 import { equalBytes } from '../crypto/bytes.ts';
 import { asHeight, type ReplicaId } from '../protocol/base/types.ts';
@@ -15,9 +15,9 @@ const codes: readonly DoubtCode[] = ['bundle-invalid', 'expired', 'sequence-pass
 export interface DoubtsWorld {
   readonly chain: ChainView;
   readonly links: readonly ReplicaConnection[];
-  /** Between two questions about one bundle to a replica whose answer has shown nothing yet. */
+  /** The pause before a replica is asked about a bundle again, if its answer was inconclusive. */
   readonly askAgainMs: () => number;
-  /** A question that is open for so long is given up, and another may be asked. */
+  /** After this time an unanswered query is abandoned, and another may be sent. */
   readonly answerMsMax: number;
   readonly reject: (bundle: InFlight, code: DoubtCode) => void;
 }
@@ -31,7 +31,7 @@ interface Question {
 
 export class Doubts {
   readonly #world: DoubtsWorld;
-  /** Bundles in flight that somebody doubts. */
+  /** Bundles in flight that, according to some replica, can never be ordered. */
   readonly #doubted = new Set<InFlight>();
   /** The one open question of each replica. */
   readonly #questions = new Map<ReplicaId, Question>();
@@ -40,7 +40,7 @@ export class Doubts {
     this.#world = world;
   }
 
-  /** A replica says at this height of its own that the bundle can never be ordered. True: it is the first to say so. */
+  /** Records a replica's claim, made at its own `height`, that the bundle can never be ordered. True if this is the first such claim. */
   claim(link: ReplicaConnection, bundle: InFlight, { code, height }: Pick<Doubt, 'code' | 'height'>): boolean {
     bundle.doubts ??= new Map();
     const before = bundle.doubts.get(link.id);
@@ -51,7 +51,7 @@ export class Doubts {
     return true;
   }
 
-  /** Once the certified head has reached valid-until, every replica that is there too can tell for certain. */
+  /** Called once the certified head has reached valid-until. Every replica that has reached it too knows the outcome. */
   expire(bundle: InFlight): void {
     for (const link of this.#world.links) {
       const height = link.claim?.height ?? asHeight(0);
@@ -82,15 +82,15 @@ export class Doubts {
     link.send({ kind: 'query-bundle', question: number, digest: bundle.digest });
   }
 
-  /** The replica sent a receipt; whether it holds is for others. */
+  /** Closes the query, because the replica sent a receipt. The caller verifies the receipt. */
   answered(link: ReplicaConnection, bundle: InFlight): void {
     if (this.#questions.get(link.id)?.bundle === bundle) this.#questions.delete(link.id);
   }
 
-  /** The replica answered, under its signature, that it knows of no receipt. */
+  /** Handles a replica's signed answer that it has no receipt. */
   denied(link: ReplicaConnection, answer: QueryAnswer): void {
     const open = this.#questions.get(link.id);
-    // Somebody may have brought an answer of another day, or one to somebody else: it says nothing of this replica now.
+    // Ignore a replay of an old answer, or of an answer to another client.
     if (open?.number !== answer.question || !equalBytes(open.bundle.digest, answer.digest)) return;
     this.#questions.delete(link.id);
     const { bundle } = open;
@@ -101,7 +101,7 @@ export class Doubts {
     if (code !== null) this.#world.reject(bundle, code);
   }
 
-  /** What f+1 replicas have shown: then one honest one has. */
+  /** Returns the verdict that f+1 replicas share, and so at least one honest replica. Null if there is none. */
   #shown({ doubts }: InFlight): DoubtCode | null {
     const verdicts = [...(doubts?.values() ?? [])].map(({ verdict }) => verdict);
     const { oneHonest } = this.#world.chain.quorums;
@@ -109,37 +109,37 @@ export class Doubts {
     return codes.find(enough) ?? null;
   }
 
-  /** Other members, under other numbers: what those of before have shown is asked of these. */
+  /** Forgets all verdicts when an epoch begins. Members and their numbers may differ, so the client must ask again. */
   enter(): void {
     for (const bundle of this.#doubted) bundle.doubts = null;
     this.#doubted.clear();
     this.#questions.clear();
   }
 
-  /** The fate of the bundle is known. */
+  /** Forgets a bundle whose outcome is known. */
   drop(bundle: InFlight): void {
     this.#doubted.delete(bundle);
   }
 }
 
 /**
- * [WIRE-28] What an honest replica has shown by its answer; null: nothing yet. It has decided every block up to `height`, and those from
- * `lowest` on do not hold the bundle. Nor do those that were decided before it was signed.
+ * [WIRE-28] Returns what an honest replica's answer proves, or null if nothing yet. The replica has decided every block up to `height`, and
+ * those from `lowest` on do not hold the bundle. Blocks decided before the bundle was signed cannot hold it either.
  */
 function verdictOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryAnswer): DoubtCode | null {
-  // No honest replica says it of a bundle that was made here, so this needs no blocks.
+  // No honest replica calls a bundle of this client invalid, so this verdict needs no blocks.
   if (doubt.code === 'bundle-invalid') return 'bundle-invalid';
   const over = height >= bundle.lastHeight;
-  // Where its session was beyond the sequence, the block that brought it there is among those up to that height. The word of a
-  // replica behind may be about an earlier session of this number, which was forgotten since.
+  // If the session had passed the sequence, the block that advanced it is at or below `doubt.height`. A replica that is behind may mean an
+  // earlier session with the same number, which was forgotten since.
   const passed = doubt.code === 'sequence-passed' && doubt.height >= bundle.signedAt && height >= doubt.height;
   if (!passed && !over) return null;
-  // It cannot know what stood in blocks that it has forgotten, or never had.
+  // The replica cannot know the content of blocks that it has pruned or never had.
   if (lowest > bundle.signedAt + 1) return 'outcome-unknown';
   return over ? 'expired' : 'sequence-passed';
 }
 
-/** May more be learnt by asking? A session that is beyond the sequence may yet be forgotten; a height that was passed stays so. */
+/** True if another query may change the verdict. A session past the sequence may still be forgotten, but expiry is final. */
 function isOpen({ verdict }: Doubt): boolean {
   return verdict === null || verdict === 'sequence-passed';
 }

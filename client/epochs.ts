@@ -1,5 +1,5 @@
-// How a client comes to know the epochs after those that it knows: any node can tell, since each link proves itself to whoever knows the epoch
-// before it (EPO-11). So it asks at an address, whoever answers there and under whatever key, and believes nothing but links.
+// How a client learns later epochs. Each epoch proof can be verified with the epoch before it (EPO-11). So the client may ask any node with
+// any key, and trusts only the proofs.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { asEpoch, type Epoch } from '../protocol/base/types.ts';
@@ -8,21 +8,21 @@ import { decodeEpochProof, type EpochChain } from '../protocol/verify/verify.ts'
 import { Conversation, type ConversationRequest } from './conversation.ts';
 import type { Settings } from './options.ts';
 
-/** What is learnt is added to its `epochs`. */
+/** Learned epochs are added to the request's `epochs`. */
 export type LearnRequest = ConversationRequest;
 
 export interface Learnt {
-  /** How many epochs more are known. */
+  /** The number of epochs learned. */
   readonly epochs: number;
-  /** Why the node's answers ended before it had nothing more to tell; null: they did not. What was learnt before is proved all the same. */
+  /** Why the exchange ended early; null if it was complete. The epochs learned until then are still proved. */
   readonly code: string | null;
-  /** The node knows another epoch of this number, by a link that holds. */
+  /** The node has a valid proof of a different epoch with this number. */
   readonly fork: Epoch | null;
 }
 
 /**
- * [EPO-18] Asks one node for links until it has no more. Never rejects. [EPO-31] The first question is for the last link that is known here: else nobody
- * would notice that the node knows another history.
+ * [EPO-18] Asks one node for epoch proofs until it has no more. Never rejects.
+ * [EPO-31] The first query is for the last proof already known, to detect a node with a different history.
  */
 export function learnEpochs(request: LearnRequest): Promise<Learnt> {
   const { epochs } = request;
@@ -38,11 +38,11 @@ export function learnEpochs(request: LearnRequest): Promise<Learnt> {
     const talk = new Conversation(request, {
       ready: () => ask(from),
       message: (message) => {
-        // [WIRE-35] Nobody's word is needed for a link.
+        // [WIRE-35] An epoch proof needs no signature of its sender.
         if (message.kind !== 'epochs') return talk.end('frame-kind');
         const { epoch } = epochs.last;
         const refused = learnProofs(epochs, message.links);
-        // The histories may have parted earlier. The first link that differs shows that.
+        // The histories may have forked earlier. The first epoch proof that differs shows that.
         const isUnclear = isFirst && (message.links.length === 0 || refused?.code === 'certificate-epoch');
         isFirst = false;
         if (isUnclear) return ask(1);
@@ -60,11 +60,11 @@ export function learnEpochs(request: LearnRequest): Promise<Learnt> {
 
 export interface RefusedProof {
   readonly code: string;
-  /** The epoch that the link would lead to. */
+  /** The epoch that the proof would lead to. */
   readonly epoch: Epoch | null;
 }
 
-/** In their order; null, or the first that does not hold: those before it are known. At an end of an epoch every replica tells the same. */
+/** Adds the proofs in order, and stops at the first invalid one. Returns that one, or null. Skips known proofs, since every replica sends them. */
 export function learnProofs(epochs: EpochChain, links: readonly Bytes[]): RefusedProof | null {
   for (const bytes of links) {
     if (epochs.knows(bytes)) continue;
@@ -77,22 +77,22 @@ export function learnProofs(epochs: EpochChain, links: readonly Bytes[]): Refuse
   return null;
 }
 
-/** For each step, well within the time for a whole `connect`. */
+/** The timeout of each step, within the time for a whole `connect`. */
 export const learnTimeoutMs = ({ connectTimeoutMs }: Settings): number => Math.min(5_000, connectTimeoutMs);
 
-/** Addresses whose last answer is remembered: those of a few epochs of the largest network. */
+/** Addresses whose last query time is kept: enough for a few epochs of the largest network. */
 const addressesMax = 1_024;
 
 export interface LearnerWorld extends Omit<LearnRequest, 'url'> {
-  /** Between two questions at one address. */
+  /** The pause between two queries to one address. */
   readonly pauseMs: number;
   /** More epochs are known. */
   readonly grown: () => void;
-  /** Somebody answered with what no honest node sends. */
+  /** A node gave an answer that no honest node sends. */
   readonly refused: (name: string, code: string) => void;
 }
 
-/** One question at a time, and none to an address that was asked a moment ago. */
+/** Sends one query at a time, and none to an address that was asked a moment ago. */
 export class EpochLearner {
   readonly #world: LearnerWorld;
   readonly #askedAt = new Map<string, number>();
@@ -104,7 +104,7 @@ export class EpochLearner {
     this.#world = world;
   }
 
-  /** Whoever is at this address may know of a later epoch. */
+  /** Asks the node at this address for later epochs. */
   ask(name: string, url: string): void {
     const now = performance.now();
     const before = this.#askedAt.get(url);
@@ -134,6 +134,6 @@ export class EpochLearner {
   }
 }
 
-/** Links that do not hold, as against a node that is away or does not know. */
+/** True for invalid epoch proofs. False if the node is only unreachable or behind. */
 const isLie = (code: string): boolean =>
   code === 'epoch-control' || code === 'epoch-fork' || code.startsWith('certificate-') || code.startsWith('payload-');

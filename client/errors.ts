@@ -1,4 +1,4 @@
-// What can go wrong, with a stable code each (docs/client.md, "Errors"). Sentences are made here, at the edge.
+// The client's errors, each with a stable code (docs/client.md, "Errors") and a message.
 
 /** Codes never change their meaning; new ones may be added. */
 export type ClientErrorCode =
@@ -22,9 +22,9 @@ export type ClientErrorCode =
   | 'expired'
   | 'session-ended'
   | 'bundle-invalid'
-  // submit: it is not in the log, and cannot be before the replicas have forgotten its session
+  // submit: the transaction is not in the log, and cannot be until the replicas have forgotten its session
   | 'sequence-passed'
-  // submit: it may stand in the log; nobody has a receipt to show
+  // submit: the transaction may be in the log, but no replica has a receipt
   | 'outcome-unknown'
   // complete
   | 'receipt-invalid'
@@ -37,13 +37,13 @@ export type ClientErrorCode =
 const sentences: Record<ClientErrorCode, string> = {
   'option-invalid': 'an option is out of its range',
   'genesis-invalid': 'the genesis document is not valid',
-  'unknown-replica': 'a replica was named that is no member of the genesis document',
+  'unknown-replica': 'a given replica is not a member of any known epoch',
   'too-few-replicas': 'fewer than f+1 replicas were given, so a single faulty one could deceive this client',
   'connect-timeout': 'not enough replicas could be reached in time',
   'epoch-fork':
     'replicas prove two histories with keys of an epoch that has ended; give the epochs of a replica that you trust',
   'recovery-unknown':
-    'operators have recovered this network from lost memories; ask them for the hash of the recovery, and give it as one of `recoveries`',
+    'operators have recovered this network after a loss of state; ask them for the hash of the recovery, and give it as one of `recoveries`',
   'no-key': 'this client was made without a key, so it can read but not submit',
   'client-queue-full': 'too many transactions wait in this client; await drained()',
   'transaction-empty': 'a transaction has at least one byte',
@@ -51,16 +51,16 @@ const sentences: Record<ClientErrorCode, string> = {
   'bundle-empty': 'a bundle has at least one transaction',
   'bundle-too-large': 'the bundle is larger than bundleBytesMax or bundleTransactionsMax',
   'control-refused':
-    'a transaction that begins with synod-v1:control is a change of the epoch, and this one is none that may end the present epoch; nothing was sent',
-  expired: 'the chain passed the height until which the bundle was valid without ordering it; it can never be ordered',
-  'session-ended': 'an earlier bundle of the same session was refused for good, so this one can never be ordered',
-  'sequence-passed': 'another bundle holds this place of the session',
-  'outcome-unknown': 'the replicas no longer keep the blocks in which it could stand',
+    'a transaction that begins with synod-v1:control must be a valid change of the current epoch, and this one is not; nothing was sent',
+  expired: 'the bundle was not ordered by its last valid height; it can never be ordered',
+  'session-ended': 'an earlier bundle of the same session was refused permanently, so this one can never be ordered',
+  'sequence-passed': 'another bundle has used this sequence number of the session',
+  'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle',
   'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed',
-  'receipt-invalid': 'this is no receipt of a block that the nodes could prove',
+  'receipt-invalid': 'the receipt does not name a block that the nodes could prove',
   pruned: 'no reachable replica has the block any more',
   'history-fork':
-    'a block that was believed before is not in the chain that ended its epoch: somebody has signed two histories',
+    'a block that was verified earlier is not in the chain that ended its epoch: somebody has signed two histories',
   closed: 'the client was closed',
 };
 

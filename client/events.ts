@@ -1,4 +1,4 @@
-// What a client tells its owner as it happens; nothing in it needs an answer.
+// The events that a client emits. None of them needs an answer.
 
 import type { Epoch, Height, View } from '../protocol/base/types.ts';
 
@@ -7,17 +7,17 @@ export interface ClientEvents {
   connected: { readonly replica: string };
   /** A working connection ended; it is tried again after a pause. */
   disconnected: { readonly replica: string; readonly code: string };
-  /** Whoever answers at this address did not prove the replica's key, or speaks for another chain. Tried again, slowly. */
+  /** The node at this address did not prove the replica's key, or belongs to another chain. The client retries slowly. */
   refused: { readonly replica: string; readonly code: string };
   /** A replica sent what an honest one never sends, or withholds what others have; it is used last for a while. */
   suspected: { readonly replica: string; readonly code: string };
-  /** The view that this client believes in, by a certificate or by f+1 replicas. */
+  /** A new view, confirmed by a certificate or by f+1 replicas. */
   view: { readonly view: View; readonly primary: string };
   /** A higher certified head is known. At most one for each frame received. */
   head: { readonly height: Height };
-  /** The members are others now, by a proof: `members` are their names, by number. */
+  /** A new epoch was proved. `members` are the names of its members, by number. */
   epoch: { readonly epoch: Epoch; readonly members: readonly string[] };
-  /** A head that this client believed is not in the chain that ended its epoch: keys of that epoch have signed two histories. */
+  /** A head that this client accepted is not in the chain that ended its epoch: keys of that epoch have signed two histories. */
   fork: { readonly epoch: Epoch; readonly height: Height };
   /** Bundles are signed under a new session, since the one before ended by a final refusal (docs/client.md, "Order"). */
   session: { readonly session: number };

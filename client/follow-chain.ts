@@ -1,6 +1,6 @@
-// The blocks of a stream, believed only once a commit certificate covers them. The links and the bodies are protocol/verify/verify.ts's
-// business; this adds where the stream begins and ends. A stream from height 1 on is anchored by the genesis block, one that begins
-// higher up by its first certificate.
+// Accepts the blocks of a stream once a commit certificate covers them. protocol/verify/verify.ts checks parent hashes and bodies; this
+// file adds the start and the end of the stream. A stream from height 1 is anchored by the genesis block, any other by its first
+// certificate.
 
 import type { Crypto } from '../crypto/provider.ts';
 import { asEpoch, asHeight, type Height } from '../protocol/base/types.ts';
@@ -17,17 +17,17 @@ import type * as door from '../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../protocol/wire/codec.ts';
 
 /**
- * A decided block. Bundles and transactions are views into what was received, up to a megabyte: copy what is kept for long.
- * `bundles` is null where only headers were asked for; `certificate` where a later block's covers this one.
+ * A decided block. Bundles and transactions are views into a received frame of up to a megabyte: copy them to keep them for long.
+ * `bundles` is null if only headers were requested. `certificate` is null if a later block's certificate covers this one.
  */
 export type FollowedBlock = ProvenBlock;
 
-/** What an honest replica never sends in a stream. */
+/** Faults in a stream that an honest replica never causes. */
 export type FollowRefusal = VerifyCode | 'follow-height' | 'follow-body';
 
 export interface FollowChainOptions {
   readonly genesis: Genesis;
-  /** What is known of the epochs; what the stream proves is added. Default: that of the genesis document. */
+  /** The known epochs. The stream adds those that it proves. Default: only the first. */
   readonly epochs?: EpochChain | undefined;
   readonly crypto: Crypto;
   readonly from: Height;
@@ -41,7 +41,7 @@ export interface FollowChainOptions {
 export class FollowChain {
   readonly #options: FollowChainOptions;
   readonly #epochs: EpochChain;
-  /** The last proven block, or what must come right before the first; no hash: the first certificate is the anchor. */
+  /** The last proven block, or the block right before the first. If the hash is null, the first certificate is the anchor. */
   #head: Omit<TrustedHead, 'hash'> & { readonly hash: TrustedHead['hash'] | null };
   #began = false;
   /** Null until the first block has come from the present replica. */
@@ -59,15 +59,15 @@ export class FollowChain {
   get next(): Height {
     return asHeight(this.#head.height + 1);
   }
-  /** Something was proved. */
+  /** True once a block was proved. */
   get began(): boolean {
     return this.#began;
   }
-  /** [EPO-28] The replica has sent certified blocks, and not the proof that their epoch ended with them. */
+  /** [EPO-28] True if the replica has sent certified blocks without the proof that they lead to the end of their epoch. */
   get lacksPlace(): boolean {
     return this.#verifier?.lacksPlace === true;
   }
-  /** [EPO-30] The end of its epoch has come to be known, and the last proven block is not in the chain that leads there. */
+  /** [EPO-30] True if the last proven block is not in the chain that ended its epoch. */
   get forked(): boolean {
     const { epoch, height, hash } = this.#head;
     return epoch !== undefined && hash !== null && this.#epochs.rulesOut({ epoch, height, hash });
@@ -77,18 +77,18 @@ export class FollowChain {
     return Math.min(this.#verifier?.pending ?? 0, Math.max(0, this.#options.to - this.#head.height));
   }
 
-  /** Begins again behind the last proven block: another replica sends now. */
+  /** Restarts after the last proven block, for a switch to another replica. */
   restart(): void {
     this.#verifier = null;
   }
 
-  /** Before anything was proved: the replica's history begins later. */
+  /** Moves the start up to where the replica's history begins, unless a block was proved already. */
   skipTo(height: Height): void {
     if (!this.began && height > this.next) this.#head = { height: asHeight(height - 1), hash: null };
     this.restart();
   }
 
-  /** The blocks up to `to` that this one proves, rising; often none. */
+  /** Returns the blocks up to `to` that this block proves, in order; often none. */
   take(block: door.FollowedBlock): readonly FollowedBlock[] | { readonly refused: FollowRefusal } {
     const { to, headersOnly } = this.#options;
     const verifier = this.#verifier ?? this.#anchor(block);
@@ -108,12 +108,12 @@ export class FollowChain {
 
   #anchor({ headerBytes }: door.FollowedBlock): ChainVerifier | { readonly refused: FollowRefusal } {
     const { hash, ...head } = this.#head;
-    // Without a block before it the verifier takes any height for the first; the one that was asked for is the only right one.
+    // Without a previous block the verifier accepts any first height, so check for the requested one.
     const header = decodeHeader(headerBytes);
     if (hash === null && header?.height !== this.next) return { refused: 'follow-height' };
     const epoch = header !== undefined && this.#epochs.at(header.epoch) !== undefined ? header.epoch : asEpoch(0);
     return new ChainVerifier({
-      ...this.#epochs.signersOf(epoch)!, // known, as just seen
+      ...this.#epochs.signersOf(epoch)!, // checked above
       parameters: this.#epochs.at(epoch)!.parameters,
       epochs: this.#epochs,
       trusted: hash === null ? null : { ...head, hash },

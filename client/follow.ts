@@ -1,5 +1,5 @@
-// A stream of decided blocks, in order, each once: taken from one replica, on a connection of its own, with the heads of the others
-// beside it. A replica that withholds, lies or goes away is left for another, and the stream goes on at the very next height.
+// A stream of decided blocks, in order, each once. It reads from one replica on a separate connection, and watches the heads of the others.
+// If the replica withholds blocks, lies or disconnects, the stream continues from another one at the next height.
 
 import type { Crypto } from '../crypto/provider.ts';
 import { asHeight, type Height, type ReplicaId } from '../protocol/base/types.ts';
@@ -16,7 +16,7 @@ import type { ConnectionEvents, ReplicaConnection } from './replica-connection.t
 export interface FollowRequest {
   /** `newest`: the highest certified block that is known now, and all after it. `oldest`: the first that is still kept. */
   readonly from: 'oldest' | 'newest' | number;
-  /** The last height wanted; without it the stream waits for what is not there yet, for ever. */
+  /** The last height wanted. If absent, the stream waits for new blocks forever. */
   readonly to?: number;
   readonly headersOnly?: boolean;
   /** The block right below `from`, if the caller keeps it: the stream continues it, or ends with `history-fork`. */
@@ -29,15 +29,15 @@ export interface FollowWorld {
   readonly settings: Settings;
   readonly crypto: Crypto;
   readonly chain: ChainView;
-  /** The client's own connections: they tell which replica is worth asking, and their heads are what the stream is held against. */
+  /** The client's own connections. Their heads show which replica to ask, and whether the stream is behind. */
   readonly links: readonly ReplicaConnection[];
-  /** Of nodes that are no members: good for streams too. */
+  /** Connections to nodes that are not members, which can also serve streams. */
   readonly sources: readonly ReplicaConnection[];
-  /** A block of an epoch that is not known here, or that this client is not in yet. */
+  /** Reports a block of an epoch that the client does not know, or has not entered yet. */
   readonly outdated: (link: ReplicaConnection | null) => void;
-  /** A connection of the stream's own to the same replica. */
+  /** Creates a separate connection to the same replica. */
   readonly dial: (to: ReplicaConnection, events: ConnectionEvents) => ReplicaConnection;
-  /** A message that is not the stream's, and a certificate that it verified. */
+  /** `overheard` passes on a message that is not for the stream. `certified` reports a verified certificate. */
   readonly overheard: (link: ReplicaConnection, message: GatewayMessage) => void;
   readonly certified: () => void;
   readonly ended: (stream: FollowStream) => void;
@@ -54,23 +54,23 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   readonly #to: Height;
   readonly #headersOnly: boolean;
   readonly #chain: FollowChain;
-  /** Proved and not yet taken; with what was granted and not sent, at most followBlocksMax. */
+  /** Proved blocks that the consumer has not taken. Together with the unused credit, at most followBlocksMax. */
   readonly #buffer: FollowedBlock[] = [];
   readonly #waiting: { readonly resolve: (result: Result) => void; readonly reject: (error: ClientError) => void }[] =
     [];
   #source: ReplicaConnection | null = null;
-  /** The replica's place of #source in the world's links. */
+  /** The client's own connection to the same replica as #source. */
   #sourceLink: ReplicaConnection | null = null;
-  /** The follow was sent on the source's present connection. */
+  /** True if the follow request was sent on the source's current connection. */
   #asked = false;
   /** Blocks granted to the source that it has not sent. */
   #credit = 0;
   /** Replicas that failed since the last block; tried again when no other is left. */
   readonly #avoided = new Set<ReplicaId>();
-  /** Those that have pruned the next height, with the lowest they still have. */
+  /** Replicas that have pruned the next height, each with its lowest remaining height. */
   readonly #pruned = new Map<ReplicaId, Height>();
   #prunedAnswers = 0;
-  /** How often nodes had no place for what comes next, since the last block: each time doubles the pause before all are asked again. */
+  /** Counts `place-unproven` failures since the last block. Each doubles the pause before all nodes are asked again. */
   #unplaced = 0;
   #prunedRounds = 0;
   #behindSince: number | null = null;
@@ -105,7 +105,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     return this;
   }
 
-  /** The next block, when there is one. Rejects with ClientError: pruned, closed. */
+  /** Waits for the next block. Rejects with ClientError: pruned, history-fork, closed. */
   next(): Promise<Result> {
     const block = this.#buffer.shift();
     if (block !== undefined) {
@@ -121,19 +121,19 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
   }
 
-  /** Ends the stream: what a `break` out of `for await` calls. */
+  /** Ends the stream. A `break` out of `for await` calls this. */
   return(): Promise<Result> {
     this.#buffer.length = 0;
     this.#finish('done');
     return Promise.resolve({ done: true, value: undefined });
   }
 
-  /** Ends it with an error, after what is buffered. */
+  /** Ends the stream with an error, after the buffered blocks. */
   fail(error: ClientError): void {
     this.#finish(error);
   }
 
-  /** Other members under other numbers. Whoever serves the stream goes on: what it sends is proved. */
+  /** Handles a new epoch, in which members and their numbers may differ. The source may continue, since its blocks are verified. */
   enter(): void {
     this.#avoided.clear();
     this.#pruned.clear();
@@ -153,19 +153,19 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       return;
     }
     this.#source.tick(now);
-    // It takes the client's own connection and not this one, or went away before this one was open: nothing would ever tell.
+    // The replica accepts only the client's main connection, or went down before this one opened. No event would report that.
     if (this.#source.state !== 'open' && now - this.#dialledAt > settings.withholdMs) {
       this.#leave('unreachable', 'keep');
       return;
     }
-    // It may send, others have certified what comes next, and it does not.
+    // The source has credit and the next block is certified, but the source does not send it.
     const behind = this.#asked && this.#credit > 0 && chain.height >= this.#chain.next && this.#chain.next <= this.#to;
     if (!behind) this.#behindSince = null;
     else if (this.#behindSince === null) this.#behindSince = now;
     else if (now - this.#behindSince > settings.withholdMs) this.#leave('withholding', 'distrust');
   }
 
-  /** A replica that has what comes next: one that works, is trusted and was not tried, the one with the longest history first. */
+  /** Chooses a connected replica that was not tried yet. Prefers trusted ones, then the longest history. */
   #choose(now: number): void {
     const { links, sources, settings } = this.#world;
     const ready = [...links, ...sources].filter((link) => link.open);
@@ -173,7 +173,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (fresh.length === 0) {
       this.#avoided.clear();
       this.#nextAttemptAt = now + Math.min(settings.reconnectMs * 2 ** this.#unplaced, settings.reconnectMsMax);
-      // f+1 of them say so, and whoever else could be asked has failed twice.
+      // Give up if f+1 replicas have pruned the block, and all others have failed twice.
       if (this.#pruned.size < (links.length === 0 ? 1 : this.#world.chain.quorums.oneHonest)) return;
       this.#prunedRounds += 1;
       if (this.#prunedRounds < 2 && !ready.every(({ id }) => this.#pruned.has(id))) return;
@@ -231,7 +231,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
   #room(): number {
     const { settings, chain } = this.#world;
-    // At least twice the window, of whichever epoch.
+    // At least twice the window of the current epoch.
     return (
       Math.max(settings.followBlocksMax, 2 * chain.parameters.window) -
       this.#buffer.length -
@@ -249,7 +249,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#source.send({ kind: 'follow', from: this.#chain.next, to, headersOnly: this.#headersOnly, credit: room });
   }
 
-  /** The consumer took a block. Half a buffer at once, since every grant is a signed message. */
+  /** Grants credit after the consumer took a block: half a buffer at once, since every grant is a signed message. */
   #grant(): void {
     if (this.#source?.state !== 'open' || this.#end !== null) return;
     if (!this.#asked) {
@@ -307,7 +307,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       return;
     }
     this.#world.certified();
-    // All of the buffer may wait for one certificate: then it takes a few blocks more.
+    // A full buffer of blocks may wait for one certificate. Then allow a few more blocks.
     if (this.#credit === 0 && this.#buffer.length === 0 && this.#chain.unproved > 0) {
       this.#credit = 1;
       this.#source?.send({ kind: 'credit', blocks: 1 });
@@ -315,7 +315,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#grant();
   }
 
-  /** [EPO-28] The replica may not have seen the end of the epoch yet. Then it is no liar, and has no proof for those who know the end. */
+  /** [EPO-28] Leaves the replica without suspicion. It may not have seen the end of the epoch yet, and then cannot have the proof. */
   #leaveUnplaced(): void {
     this.#unplaced += 1;
     this.#leave('place-unproven', 'keep');
@@ -339,7 +339,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     switch (code) {
       case 'reached':
         if (this.#chain.lacksPlace) return this.#leaveUnplaced();
-        // Were it so, the stream would have ended with its last block.
+        // If that were true, the stream would have ended with its last block.
         this.#leave('follow-reached', 'suspect');
         return;
       case 'draining':

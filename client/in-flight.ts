@@ -1,4 +1,4 @@
-// A signed bundle on its way: its bytes, to whom they went, and who says that it can never be ordered.
+// A signed bundle in flight: its bytes, its recipients, and the replicas that claim that it can never be ordered.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -20,11 +20,11 @@ export type DoubtCode = 'expired' | 'sequence-passed' | 'bundle-invalid' | 'outc
 /** One replica's claim that a bundle can never be ordered, and what it has shown since. */
 export interface Doubt {
   code: Exclude<DoubtCode, 'outcome-unknown'>;
-  /** Where it was, by its own word, when it made the claim. */
+  /** The height that the replica reported with the claim. */
   height: Height;
-  /** From when on it may be asked, on the client's clock. */
+  /** The earliest time for the next query, on the client's clock. */
   askAt: number;
-  /** By its answer to a question; null: nothing yet. */
+  /** The result of the replica's answer to a query. Null if there is none yet. */
   verdict: DoubtCode | null;
 }
 
@@ -33,21 +33,21 @@ export interface InFlight {
   readonly session: number;
   readonly sequence: number;
   readonly validUntil: Height;
-  /** It stands in a block up to this height, or in none. Below `validUntil` if it changes the epoch: that must be done in time, and once. */
+  /** The highest block that can hold the bundle. May be below `validUntil` for a change of epoch, which must happen in time and only once. */
   lastHeight: Height;
-  /** The head that was known: it stands in no block up to this height. */
+  /** The known head at signing. No block up to this height holds the bundle. */
   readonly signedAt: Height;
   /** On the clock of performance.now(). */
   readonly sentAt: number;
   readonly digest: Hash;
   readonly key: string;
-  /** The whole frame: sent again as it is. */
+  /** The whole frame, retransmitted unchanged. */
   readonly frame: Bytes;
-  /** Connections on which it went out and was not refused since. As many as there are replicas, at most. */
+  /** Connections on which the bundle was sent and not refused since. At most one for each replica. */
   sentOn: number[];
   /** True if an answer may have been lost at the end of an epoch. Then `sentOn` does not say who holds the bundle. */
   mayBeLost: boolean;
-  /** Null as long as nobody doubts; at most one for each replica. */
+  /** At most one for each replica. Null until the first claim. */
   doubts: Map<ReplicaId, Doubt> | null;
 }
 
@@ -56,7 +56,7 @@ export interface SignRequest {
   readonly session: number;
   readonly sequence: number;
   readonly validUntil: Height;
-  /** The head that was known: it stands in no block up to this height. */
+  /** The known head at signing. No block up to this height holds the bundle. */
   readonly signedAt: Height;
   /** On the clock of performance.now(). */
   readonly sentAt: number;
@@ -90,7 +90,7 @@ export function signBundle(
   };
 }
 
-/** The transactions as they were signed, out of the frame: the caller may have changed its own bytes since. */
+/** Returns the signed transactions from the frame, since the caller may have changed its own bytes. */
 export function signedTransactions({ frame }: InFlight, context: WireContext): readonly Bytes[] {
   const decoded = decodeFrame(frame);
   if (isRefusal(decoded)) return [];

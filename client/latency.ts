@@ -1,7 +1,7 @@
-// How long receipts take at present. On a busy network nobody is late who is as late as everybody: a client that sends its bundles again by a fixed time
-// then makes three times the load, just when there is too much.
+// Tracks how long receipts currently take. On a busy network all receipts are slow. Retransmitting after a fixed time would then triple a
+// load that is already too high.
 
-/** A lone slow receipt must not silence a client: in view timeouts, as it is bounded. */
+/** Limits the estimate, in view timeouts, so that one slow receipt cannot stop a client's retries. */
 const TIMEOUTS_MAX = 8;
 
 /** Smoothed as RFC 6298 smooths round-trip times. */
@@ -19,7 +19,7 @@ export class Latency {
     this.#meanMs += (ms - this.#meanMs) / 8;
   }
 
-  /** A receipt that takes longer is late, in ms; 0: there was none yet. */
+  /** Returns the time in ms after which a receipt is late; 0 before the first receipt. */
   usualMs(viewTimeoutMs: number): number {
     return Math.min((this.#meanMs ?? 0) + 4 * this.#deviationMs, TIMEOUTS_MAX * viewTimeoutMs);
   }

@@ -13,9 +13,9 @@ export interface ClientOptions {
   readonly reconnectMsMax?: number;
   /** How long a replica that lied or withheld is used last. Default 60,000. */
   readonly suspicionMs?: number;
-  /** Between two questions for a replica's head; eight times as long while receipts come. Default 1,000. */
+  /** Interval between queries for a replica's head; eight times as long while receipts arrive. Default 1,000. */
   readonly headIntervalMs?: number;
-  /** A connection on which a question for the head stays unanswered for so long is ended. Default 10,000. */
+  /** The client closes a connection if a query for the head stays unanswered this long. Default 10,000. */
   readonly silenceMsMax?: number;
   /**
    * Without a receipt for so long, the oldest bundles go to more replicas: to f+1 others first, then to all, with doubling
@@ -23,8 +23,8 @@ export interface ClientOptions {
    */
   readonly retryMs?: number;
   /**
-   * The oldest bundle goes to f+1 others too when it is still in flight after one to two of these, so that they time the primary (PACE-1).
-   * Longer while receipts usually take longer. Default: an eighth of viewTimeoutMs, at least 50.
+   * If the oldest bundle is still in flight after one to two such intervals, it also goes to f+1 backups, which then time the primary
+   * (PACE-1). Longer while receipts usually take longer. Default: an eighth of viewTimeoutMs, at least 50.
    */
   readonly witnessMs?: number;
   /** How long a transaction may wait for others while bundles are in flight. 0: never. Default 2. */
@@ -33,7 +33,7 @@ export interface ClientOptions {
   readonly bundleTransactionsMax?: number;
   /** Signed bundles without a receipt. Default 128. */
   readonly bundlesInFlightMax?: number;
-  /** Transactions that wait for a place in flight; above it `submit` rejects. Default 65,536. */
+  /** Transactions that may wait to be sent. Above this limit `submit` rejects. Default 65,536. */
   readonly queueTransactionsMax?: number;
   /** Their bytes. Default 33,554,432. */
   readonly queueBytesMax?: number;
@@ -43,9 +43,9 @@ export interface ClientOptions {
   readonly session?: { readonly id: number; readonly firstSequence: number };
   /** Blocks that a `follow` holds before its consumer takes them; at least twice the window of the chain. Default 64. */
   readonly followBlocksMax?: number;
-  /** A stream that stays silent for so long while others have certified heads above it is left. Default: as retryMs. */
+  /** A stream changes its replica if that one is silent this long while others have higher certified heads. Default: as retryMs. */
   readonly withholdMs?: number;
-  /** How bytes travel. Default: ws. */
+  /** The transport. Default: ws. */
   readonly openSocket?: OpenSocket;
 }
 
@@ -81,7 +81,7 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
     bundlesInFlightMax: integer('bundlesInFlightMax', 128, 1, 8_192),
     queueTransactionsMax: integer('queueTransactionsMax', 65_536, 1, 10_000_000),
     queueBytesMax: integer('queueBytesMax', 32 << 20, 1, 2 ** 31),
-    // Half of the horizon: a replica somewhat behind must not find it too far.
+    // Half of the horizon, so that a replica that is slightly behind accepts the bundle too.
     validBlocks: integer('validBlocks', Math.min(10_000, Math.floor(validUntilHorizon / 2)), 1, validUntilHorizon),
     followBlocksMax: Math.max(2 * window, integer('followBlocksMax', 64, 1, 4_096)),
     withholdMs: integer('withholdMs', retryMs, 1, 3_600_000),

@@ -1,7 +1,7 @@
-// The submitting side of a client: signs bundles in order, keeps several in flight, and stays with each until its fate is certain.
+// The submitting side of a client: signs bundles in order, keeps several in flight, and tracks each until its outcome is certain.
 //
-// Certain means: a receipt that verifies, or f+1 replicas that each show, in answer to a question of this client, that the bundle
-// can never be ordered (doubts.ts). One honest replica is among any f+1. Everything else is a reason to ask again.
+// The outcome is certain with a valid receipt, or when f+1 replicas answer that the bundle can never be ordered (doubts.ts). One of any f+1
+// replicas is honest. In all other cases the client asks again.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -23,7 +23,7 @@ import type { ReplicaConnection } from './replica-connection.ts';
 import { randomSession, soon } from './runtime.ts';
 import { isSoonForgotten, lacksRoom, validBlocksOf } from './session-rules.ts';
 
-/** Bundles sent again when nothing moves; the rest follows as soon as something does. */
+/** Bundles retransmitted while there is no progress. The rest follows when progress resumes. */
 const retryBundlesMax = 16;
 /** Unsent bytes on a connection above which no new bundle is signed for it. */
 const unsentBytesMax = 8 << 20;
@@ -41,10 +41,10 @@ export interface PipelineWorld {
   readonly signer: ClientSigner;
   readonly chain: ChainView;
   readonly trust: BlockTrust;
-  /** All replicas given, by place in the member list. */
+  /** All given replicas, in the order of the member list. */
   readonly links: readonly ReplicaConnection[];
   readonly newSession: (session: number) => void;
-  /** A receipt of an epoch that is not known here. */
+  /** Reports a receipt of an unknown epoch. */
   readonly outdated: (link: ReplicaConnection) => void;
 }
 
@@ -57,14 +57,14 @@ export class Pipeline {
   readonly #flight = new Map<string, InFlight>();
   readonly #doubts: Doubts;
   readonly #latency = new Latency();
-  /** `used`: it has signed a bundle here. `validUntil`: of the last one. */
+  /** `used` is true once this client has signed a bundle in the session. `validUntil` is that of the last bundle. */
   #session: { readonly id: number; next: number; validUntil: Height; used: boolean };
   /** Bundles that may be in flight now: halved when replicas lack room, grown by one with each receipt. */
   #window: number;
   /** Set while nothing is sent, since a replica has no room. */
   #pauseTimer: ReturnType<typeof setTimeout> | undefined;
   #pauseMs = pauseMsMin;
-  /** When the oldest bundle is looked at, and which it was the last time. */
+  /** The time of the next check of the oldest bundle, and the oldest bundle at the last check. */
   #witnessAt = 0;
   #watched: InFlight | undefined;
   /** When the oldest bundles are sent again; each time without progress doubles the wait. */
@@ -89,11 +89,11 @@ export class Pipeline {
     this.queue = new SubmitQueue(chain.parameters, settings, () => this.schedule());
   }
 
-  /** Other members, and other limits; what is in flight goes to them as it is. */
+  /** Switches to the members and limits of a new epoch. Bundles in flight go to the new members unchanged. */
   enter(): void {
     const { chain } = this.#world;
     this.queue.enter(chain.parameters);
-    // [EPO-2] A change of the epoch that has ended stands in a block up to here, or in none.
+    // [EPO-2] A control transaction for the finished epoch cannot be in any later block.
     for (const bundle of this.#flight.values())
       if (bundle.batch.transactions.some(isControl)) bundle.lastHeight = lower(bundle.lastHeight, chain.height);
     for (const bundle of this.#flight.values()) bundle.mayBeLost = true;
@@ -110,7 +110,7 @@ export class Pipeline {
     return this.#flight.size;
   }
 
-  /** Signs and sends at the end of this turn what may be sent: whoever submits in the same turn comes along. */
+  /** Signs and sends at the end of this turn, so that all submissions of the turn go together. */
   schedule(): void {
     if (this.#pumping || this.#closed) return;
     this.#pumping = true;
@@ -154,8 +154,8 @@ export class Pipeline {
   }
 
   /**
-   * [EPO-7] The last height at which transactions may stand; null: at none, since a change of the epoch among them would be refused. Such a
-   * bundle must have no place in the session: replicas would refuse it again and again, and order nothing that comes after it.
+   * [EPO-7] Returns the last height at which these transactions can be ordered. Null if they contain an invalid control transaction. Such a
+   * bundle must get no sequence number: replicas would always refuse it, and order nothing after it.
    */
   #lastHeight(transactions: readonly Bytes[]): Height | null {
     const control = transactions.find(isControl);
@@ -183,7 +183,7 @@ export class Pipeline {
     this.#world.newSession(this.#session.id);
   }
 
-  /** The primary, or while it is away or under suspicion f+1 others, those first who lead next. */
+  /** Returns the primary. If that is unreachable or suspected, returns f+1 others, the next leaders first. */
   #targets(): ReplicaConnection[] {
     const { chain, links } = this.#world;
     const primary = links.find(({ id }) => id === chain.primary);
@@ -191,7 +191,7 @@ export class Pipeline {
     return this.#others().slice(0, chain.quorums.oneHonest);
   }
 
-  /** Working connections but the primary's, in the order in which they would lead, the suspected last. */
+  /** Returns the open connections to backups, in the order in which they would lead. Suspected ones come last. */
   #others(): ReplicaConnection[] {
     const { chain, links } = this.#world;
     const turn = ({ id }: ReplicaConnection) => (id - chain.primary + chain.quorums.n) % chain.quorums.n;
@@ -205,7 +205,7 @@ export class Pipeline {
     link.sendFrame(bundle.frame);
   }
 
-  /** Everything in flight that these have not got on their present connection, in order. */
+  /** Sends each target, in order, the bundles in flight that were not sent on its current connection. */
   #catchUp(targets: readonly ReplicaConnection[]): void {
     for (const link of targets) {
       for (const bundle of this.#flight.values())
@@ -213,18 +213,18 @@ export class Pipeline {
     }
   }
 
-  /** Something moved: the clock of the retries starts again. */
+  /** Restarts the retry timer after progress. */
   #progress(now: number): void {
     this.#retries = 0;
     this.#retryAt = now + this.#patienceMs(this.#world.settings.retryMs);
   }
 
-  /** As set, or as long as receipts take at present if that is longer. */
+  /** Returns the larger of `leastMs` and the current latency of receipts. */
   #patienceMs(leastMs: number): number {
     return Math.max(leastMs, this.#latency.usualMs(this.#world.chain.parameters.viewTimeoutMs));
   }
 
-  /** A connection came or went, or another replica leads: who is to be told may have changed. */
+  /** Updates the targets after a change of connections or of the leader. */
   retarget(): void {
     if (this.#closed) return;
     if (this.#pauseTimer === undefined) this.#catchUp(this.#targets());
@@ -243,7 +243,7 @@ export class Pipeline {
     else if (now >= this.#witnessAt) this.#witness(now);
   }
 
-  /** What only the primary knows, nobody can time: a bundle that was the oldest at the last look as well goes to others, once. */
+  /** Sends a bundle to backups, once, if it was also the oldest at the last check. Backups cannot time a bundle that only the primary has. */
   #witness(now: number): void {
     const { settings, chain } = this.#world;
     this.#witnessAt = now + this.#patienceMs(settings.witnessMs);
@@ -254,12 +254,12 @@ export class Pipeline {
     this.#watched = oldest;
   }
 
-  /** Not at once: whoever answers has yet to decide the end of the epoch. */
+  /** Retries after a short pause, since the replica must first decide the end of the epoch. */
   #retrySoon(): void {
     this.#retryAt = Math.min(this.#retryAt, performance.now() + this.#world.settings.witnessMs * 2 ** this.#retries);
   }
 
-  /** [BUD-8] Sends the oldest bundles to replicas that lack them. A replica that drops a bundle says so (REQ-3), or loses its connection. */
+  /** [BUD-8] Sends the oldest bundles to replicas that lack them. A replica that drops a bundle reports that (REQ-3), or loses its connection. */
   #retry(now: number): void {
     const { settings, chain } = this.#world;
     this.#retries += 1;
@@ -278,7 +278,7 @@ export class Pipeline {
     }
   }
 
-  // ---- what replicas say ---------------------------------------------------------------------------------------------
+  // ---- answers of replicas -------------------------------------------------------------------------------------------
 
   admission(link: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
     const bundle = this.#flight.get(keyOf(digest));
@@ -293,12 +293,12 @@ export class Pipeline {
         }
         return;
       case 'sequence-gap':
-        // It lacks an earlier one, whatever it said before: all of them again, in order, after a pause.
+        // The replica lacks an earlier bundle, even if it admitted that one. Retransmit all in order, after a pause.
         for (const earlier of this.#flight.values()) forget(earlier, link.connection);
         this.#pause(link, bundle, false);
         return;
       case 'control-refused':
-        // Of this replica's epoch and height, so no verdict for good: it ends at the latest with the bundle's valid-until.
+        // This depends on the replica's epoch and height, so it is not final. Retries end at the bundle's valid-until at the latest.
         this.#pause(link, bundle, false);
         return;
       case 'valid-until-too-far':
@@ -310,7 +310,7 @@ export class Pipeline {
         this.#pause(link, bundle, false);
         return;
       case 'expired':
-        // Whoever is not there yet cannot know.
+        // A replica below that height cannot know this.
         if (height >= bundle.lastHeight) this.#doubt(link, bundle, { code, height });
         return;
       case 'sequence-passed':
@@ -322,7 +322,7 @@ export class Pipeline {
 
   #pause(link: ReplicaConnection, bundle: InFlight, crowded: boolean): void {
     forget(bundle, link.connection);
-    // A replica that is only asked in passing does not set the pace.
+    // Only a current target may slow the client down.
     if (this.#pauseTimer !== undefined || !this.#targets().includes(link)) return;
     this.#pauseTimer = setTimeout(
       () => {
@@ -342,7 +342,7 @@ export class Pipeline {
     }
     for (const receipt of receipts) {
       const bundle = this.#flight.get(keyOf(receipt.digest));
-      // Most often one that several replicas answered.
+      // Usually another replica's receipt arrived first.
       if (bundle === undefined) continue;
       this.#doubts.answered(link, bundle);
       const { batch, digest } = bundle;
@@ -351,7 +351,7 @@ export class Pipeline {
       const committed = this.#world.trust.committed({ receipt, digest, transactions, signed });
       if ('refused' in committed) {
         bundle.mayBeLost = true;
-        // Proved by members who are not known yet; it is asked for again when they are.
+        // The signers are not known yet. The client asks again after it has learned their epoch.
         if (committed.refused === 'certificate-epoch') return this.#world.outdated(link);
         // [EPO-28] The replica has made the receipt before it knew the end of the epoch. It is asked again, and others too.
         if (committed.refused === 'place-unproven') {
@@ -373,7 +373,7 @@ export class Pipeline {
     this.schedule();
   }
 
-  /** What was signed may have been signed under the limits of an earlier epoch. */
+  /** Returns lenient limits for decoding, since the bundle may have been signed in an earlier epoch. */
   #wire(): WireContext {
     const { crypto, chain } = this.#world;
     return { sha256: crypto.sha256, parameters: storedParameters(chain.parameters) };
@@ -385,11 +385,11 @@ export class Pipeline {
     if (this.#flight.size === 0) this.#retryAt = Number.POSITIVE_INFINITY;
   }
 
-  // ---- the end of hope -----------------------------------------------------------------------------------------------
+  // ---- final refusals ------------------------------------------------------------------------------------------------
 
   #doubt(link: ReplicaConnection, bundle: InFlight, claim: Pick<Doubt, 'code' | 'height'>): void {
     if (!this.#doubts.claim(link, bundle, claim)) return;
-    // One voice is none: the others take the bundle, or say the same.
+    // One claim proves nothing. The other replicas either accept the bundle or confirm the claim.
     for (const other of this.#others()) if (!bundle.sentOn.includes(other.connection)) this.#send(other, bundle);
   }
 
@@ -402,8 +402,8 @@ export class Pipeline {
     this.#settle(bundle);
     const error = new ClientError(code, { session, sequence, validUntil });
     for (const waiter of bundle.batch.waiters) waiter.failed(error);
-    // If something stands in its place the session goes on. If nothing ever will it has a gap, so nothing after it can be ordered; and
-    // what waits here was meant to come after it, so its owner decides.
+    // If another bundle has this sequence, the session continues. If none ever will, no later bundle of the session can be ordered. Queued
+    // transactions were meant to follow this bundle, so they fail too, and the caller decides.
     if (never) {
       const ended = new ClientError('session-ended', { session, sequence, because: code });
       for (const other of later) {

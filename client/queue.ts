@@ -1,7 +1,7 @@
-// Transactions that wait to be signed: gathered into bundles, in order, within bounds.
+// A bounded queue that gathers transactions into bundles, in order, until they are signed.
 //
-// Like Nagle's algorithm: what comes while nothing is in flight leaves at the end of the turn; what comes while bundles are in flight
-// waits until its bundle is full or a short delay has passed. One timer for the open bundle, none for a transaction.
+// Like Nagle's algorithm: if nothing is in flight, a transaction leaves at the end of the turn. Otherwise it waits until its bundle is full
+// or a short delay has passed. Only the open bundle has a timer.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Parameters } from '../protocol/chain/genesis.ts';
@@ -10,7 +10,7 @@ import { ClientError } from './errors.ts';
 import type { Settings } from './options.ts';
 import type { Waiter } from './waiter.ts';
 
-/** The transactions of one bundle to be. Waiters stand in the order of their transactions. */
+/** The transactions of one future bundle. Waiters are in the order of their transactions. */
 export interface Batch {
   readonly transactions: Bytes[];
   readonly waiters: Waiter[];
@@ -18,18 +18,18 @@ export interface Batch {
   bytes: number;
 }
 
-/** What the payload holds besides the transactions, and what each of them adds, at most (protocol/wire/encode-bundle.ts). */
+/** Upper bounds of the encoding overhead for a bundle and for each transaction (protocol/wire/encode-bundle.ts). */
 const bundleOverheadBytes = 96;
 const transactionOverheadBytes = 5;
 
 export class SubmitQueue {
-  /** Of the present epoch. */
+  /** The parameters of the current epoch. */
   #parameters: Parameters;
   readonly #settings: Settings;
-  /** Called when `take` may have something to give. */
+  /** Called when `take` may return a batch. */
   readonly #ready: () => void;
   #closed: Batch[] = [];
-  /** Of `#closed`: the first that was not taken. */
+  /** The index of the first batch in `#closed` that was not taken. */
   #first = 0;
   #open: Batch | null = null;
   /** The open bundle has waited long enough. */
@@ -45,7 +45,7 @@ export class SubmitQueue {
     this.#ready = ready;
   }
 
-  /** Another epoch has begun. What is in a bundle already is the replicas' to judge. */
+  /** Applies the limits of a new epoch. Existing batches stay unchanged, and the replicas check them. */
   enter(parameters: Parameters): void {
     this.#parameters = parameters;
   }
@@ -55,7 +55,7 @@ export class SubmitQueue {
     return this.#transactions;
   }
 
-  /** A transaction of ordinary size finds room now. */
+  /** True if there is room for a transaction of ordinary size. */
   get writable(): boolean {
     const { queueTransactionsMax, queueBytesMax } = this.#settings;
     return this.#transactions < queueTransactionsMax && this.#bytes < queueBytesMax;
@@ -77,7 +77,7 @@ export class SubmitQueue {
   /** Throws ClientError: transaction-empty, transaction-too-large, client-queue-full. */
   push(transaction: Bytes, waiter: Waiter): void {
     this.#check(transaction);
-    // [EPO-8] It stands alone, or what shares its bundle is refused with it.
+    // [EPO-8] A control transaction gets its own bundle. Otherwise the rest of the bundle would be refused with it.
     if (isControl(transaction)) return this.pushBundle([transaction], waiter);
     this.#room(1, transaction.length);
     const added = transaction.length + transactionOverheadBytes;
@@ -93,7 +93,7 @@ export class SubmitQueue {
       this.#close();
   }
 
-  /** A bundle of its own, after all that was pushed. Throws ClientError: as push, bundle-empty, bundle-too-large. */
+  /** Queues a separate bundle after all earlier transactions. Throws ClientError: as push, bundle-empty, bundle-too-large. */
   pushBundle(transactions: readonly Bytes[], waiter: Waiter): void {
     if (transactions.length === 0) throw new ClientError('bundle-empty');
     let bytes = bundleOverheadBytes;
@@ -111,7 +111,7 @@ export class SubmitQueue {
     this.#ready();
   }
 
-  /** The next bundle to sign, or undefined. `idle`: nothing is in flight, so nothing is worth waiting for. */
+  /** Returns the next bundle to sign, or undefined. If `idle`, nothing is in flight, and the open bundle does not wait. */
   take(idle: boolean): Batch | undefined {
     let batch = this.#closed[this.#first];
     if (batch !== undefined) {
@@ -133,7 +133,7 @@ export class SubmitQueue {
     return batch;
   }
 
-  /** Empties the queue and says no to everyone in it. */
+  /** Empties the queue and fails all its waiters. */
   fail(error: ClientError): void {
     for (let batch = this.take(true); batch !== undefined; batch = this.take(true)) {
       for (const waiter of batch.waiters) waiter.failed(error);
@@ -173,7 +173,7 @@ export class SubmitQueue {
         this.#ripe = true;
         this.#ready();
       }, bundleDelayMs);
-    // At the end of the turn it leaves if nothing is in flight.
+    // If nothing is in flight, the bundle leaves at the end of the turn.
     this.#ready();
     return { transactions: [], waiters: [], bytes: bundleOverheadBytes };
   }

@@ -1,9 +1,9 @@
-// When a new client knows enough to begin.
+// Decides when a new client knows enough to begin.
 
 import type { Epoch } from '../protocol/base/types.ts';
 import type { ReplicaConnection } from './replica-connection.ts';
 
-/** How long those are waited for who have not answered, when enough others have. */
+/** How long to wait for the remaining replicas, if enough others have answered. */
 const patienceMs = 1_000;
 
 export class Readiness {
@@ -14,8 +14,8 @@ export class Readiness {
   }
 
   /**
-   * [EPO-30] Whether `needed` of these links have told their heads. The others may know of a later epoch, in which the first ones prove nothing: they are waited
-   * for, too, but only for a while.
+   * [EPO-30] True if `needed` of these replicas have reported their heads. Also waits briefly for the others: they may know a later epoch,
+   * in which the first answers prove nothing.
    */
   isReached(
     links: readonly ReplicaConnection[],

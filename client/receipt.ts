@@ -1,5 +1,5 @@
-// The proof that a transaction stands in the one order. Derived from the proof of its bundle when somebody asks for it, so that a
-// receipt costs nothing at high rates.
+// The proof of a transaction's position in the chain. It is derived from the bundle's proof on demand, so that receipts stay cheap at high
+// rates.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -36,28 +36,28 @@ export class Receipt {
   get blockHash(): Hash {
     return this.#bundle.block.hash;
   }
-  /** Place in the block, from 0: (height, index) is the transaction's place in the one order. */
+  /** Index in the block, from 0. (height, index) is the transaction's position in the chain. */
   get index(): number {
     return this.#bundle.receipt.firstTransaction + this.#place;
   }
   get transaction(): Bytes {
-    // The place was given by the client, within the bundle.
+    // The client chose an index within the bundle.
     return this.#bundle.transactions[this.#place]!;
   }
 
   /**
-   * The receipt as a file: whoever has the genesis document checks it offline (`synod verify`, verifyReceiptFile). Costs a few
-   * hashes for each transaction of the bundle and a check of the certificate, so it is made only when asked for.
+   * Returns the receipt as a file. Anyone with the genesis document can check it offline (`synod verify`, verifyReceiptFile). Costs a few
+   * hashes for each transaction of the bundle and a check of the certificate, so it is made on demand.
    */
   toJSON(): TransactionReceipt {
     const { receipt, genesis, crypto, epochs, transactions } = this.#bundle;
     const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#place);
-    // Everything in it was verified when it came, unless the caller has changed the transaction's bytes since.
+    // The receipt was verified on arrival. This fails only if the caller has changed the transaction's bytes since.
     assert(!('refused' in file), 'a receipt was verified before it was handed out');
     return file;
   }
 
-  /** Checks the file once more, as a stranger would. Undefined: not valid, which only changed bytes can cause. */
+  /** Verifies the file again, as a third party would. Returns undefined if it is invalid, which only changed bytes can cause. */
   verify(): ProvenTransaction | undefined {
     const { genesis, crypto, epochs, receipt, transactions } = this.#bundle;
     const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#place);
@@ -67,7 +67,7 @@ export class Receipt {
   }
 }
 
-/** What `submitBundle` resolves to: its transactions stand next to each other in one block. */
+/** The result of `submitBundle`. The transactions are next to each other in one block. */
 export class BundleReceipt {
   readonly #bundle: CommittedBundle;
 
@@ -84,11 +84,11 @@ export class BundleReceipt {
   get blockHash(): Hash {
     return this.#bundle.block.hash;
   }
-  /** SHA-256 of the signed payload: the bundle's name. */
+  /** SHA-256 of the signed payload, which identifies the bundle. */
   get digest(): Hash {
     return this.#bundle.receipt.digest;
   }
-  /** Place in the block of its first transaction. */
+  /** The index in the block of the bundle's first transaction. */
   get firstIndex(): number {
     return this.#bundle.receipt.firstTransaction;
   }
@@ -103,7 +103,7 @@ export class BundleReceipt {
   }
 }
 
-/** A receipt file's text against the genesis alone: what it proves, or a code (docs/wire.md). Never throws, whatever the text. */
+/** Verifies a receipt file with only the genesis. Returns the proven transaction, or a refusal (docs/wire.md). Never throws. */
 export function verifyReceiptFile(
   text: string,
   { genesis, crypto }: { readonly genesis: Genesis; readonly crypto: Crypto },

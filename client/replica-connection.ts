@@ -1,7 +1,7 @@
 // The connection to one replica: opened, authenticated on both sides, kept alive, and opened again with growing pauses.
 //
-// What arrives is decoded once. Its frame's signature is checked only where a message counts by itself: blocks and receipts carry
-// certificates, and a check costs more than everything else done for them.
+// Each message is decoded once. The frame's signature is checked only if the message has no proof of its own. Blocks and receipts carry
+// certificates, and the check would cost more than all their other processing.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -38,17 +38,17 @@ export type ConnectionState = 'connecting' | 'handshake' | 'open' | 'waiting' | 
 
 export interface ConnectionEvents {
   opened(link: ReplicaConnection): void;
-  /** It was open. */
+  /** An open connection has ended. */
   ended(link: ReplicaConnection, code: string): void;
-  /** It never opened: whoever is there is not the replica, or speaks of another chain. */
+  /** The connection never opened: the node is not the expected replica, or belongs to another chain. */
   refused(link: ReplicaConnection, code: string): void;
   suspected(link: ReplicaConnection, code: string): void;
   message(link: ReplicaConnection, message: GatewayMessage): void;
-  /** It says that it is in a later epoch, or whoever is there is not the member that is known: there may be epochs to learn of at its address. */
+  /** The node reports a later epoch, or is not the expected member. It may have new epoch proofs. */
   outdated(link: ReplicaConnection): void;
 }
 
-/** What a link needs to know of the epoch that the client is in; the same for all of its links. */
+/** The client's current epoch, shared by all its connections. */
 export interface ConnectionEpoch {
   readonly epoch: Epoch;
   readonly parameters: Parameters;
@@ -59,13 +59,13 @@ export interface ReplicaStatus {
   readonly url: string;
   readonly state: ConnectionState;
   readonly suspected: boolean;
-  /** What the replica says of itself, on the present connection. */
+  /** As reported by the replica on the current connection. */
   readonly claimedHeight: Height | null;
   readonly claimedView: View | null;
   readonly lowest: Height | null;
-  /** Whether the replica says that it votes for nothing, since its memory of its own votes is lost. */
+  /** True if the replica reports that it does not vote, because it has lost the record of its votes. */
   readonly quarantined: boolean | null;
-  /** Of the last question for its head; null before the first answer. */
+  /** Measured with the last query for the head. Null before the first answer. */
   readonly roundTripMs: number | null;
   /** Why the last connection ended. */
   readonly lastCode: string | null;
@@ -73,24 +73,24 @@ export interface ReplicaStatus {
 
 export interface ConnectionOptions {
   readonly chainId: Hash;
-  /** Asked whenever it matters. */
+  /** Called at each use, since the epoch changes. */
   readonly epoch: () => ConnectionEpoch;
   readonly settings: Settings;
   readonly crypto: Crypto;
   readonly signer: ClientSigner;
-  /** Who must answer; null: whoever does, an observer. Then `name` is all that it is called. */
+  /** The member that must answer. If null, any node may answer, such as an observer, and `name` is only a label. */
   readonly member: Member | null;
   readonly name: string;
   readonly url: string;
   readonly events: ConnectionEvents;
 }
 
-/** Until the handshake is done; then the answers to query-head take over. */
+/** Timeout of the handshake. Later, the answers to query-head show that the connection is alive. */
 const handshakeMsMax = 5_000;
-/** Until the connection has proved the key that the member has by now. */
+/** The time that the other end has to prove the member's new key. */
 const rekeyMsMax = 2_000;
 
-/** Beyond what the epochs have said meanwhile. */
+/** Key changes allowed on one connection within one epoch. */
 const rekeysMax = 8;
 
 const noKey = new Uint8Array(0);
@@ -103,20 +103,20 @@ export class ReplicaConnection {
   readonly url: string;
   readonly #options: ConnectionOptions;
   #member: Member | null;
-  /** Whose word counts: the member's, as the epochs say, or the one that a stranger has proved on this connection. */
+  /** The key to trust: the member's key in the current epoch, or the key that a non-member has proved on this connection. */
   #key: Bytes | null;
   readonly #stranger: ReplicaId;
   #state: ConnectionState = 'closed';
   #socket: MessageSocket | null = null;
   #handshake: Handshake | null = null;
   #session: ConnectionKeys | null = null;
-  /** [EPO-23] Since when the other end has not proved #key; null: it has. */
+  /** [EPO-23] When the client began to wait for a proof of #key. Null if the key is proved. */
   #unprovedSince: number | null = null;
-  /** Since the connection, or an epoch, began. */
+  /** Key changes since the connection or the epoch began. */
   #rekeys = 0;
   #connection = 0;
   #timer: ReturnType<typeof setTimeout> | undefined;
-  /** Attempts since it last worked. */
+  /** Attempts since the last successful connection. */
   #attempts = 0;
   #suspectedUntil = Number.NEGATIVE_INFINITY;
   #claim: Head | null = null;
@@ -135,7 +135,7 @@ export class ReplicaConnection {
     this.#stranger = asReplicaId(MEMBERS_MAX + strangers);
   }
 
-  /** Its number in the present epoch; of a node that is no member a number that no member has. */
+  /** The member's number in the current epoch. A non-member gets a number that no member has. */
   get id(): ReplicaId {
     return this.#member?.id ?? this.#stranger;
   }
@@ -143,8 +143,8 @@ export class ReplicaConnection {
     return this.#member;
   }
   /**
-   * [EPO-22] [EPO-23] The same member in the next epoch, under another number and perhaps another key. An open connection goes on: at once where the other
-   * end has proved that key, else as soon as it does. Returns whether there is one to go on with.
+   * [EPO-22] [EPO-23] Updates the member's number and key for the next epoch. An open connection continues as soon as the other end has
+   * proved that key. Returns true if this object can still be used.
    */
   enter(member: Member): boolean {
     const isSameKey = equalBytes(this.#key ?? noKey, member.publicKey);
@@ -159,7 +159,7 @@ export class ReplicaConnection {
   get state(): ConnectionState {
     return this.#state;
   }
-  /** Rises with each connection, and is never the same for two links of one process. */
+  /** Rises with each new socket, and is unique in this process. */
   get connection(): number {
     return this.#connection;
   }
@@ -169,18 +169,18 @@ export class ReplicaConnection {
   get suspected(): boolean {
     return performance.now() < this.#suspectedUntil;
   }
-  /** Works, and did not lie lately. */
+  /** True if the connection is open and the replica has not lied recently. */
   get trusted(): boolean {
     return this.open && !this.suspected;
   }
-  /** What this replica last said of its head, on the present connection; its own word, but for the certificate. */
+  /** The head that the replica last reported on the current connection. Only its certificate can be verified. */
   get claim(): Head | null {
     return this.#claim;
   }
   get roundTripMs(): number | null {
     return this.#roundTripMs;
   }
-  /** Why it last ended or was refused. */
+  /** Why the last connection ended or was refused. */
   get lastCode(): string | null {
     return this.#lastCode;
   }
@@ -213,14 +213,14 @@ export class ReplicaConnection {
     this.#drop();
   }
 
-  /** It is used last for a while, and stays connected: it may be slow and not a liar. */
+  /** Gives the replica the lowest priority for a while. Keeps the connection, since the replica may only be slow. */
   distrust(code: string): void {
     const { settings, events } = this.#options;
     this.#suspectedUntil = performance.now() + settings.suspicionMs;
     events.suspected(this, code);
   }
 
-  /** It did what an honest replica never does: the connection ends, and for a while it is used last. */
+  /** Distrusts the replica and ends the connection. For behaviour that an honest replica never shows. */
   suspect(code: string): void {
     this.distrust(code);
     this.end(code);
@@ -236,7 +236,7 @@ export class ReplicaConnection {
     if (wasOpen) this.#options.events.ended(this, code);
   }
 
-  /** Signed by this client; a submit has its own signature and goes through sendFrame. */
+  /** Signs and sends a message. A submit has its own signature and uses sendFrame. */
   send(message: Exclude<ClientMessage, { kind: 'submit' }> | HandshakeMessage): void {
     const { signer } = this.#options;
     const payload = encodePayload(message);
@@ -254,7 +254,7 @@ export class ReplicaConnection {
     this.#socket?.send(frame);
   }
 
-  /** Asks for the head, unless it was asked and has not answered. */
+  /** Asks for the head, unless such a query is still unanswered. */
   queryHead(now: number): void {
     if (!this.open || this.#askedAt !== null) return;
     this.#askedAt = now;
@@ -262,7 +262,7 @@ export class ReplicaConnection {
     this.send({ kind: 'query-head' });
   }
 
-  /** Called every few milliseconds: heads are compared all the time, and a silent connection is ended. */
+  /** Called every few milliseconds. Polls the head, and ends a silent connection. */
   tick(now: number, headIntervalMs = this.#options.settings.headIntervalMs): void {
     if (this.#unprovedSince !== null && now - this.#unprovedSince > rekeyMsMax) return this.end('rekey-missing');
     if (!this.open) return;
@@ -279,7 +279,7 @@ export class ReplicaConnection {
     connections += 1;
     const connection = connections;
     this.#connection = connection;
-    // Events of a socket that was given up say nothing about the present one.
+    // Ignore the events of an abandoned socket.
     const current = (then: () => void) => {
       if (this.#connection === connection && this.#state !== 'closed' && this.#state !== 'waiting') then();
     };
@@ -327,7 +327,7 @@ export class ReplicaConnection {
       this.suspect('frame-kind');
       return;
     }
-    // Blocks of a stream may be of earlier epochs: their own limits are the follower's to keep.
+    // Blocks of a stream may belong to earlier epochs. The follower checks the limits of those epochs.
     const message = decodeMessage(frame, { sha256: crypto.sha256, parameters: storedParameters(epoch().parameters) });
     if (isRefusal(message)) {
       this.suspect(message.refused);
@@ -337,7 +337,7 @@ export class ReplicaConnection {
       this.suspect('frame-kind');
       return;
     }
-    // [EPO-23] Under a key that is not known to be the member's, links prove themselves, and what is not signed needs no key.
+    // [EPO-23] Until the member's key is proved, accept only epoch proofs and other messages that need no signature.
     if (!this.open && message.kind !== 'epochs' && !provesItself(message)) return;
     if (!provesItself(message) && !this.#signed(frame)) {
       this.end('frame-signature');
@@ -357,25 +357,25 @@ export class ReplicaConnection {
     return crypto.verify(sender, frameSigningBytes(chainId, kind, payload), signature);
   }
 
-  /** [EPO-23] That it is the member's key by now is not said by this: the links of the epochs say so, which are on their way. */
+  /** [EPO-23] Handles the proof of a new key. Only the epoch proofs, which follow, show that the key is the member's. */
   #rekeyed(frame: Frame): void {
-    // Nobody is suspected for it: who holds a key that was replaced may be somebody else.
+    // Do not suspect the member: somebody else may hold its replaced key.
     const refusal = this.#session?.receive(frame) ?? null;
     if (refusal !== null) return this.end(refusal.refused);
     this.#rekeys += 1;
     if (this.#rekeys > rekeysMax) return this.end('rekeys-max');
-    // Who answers for a stranger is whoever proves to be there.
+    // A non-member may use any key that it proves.
     if (this.#member === null) this.#key = this.#session?.peer.key ?? null;
     this.#believe();
   }
 
-  /** One of the two keys, the one that counts and the one that has been proved, is another one now. */
+  /** Compares the expected key with the proved key, after one of them has changed. */
   #believe(): void {
     const wasOpen = this.open;
     const isProved = equalBytes(this.#session?.peer.key ?? noKey, this.#key ?? noKey);
     this.#unprovedSince = isProved ? null : (this.#unprovedSince ?? performance.now());
     if (!isProved || wasOpen) return;
-    // What was asked meanwhile may have been answered in vain.
+    // Answers that arrived meanwhile may have been dropped.
     this.#askedAt = null;
     this.queryHead(performance.now());
   }
@@ -384,7 +384,7 @@ export class ReplicaConnection {
     const step = handshake.receive(frame);
     if ('refused' in step) {
       this.#fail(step.refused);
-      // The member may have another key by now, or another may have its address.
+      // The member may have a new key, or another node may have its address.
       if (step.refused === 'handshake-unexpected-peer') this.#options.events.outdated(this);
       return;
     }
@@ -404,7 +404,7 @@ export class ReplicaConnection {
     if (step.peer.epoch > this.#options.epoch().epoch) this.#options.events.outdated(this);
   }
 
-  /** Before it is open this is a refusal, with a long pause; after, an end. */
+  /** Ends the connection. If it was not open yet, reports a refusal and pauses longer. */
   #fail(code: string): void {
     const refused = this.#state !== 'open';
     if (refused) this.#attempts += 3;

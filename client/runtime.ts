@@ -1,4 +1,4 @@
-// What a client asks of its JavaScript engine: randomness, and the end of the present turn of the event loop.
+// The client's needs from its JavaScript engine: randomness, and a callback at the end of the event loop's turn.
 
 import type { Bytes } from '../crypto/bytes.ts';
 
@@ -15,12 +15,12 @@ export function randomSession(): number {
   return id;
 }
 
-/** The number of a question that nobody has answered before: 53 random bits, and not 0. */
+/** Returns a fresh query number: 53 random bits, never 0. */
 export function randomQuestion(): number {
   return Math.max(1, randomSession());
 }
 
-/** Runs it once everything that has already arrived was handled. */
+/** Runs the task after all input that has already arrived is handled. */
 export const soon: (task: () => void) => void =
-  // Not in browsers, where a task of the timer's queue does.
+  // Browsers have no setImmediate, and use a timer.
   typeof setImmediate === 'function' ? (task) => void setImmediate(task) : (task) => void setTimeout(task, 0);

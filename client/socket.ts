@@ -1,4 +1,4 @@
-// The one place that knows how bytes travel: a message socket, small enough that a browser's WebSocket serves as well as ws.
+// The client's transport: a message socket, small enough that a browser's WebSocket can replace ws.
 
 import WebSocket from 'ws';
 import type { Bytes } from '../crypto/bytes.ts';
@@ -8,7 +8,7 @@ export interface SocketEvents {
   open(): void;
   /** One whole message; the memory belongs to the receiver. */
   message(bytes: Bytes): void;
-  /** Once, and nothing after it; also when the connection never opened. */
+  /** Called once, as the last event, even if the connection never opened. */
   closed(reason: string): void;
 }
 
@@ -21,7 +21,7 @@ export interface MessageSocket {
   close(): void;
 }
 
-/** Never throws: what is wrong with the address comes through `closed`. */
+/** Never throws. A bad address is reported through `closed`. */
 export type OpenSocket = (url: string, events: SocketEvents) => MessageSocket;
 
 /** In milliseconds. */
@@ -56,7 +56,7 @@ export const openWebSocket: OpenSocket = (url, events) => {
   });
   socket.on('message', (data, isBinary) => {
     if (ended) return;
-    // Never a list nor an ArrayBuffer, since binaryType says so; text is no part of this protocol.
+    // With this binaryType, data is never a list or an ArrayBuffer. The protocol has no text messages.
     if (isBinary && data instanceof Uint8Array) events.message(data);
     else socket.terminate();
   });
@@ -64,7 +64,7 @@ export const openWebSocket: OpenSocket = (url, events) => {
     reason = error.message;
   });
   socket.on('close', () => end(reason));
-  // Frames that are sent in one go leave in one write.
+  // Frames that are sent in the same task share one write.
   let corked = false;
   return {
     send(bytes) {
@@ -97,9 +97,9 @@ interface Corkable {
   uncork(): void;
 }
 
-/** ws has no cork of its own; without the socket beneath, every frame is a write of its own and nothing else changes. */
+/** Returns the underlying socket, since ws has no cork. If it is missing, the only effect is one write for each frame. */
 function rawSocketOf(socket: WebSocket): Corkable | undefined {
-  // The cast: a documented-nowhere field of ws, hence looked at before it is used.
+  // The cast reads an undocumented field of ws, so the field is checked before use.
   const raw = (socket as unknown as { _socket?: Partial<Corkable> })._socket;
   if (typeof raw?.cork !== 'function' || typeof raw.uncork !== 'function') return undefined;
   return { cork: () => raw.cork?.(), uncork: () => raw.uncork?.() };

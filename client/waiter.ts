@@ -1,24 +1,24 @@
-// Who waits for a transaction, or for a whole bundle, and what they are given in the end.
+// Waiters pass the outcome of a transaction or a bundle to the caller.
 
 import type { CommittedBundle } from './committed.ts';
 import type { ClientError } from './errors.ts';
 import { BundleReceipt, Receipt } from './receipt.ts';
 
-/** Who wants to know what became of a transaction, or of a whole bundle. Exactly one of `committed` and `failed` is called, once. */
+/** Exactly one of `committed` and `failed` is called, once. */
 export interface Waiter {
-  /** Called at most once, before `committed`; null where nobody asked. */
+  /** Called at most once, before `committed`. Null if the caller does not wait for acceptance. */
   accepted: ((replica: string) => void) | null;
-  /** `place`: of the waiter among those of its bundle, which is the transaction's unless the waiter waits for all of them. */
+  /** `place` is the waiter's index in its bundle. That is the transaction's index, unless the waiter is for the whole bundle. */
   committed(bundle: CommittedBundle, place: number): void;
   failed(error: ClientError): void;
 }
 
-/** What the caller gets to see of a committed bundle. */
+/** Makes the caller's result from a committed bundle. */
 export type Shape<R> = (bundle: CommittedBundle, place: number) => R;
 export const receiptOf: Shape<Receipt> = (bundle, place) => new Receipt(bundle, place);
 export const bundleReceiptOf: Shape<BundleReceipt> = (bundle) => new BundleReceipt(bundle);
 
-/** A class and not closures: there is one for each transaction in flight, and their number is what the garbage collector sees. */
+/** A class instead of closures: each transaction in flight has one waiter, and fewer objects mean less garbage collection. */
 export class CommittedWaiter<R> implements Waiter {
   accepted: ((replica: string) => void) | null = null;
   readonly #view: Shape<R>;

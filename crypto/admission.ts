@@ -15,11 +15,11 @@ export const admitKey = remembered((publicKey) => {
   return typeof point === 'string' ? point : point.isTorsionFree() ? 'ok' : 'key-torsion';
 });
 
-/** The same verdicts as `judge` gives, from a bounded cache of its own. */
+/** Wraps `judge` with its own bounded cache. */
 export function remembered(judge: (publicKey: Bytes) => KeyVerdict): (publicKey: Bytes) => KeyVerdict {
   const verdicts = new BoundedCache<KeyVerdict>(verdictsMax);
   return (publicKey) => {
-    // Before the cache, whose key would otherwise be as long as the sender likes.
+    // Check this first. Otherwise the sender could choose the length of the cache key.
     if (publicKey.length !== PUBLIC_KEY_BYTES) return 'key-length';
     const id = toHex(publicKey);
     const known = verdicts.get(id);
@@ -30,11 +30,11 @@ export function remembered(judge: (publicKey: Bytes) => KeyVerdict): (publicKey:
   };
 }
 
-/** Rule (b) but for the subgroup test: the point, or why there is none. */
+/** Checks rule (b) except for the subgroup test. Returns the point, or the reason for refusing the key. */
 export function decodeKey(publicKey: Bytes): Point | Exclude<KeyVerdict, 'ok' | 'key-torsion'> {
   if (publicKey.length !== PUBLIC_KEY_BYTES) return 'key-length';
   if (!isCanonical(publicKey)) return 'key-not-canonical';
-  // Sound on canonical encodings only, hence after the line above.
+  // This test is correct only for canonical encodings, so it comes second.
   if (isSmallOrder(publicKey)) return 'key-small-order';
   try {
     return Point.fromBytes(publicKey);

@@ -32,7 +32,7 @@ export function compareBytes(a: Bytes, b: Bytes): number {
 
 const digits = ascii('0123456789abcdef');
 const HEX_PIECE_BYTES = 32;
-/** Reused: a string made of so many characters at once is flat, where one that grows digit by digit is a tree, dear to hash, to compare and to keep. */
+/** Reused buffer. A string made in one call is flat. A string that grows digit by digit is a tree, expensive to hash, compare and keep. */
 const hexCodes: number[] = new Array<number>(2 * HEX_PIECE_BYTES).fill(0);
 
 export function toHex(bytes: Bytes): string {
@@ -51,7 +51,7 @@ export function toHex(bytes: Bytes): string {
   return out;
 }
 
-/** Lower- or upper-case hex of even length, or undefined: text comes from outside, and may be half a megabyte long. */
+/** Decodes hex of either case and even length, or returns undefined. The text is untrusted, and may have half a megabyte. */
 export function fromHex(text: string): Bytes | undefined {
   if (text.length % 2 !== 0 || !/^[0-9a-fA-F]*$/.test(text)) return undefined;
   const out = new Uint8Array(text.length / 2);
@@ -60,7 +60,7 @@ export function fromHex(text: string): Bytes | undefined {
   return out;
 }
 
-/** Of the code of a digit: 0 to 9 end in their value, and a to f, in either case, in 1 to 6. */
+/** The low four bits of the character code are the value for 0 to 9, and 1 to 6 for a to f in either case. */
 const valueOfDigit = (code: number): number => (code & 0xf) + (code > 0x39 ? 9 : 0);
 
 /** ASCII text to bytes; throws on anything else, since every caller passes a literal. */

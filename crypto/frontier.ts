@@ -13,15 +13,15 @@ export interface FrontierState {
 }
 
 /**
- * The frontier of the leaves from `start` on, out of that of all leaves. `start` is a multiple of a power of two which is no less than the number of
- * these leaves.
+ * Returns the frontier of the leaves from `start` on, given the frontier of all leaves. `start` must be a multiple of a power of two that
+ * is at least the number of these leaves.
  */
 export function frontierFrom({ size, hashes }: FrontierState, start: number): FrontierState {
   const rest = size - start;
   return { size: rest, hashes: hashes.slice(hashes.length - bitsSet(rest)) };
 }
 
-/** A frontier of this size has so many hashes. */
+/** Returns the number of set bits, which is the number of hashes in a frontier of size n. */
 export function bitsSet(n: number): number {
   let count = 0;
   for (let rest = n; rest > 0; rest = Math.floor(rest / 2)) count += rest % 2;
@@ -43,7 +43,7 @@ export class Frontier {
     return new Frontier(sha256, 0, []);
   }
 
-  /** From what state() gave, or from a peer: undefined unless well formed. Only its root() can tell if it is true. */
+  /** Restores a frontier from state() or from a peer. Returns undefined if it is malformed. Check root() to know that it is correct. */
   static restore(sha256: Sha256, { size, hashes }: FrontierState): Frontier | undefined {
     if (!Number.isSafeInteger(size) || size < 0 || !Array.isArray(hashes)) return undefined;
     if (hashes.length !== bitsSet(size)) return undefined;
@@ -66,7 +66,7 @@ export class Frontier {
     if (leafHash.length !== HASH_BYTES) throw new RangeError('Frontier.append: not a hash');
     if (this.#size >= Number.MAX_SAFE_INTEGER) throw new RangeError('Frontier.append: full');
     let hash = leafHash;
-    // A complete subtree of the same size stands to the left for each low bit set: binary addition with carry.
+    // Each trailing set bit means a complete subtree of the same size on the left: binary addition with carry.
     for (let rest = this.#size; rest % 2 === 1; rest = (rest - 1) / 2)
       hash = nodeHash(this.#sha256, this.#hashes.pop()!, hash);
     this.#hashes.push(hash);

@@ -1,11 +1,10 @@
 // Merkle trees of RFC 6962 section 2.1 and RFC 9162 section 2.1, over any SHA-256. Portable.
 //
-// A tree of n leaves is split at the largest power of two below n; seen level by level from the leaves, this pairs
-// neighbours and lifts a last lonely node to the next level as it is. This file works level by level.
+// A tree of n leaves is split at the largest power of two below n. Level by level, this pairs neighbours and lifts a last unpaired node
+// unchanged. This file works level by level.
 //
-// Builders are called with our own data: a wrong index is a bug and throws. Verifiers are called with a peer's data:
-// they answer false and never throw. What they prove, they prove for the (size, root) given to them, which must
-// come together from a signed header or checkpoint: a root alone does not fix the size of its tree.
+// Builders get our own data: a wrong index is a bug and throws. Verifiers get a peer's data: they return false and never throw. A proof
+// holds only for the given size and root. Both must come from one signed header or checkpoint, since a root alone does not fix the size.
 
 import { type Bytes, equalBytes } from './bytes.ts';
 import { emptyRoot, HASH_BYTES, nodeHash } from './merkle-node.ts';
@@ -175,7 +174,7 @@ export function parents(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
   const out: Bytes[] = [];
   for (let i = 0; i + 1 < level.length; i += 2) {
     const [left, right] = [level[i]!, level[i + 1]!];
-    // The state of a ledger is mostly empty chunks: what is the same as its neighbour has the same parent.
+    // A ledger's state is mostly empty chunks. A pair that equals the previous pair has the same parent.
     const isSame = i > 1 && equalBytes(left, level[i - 2]!) && equalBytes(right, level[i - 1]!);
     out.push(isSame ? out[out.length - 1]! : nodeHash(sha256, left, right));
   }

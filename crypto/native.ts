@@ -1,6 +1,6 @@
-// The fast implementations: hashes on node:crypto, signatures checked by libsodium where it loads and else by node:crypto (OpenSSL). Same
-// verdicts as portable.ts for every byte string: both libraries do (c) and (e) of rule.ts, the cofactorless equation included;
-// (a), (d) and most of (b) are the shared code in front and behind; of (b), libsodium does the subgroup test.
+// The fast implementations. node:crypto hashes. libsodium verifies signatures if it loads, otherwise node:crypto (OpenSSL) does. The
+// verdicts equal those of portable.ts for every input. Both libraries check (c) and the cofactorless (e) of rule.ts. Shared code checks
+// (a), (d) and most of (b); libsodium does the subgroup test of (b).
 
 import * as node from 'node:crypto';
 import { admitKey, decodeKey, remembered } from './admission.ts';
@@ -16,10 +16,10 @@ const keyObjects = new BoundedCache<node.KeyObject>(keyObjectsMax);
 
 const hashes = { sha256: hasher('sha256', 32), sha512: hasher('sha512', 64) };
 
-/** (b), a tenth of the portable time for a key that was not seen lately. */
+/** Rule (b). For an uncached key this takes a tenth of the portable time. */
 const admitBySodium = remembered((publicKey) => {
   if (isCanonical(publicKey) && !isSmallOrder(publicKey) && isInSubgroup(publicKey)) return 'ok';
-  // Only to say why.
+  // Decode only to find the reason.
   const point = decodeKey(publicKey);
   return typeof point === 'string' ? point : 'key-torsion';
 });
@@ -27,7 +27,7 @@ const admitBySodium = remembered((publicKey) => {
 /** On node:crypto alone. */
 export const openssl: Crypto = { name: 'openssl', ...hashes, admitKey, verify: verifyByOpenssl };
 
-/** The fastest there is here. */
+/** The fastest implementation on this platform. */
 export const native: Crypto =
   sodium === undefined ? openssl : { name: 'sodium', ...hashes, admitKey: admitBySodium, verify: verifyBySodium };
 
@@ -35,7 +35,7 @@ function verifyBySodium(publicKey: Bytes, message: Bytes, signature: Bytes): boo
   if (!lengthsHold(publicKey, signature)) return false; // (a)
   if (isSmallOrder(signature)) return false; // (d)
   if (sodium?.crypto_sign_verify_detached(signature, message, publicKey) !== true) return false; // (c), (e)
-  // Admission comes last: who cannot sign cannot make us pay for it, nor crowd the caches.
+  // Admission comes last, so that a sender without a valid signature cannot cause its cost or fill the caches.
   return admitBySodium(publicKey) === 'ok'; // (b)
 }
 
@@ -48,7 +48,7 @@ function verifyByOpenssl(publicKey: Bytes, message: Bytes, signature: Bytes): bo
   if (known !== undefined) return node.verify(null, message, known, signature); // (c), (e)
   const key = importKey(raw);
   if (key === undefined) return false; // (b)
-  // Last, as above.
+  // Admission comes last, as above.
   if (!node.verify(null, message, key, signature)) return false; // (c), (e)
   if (admitKey(publicKey) !== 'ok') return false; // (b)
   keyObjects.set(id, key);

@@ -1,8 +1,8 @@
 // Signed notes (c2sp.org/signed-note) and checkpoints (c2sp.org/tlog-checkpoint): the text form in which a quorum of
 // replicas vouches for a log, readable by the verifiers of transparency logs. Portable. Signing is not done here.
 //
-// What is signed is the UTF-8 of the text, its final newline included: encodeUtf8(note.text). Parsing is strict, so that
-// one note has one meaning, and looks at no signature: whoever counts a quorum checks each line that claims a known key.
+// The signature covers the UTF-8 of the text with its final newline: encodeUtf8(note.text). Parsing is strict, so that a note has one
+// meaning. It verifies no signature: to count a quorum, the caller checks each line that claims a known key.
 
 import { fromBase64, toBase64 } from './base64.ts';
 import { type Bytes, concat, toHex } from './bytes.ts';
@@ -13,7 +13,7 @@ import { encodeUtf8, isWellFormed } from './utf8.ts';
 export const noteCharsMax = 256 * 1024;
 export const noteSignaturesMax = 256;
 const nameCharsMax = 255;
-/** Other kinds of signature may stand beside ours; the largest in use are post-quantum ones. */
+/** A note may also carry other kinds of signature. The largest in use are post-quantum ones. */
 const signatureBytesMax = 8192;
 const extensionsMax = 64;
 const lineCharsMax = 4096;
@@ -22,7 +22,7 @@ const lineCharsMax = 4096;
 const ALGORITHM_ED25519 = Uint8Array.of(1);
 
 export interface NoteSignature {
-  /** Of the signer: not empty, no blanks, no plus sign, at most 255 characters. */
+  /** The signer's name: not empty, no blanks, no plus sign, at most 255 characters. */
   readonly name: string;
   /** 4 bytes; a hint which key to try, no proof of anything. */
   readonly keyId: Bytes;
@@ -74,7 +74,7 @@ export function noteVerifierKey(sha256: Sha256, name: string, publicKey: Bytes):
   return `${name}+${toHex(noteKeyId(sha256, name, publicKey))}+${toBase64(concat(ALGORITHM_ED25519, publicKey))}`;
 }
 
-/** The note as it is stored and served. Throws on what parseNote would refuse. */
+/** Returns the note as it is stored and served. Throws if parseNote would refuse it. */
 export function formatNote(text: string, signatures: readonly NoteSignature[]): string {
   let note = `${text}\n`;
   for (const { name, keyId, signature } of signatures) note += `\u2014 ${name} ${toBase64(concat(keyId, signature))}\n`;
@@ -121,7 +121,7 @@ function parseSignatureLine(line: string): NoteSignature | undefined {
   return { name, keyId: bytes.slice(0, 4), signature: bytes.slice(4) };
 }
 
-/** The text of a checkpoint, ready to be signed. Throws on what parseCheckpointText would refuse. */
+/** Returns the text of a checkpoint, ready to be signed. Throws if parseCheckpointText would refuse it. */
 export function checkpointText({ origin, size, root, extensions }: Checkpoint): string {
   const text = `${[origin, String(size), toBase64(root), ...extensions].join('\n')}\n`;
   const parsed = parseCheckpointText(text);
@@ -157,6 +157,6 @@ function isNoteText(text: string): boolean {
 }
 
 function isName(name: string): boolean {
-  // \s is Unicode's white space but for U+0085.
+  // \s is Unicode's white space except for U+0085.
   return name.length > 0 && name.length <= nameCharsMax && !/[\s\u0085+]/.test(name) && isNoteText(name);
 }

@@ -1,5 +1,5 @@
 // The reference implementation, for browsers, verifiers and the simulator: @noble/ed25519's points, @noble/hashes.
-// Verification follows rule.ts, whose letters stand beside the code; noble's own `verify` is cofactored, another rule.
+// The letters in the comments refer to rule.ts. noble's own `verify` is cofactored, which is a different rule.
 
 import { Point } from '@noble/ed25519';
 import { sha256, sha512 } from '@noble/hashes/sha2.js';
@@ -27,7 +27,7 @@ function verify(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
   const point = decodeKey(publicKey);
   if (typeof point === 'string') return false; // (b), the cheap part
   const negated = point.negate();
-  // The subgroup test comes last: who cannot sign cannot make us pay for it, nor crowd the caches.
+  // The subgroup test comes last, so that a sender without a valid signature cannot cause its cost or fill the caches.
   if (!equationHolds(negated, publicKey, message, signature)) return false;
   if (admitKey(publicKey) !== 'ok') return false; // (b)
   negatedKeys.set(id, negated);

@@ -26,7 +26,7 @@ export interface Crypto {
   sha256(bytes: Bytes): Bytes;
   /** 64 bytes. */
   sha512(bytes: Bytes): Bytes;
-  /** The key half of the rule; remembered in a bounded cache. A key not seen lately takes a tenth of a millisecond with libsodium, and a millisecond without. */
+  /** Checks a key by rule (b), with a bounded cache. An uncached key takes 0.1 ms with libsodium, and 1 ms without. */
   admitKey(publicKey: Bytes): KeyVerdict;
   /**
    * Ed25519 by the one rule of rule.ts, the key's admission included. Never throws, whatever the bytes.

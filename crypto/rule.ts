@@ -12,14 +12,14 @@
 //   (d) R is none of the 8 canonical encodings of the points of small order;
 //   (e) cofactorless: enc(S*B - k*A) equals the 32 bytes of R, k = SHA-512(R || A || M) mod L over the raw bytes.
 //
-// What follows from it:
+// Consequences:
 // - With (b), S*B - k*A lies in the prime-order subgroup, so (e) holds only for an R in that subgroup, where the
 //   cofactored and the cofactorless equation agree: nothing is left for implementations to differ on.
 // - (e) compares bytes, enc() is canonical, so a non-canonical R never passes and needs no test of its own.
 // - (d) costs 8 comparisons and refuses what (e) would still let pass: R the identity, which needs S = k*a mod L, a
-//   signature that only the key's owner can make, and that he can make without binding himself to a nonce.
-// - (c) makes a signature non-malleable: S + L is refused. One message has still many signatures by its own signer.
-// - The rule accepts what RFC 8032 section 5.1.6 makes with an honestly generated key (but for a nonce of 0 mod L,
+//   signature that only the key's owner can make, and that needs no commitment to a nonce.
+// - (c) makes a signature non-malleable: S + L is refused. The signer can still make many signatures of one message.
+// - The rule accepts every signature of RFC 8032 section 5.1.6 with an honestly generated key (except for a nonce of 0 mod L,
 //   one chance in 2^252).
 // - Batch verification is cofactored, hence another rule: never use it.
 //
@@ -71,7 +71,7 @@ export function isSmallOrder(bytes: Bytes): boolean {
   });
 }
 
-/** Is this the one encoding RFC 8032 section 5.1.3 allows for its point, if it is a point at all? */
+/** True if this is the only encoding that RFC 8032 section 5.1.3 allows. Does not check that the point is on the curve. */
 export function isCanonical(point: Bytes): boolean {
   const sign = point[31]! >= 0x80;
   const top = point[31]! % 0x80;
@@ -79,7 +79,7 @@ export function isCanonical(point: Bytes): boolean {
   const middle = (value: number) => point.every((byte, i) => i === 0 || i === 31 || byte === value);
   // y >= p = 2^255 - 19, which begins with ed.
   if (top === 0x7f && first >= 0xed && middle(0xff)) return false;
-  // x = 0 only where y = 1 or y = p - 1; there is no negative zero.
+  // x = 0 only if y = 1 or y = p - 1; there is no negative zero.
   if (sign && top === 0 && first === 0x01 && middle(0x00)) return false;
   if (sign && top === 0x7f && first === 0xec && middle(0xff)) return false;
   return true;

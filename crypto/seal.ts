@@ -1,8 +1,8 @@
 // A secret at rest under a passphrase: scrypt (RFC 7914) makes the key, ChaCha20-Poly1305 (RFC 8439) encrypts. Node only.
 //
-// The envelope is a JSON object. Everything in it but the ciphertext, and the caller's context, is associated data: an
-// envelope with any other cost, salt, nonce or context does not open. The cost is read from the file, hence bounded from both
-// sides: a planted file must neither take all memory nor make guessing cheap.
+// The envelope is a JSON object. The caller's context and all fields except the ciphertext are associated data. So an envelope with a
+// changed cost, salt, nonce or context does not open. The cost comes from the file and has two bounds: a planted file must neither take all
+// memory nor make guessing cheap.
 
 import { createCipheriv, createDecipheriv, randomBytes, scrypt } from 'node:crypto';
 import { fromBase64, toBase64 } from './base64.ts';
@@ -20,7 +20,7 @@ export interface SealCost {
 /** 128 MiB and about half a second. */
 export const defaultCost: SealCost = { n: 2 ** 17, r: 8, p: 1 };
 
-/** What a reader accepts: from 32 MiB to 1 GiB of memory, and at most 16 times the default's work. */
+/** A reader accepts from 32 MiB to 1 GiB of memory, and at most 16 times the default's work. */
 const memoryBytesMin = 2 ** 25;
 const memoryBytesMax = 2 ** 30;
 const workBytesMax = 2 ** 31;
@@ -50,7 +50,7 @@ export interface SealOptions {
   readonly secret: Bytes;
   /** Not empty. Normalised to Unicode NFKC, so that keyboards which compose accents differently agree. */
   readonly passphrase: string;
-  /** What the secret is for, such as a key's public half; the same text is needed to open. */
+  /** The purpose of the secret, such as a key's public half. Opening needs the same text. */
   readonly context: string;
   /** Default: defaultCost. */
   readonly cost?: SealCost;
@@ -91,7 +91,7 @@ export interface OpenOptions {
   readonly allowWeakCost?: boolean;
 }
 
-/** @param envelope parsed JSON of unknown origin. Whoever gets the secret should fill it with zeros after use. */
+/** @param envelope parsed JSON of unknown origin. The caller should fill the secret with zeros after use. */
 export async function open(
   envelope: unknown,
   { passphrase, context, allowWeakCost = false }: OpenOptions,
@@ -157,7 +157,7 @@ function parseEnvelope(envelope: unknown): Parsed | undefined {
   return { header, salt, nonce, sealed };
 }
 
-/** The object's fields if it has exactly these, all its own. */
+/** Returns the object's own fields if it has exactly these. */
 function fieldsOf(value: unknown, names: readonly string[]): Record<string, unknown> | undefined {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   const fields = new Map(Object.entries(value));
@@ -174,7 +174,7 @@ function bytesOf(value: unknown, lengthMin: number, lengthMax: number): Bytes | 
 function isCost({ n, r, p }: SealCost, allowWeak: boolean): boolean {
   if (!Number.isSafeInteger(n) || !Number.isSafeInteger(r) || !Number.isSafeInteger(p)) return false;
   if (n < 2 || r < 1 || p < 1 || !Number.isInteger(Math.log2(n))) return false;
-  // RFC 7914 section 2: n below 2^(16 r), which OpenSSL would throw about.
+  // RFC 7914 section 2: n must be below 2^(16 r). Otherwise OpenSSL throws.
   if (Math.log2(n) >= 16 * r) return false;
   const memory = 128 * n * r;
   return (allowWeak || memory >= memoryBytesMin) && memory <= memoryBytesMax && memory * p <= workBytesMax;

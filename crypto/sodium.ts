@@ -1,12 +1,12 @@
-// libsodium's Ed25519, where its binary loads. Its verification takes half the time of OpenSSL's (docs/adr/0005-dependencies.md). Of rule.ts it does
-// (c) and (e), its equation cofactorless and compared byte by byte; what it refuses beyond that, (b) and (d) refuse as well. Its curve arithmetic
-// does the subgroup test of (b) in a tenth of the portable time.
+// libsodium's Ed25519, if its binary loads. It verifies in half of OpenSSL's time (docs/adr/0005-dependencies.md). It checks (c) and (e) of
+// rule.ts, cofactorless and byte by byte. Its further refusals are all covered by (b) and (d). Its curve arithmetic does the subgroup test
+// of (b) in a tenth of the portable time.
 
 import { createRequire } from 'node:module';
 import type { Bytes } from './bytes.ts';
 
 interface Sodium {
-  /** Throws where the signature has not 64 bytes or the key not 32. */
+  /** Throws unless the signature has 64 bytes and the key 32. */
   crypto_sign_verify_detached(signature: Bytes, message: Bytes, publicKey: Bytes): boolean;
   /** `product` = `scalar` * `point`. Throws if `point` is not on the curve, or fails libsodium's own subgroup test. */
   crypto_scalarmult_ed25519_noclamp(product: Buffer, scalar: Buffer, point: Buffer): void;
@@ -24,7 +24,7 @@ function load(): Sodium | undefined {
   }
 }
 
-/** Undefined: not on this platform. */
+/** Undefined if this platform has no binary. */
 export const sodium = load();
 
 /** (L + 1) / 2, little-endian; L is the order of the base point (rule.ts). */

@@ -1,4 +1,4 @@
-// Inclusion proofs in an append-only tree of which most nodes are gone: out of its frontier at some sizes, and leaves. Portable.
+// Inclusion proofs in an append-only tree that keeps only its leaves and its frontier at some sizes. Portable.
 
 import type { Bytes } from './bytes.ts';
 import type { BoundedCache } from './cache.ts';
@@ -9,7 +9,7 @@ import type { Sha256 } from './provider.ts';
 /** The frontier is kept each time that the size is one less than a multiple of this power of two: the next leaf completes large subtrees. */
 export const FRONTIER_INTERVAL = 64;
 
-/** The largest size up to this one whose frontier is kept; -1: none. */
+/** Returns the largest size up to this one whose frontier is kept, or -1. */
 export const lastKept = (size: number): number => size - ((size + 1) % FRONTIER_INTERVAL);
 
 /** Whether the frontier of a tree of this size is kept. */
@@ -21,7 +21,7 @@ export interface SparseTree {
   frontier(size: number): Promise<FrontierState>;
   /** The hashes of the leaves [start, end). Fewer if one of them is missing. */
   leaves(start: number, end: number): Promise<readonly Bytes[]>;
-  /** Roots of subtrees, for other proofs: most of a proof's large subtrees are in those of its neighbours as well. */
+  /** A cache of subtree roots. Proofs of nearby leaves share most of their large subtrees. */
   readonly roots: Roots;
 }
 
@@ -85,7 +85,7 @@ async function rootOf(tree: SparseTree, { start, end }: Range): Promise<Bytes | 
   return root;
 }
 
-/** All of them, or null. Of more than two intervals none is read: then a frontier is missing. */
+/** Returns all leaves of the range, or null. A range above two intervals is not read, since it means that a frontier is missing. */
 async function leavesOf(tree: SparseTree, { start, end }: Range): Promise<readonly Bytes[] | null> {
   if (end - start > 2 * FRONTIER_INTERVAL) return null;
   const leaves = await tree.leaves(start, end);

@@ -1,11 +1,11 @@
-// A Merkle tree with all of its levels. So its root and many proofs, such as those of all bundles of a block, cost one hash per leaf together,
-// and not each. Same tree and same proofs as merkle.ts (RFC 6962, section 2.1). Portable.
+// A Merkle tree that keeps all its levels. The root and many proofs, such as for all bundles of a block, together cost one hash per leaf.
+// The tree and the proofs are those of merkle.ts (RFC 6962, section 2.1). Portable.
 
 import type { Bytes } from './bytes.ts';
 import { emptyRoot, HASH_BYTES } from './merkle-node.ts';
 import type { Sha256 } from './provider.ts';
 
-/** What the node above two neighbours hashes: its prefix and both of them. */
+/** The hash input of an inner node: the prefix and both children. */
 const PAIR_BYTES = 1 + 2 * HASH_BYTES;
 const STEP_NODES = 256;
 
@@ -14,7 +14,7 @@ export type Steps<Result> = Generator<number, Result, void>;
 
 interface Level {
   readonly size: number;
-  /** Pair by pair as they are hashed: nothing is copied for it, and a tree is a few objects and not one a node. */
+  /** The nodes, stored in pairs as hash inputs. So hashing copies nothing, and a tree needs only a few objects. */
   readonly pairs: Uint8Array;
 }
 
@@ -110,7 +110,7 @@ function placeOf(index: number): number {
   return Math.floor(index / 2) * PAIR_BYTES + 1 + (index % 2) * HASH_BYTES;
 }
 
-/** A copy: a proof that is kept keeps no tree. */
+/** Returns a copy, so that a proof does not keep the tree in memory. */
 function nodeOf({ pairs }: Level, index: number): Bytes {
   const at = placeOf(index);
   return pairs.slice(at, at + HASH_BYTES);
@@ -130,7 +130,7 @@ function fillParents(sha256: Sha256, { size, pairs }: Level, above: Level, from:
   const to = Math.min(above.size, from + STEP_NODES);
   for (let i = from; i < to; i++) {
     const pair = pairs.subarray(i * PAIR_BYTES, (i + 1) * PAIR_BYTES);
-    // A last lonely node is lifted as it is.
+    // A last unpaired node is lifted unchanged.
     above.pairs.set(2 * i + 1 < size ? sha256(pair) : pair.subarray(1, 1 + HASH_BYTES), placeOf(i));
   }
   return to - from;

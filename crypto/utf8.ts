@@ -2,12 +2,12 @@
 
 import type { Bytes } from './bytes.ts';
 
-/** Text with a surrogate out of pair has no UTF-8 form. */
+/** False if the text has an unpaired surrogate, which has no UTF-8 form. */
 export function isWellFormed(text: string): boolean {
   return !/[\uD800-\uDBFF](?![\uDC00-\uDFFF])|(?<![\uD800-\uDBFF])[\uDC00-\uDFFF]/.test(text);
 }
 
-/** Throws on text that is not well formed: ask isWellFormed about text from outside. */
+/** Throws if the text is not well formed. Check untrusted text with isWellFormed first. */
 export function encodeUtf8(text: string): Bytes {
   const out = new Uint8Array(text.length * 3);
   let at = 0;

@@ -1,6 +1,6 @@
-// What a client signs with. It needs no guard: a client's signature binds nobody but the client. Two different bundles under
-// one session and sequence are two offers of which the chain takes one (SES-1); no quorum counts them, and no replica's
-// safety rests on a client's memory. A replica's vote is the opposite, which is why it passes guard.ts.
+// A client's signer. It needs no guard, since a client's signature binds only the client. Of two bundles with the same session and
+// sequence, the chain takes one (SES-1). No quorum counts them, and no replica's safety depends on a client's memory. Safety does depend on
+// a replica's votes, so those go through guard.ts.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Hash } from '../protocol/base/types.ts';

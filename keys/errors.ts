@@ -1,15 +1,15 @@
-// What keys/ throws. Stable codes with fields; no field ever holds a secret, a passphrase or the content of a key file.
+// The errors of keys/: stable codes with fields. No field ever holds a secret, a passphrase or the content of a key file.
 
 type Fields = Readonly<Record<string, string | number>>;
 
-/** Stable codes of what can be wrong with a key, its file or its passphrase. */
+/** Stable codes for problems with a key, its file or its passphrase. */
 export type KeyErrorCode =
   /** A seed is not 32 bytes. */
   | 'key-seed-invalid'
   /** There is a file already; a key is never overwritten. */
   | 'key-file-exists'
   | 'key-file-missing'
-  /** Group or others may do something with the file: `chmod 600`. */
+  /** The group or other users have access to the file: run `chmod 600`. */
   | 'key-file-mode'
   /** The file belongs to another user than this process. */
   | 'key-file-owner'
@@ -23,11 +23,11 @@ export type KeyErrorCode =
   | 'key-passphrase-missing'
   /** The secret in the file does not belong to the public key in it. */
   | 'key-mismatch'
-  /** The key that is to follow has no sign-state file of its own. */
+  /** The next key has no sign-state file of its own. */
   | 'key-without-sign-state'
-  /** The key in the file is another one than the genesis document names for this member. */
+  /** The key in the file differs from this member's key in the genesis document. */
   | 'key-not-member'
-  /** The epoch that the log is in has no member of this name: it was removed, or has not come yet. */
+  /** The log's current epoch has no member of this name: the member was removed, or has not joined yet. */
   | 'not-a-member';
 
 export class KeyError extends Error {
@@ -44,15 +44,15 @@ export class KeyError extends Error {
 
 /** Stable codes of why a guard cannot be opened or used. */
 export type GuardErrorCode =
-  /** No sign-state file: what this key has signed is not known, so it must not vote. */
+  /** There is no sign-state file. The key's earlier votes are unknown, so it must not vote. */
   | 'guard-missing'
-  /** The file cannot be trusted: what this key has signed is not known, so it must not vote. */
+  /** The file cannot be trusted. The key's earlier votes are unknown, so it must not vote. */
   | 'guard-damaged'
-  /** The file is a copy, or was put back from a backup: what the key has signed since is not in it, so it must not vote. */
+  /** The file is a copy, or was restored from a backup. It may lack later votes, so the key must not vote. */
   | 'guard-copied'
   /** [REC-20] The epoch was sealed for a recovery: nothing is signed in it any more. */
   | 'guard-sealed'
-  /** Of what this key has promised in this epoch something is lost, and among trusted members nothing makes up for it (CFT-R-1). */
+  /** Some of this key's promises in this epoch are lost. Crash-fault mode cannot compensate for that (CFT-R-1). */
   | 'guard-memory-lost'
   /** The file belongs to another key or another chain. */
   | 'guard-wrong-owner'
@@ -81,13 +81,13 @@ export class GuardError extends Error {
 
 /** Stable codes of why the guard does not sign something. Nothing has changed when one is thrown. */
 export type GuardRefusalCode =
-  /** Something else was signed, or promised, at this very place. */
+  /** A different statement was signed or recorded at the same place. */
   | 'guard-conflict'
   /** The view is lower than one this key has made a mark in. */
   | 'guard-view-passed'
   /** This key led that view, or a later one, before the last restart; or abstains from it (GRD-7, GRD-12). */
   | 'guard-view-burned'
-  /** The height is at or below one whose mark is no longer held. */
+  /** The height is at or below one whose mark was dropped. */
   | 'guard-height-passed'
   /** This key's memory was lost, and it has not been readmitted (REC-1). */
   | 'guard-quarantined'
@@ -95,7 +95,7 @@ export type GuardRefusalCode =
   | 'guard-wrong-epoch'
   /** A proposal in a view whose `lead` is not durable. */
   | 'guard-not-leading'
-  /** A signature without a durable promise of exactly this pledge. */
+  /** A signature was requested without a durable record of exactly this pledge. */
   | 'guard-not-promised'
   /** The log's confirmed position is not at or above the floor. */
   | 'guard-log-behind'

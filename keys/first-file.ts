@@ -1,18 +1,18 @@
-// A file gets its name when it is whole, and never replaces one: of two processes that make it, the first one wins.
+// A file gets its name only when it is complete, and never replaces another. If two processes create it, the first wins.
 
 import { link, open, rename } from 'node:fs/promises';
 import { errnoOf } from './errors.ts';
 
-/** What file systems without hard links answer: FAT, many network mounts, some container volumes. */
+/** The errors of file systems without hard links: FAT, many network mounts, some container volumes. */
 const noLinks = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EMLINK'];
 
 /**
- * Gives the finished draft its name. The draft may be gone afterwards. Without hard links an empty file takes the name first: after a crash in
- * between, every reader refuses that one as damaged. Rejects with EEXIST if the name is taken.
+ * Gives the finished draft its name. The draft may be gone afterwards. Without hard links, an empty file reserves the name first. If a
+ * crash leaves that file, every reader refuses it as damaged. Rejects with EEXIST if the name is taken.
  */
 export async function nameFirst(draft: string, path: string, linkFile: typeof link = link): Promise<void> {
   try {
-    // A link fails where a rename would replace.
+    // If the name exists, a link fails, but a rename would replace the file.
     await linkFile(draft, path);
   } catch (error) {
     if (!noLinks.includes(errnoOf(error) ?? '')) throw error;

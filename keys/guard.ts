@@ -1,10 +1,10 @@
-// The vote guard: the one way to a replica's signature. It refuses to sign two different things at one place, ever: across
-// crashes, restarts and bugs of the protocol above it. The rules are vote-guard.ts and marks.ts, without I/O; the file is slots.ts and
-// slot-file.ts; the reasons for a file of its own are docs/adr/0004-vote-guard.md.
+// The vote guard: the only way to get a replica's signature. It never signs two different statements at one place, despite crashes,
+// restarts and protocol bugs. vote-guard.ts and marks.ts hold the rules, without I/O; slots.ts and slot-file.ts handle the file.
+// docs/adr/0004-vote-guard.md explains why the guard has its own file.
 //
-// Order of a pledge: `promise` (checked, then durable), then `sign`. Order of a proposal: `lead` (durable, once a view), then
-// `signProposal` as often as there are blocks, without waiting for the disk. After a refusal nothing has changed; after a failing
-// write nothing is signed any more.
+// For a pledge, call `remember` (checks, then persists), then `sign`. For proposals, call `lead` (persists, once per view), then
+// `signProposal` for each block, without waiting for the disk. A refusal changes nothing. After a failed write the guard signs nothing
+// more.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { asEpoch, type Epoch, type Hash, type Height, type View } from '../protocol/base/types.ts';
@@ -25,70 +25,72 @@ export interface GuardOptions {
   readonly path: string;
   readonly secret: SecretKey;
   readonly chainId: Hash;
-  /** A later epoch than the file's begins with no marks but those of checkpoints; an earlier one is refused. Null: the file's own. */
+  /** An epoch later than the file's keeps only the marks of checkpoints. An earlier one is refused. Null means the file's epoch. */
   readonly epoch: Epoch | null;
-  /** Makes the file where there is none: only for a key that has never signed. A file that is there is opened as it is. */
+  /** Creates the file if it is missing. Only for a key that has never signed. An existing file is opened unchanged. */
   readonly create: boolean;
   /** The UTF-8 text of the checkpoint note, its final newline included. */
   readonly checkpointSigningBytes: (place: CheckpointPlace) => Bytes;
-  /** What a frame of this chain signs. Default: the layout of protocol/wire/frame.ts. */
+  /** Returns the signed bytes of a frame of this chain. Default: the layout of protocol/wire/frame.ts. */
   readonly frameSigningBytes?: FrameSigningBytes;
 }
 
 export interface Guard {
   /** 32 bytes. */
   readonly publicKey: Bytes;
-  /** Made anew with each call, for recovery and tests. */
+  /** Rebuilt at each access. For recovery and tests. */
   readonly state: GuardState;
-  /** Where the log must be at the next start: as durable as the marks. */
+  /** The position that the log must have reached at the next start. As durable as the marks. */
   readonly floor: LogPosition;
-  /** For the loop, which promises first and then waits for `settle`. @throws GuardError guard-poisoned, guard-closed */
+  /** For the loop, which records pledges first and then waits for `settle`. @throws GuardError guard-poisoned, guard-closed */
   readonly rules: Pick<VoteGuard, 'rememberAllowed' | 'leadIfAllowed' | 'readmit'>;
   /** Resolves when every change until now is durable. @throws GuardError guard-poisoned */
   settle(): Promise<void>;
   /**
-   * All or nothing: checks every pledge, then makes the marks durable with one write and one data sync. May be called again
-   * before it has resolved; what is waiting then shares the next write.
+   * All or nothing: checks every pledge, then makes the marks durable with one write and one data sync. Calls may overlap; the waiting
+   * calls share the next write.
    * @throws GuardRefusal (nothing has changed), GuardError guard-poisoned or guard-closed
    */
   remember(batch: PledgeBatch): Promise<void>;
   /**
-   * 64 bytes. As often as wanted: the same pledge has the same signature.
-   * @throws GuardRefusal guard-not-promised unless exactly this pledge was promised since the start, and is durable
+   * Returns the signature, 64 bytes. May be repeated: the same pledge has the same signature.
+   * @throws GuardRefusal guard-not-promised unless exactly this pledge was remembered since the start, and is durable
    */
   sign(pledge: ReplicaPledge, payload: Bytes): Bytes;
-  /** Makes durable that this replica leads `view`: from now on it proposes there, until it restarts. @throws GuardRefusal */
+  /** Records durably that this replica leads `view`. It may propose in that view until it restarts. @throws GuardRefusal */
   lead(view: View): Promise<void>;
-  /** 64 bytes, at once: no mark is needed, because the view is burned at the next start. @throws GuardRefusal */
+  /** Signs at once (64 bytes). No mark is needed, because the view is burned at the next start. @throws GuardRefusal */
   signProposal(place: ProposalPlace): Bytes;
   /**
-   * 64 bytes, at once: this replica's word that a block is decided, in a chain whose members are trusted (CFT-PR-1). At one height it says one
-   * block since its start. @throws GuardRefusal guard-conflict
+   * Signs at once (64 bytes) that a block is decided, in crash-fault mode (CFT-PR-1). Signs only one block per height since the process
+   * started.
+   * @throws GuardRefusal guard-conflict
    */
   signDecided(place: Omit<ProposalPlace, 'view'>): Bytes;
-  /** 64 bytes over a message that binds nobody. @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
+  /** Signs a non-binding message (64 bytes). @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
   signStatement(kind: string, payload: Bytes): Bytes;
   /**
-   * For a replica whose memory was lost: makes durable that nothing is signed at or below `view`, nor at or below `height`.
-   * Repair calls it with the highest of both that any peer holds from this key. @throws GuardError
+   * Records durably that nothing is signed at or below `view` or `height`. For a replica that has lost its memory. Repair passes the
+   * highest view and height that any peer has seen from this key. @throws GuardError
    */
   abstain(options: { readonly view: View; readonly height: Height }): Promise<void>;
   /**
-   * [REC-4] The same, and no view-change for the view after it is signed, the quarantine is over, and the lock is this one, in one write.
+   * [REC-4] Like `abstain`. The same write also forbids a view-change for the next view, ends the quarantine and sets the lock.
    * @throws GuardError; GuardRefusal guard-lock-too-large
    */
   readmit(options: { readonly view: View; readonly height: Height; readonly lock: Bytes }): Promise<void>;
   /**
-   * [GRD-10] Goes on in a later epoch, with no marks but those of checkpoints, no lock and no lead. Durable with the first mark in it: until then nothing
-   * that binds is signed there, and whoever opens the file for that epoch comes to the same. Nothing else may be under way but statements.
-   * @throws GuardError guard-epoch-passed: it is there already, or farther
+   * [GRD-10] Moves to a later epoch. Drops the lock, the led view, and all marks except those of checkpoints. The change becomes durable
+   * with the epoch's first mark. Until then nothing binding is signed, and opening the file for that epoch gives the same state. Only
+   * statements may be in progress during the call.
+   * @throws GuardError guard-epoch-passed if the guard is already in that epoch or a later one
    */
   beginEpoch(epoch: Epoch): void;
-  /** What `state` will say after `beginEpoch`, as long as nothing else comes in between. Changes nothing. @throws GuardError guard-epoch-passed */
+  /** Returns the `state` that `beginEpoch` would produce now. Changes nothing. @throws GuardError guard-epoch-passed */
   stateIn(epoch: Epoch): GuardState;
-  /** After the log was repaired: deliberately replaces the floor, which else only rises. @throws GuardError */
+  /** Replaces the floor after a repair of the log. Otherwise the floor only rises. @throws GuardError */
   resetFloor(log: LogPosition): Promise<void>;
-  /** Waits for the writes under way, then gives the file and its lock back. Nothing is signed any more. */
+  /** Waits for pending writes, then closes and unlocks the file. The guard signs nothing more. */
   close(): Promise<void>;
 }
 
@@ -122,7 +124,7 @@ class FileGuard implements Guard {
   readonly #rules: VoteGuard;
   readonly #file: SlotFile;
   #writing: Promise<void> | null = null;
-  /** A write that has not begun: whatever changes until then goes with it. */
+  /** The next write. It includes all changes made until it begins. */
   #waiting: Promise<void> | null = null;
   /** Set once; from then on nothing is signed. */
   #ended: 'guard-poisoned' | 'guard-closed' | null = null;
@@ -208,12 +210,12 @@ class FileGuard implements Guard {
   async close(): Promise<void> {
     if (this.#ended === 'guard-closed') return;
     this.#ended = 'guard-closed';
-    // A write that fails now has told its own caller.
+    // A failed write is reported to its own caller.
     await Promise.allSettled([this.#writing, this.#waiting]);
     await this.#file.close();
   }
 
-  /** At the start, too: what was read may be a write whose sync failed. */
+  /** Also called at the start, since the content read may come from a write whose sync failed. */
   settle(): Promise<void> {
     if (!this.#rules.isWriteDue) return this.#writing ?? Promise.resolve();
     return this.#flush();
@@ -230,7 +232,7 @@ class FileGuard implements Guard {
     return this.#waiting;
   }
 
-  /** [GRD-14] A write that fails may have reached the disk or not. A guard that cannot know what it has promised signs nothing. */
+  /** [GRD-14] A failed write may or may not have reached the disk. The guard then does not know its durable state, and signs nothing. */
   #write(): Promise<void> {
     this.#writing = this.#file.write(encodeSignState(this.#rules.beginWrite())).then(
       () => {
@@ -256,7 +258,7 @@ class FileGuard implements Guard {
     if (epoch <= file) throw new GuardError('guard-epoch-passed', { path, epoch, file });
   }
 
-  /** The rules, while this guard may sign. @throws GuardError guard-poisoned, guard-closed */
+  /** Returns the rules if this guard may still sign. @throws GuardError guard-poisoned, guard-closed */
   get #alive(): VoteGuard {
     if (this.#ended !== null) throw new GuardError(this.#ended, { path: this.#options.path }, this.#cause);
     return this.#rules;

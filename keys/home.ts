@@ -1,7 +1,6 @@
-// Where a sign-state file is at home. Marks that were copied, or put back from a backup, are sound and old: nothing in their bytes says
-// so. But a copy is another file, and the file system knows that: the time of its birth and its inode are noted beside it at the
-// first start, and a file that is another one does not open. It is a net below the operator, no proof: a disk that is rolled back
-// as a whole, or cloned, keeps both numbers.
+// Detects a sign-state file that was copied or restored from a backup. Its marks are valid but old, and its bytes do not show that. So the
+// first start records the file's birth time and inode in a note, and a file that differs does not open. This is a safety net, not a proof:
+// a disk that is cloned or rolled back as a whole keeps both numbers.
 
 import { open, readFile, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -9,14 +8,14 @@ import { errnoOf, GuardError } from './errors.ts';
 import { nameFirst } from './first-file.ts';
 import { syncDirectory } from './slot-file.ts';
 
-/** The note lies beside the file, so that whoever copies a directory copies it too. */
+/** The note is beside the file, so that a copy of the directory includes it. */
 export const homeFileOf = (path: string): string => `${path}.home`;
 
 const bytesMax = 256;
 
 /**
- * [REC-8] Notes where the file is at home, or finds that it is still there. Under the file's lock.
- * @throws GuardError guard-copied: the file is a copy of the one that was noted, or was put back
+ * [REC-8] Records the file's identity, or checks that it is unchanged. The caller holds the file's lock.
+ * @throws GuardError guard-copied if the file was copied or restored
  */
 export async function assertAtHome(path: string): Promise<void> {
   const home = homeFileOf(path);
@@ -24,12 +23,12 @@ export async function assertAtHome(path: string): Promise<void> {
   const noted = await readNote(home);
   if (noted === undefined) return note(home, here);
   const [inode, born] = noted.trim().split(' ');
-  // A file is born once, to the nanosecond. Its inode is given to others after it, and some file systems give it a new one at each mount.
+  // Prefer the birth time, in nanoseconds. Inodes are reused, and some file systems assign new ones at each mount.
   const isKnown = born !== '0' && here.born !== '0';
   if (isKnown ? born !== here.born : inode !== here.inode) throw new GuardError('guard-copied', { path });
 }
 
-/** [REC-8] From now on it is at home where it is: the operator answers for it that there is no newer one. Under the file's lock, or none runs. */
+/** [REC-8] Accepts this file as the original; the operator guarantees that no newer one exists. Needs the file's lock, or a stopped replica. */
 export async function settleHere(path: string): Promise<void> {
   await rm(homeFileOf(path), { force: true });
   await note(homeFileOf(path), await placeOf(path));
@@ -43,7 +42,7 @@ interface Place {
 
 async function placeOf(path: string): Promise<Place> {
   const { ino, birthtimeNs, ctimeNs } = await stat(path, { bigint: true });
-  // Where the time of birth is not kept, the time of the last change stands in for it, and moves with every write.
+  // A file system without birth times reports the time of the last change instead, which moves with every write.
   return { inode: String(ino), born: birthtimeNs === ctimeNs ? '0' : String(birthtimeNs) };
 }
 
@@ -57,7 +56,7 @@ async function readNote(home: string): Promise<string | undefined> {
   }
 }
 
-/** Whole from the moment it has its name. */
+/** Writes the note atomically. */
 async function note(home: string, { inode, born }: Place): Promise<void> {
   const draft = `${home}.${process.pid}.new`;
   const file = await open(draft, 'w', 0o600);

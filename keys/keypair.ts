@@ -16,7 +16,7 @@ const pkcs8Prefix = Uint8Array.of(0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65
 let keyObjectOf: (secret: SecretKey) => KeyObject;
 
 export class SecretKey {
-  /** Kept for every signature: making it anew costs as much as the signature itself. */
+  /** Reused for every signature, since creating it costs as much as signing. */
   readonly #key: KeyObject;
   /** 32 bytes. */
   readonly publicKey: Bytes;
@@ -73,12 +73,12 @@ export class SecretKey {
   }
 }
 
-/** [KEY-1] The only function that signs. 64 bytes. Only for keys/: the guard and the client's signer decide what it sees. */
+/** [KEY-1] The only function that signs. Returns 64 bytes. Only for keys/: the guard and the client's signer control its input. */
 export function signBytes(secret: SecretKey, bytes: Bytes): Bytes {
   return sign(null, bytes, keyObjectOf(secret));
 }
 
-/** Only for keys/keystore.ts. The 32 bytes of the seed; whoever gets them fills them with zeros after use. */
+/** Returns the 32 bytes of the seed. The caller fills them with zeros after use. Only for keys/keystore.ts. */
 export function exportSeed(secret: SecretKey): Bytes {
   const der = keyObjectOf(secret).export({ format: 'der', type: 'pkcs8' });
   const seed = Uint8Array.from(der.subarray(pkcs8Prefix.length, pkcs8Prefix.length + SEED_BYTES));

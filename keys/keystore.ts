@@ -1,9 +1,9 @@
 // The key file: one replica's or client's secret key as JSON, sealed under a passphrase. docs/operations.md shows one.
 //
 //   {"synod-key":1,"publicKey":"<64 hex>","sealed":{...the envelope of crypto/seal.ts}}
-//   {"synod-key":1,"publicKey":"<64 hex>","unsealed":"<64 hex>"}      only where the caller has asked for it by name
+//   {"synod-key":1,"publicKey":"<64 hex>","unsealed":"<64 hex>"}      only if the caller asks for it explicitly
 //
-// The envelope is bound to the public key beside it. A file is never overwritten: a lost key cannot be had back.
+// The envelope is bound to the public key beside it. A file is never overwritten, since a lost key cannot be recovered.
 
 import { randomUUID } from 'node:crypto';
 import { constants } from 'node:fs';
@@ -23,7 +23,7 @@ const fileBytesMax = 8192;
 
 const hex32 = z.string().regex(/^[0-9a-f]{64}$/);
 const keyFileSchema = z.union([
-  // The envelope is parsed by crypto/seal.ts, as strictly.
+  // crypto/seal.ts parses the envelope, just as strictly.
   z.strictObject({ 'synod-key': z.literal(1), publicKey: hex32, sealed: z.record(z.string(), z.unknown()) }),
   z.strictObject({ 'synod-key': z.literal(1), publicKey: hex32, unsealed: hex32 }),
 ]);
@@ -40,12 +40,12 @@ export type SaveKeyOptions = {
       /** Default: the cost of crypto/seal.ts, about half a second. */
       readonly cost?: SealCost;
     }
-  /** The seed in plain hex, for test networks and for hosts whose disk is sealed already. */
+  /** The seed in plain hex, for test networks and for hosts with an encrypted disk. */
   | { readonly protection: 'none' }
 );
 
 /**
- * [KEY-2] Writes a key file: mode 0600, whole from the moment it has its name, synced with its directory.
+ * [KEY-2] Writes a key file atomically with mode 0600, and syncs the file and its directory.
  * @throws KeyError key-file-exists, key-file-io, key-passphrase-missing
  */
 export async function saveKey(options: SaveKeyOptions): Promise<void> {
@@ -71,18 +71,18 @@ export async function saveKey(options: SaveKeyOptions): Promise<void> {
 
 export interface LoadKeyOptions {
   readonly path: string;
-  /** Asked only if the file is sealed. */
+  /** Read only if the file is sealed. */
   readonly passphrase?: PassphraseSource;
 }
 
 export interface LoadedKey {
   readonly secret: SecretKey;
-  /** False: the secret stands in the file in plain hex, which an operator should hear about. */
+  /** False if the file holds the secret in plain hex. The operator should be warned about that. */
   readonly sealed: boolean;
 }
 
 /**
- * [KEY-3] Loads a key from a file that only its owner can read, or that a container's secret is, and whose two halves belong together.
+ * [KEY-3] Loads a key and checks that its halves match. The file must be readable only by its owner, or be a container's secret.
  * @throws KeyError key-file-missing, key-file-mode, key-file-owner, key-file-invalid, key-file-io, key-passphrase,
  * key-passphrase-missing, key-mismatch
  */
@@ -102,7 +102,7 @@ export async function loadKey({ path, passphrase }: LoadKeyOptions): Promise<Loa
 
 async function keyFileOf(options: SaveKeyOptions): Promise<KeyFile> {
   const publicKey = toHex(options.secret.publicKey);
-  // The passphrase comes first: while it is asked for, no seed lies in memory.
+  // Read the passphrase first, so that no seed is in memory during the prompt.
   const passphrase = options.protection === 'sealed' ? await readPassphrase(options.passphrase) : undefined;
   const seed = exportSeed(options.secret);
   try {
@@ -136,7 +136,7 @@ function contextOf(publicKey: string): string {
   return `synod-key:${publicKey}`;
 }
 
-/** What the parser says about a bad file is not passed on: it quotes what it read. */
+/** Hides the parser's error messages, because they quote the file's content. */
 function parseKeyFile(text: string, path: string): KeyFile {
   let value: unknown;
   try {
@@ -159,7 +159,7 @@ async function readKeyFile(path: string): Promise<string> {
     throw new KeyError('key-file-io', { path, errno: errnoOf(error) ?? 'unknown' });
   }
   try {
-    // Of the open file, not of its name: what is checked is what is read.
+    // Check the open file and not its path, so that the same file is checked and read.
     const { mode, uid, size } = await file.stat();
     if ((mode & constants.S_IFMT) !== constants.S_IFREG || size > fileBytesMax)
       throw new KeyError('key-file-invalid', { path });
@@ -167,7 +167,7 @@ async function readKeyFile(path: string): Promise<string> {
     const isSecret = (mode & 0o777) === 0o440;
     if ((mode & 0o077) !== 0 && !isSecret)
       throw new KeyError('key-file-mode', { path, mode: `0${(mode & 0o777).toString(8)}` });
-    // Windows has no such numbers.
+    // Windows has no user ids.
     const self = process.geteuid?.();
     if (self !== undefined && uid !== self && !(isSecret && uid === 0))
       throw new KeyError('key-file-owner', { path, owner: uid, self });

@@ -1,8 +1,8 @@
-// One process per sign-state file, by a lock of the operating system: it ends with its owner, however that ends, so nothing stale
-// is ever left to judge. A file with a process id in it would have to be judged, and a container sees foreign ids as dead.
+// Allows one process per sign-state file, with a lock of the operating system. The lock ends with its owner, so it is never stale. A file
+// with a process id could be stale, and a container sees foreign ids as dead.
 //
-// Node has no call for such a lock. Linux: flock(2) belongs to the open file description, not to a process, so the flock command
-// takes it on a descriptor it inherits, ends, and the lock stays with ours. BSD and macOS: a flag of open(2) does the same.
+// Node has no call for such a lock. On Linux, flock(2) belongs to the open file description, not to a process. So the flock command locks
+// an inherited descriptor and exits, and our descriptor keeps the lock. On BSD and macOS, a flag of open(2) does the same.
 
 import { spawn } from 'node:child_process';
 import { constants } from 'node:fs';
@@ -12,11 +12,11 @@ import { GuardError } from './errors.ts';
 const openLocked = 0x20 | constants.O_NONBLOCK;
 const hasOpenLocked = ['darwin', 'freebsd', 'openbsd'].includes(process.platform);
 
-/** To be added to the flags of open; a lock held elsewhere is then EAGAIN. */
+/** Add these to the flags of open. If another process holds the lock, open then fails with EAGAIN. */
 export const lockFlags = hasOpenLocked ? openLocked : 0;
 
 const lockCommand = 'flock';
-/** What flock -n answers, and nothing else does, when the lock is held. */
+/** The exit code of flock -n if, and only if, the lock is held. */
 const EXIT_HELD = 1;
 
 /** [GRD-16] Takes the lock for as long as the descriptor is open. @throws GuardError guard-locked, guard-lock-unavailable */

@@ -1,7 +1,7 @@
-// The marks: what a replica's key has promised to sign, and the rules by which it promises more. Pure: no file, no key.
+// The marks record what a replica's key may have signed. This file has the rules for adding marks. Pure: no file, no key.
 //
-// The places are PBFT's (Castro and Liskov 1999, section 4); a protocol with other places (a Paxos promise, a Raft vote) adds
-// a field here, an arm to `mark`, and its bytes to sign-state.ts. Every rule errs towards silence: a refused vote costs time.
+// The places are PBFT's (Castro and Liskov 1999, section 4). A protocol with other places (a Paxos promise, a Raft vote) adds a field here,
+// a case to `mark`, and its bytes to sign-state.ts. In doubt every rule refuses: a refused vote costs only time.
 
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { assert, unreachable } from '../protocol/base/assert.ts';
@@ -22,7 +22,7 @@ import { GuardRefusal } from './errors.ts';
 export const heightsMax = GUARDED_HEIGHTS_MAX;
 export const checkpointsMax = 8;
 
-/** What a pledge is about, and the digest of what it says there. At one place a key signs one digest. */
+/** The place of a pledge, and the digest of its content. A key signs only one digest at each place. */
 export type Place =
   | {
       readonly kind: VotePhase;
@@ -39,7 +39,7 @@ export type Place =
       readonly digest: Bytes;
       readonly payload: Bytes;
     }
-  /** Raft: whom this key votes for in a term. The digest is that of the candidate's number. */
+  /** Raft: this key's vote in a term. The digest encodes the candidate's number. */
   | { readonly kind: 'vote'; readonly epoch: Epoch; readonly view: View; readonly digest: Bytes }
   /** Paxos: a ballot, whose number names its one owner; Raft: an append in a term, which has one leader. The digest is PROMISED. */
   | {
@@ -51,13 +51,13 @@ export type Place =
 
 type ViewPlace = Extract<Place, { readonly kind: 'view-change' | 'new-view' | 'vote' }>;
 
-/** What is said in a ballot or term, and marks it alone (GRD-19). */
+/** Pledges that mark only their ballot or term (GRD-19). */
 export type BallotKind = 'promise' | 'accepted' | 'configured' | 'fast-accepted' | 'appended';
 
-/** A ballot belongs to one proposer, so a promise for it says the same to everyone. */
+/** A ballot belongs to one proposer, so all promises for it share one digest. */
 export const PROMISED: Bytes = new Uint8Array(32);
 
-/** Whom a vote is for. */
+/** Returns the digest that identifies a vote's candidate. */
 export const votedDigest = (candidate: ReplicaId): Bytes => new Uint8Array(32).fill(candidate + 1);
 
 /** The hashes voted for at one height of the highest view; null: no vote of that phase. */
@@ -76,7 +76,7 @@ export interface CheckpointMark {
 }
 
 export interface Marks {
-  /** Views and heights below are of this epoch; checkpoints may be older. */
+  /** The epoch of the views and heights below. Checkpoints may be older. */
   readonly epoch: Epoch;
   /** The highest view of any mark. Only rises; votes below it are refused for ever. */
   readonly view: View;
@@ -93,15 +93,15 @@ export interface Marks {
   readonly viewChange: ViewMark | null;
   readonly newView: ViewMark | null;
   /**
-   * The payload of the view-change for `view`, while nothing else is marked there: a log that has lost it does not make this replica ask for
-   * yet another view (GRD-18). Null from the first vote, lead or new-view of `view` on.
+   * The payload of the view-change for `view`. If the log loses it, the replica retransmits it instead of asking for yet another view
+   * (GRD-18). Null after the first vote, lead or new-view in `view`.
    */
   readonly request: Bytes | null;
   /** By rising height, at most `checkpointsMax`. */
   readonly checkpoints: readonly CheckpointMark[];
 }
 
-/** What holds for this incarnation of the process beside the marks. */
+/** State beside the marks that lasts only until the process restarts. */
 export interface Incarnation {
   /** No vote at or below this view; -1: none is burned. */
   readonly burned: number;
@@ -125,7 +125,7 @@ export function emptyMarks(epoch: Epoch, view: View): Marks {
   };
 }
 
-/** A copy of marks that a batch is tried on: when one pledge is refused, the copy is dropped and nothing has changed (GRD-1). */
+/** A copy of the marks for trying a batch. If one pledge is refused, the copy is dropped and nothing has changed (GRD-1). */
 export class MarksDraft {
   #marks: Marks;
   readonly #incarnation: Incarnation;
@@ -141,7 +141,7 @@ export class MarksDraft {
     return this.#marks;
   }
 
-  /** Takes the place, or finds it taken for the same digest. The digest is copied. @throws GuardRefusal */
+  /** Marks the place, unless it is already marked with the same digest. Copies the digest. @throws GuardRefusal */
   mark(place: Place): void {
     assertEpoch(this.#marks, place.epoch);
     assert(place.digest.length === 32, 'a place is taken for a digest of 32 bytes');
@@ -158,7 +158,7 @@ export class MarksDraft {
       case 'view-change':
         this.#viewMark('viewChange', place, place.payload);
         break;
-      // [GRD-19] A vote in a term takes the place of a request for a view: one for each, rising. The log knows whom it was for (RAFT-E-2).
+      // [GRD-19] A Raft vote uses the view-change mark: one per term, in rising order. The log records the candidate (RAFT-E-2).
       case 'vote':
         this.#viewMark('viewChange', place, null);
         break;
@@ -177,7 +177,7 @@ export class MarksDraft {
     }
   }
 
-  /** [GRD-6] The view is led from now on, and burned at the next start. @throws GuardRefusal */
+  /** [GRD-6] Records that this key leads the view. The next start burns the view. @throws GuardRefusal */
   lead(view: View): void {
     assertCount(view, 'view');
     assertVotable(this.#marks, this.#incarnation, view);
@@ -197,7 +197,7 @@ export class MarksDraft {
     };
   }
 
-  /** [REC-4] The same, and no view-change for the view above is signed: one that was forgotten may be under way. */
+  /** [REC-4] Like `abstain`, and also forbids a view-change for the next view: a forgotten one may be in transit. */
   readmit(view: View, height: Height): void {
     this.abstain(view, height);
     const entered = asView(view + 1);
@@ -208,7 +208,7 @@ export class MarksDraft {
 
   #vote(phase: VotePhase, view: View, height: Height, digest: Bytes): void {
     assertVotable(this.#marks, this.#incarnation, view);
-    // The marks first: a prepare that contradicts one must be known as that, and burn the view (GRD-17).
+    // Check the marks first: a prepare that contradicts a mark must count as a conflict, and burn the view (GRD-17).
     if (assertVoteFree(this.#marks, phase, view, height, digest) === 'held') return;
     if (phase === 'prepare') this.#incarnation.proposals.assertAgrees(view, height, digest);
     this.#raiseView(view);
@@ -216,15 +216,15 @@ export class MarksDraft {
     if (this.#marks.request !== null) this.#marks = { ...this.#marks, request: null };
     const held = this.#votes.get(height) ?? { prepare: null, commit: null };
     const other = phase === 'prepare' ? held.commit : held.prepare;
-    // One array where both phases name one hash: sign-state.ts then writes it once.
+    // If both phases have the same hash, share one array, so that sign-state.ts writes it once.
     const kept = other !== null && equalBytes(other, digest) ? other : new Uint8Array(digest);
     this.#votes.set(height, phase === 'prepare' ? { ...held, prepare: kept } : { ...held, commit: kept });
     this.#dropLowestHeights();
   }
 
   /**
-   * [GRD-5] What the log holds as decided is voted for no more: its marks are given up, so that a write carries the window alone. Where there are none,
-   * as with ballots and terms, nothing changes, and nothing need be written (GRD-19).
+   * [GRD-5] Drops the marks of heights that the log holds as decided, and refuses further votes there. So a write contains only the window.
+   * Ballots and terms have no such marks: then nothing changes, and no write is needed (GRD-19).
    */
   forget(decided: Height): void {
     if (decided <= this.#marks.heightFloor || this.#marks.votes.size === 0) return;
@@ -240,7 +240,7 @@ export class MarksDraft {
     this.#marks = { ...this.#marks, votes: this.#votes };
   }
 
-  /** [GRD-5] Bounded: what is forgotten is refused. */
+  /** [GRD-5] Bounds the marks. Votes at dropped heights are refused. */
   #dropLowestHeights(): void {
     while (this.#votes.size > heightsMax) {
       let lowest = Number.POSITIVE_INFINITY;
@@ -250,7 +250,7 @@ export class MarksDraft {
     }
   }
 
-  /** [GRD-8] One digest a height, rising; a height below the highest is signed again only if it is still held. */
+  /** [GRD-8] Allows one digest per height, in rising order. A lower height is signed again only if its mark is still held. */
   #checkpoint(height: Height, digest: Bytes): void {
     const { checkpoints, abstainedHeight } = this.#marks;
     const held = checkpoints.find((mark) => mark.height === height);
@@ -265,8 +265,8 @@ export class MarksDraft {
     this.#marks = { ...this.#marks, checkpoints: risen.slice(-checkpointsMax) };
   }
 
-  /** [GRD-9] [GRD-18] One payload a view; never below the highest view of any mark, unless it is the very one that is held. */
-  /** @param request what is to be said again after a restart (GRD-18) */
+  /** [GRD-9] [GRD-18] Allows one payload per view. Below the highest marked view, allows only the payload that is already marked. */
+  /** @param request the payload to retransmit after a restart (GRD-18) */
   #viewMark(field: 'viewChange' | 'newView', { kind, view, digest }: ViewPlace, request: Bytes | null): void {
     const held = this.#marks[field];
     const { abstainedView } = this.#marks;
@@ -282,8 +282,8 @@ export class MarksDraft {
   }
 
   /**
-   * [GRD-19] Nothing below the highest ballot of any mark. What was accepted in it stands in the log alone: an acceptance needs no write here
-   * but the first one of its ballot.
+   * [GRD-19] Refuses ballots below the highest marked one. Only the log holds the accepted values, so only the first acceptance of a ballot
+   * needs a write here.
    */
   #ballot(kind: BallotKind, view: View): void {
     const { abstainedView } = this.#marks;
@@ -292,7 +292,7 @@ export class MarksDraft {
     this.#raiseView(view);
   }
 
-  /** [GRD-3] Votes are remembered for the highest view alone, since below it there will be no more. */
+  /** [GRD-3] Keeps votes only for the highest view, since votes below it are refused. */
   #raiseView(view: View): void {
     assert(view >= this.#marks.view, 'the view of the marks only rises');
     if (view === this.#marks.view) return;
@@ -302,7 +302,7 @@ export class MarksDraft {
   }
 }
 
-/** [GRD-7] The proposals signed without a mark, in the one view this incarnation leads. They are gone with the process, and so is the view. */
+/** [GRD-7] The proposals signed without a mark, in the view that this process leads. A restart loses them and burns the view. */
 export class Proposals {
   #view: View | null = null;
   #lowest = Number.POSITIVE_INFINITY;
@@ -323,8 +323,8 @@ export class Proposals {
   }
 
   /**
-   * A prepare in the led view says what the proposal said. Below the first proposal lies the base of the view, which its primary
-   * prepares like everyone (PBFT-NV-3), often after it has proposed on top. @throws GuardRefusal
+   * Checks that a prepare in the led view matches the proposal. Heights below the first proposal are free: the primary prepares the view's
+   * base like every replica (PBFT-NV-3), often after proposing on top. @throws GuardRefusal
    */
   assertAgrees(view: View, height: Height, hash: Bytes): void {
     if (view !== this.#view) return;
@@ -335,20 +335,20 @@ export class Proposals {
       throw new GuardRefusal('guard-height-passed', { kind: 'proposal', view, height });
   }
 
-  /** A new proposal lies above all others. @throws GuardRefusal */
+  /** Checks that a new proposal is above all others. @throws GuardRefusal */
   assertRises(view: View, height: Height): void {
     if (view === this.#view && !this.#hashes.has(height) && height <= this.#highest)
       throw new GuardRefusal('guard-height-passed', { kind: 'proposal', view, height });
   }
 
-  /** After `assertAgrees` and `assertRises`. The hash is copied. */
+  /** Call after `assertAgrees` and `assertRises`. Copies the hash. */
   add(height: Height, hash: Bytes): void {
     if (this.#hashes.has(height)) return;
     assert(height > this.#highest, 'the heights of proposals rise');
     this.#lowest = Math.min(this.#lowest, height);
     this.#highest = height;
     this.#hashes.set(height, new Uint8Array(hash));
-    // Insertion is by rising height: the first key is the lowest, and what is forgotten is refused.
+    // Heights are inserted in rising order, so the first key is the lowest. Dropped heights are refused.
     for (const lowest of this.#hashes.keys()) {
       if (this.#hashes.size <= heightsMax) break;
       this.#hashes.delete(lowest);
@@ -356,7 +356,7 @@ export class Proposals {
   }
 }
 
-/** [GRD-20] What this replica called decided since its start: at the last heights one block each. */
+/** [GRD-20] The blocks that this replica has signed as decided since its start: one for each recent height. */
 export class DecidedWords {
   readonly #hashes = new Map<Height, Bytes>();
 
@@ -373,7 +373,7 @@ export class DecidedWords {
   }
 }
 
-/** What a pledge is at, without what it says; `of` tells those apart of which one place allows several. */
+/** Returns a name for the place, without the digest. If a place allows several pledges, `of` distinguishes them. */
 export function placeName(place: Place, of: Bytes | undefined): string {
   switch (place.kind) {
     case 'prepare':
@@ -393,12 +393,12 @@ export function placeName(place: Place, of: Bytes | undefined): string {
   }
 }
 
-/** What the file can hold; a bug otherwise. */
+/** Asserts that the file can hold this number. */
 export function assertCount(value: number, what: string): void {
   assert(Number.isSafeInteger(value) && value >= 0, `a ${what} is an integer from 0 to 2^53 - 1`);
 }
 
-/** [GRD-10] Views and heights mean something in one epoch. @throws GuardRefusal */
+/** [GRD-10] Views and heights are valid only within one epoch. @throws GuardRefusal */
 export function assertEpoch(marks: Marks, epoch: Epoch): void {
   if (epoch !== marks.epoch) throw new GuardRefusal('guard-wrong-epoch', { epoch, opened: marks.epoch });
 }
@@ -409,7 +409,7 @@ export function assertVotable(marks: Marks, { burned }: Incarnation, view: View)
   if (view < marks.view) throw new GuardRefusal('guard-view-passed', { view, marked: marks.view });
 }
 
-/** [GRD-2] At one view, height and phase one hash, and nothing at or below a floor but what is still held. @throws GuardRefusal */
+/** [GRD-2] Allows one hash per view, height and phase. At or below the floor, allows only votes that are still marked. @throws GuardRefusal */
 export function assertVoteFree(
   marks: Marks,
   phase: VotePhase,
@@ -429,7 +429,7 @@ export function assertVoteFree(
   return 'free';
 }
 
-/** As places, by rising height. */
+/** Returns the marked votes as places, by rising height. */
 export function votesOf({ view, votes }: Marks): Omit<VotePlace, 'epoch'>[] {
   const marks: Omit<VotePlace, 'epoch'>[] = [];
   for (const [height, held] of [...votes].sort(([a], [b]) => a - b)) {

@@ -1,5 +1,5 @@
-// What an operator signs with, and what a replica's key signs before it is a member. Neither needs a guard: a control transaction says which
-// epoch it ends and can end it once, and two of them are two offers of which the chain takes one at most (EPO-2).
+// Signing for operators, and for a replica's key before it is a member. Neither needs a guard. A control transaction names the epoch that
+// it ends, and the chain takes at most one for each epoch (EPO-2).
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Hash, Height } from '../protocol/base/types.ts';
@@ -9,7 +9,7 @@ import { type SecretKey, signBytes } from './keypair.ts';
 export interface OperatorSigner {
   /** 32 bytes. */
   readonly publicKey: Bytes;
-  /** The digest of a control body's payload; 64 bytes. */
+  /** Signs the digest of a control body's payload. Returns 64 bytes. */
   signControl(digest: Hash): Bytes;
 }
 
@@ -21,14 +21,14 @@ export function operatorSigner(secret: SecretKey, chainId: Hash): OperatorSigner
   };
 }
 
-/** [KEY-5] A replica's key signs that it is there, and how far its replica has come: 64 bytes. */
+/** [KEY-5] Signs, with a replica's key, that the replica exists and has reached `height`. Returns 64 bytes. */
 export function signJoin(secret: SecretKey, { chainId, digest, height }: JoinStatement): Bytes {
   return signBytes(secret, joinSigningBytes(chainId, digest, height));
 }
 
 export interface JoinStatement {
   readonly chainId: Hash;
-  /** Of the control body's payload. */
+  /** The digest of the control body's payload. */
   readonly digest: Hash;
   readonly height: Height;
 }

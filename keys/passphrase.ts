@@ -1,4 +1,4 @@
-// Where the passphrase of a key file comes from. Never an argument of a command: those are visible to every user of the host.
+// The sources of a key file's passphrase. A command-line argument is not one, since every user of the host can see it.
 
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -6,8 +6,8 @@ import { errnoOf, KeyError } from './errors.ts';
 
 export type PassphraseSource =
   /**
-   * The first line of a file, such as a mounted secret. Its mode is not looked at: container runtimes mount secrets readable
-   * for all, inside a file system that is not.
+   * The first line of a file, such as a mounted secret. Its mode is not checked: container runtimes mount secrets as world-readable files
+   * in a private file system.
    */
   | { readonly from: 'file'; readonly path: string }
   /** Erased from the environment when it is read, so that no child process inherits it: read it once. */
@@ -48,8 +48,8 @@ async function read(source: PassphraseSource): Promise<string | undefined> {
 }
 
 /**
- * [KEY-8] /proc/PID/environ shows the bytes that the process was started with, whatever it has deleted since. They lie in its own memory, where
- * nothing refers to a deleted variable any more.
+ * [KEY-8] Overwrites the variable in the initial environment, which /proc/PID/environ shows even after a deletion. These bytes are in the
+ * process's own memory, and nothing refers to a deleted variable.
  */
 function eraseInitial(name: string): void {
   try {
@@ -67,7 +67,7 @@ function eraseInitial(name: string): void {
       closeSync(memory);
     }
   } catch {
-    // A kernel that forbids this: the file stays readable for this user and for root, as before.
+    // If the kernel forbids this, the variable stays readable for this user and for root.
   }
 }
 

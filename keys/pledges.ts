@@ -1,4 +1,4 @@
-// What a pledge is at, what it says there, and the bytes that a signature of it would cover. Only guard.ts signs them.
+// Derives a pledge's place, digest and signing bytes. Only guard.ts signs those bytes.
 
 import { hash as digestOf } from 'node:crypto';
 import type { Bytes } from '../crypto/bytes.ts';
@@ -19,11 +19,10 @@ export interface PledgeLayouts {
 export interface ReadPledge {
   readonly place: Place;
   readonly signingBytes: Bytes;
-  /** What tells pledges of one place apart that may all be signed. */
+  /** Distinguishes the pledges of a place at which several may be signed. */
   readonly of?: Bytes;
 }
 
-/** The place of a pledge, the digest it takes there, and what would be signed. */
 export function readPledge(pledge: ReplicaPledge, payload: Bytes, layouts: PledgeLayouts): ReadPledge {
   const { chainId, checkpointSigningBytes } = layouts;
   const frameBytes = (kind: ReplicaPledge['kind']) => {

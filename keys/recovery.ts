@@ -1,4 +1,4 @@
-// What a core is told at its start about its own key: where it may vote, and the certificate that it must hold on to.
+// The guard's state as a core needs it at the start: where the key may vote, and the certificate that the core must keep.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
@@ -18,7 +18,7 @@ export function recoveryOf({ view, led, lock, request, abstained, marks }: Guard
   };
 }
 
-/** A certificate from a file of this replica, which its digest protects: what does not decode was written by a bug. */
+/** Decodes a certificate from a file of this replica. A digest protects the file, so a failure means a bug. */
 export function certificateIn(bytes: Bytes): Certificate {
   const certificate = decodeCertificate(bytes);
   if (isRefusal(certificate)) throw new Error(`a file holds a malformed certificate: ${certificate.refused}`);

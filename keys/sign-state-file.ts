@@ -1,5 +1,5 @@
-// The sign-state file as a whole: opened under its lock, read, and held against the key and the chain that it must belong to.
-// guard.ts signs by it; the functions at the end mend it, and need no secret for that (docs/adr/0006-amnesia.md).
+// Locks and reads the sign-state file, and checks that it belongs to this key and chain. guard.ts uses it for signing. The functions at the
+// end repair the file, and need no secret (docs/adr/0006-amnesia.md).
 
 import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -21,7 +21,7 @@ import {
 } from './sign-state.ts';
 import { SlotFile } from './slot-file.ts';
 
-/** Undefined: there is no such file. The lock is held until `file` is closed. @throws GuardError */
+/** Returns undefined if there is no such file. The lock is held until `file` is closed. @throws GuardError */
 export async function openSignState(
   path: string,
   { publicKey, chainId }: SignStateOwner,
@@ -42,9 +42,9 @@ export async function openSignState(
 }
 
 /**
- * [REC-1] Makes a file in quarantine; one that is there is never replaced.
- * @param replaced the digest of the file that stood there until now (REC-12); null: there was none that is sound
- * @returns false: there is one already
+ * [REC-1] Creates a file in quarantine. Never replaces an existing file.
+ * @param replaced the digest of the previous file (REC-12); null if that was missing or damaged
+ * @returns false if the file already exists
  */
 export function createQuarantined(
   path: string,
@@ -57,22 +57,22 @@ export function createQuarantined(
 
 const digestOf = (state: SignState): Bytes => hash('sha256', encodeSignState(state), 'buffer');
 
-/** What an operator is told about a file that is sound. */
+/** A summary of an intact file, for operators. */
 export interface SignStateSummary {
   readonly quarantined: boolean;
-  /** [REC-20] It votes no more in this epoch. */
+  /** [REC-20] True if the key no longer votes in this epoch. */
   readonly sealed: boolean;
-  /** Whether the key has signed anything that binds. */
+  /** True if the key has signed anything binding. */
   readonly hasSigned: boolean;
   readonly view: number;
   readonly epoch: number;
-  /** Where the log must be; sequence 0: any log will do. */
+  /** The position that the log must have reached. Sequence 0 accepts any log. */
   readonly floor: LogPosition;
-  /** Of the whole content: two files with the same digest remember the same. */
+  /** The digest of the whole content. */
   readonly digest: Bytes;
 }
 
-/** Undefined: there is no file. @throws GuardError guard-damaged, guard-wrong-owner, guard-locked, guard-lock-unavailable */
+/** Returns undefined if there is no file. @throws GuardError guard-damaged, guard-wrong-owner, guard-locked, guard-lock-unavailable */
 export async function inspectSignState(path: string, owner: SignStateOwner): Promise<SignStateSummary | undefined> {
   const opened = await openSignState(path, owner);
   if (opened === undefined) return undefined;
@@ -93,12 +93,12 @@ export async function inspectSignState(path: string, owner: SignStateOwner): Pro
 }
 
 /**
- * [REC-12] Ends a quarantine that was a mistake: the memory that it has replaced is written into the file in quarantine, in one write and under its
- * lock. While that file says "in quarantine", its key has signed nothing that binds, so the earlier memory is still the newest.
- * The log was written on meanwhile, so the votes that rested on it are given up, as after a lost log (REC-6).
- * @param aside files that may hold the earlier memory; the digest tells which one does
- * @returns false: the file is not in quarantine, or none of the others is what it has replaced; nothing has changed
- * @throws GuardError as `inspectSignState`; guard-missing; guard-copied: one of the two files is a copy
+ * [REC-12] Ends a mistaken quarantine: writes the replaced state back into the quarantined file, in one write and under its lock. A key in
+ * quarantine signs nothing binding, so the earlier state is still the newest. The log has changed meanwhile, so the votes that depended on
+ * it are given up, as after a lost log (REC-6).
+ * @param aside files that may hold the earlier state; the digest identifies the right one
+ * @returns false, without a change, if the file is not in quarantine or no other file holds the replaced state
+ * @throws GuardError as `inspectSignState`; guard-missing; guard-copied if one of the two files is a copy
  */
 export async function undoQuarantine({ path, owner }: SignStatePlace, aside: readonly string[]): Promise<boolean> {
   const opened = await openSignState(path, owner);
@@ -120,7 +120,7 @@ export async function undoQuarantine({ path, owner }: SignStatePlace, aside: rea
   }
 }
 
-/** Null: another memory, or nothing that can be read. @throws GuardError guard-copied, guard-locked: a process still signs by it */
+/** Returns the file's state, or null if it is unreadable or has another digest. @throws GuardError guard-copied, guard-locked (still in use) */
 async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Promise<SignState | null> {
   let opened: Awaited<ReturnType<typeof openSignState>>;
   try {
@@ -134,7 +134,7 @@ async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Pro
   const { file, state } = opened;
   try {
     if (!equalBytes(digestOf(state), digest)) return null;
-    // Noted at its first start, or when it was replaced. Without the note nobody knows whether this is a copy.
+    // The note was written at the first start, or when the file was replaced. Without it, the file may be a copy.
     if (!existsSync(homeFileOf(path))) throw new GuardError('guard-copied', { path });
     await assertAtHome(path);
     return state;
@@ -144,10 +144,10 @@ async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Pro
 }
 
 /**
- * [REC-6] For a replica whose log is gone while its marks are here: the next log may begin from nothing. What the marks know of votes in
- * their view rested on that log, so no vote of that view, or below, is signed any more. `moveAside` runs first, under the locks of all its files: were
- * it the other way round, a crash between the two would leave a damaged log without the floor that shows it. A file that is not there has no floor.
- * @throws GuardError as `inspectSignState`; guard-missing: none of them is there
+ * [REC-6] Lets a replica that has lost its log, but not its marks, start with an empty log. The votes of the marked view depended on the
+ * old log, so the key signs no more votes at or below that view. `moveAside` runs first, under the locks of all files. In the other order,
+ * a crash could leave a damaged log without the floor that reveals the damage. Missing files have no floor and are skipped.
+ * @throws GuardError as `inspectSignState`; guard-missing if none of the files exists
  */
 export async function giveUpLog(files: readonly SignStatePlace[], moveAside: () => Promise<void>): Promise<void> {
   const opened: { readonly file: SlotFile; readonly state: SignState }[] = [];
@@ -165,10 +165,10 @@ export async function giveUpLog(files: readonly SignStatePlace[], moveAside: () 
 }
 
 /**
- * [REC-20] Ends this epoch for the key, durably: whatever process opens the file later signs no vote there. Returns the highest prepared certificate that the
- * key has promised to remember. Null: it remembers none. May be called again.
- * @returns 'forgotten': the file is in quarantine, or there is none. Nothing has changed, and nothing is signed either
- * @throws GuardError as `inspectSignState`; guard-copied; guard-epoch-passed: the marks are of a later epoch
+ * [REC-20] Ends this epoch for the key, durably: no later process signs a vote in it. May be called again.
+ * @returns the highest prepared certificate that the file holds, or null if it holds none. 'forgotten' if the file is missing or in
+ * quarantine: then nothing changes, and the key cannot vote anyway
+ * @throws GuardError as `inspectSignState`; guard-copied; guard-epoch-passed if the marks belong to a later epoch
  */
 export async function sealEpoch({ path, owner }: SignStatePlace, epoch: Epoch): Promise<Bytes | null | 'forgotten'> {
   const opened = await openSignState(path, owner);

@@ -1,4 +1,4 @@
-// The content of the sign-state file: a fixed layout, big-endian, as long as it needs to be. slots.ts puts it on disk.
+// The content of the sign-state file: a fixed big-endian layout of variable length. slots.ts puts it on disk.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';
@@ -28,7 +28,7 @@ import {
 export const lockBytesMax = 16 * 1024;
 
 export interface SignState {
-  /** Whose marks these are. 32 bytes each. */
+  /** The owner of the marks. 32 bytes each. */
   readonly publicKey: Bytes;
   readonly chainId: Hash;
   readonly marks: Marks;
@@ -36,36 +36,36 @@ export interface SignState {
   readonly floor: LogPosition;
   /** Opaque to this folder; at most `lockBytesMax`. Null: never set. */
   readonly lock: Bytes | null;
-  /** What this key signed before the file was made is not known: nothing that binds is signed until that is past (REC-1). */
+  /** True if the key's signatures from before this file are unknown. The key signs nothing binding until it is readmitted (REC-1). */
   readonly quarantined: boolean;
-  /** [REC-12] SHA-256 of the content that a quarantine has replaced. Null: there was none, or it was not sound. 32 bytes. */
+  /** [REC-12] SHA-256 of the content that a quarantine has replaced, 32 bytes. Null if that was missing or damaged. */
   readonly replaced: Bytes | null;
 }
 
-/** Whose file it must be. 32 bytes each. */
+/** The expected owner of a file. 32 bytes each. */
 export type SignStateOwner = Pick<SignState, 'publicKey' | 'chainId'>;
 
 const noFloor: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
 
-/** [REC-1] The first state of a file: of a key that has never signed, or, `quarantined`, of one whose signatures nobody remembers. */
+/** [REC-1] Returns the first state for a key that has never signed or, if `quarantined`, whose signatures are unknown. */
 export function firstState({ publicKey, chainId }: SignStateOwner, epoch: Epoch, quarantined: boolean): SignState {
   const marks = emptyMarks(epoch, asView(0));
   return { publicKey, chainId, marks, floor: noFloor, lock: null, quarantined, replaced: null };
 }
 
-/** [REC-6] The next log may begin from nothing; what rested on the last one, the votes of its view and of all below, is given up. */
+/** [REC-6] Returns a state that accepts an empty log. Gives up voting at or below the marked view, which depended on the old log. */
 export function withoutLog(state: SignState): SignState {
   const { view, abstainedView, request } = state.marks;
-  // Of a view that it has only asked for, no vote rested on the log: the request stands.
+  // If the key has only requested the view, no vote in it depended on the log. The request stays valid.
   const givenUp = asView(Math.max(request === null ? view : view - 1, abstainedView ?? 0));
   const marks = hasSigned(state) ? { ...state.marks, abstainedView: givenUp } : state.marks;
   return { ...state, marks, floor: noFloor };
 }
 
-/** Of an epoch in which a key signs nothing any more. No core comes to this view. */
+/** The abstained view of a sealed epoch. No core reaches this view. */
 const SEALED = asView(Number.MAX_SAFE_INTEGER);
 
-/** [REC-20] Nothing that binds is signed in this epoch any more. What was remembered stays, and a later epoch begins without the seal. */
+/** [REC-20] Returns a state that signs nothing binding in this epoch. The marks stay, and a later epoch begins without the seal. */
 export function sealed(state: SignState, epoch: Epoch): SignState {
   const { marks, ...rest } = epoch > state.marks.epoch ? beginEpoch(state, epoch) : state;
   return { ...rest, marks: { ...marks, abstainedView: SEALED } };
@@ -74,20 +74,20 @@ export function sealed(state: SignState, epoch: Epoch): SignState {
 export const isSealed = ({ abstained }: { readonly abstained: { readonly view: View | null } }): boolean =>
   abstained.view === SEALED;
 
-/** Whether the key has signed anything that binds, as far as this state knows. */
+/** True if this state shows that the key has signed anything binding. */
 export function hasSigned({ marks, lock, floor }: SignState): boolean {
   const { view, led, votes, viewChange, newView, checkpoints, heightFloor } = marks;
   const marked = [led, viewChange, newView, lock].some((mark) => mark !== null);
   return marked || view > 0 || votes.size > 0 || checkpoints.length > 0 || heightFloor > 0 || floor.sequence > 0;
 }
 
-/** Says which marks follow; another protocol's are another number. */
+/** Identifies the layout of the marks that follow. Another layout gets another number. */
 const MARKS_PBFT = 1;
 /** The same layout; a program that does not know what a quarantine is refuses the file instead of voting. */
 const MARKS_PBFT_QUARANTINED = 2;
-/** The same, with the request behind it (GRD-18): an earlier program does not know it. */
+/** The same layout, followed by the request (GRD-18). Older programs do not know it. */
 const MARKS_PBFT_ASKING = 3;
-/** As in quarantine, with the digest of what it has replaced behind it (REC-12). */
+/** The quarantine layout, followed by the digest of the replaced content (REC-12). */
 const MARKS_PBFT_REPLACING = 4;
 const FIXED_BYTES = 1 + 32 + 32 + 8 + (8 + 32) + 8 + (1 + 8) + (1 + 8) + 8 + 8 + 2 * (1 + 8 + 32) + 1 + 2 + 1 + 4;
 const CHECKPOINT_BYTES = 8 + 32;
@@ -95,10 +95,10 @@ const voteBytes = { empty: 8 + 1, hash: 32 };
 
 const votesBytesMax = heightsMax * (voteBytes.empty + 2 * voteBytes.hash);
 
-/** The longest content there is. */
+/** The maximum length of the content. */
 export const contentBytesMax = FIXED_BYTES + checkpointsMax * CHECKPOINT_BYTES + votesBytesMax + lockBytesMax;
 
-/** A request stands where the votes would, of which there are none, and beside a shorter lock: that of 128 replicas has two certificates. */
+/** True if the request fits. It uses the space of the absent votes and of a shorter lock: for 128 replicas it has two large certificates. */
 export function fits({ marks: { request }, lock }: Pick<SignState, 'marks' | 'lock'>): boolean {
   return request === null || 4 + request.length + (lock?.length ?? 0) <= votesBytesMax + lockBytesMax;
 }
@@ -120,7 +120,7 @@ export function encodeSignState(state: SignState): Bytes {
   const { request } = marks;
   assert(request === null || !quarantined, 'a replica in quarantine asks for nothing');
   const requestBytes = request === null ? 0 : 4 + request.length;
-  // It ends with the quarantine.
+  // The digest is dropped when the quarantine ends.
   const replaced = quarantined ? state.replaced : null;
   const tailBytes = requestBytes + (replaced?.length ?? 0);
   const size =
@@ -151,11 +151,11 @@ export function encodeSignState(state: SignState): Bytes {
   return out.done();
 }
 
-/** Undefined: not this layout, though its digest was right: a file of another version. */
+/** Returns undefined if the layout is unknown. The digest was right, so another version wrote the file. */
 export function decodeSignState(content: Bytes): SignState | undefined {
   try {
     const state = readSignState(new LayoutReader(Uint8Array.from(content)));
-    // Bytes left over show in the length of what was read; a reader that runs past the end throws.
+    // Re-encoding reveals leftover bytes. Reading past the end throws.
     return state !== undefined && encodeSignState(state).length === content.length ? state : undefined;
   } catch {
     return undefined;
@@ -191,7 +191,7 @@ function readSignState(input: LayoutReader): SignState | undefined {
   const hasLock = input.u8() === 1;
   const lockLength = input.u32();
   const lockBytes = input.bytes(lockLength);
-  // The reader does not run past the end here, it gives less.
+  // At the end of the input, `bytes` returns less and does not throw.
   if (lockBytes.length !== lockLength) return undefined;
   const requestLength = layout === MARKS_PBFT_ASKING ? input.u32() : null;
   const request = requestLength === null ? null : input.bytes(requestLength);
@@ -214,12 +214,12 @@ function readSignState(input: LayoutReader): SignState | undefined {
   return { publicKey, chainId, marks, floor, lock: hasLock ? lockBytes : null, quarantined, replaced };
 }
 
-/** Straight into memory, since this part is the longest and every vote waits for it: measured, 5 us less than LayoutWriter. */
+/** Writes directly to memory, since this part is the longest and every vote waits for it. Measured: 5 us less than LayoutWriter. */
 function encodeVotes(votes: ReadonlyMap<Height, HeightMarks>): Bytes {
   const out = Buffer.allocUnsafe(votes.size * (voteBytes.empty + 2 * voteBytes.hash));
   let at = 0;
   for (const [height, { prepare, commit }] of votes) {
-    // By identity, which marks.ts sees to.
+    // Compare by identity: marks.ts shares one array for equal hashes.
     const shared = prepare !== null && prepare === commit;
     out.writeUInt32BE(Math.floor(height / 0x1_0000_0000), at);
     out.writeUInt32BE(height >>> 0, at + 4);
@@ -260,7 +260,7 @@ function readViewMark(input: LayoutReader): ViewMark | null {
   return view === null ? null : { view, digest };
 }
 
-/** [GRD-10] Views start anew with an epoch; checkpoints and what the replica abstains from do not, since heights go on. */
+/** [GRD-10] Views restart with each epoch. Checkpoints and the abstained height stay, since heights continue. */
 export function beginEpoch(state: SignState, epoch: Epoch): SignState {
   const { checkpoints, abstainedHeight } = state.marks;
   return { ...state, marks: { ...emptyMarks(epoch, asView(0)), checkpoints, abstainedHeight }, lock: null };

@@ -1,5 +1,5 @@
-// Keys for simulations and tests, made from a name. Whoever knows the name has the key, so that none of them is worth anything: a chain
-// whose genesis document names one of them belongs to everyone.
+// Keys for simulations and tests, derived from a name. Anyone who knows the name has the key. So a chain whose genesis document names such
+// a key has no security.
 
 import { hash } from 'node:crypto';
 import type { Bytes } from '../crypto/bytes.ts';
@@ -8,11 +8,11 @@ import { SecretKey, signBytes } from './keypair.ts';
 export interface SimulationKey {
   /** 32 bytes. */
   readonly publicKey: Bytes;
-  /** 64 bytes, over anything at all: no guard is asked. */
+  /** Signs any bytes, without a guard. Returns 64 bytes. */
   sign(bytes: Bytes): Bytes;
 }
 
-/** The same key for the same name, for ever. Its seed is the SHA-256 of a public sentence, which no real key's is. */
+/** Always returns the same key for the same name. Unlike a real key's, its seed is the SHA-256 of a public sentence. */
 export function simulationKey(name: string): SimulationKey {
   const secret = SecretKey.fromSeed(hash('sha256', `a key of the synod simulator, and no secret: ${name}`, 'buffer'));
   return { publicKey: secret.publicKey, sign: (bytes) => Uint8Array.from(signBytes(secret, bytes)) };

@@ -16,8 +16,8 @@ const closeAsync = promisify(close);
 const fsyncAsync = promisify(fsync);
 
 /**
- * On Linux every write of the descriptor is a write and a data sync in one system call and one trip to the thread pool: measured
- * on ext4, a fifth less time than two calls. Elsewhere the flag promises less than Node's fdatasync does (macOS), so it is two calls.
+ * On Linux, O_DSYNC writes and syncs in one system call and one trip to the thread pool. Measured on ext4: a fifth less time than two
+ * calls. Elsewhere (macOS) the flag guarantees less than Node's fdatasync, so two calls are used.
  */
 const isSyncedByFlag = process.platform === 'linux';
 const openFlags = constants.O_RDWR | lockFlags | (isSyncedByFlag ? constants.O_DSYNC : 0);
@@ -31,14 +31,14 @@ export class SlotFile {
     this.#generation = generation;
   }
 
-  /** Undefined: there is no such file. @throws GuardError guard-locked, guard-lock-unavailable, guard-damaged */
+  /** Returns undefined if there is no such file. @throws GuardError guard-locked, guard-lock-unavailable, guard-damaged */
   static async open(path: string): Promise<{ readonly file: SlotFile; readonly content: Bytes } | undefined> {
     const fd = await openForWriting(path);
     if (fd === undefined) return undefined;
     try {
       await lockDescriptor(fd, path);
-      // Read only under the lock: another process may have been writing until now. And only what is on disk: a process that
-      // was killed may have left a generation in memory alone, and the next write will go over the one below it.
+      // Read only under the lock, since another process may have been writing until now. Sync first: a killed process may have left a
+      // generation only in memory, and the next write overwrites the one before it.
       await fsyncAsync(fd);
       const newest = decodeFile(await readAll(fd, path));
       if (newest === undefined) throw new GuardError('guard-damaged', { path });
@@ -49,10 +49,7 @@ export class SlotFile {
     }
   }
 
-  /**
-   * Makes a file that is whole from the moment it has its name, and never replaces one: whoever was first stays.
-   * @returns false: there is one already
-   */
+  /** Creates the file atomically. Returns false, and replaces nothing, if the file already exists. */
   static async create(path: string, content: Bytes): Promise<boolean> {
     const draft = `${path}.${randomUUID()}.new`;
     const fd = await openAsync(draft, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL, 0o600);
@@ -81,7 +78,7 @@ export class SlotFile {
     return writeDurably(this.#fd, slot, offsetOf(this.#generation));
   }
 
-  /** Ends the lock too. */
+  /** Also releases the lock. */
   close(): Promise<void> {
     return closeAsync(this.#fd);
   }
@@ -106,14 +103,14 @@ async function openForWriting(path: string): Promise<number | undefined> {
   }
 }
 
-/** One byte more than the file should have is asked for, so that a longer one is noticed. */
+/** Reads one byte more than the file should have, to detect a longer file. */
 async function readAll(fd: number, path: string): Promise<Bytes> {
   const buffer = Buffer.alloc(FILE_BYTES + 1);
   let filled = 0;
   for (;;) {
     const count = await new Promise<number>((resolve, reject) => {
       read(fd, buffer, filled, buffer.length - filled, filled, (error, bytesRead) => {
-        // A sector the disk cannot read is damage, the same as one that reads wrong.
+        // An unreadable sector counts as damage, like one with wrong content.
         if (error !== null) reject(new GuardError('guard-damaged', { path }, error));
         else resolve(bytesRead);
       });
@@ -134,7 +131,7 @@ async function writeAll(fd: number, bytes: Bytes, at: number): Promise<void> {
   }
 }
 
-/** Callbacks, since this is in the path of every vote. A short write into allocated blocks is a failing disk. */
+/** Uses callbacks, since every vote waits for this. A short write into allocated blocks means a failing disk. */
 function writeDurably(fd: number, bytes: Bytes, at: number): Promise<void> {
   return new Promise((resolve, reject) => {
     write(fd, bytes, 0, bytes.length, at, (error, written) => {

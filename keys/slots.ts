@@ -1,11 +1,11 @@
 // Two slots in one file, written in turn: a write that is torn by a power cut leaves the other slot whole. Pure: bytes in and out.
 //
 // A slot is a row of 512-byte sectors, the unit in which a disk writes. Each carries a CRC-32 and the generation of the write it
-// belongs to; the content and its SHA-256 run through them. That tells two things apart that look alike under one digest:
-//   torn     every sector is sound by itself, but they are not of one write: the write was cut off, so it was never
-//            reported durable, so nothing it promised was signed. The older slot is the truth.
-//   damaged  a sector is unsound by itself: the disk lost what it held. The write may have been durable and signed upon, and
-//            the older slot would be a state from before that: a replica that believed it could vote twice. Nobody does.
+// belongs to. The content and its SHA-256 are spread over the sectors. This separates two cases that one digest cannot:
+//   torn     Every sector is valid, but they come from different writes. The write was interrupted and never reported
+//            as durable, so none of its pledges was signed. The older slot is correct.
+//   damaged  A sector is invalid: the disk lost data. The write may have been durable, and its pledges signed.
+//            A replica that used the older slot could vote twice, so the file is refused.
 
 import { hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
@@ -14,7 +14,7 @@ import { assert } from '../protocol/base/assert.ts';
 import { contentBytesMax } from './sign-state.ts';
 
 const SECTOR_BYTES = 512;
-/** u32 CRC-32 of the rest of the sector, started with the sector's place; u64 generation, as two u32. */
+/** u32 CRC-32 of the rest of the sector, seeded with the sector's position; u64 generation, as two u32. */
 const SECTOR_HEADER_BYTES = 12;
 const SECTOR_DATA_BYTES = SECTOR_BYTES - SECTOR_HEADER_BYTES;
 
@@ -28,12 +28,12 @@ export const SLOT_BYTES = sectorsPerSlot * SECTOR_BYTES;
 export const FILE_BYTES = 2 * SLOT_BYTES;
 
 export interface Generation {
-  /** 1 for the first write of the file, then one more each time. Even ones stand in slot 0, odd ones in slot 1. */
+  /** 1 for the first write of the file, then one more each time. Even generations use slot 0, odd ones slot 1. */
   readonly number: number;
   readonly content: Bytes;
 }
 
-/** Where a generation goes in the file. */
+/** Returns a generation's offset in the file. */
 export function offsetOf(generation: number): number {
   return (generation % 2) * SLOT_BYTES;
 }
@@ -56,7 +56,7 @@ export function encodeSlot({ number, content }: Generation): Bytes {
   return out;
 }
 
-/** [GRD-15] The newest generation that was durable for certain, or undefined: the file is damaged. */
+/** [GRD-15] Returns the newest generation that was certainly durable, or undefined if the file is damaged. */
 export function decodeFile(file: Bytes): Generation | undefined {
   if (file.length !== FILE_BYTES) return undefined;
   const buffer = Buffer.from(file.buffer, file.byteOffset, file.length);
@@ -70,8 +70,8 @@ export function decodeFile(file: Bytes): Generation | undefined {
   }
   const [whole, other] = first.is === 'whole' ? [first, second] : [second, first];
   if (whole.is !== 'whole') return undefined;
-  // The other slot must be what a cut-off write of the next generation leaves: some of its sectors, or, since the first
-  // sync of the file covered both slots, nothing at all where there was no second write yet.
+  // The other slot must hold an interrupted write of the next generation. Before the second write it may also be empty, since the first
+  // sync of the file covered both slots.
   if (other.is === 'torn') return other.highest === whole.generation.number + 1 ? whole.generation : undefined;
   return other.is === 'empty' && whole.generation.number === 1 ? whole.generation : undefined;
 }
@@ -85,7 +85,7 @@ type Slot =
 function readSlot(file: Buffer, slot: 0 | 1): Slot {
   const start = slot * SLOT_BYTES;
   const first = readSector(file, start, slot, 0);
-  // Without a first sector the length is unknown, and all that was ever written of the slot is looked at.
+  // Without a first sector the length is unknown, so check the whole slot.
   let sectors = sectorsPerSlot;
   if (first > 0) {
     const at = start + SECTOR_HEADER_BYTES;
@@ -101,8 +101,7 @@ function readSlot(file: Buffer, slot: 0 | 1): Slot {
   if (generations.some((generation) => generation !== highest)) return { is: 'torn', highest };
   const content = joinContent(file, start, sectors);
   const prefix = file.subarray(start + SECTOR_HEADER_BYTES, start + SECTOR_HEADER_BYTES + PREFIX_BYTES);
-  // Sound sectors of one number and no digest: two attempts at one generation, the first cut off before a restart and
-  // the second cut off now.
+  // Valid sectors of one generation with a wrong digest come from two interrupted attempts, with a restart between them.
   if (!equalBytes(prefix, prefixOf(highest, content))) return { is: 'torn', highest };
   return { is: 'whole', generation: { number: highest, content } };
 }
@@ -132,7 +131,7 @@ function prefixOf(number: number, content: Bytes): Bytes {
   const out = Buffer.alloc(PREFIX_BYTES);
   out.set(magic);
   out.writeUInt32BE(content.length, 8);
-  // The last 32 bytes hold what the digest replaces.
+  // The last 32 bytes hold the digest of generation, length and content.
   const digested = Buffer.alloc(12 + content.length);
   writeGeneration(digested, 0, number);
   digested.writeUInt32BE(content.length, 8);
@@ -146,7 +145,7 @@ function writeGeneration(out: Buffer, at: number, generation: number): void {
   out.writeUInt32BE(generation >>> 0, at + 4);
 }
 
-/** A sector that stands where another belongs is unsound too. */
+/** Returns the sector's position. It seeds the CRC, so that a misplaced sector is invalid too. */
 function placeOf(generation: number, index: number): number {
   return (generation % 2) * sectorsPerSlot + index;
 }

@@ -1,4 +1,4 @@
-// Statements: what a key signs without a mark, because it binds nobody (status, forward, fetch, handshake).
+// Statements are non-binding messages (status, forward, fetch, handshake). A key signs them without a mark.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { domainTag } from '../protocol/base/layout.ts';
@@ -8,7 +8,7 @@ import { GuardRefusal } from './errors.ts';
 /** The bytes that a frame of this chain signs: a domain tag of their own, the chain, the kind and the payload. */
 export type FrameSigningBytes = (kind: Kind, payload: Bytes) => Bytes;
 
-/** Kinds that bind the speaker or have a layout of their own: they leave through a promise, a proposal or signBundle alone. */
+/** Kinds that bind the sender or have their own layout. They are signed only as a pledge, as a proposal or by signBundle. */
 const bindingKinds: ReadonlySet<string> = new Set([
   'prepare',
   'commit',
@@ -30,8 +30,8 @@ const bundleTag = domainTag('synod-v1:bundle');
 const newline = 10;
 
 /**
- * [GRD-11] A statement is of a known kind that binds nobody, and its bytes are nothing that a vote or a bundle could be. The
- * second half looks at the bytes, because the function that makes them comes from outside.
+ * [GRD-11] Returns the bytes to sign. The kind must be known and non-binding, and the bytes must not look like a vote or a bundle. The
+ * bytes are checked because `frameBytes` comes from outside.
  * @throws GuardRefusal guard-binding-kind, guard-unknown-kind
  */
 export function statementBytes(frameBytes: FrameSigningBytes, kind: string, payload: Bytes): Bytes {
@@ -42,7 +42,7 @@ export function statementBytes(frameBytes: FrameSigningBytes, kind: string, payl
   return bytes;
 }
 
-/** Bytes in the layout of a vote or a bundle are signed where those are signed, and nowhere else. */
+/** Refuses bytes in the layout of a vote or a bundle. Those have their own signing functions. */
 export function assertFrame(kind: string, bytes: Bytes): void {
   if (startsWith(bytes, voteTag) || startsWith(bytes, bundleTag))
     throw new GuardRefusal('guard-binding-kind', { kind });

@@ -1,8 +1,8 @@
-// The rules of the vote guard as a state machine: no file, no key, no clock. guard.ts runs it over the sign-state file, the simulator
-// over a simulated one. What may be signed comes out as the bytes to sign.
+// The rules of the vote guard as a state machine: no file, no key, no clock. guard.ts runs it over the sign-state file, the simulator over
+// a simulated one. If a signature is allowed, the guard returns the bytes to sign.
 //
-// A transition (`promise`, `lead`, `abstain` ...) changes `content`. The caller then writes it: `beginWrite` returns what to write, and
-// `written` says that it is durable. A change that came after `beginWrite` is not durable with that write (GRD-1).
+// A transition (`remember`, `lead`, `abstain` ...) changes `content`. The caller then writes the result of `beginWrite`, and calls
+// `written` when that is durable. A change made after `beginWrite` is not part of that write (GRD-1).
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';
@@ -28,27 +28,27 @@ import { type PledgeLayouts, readPledge } from './pledges.ts';
 import { beginEpoch, fits, lockBytesMax, type SignState } from './sign-state.ts';
 import { statementBytes } from './statement.ts';
 
-/** A pledge with its encoded message. View-changes and new-views are signed over the payload; for the others it is not looked at. */
+/** A pledge with its encoded message. Prepares, commits and checkpoints ignore the payload; other pledges are signed over it. */
 export interface PledgePayload {
   readonly pledge: ReplicaPledge;
   readonly payload: Bytes;
 }
 
 export interface PledgeBatch<P extends PledgePayload = PledgePayload> {
-  /** In the order of the core: a commit may stand before the view-change that ends its view, not after it. */
+  /** In the core's order: a commit may come before the view-change that ends its view, but not after it. */
   readonly pledges: readonly P[];
   /** The highest prepared certificate, opaque, at most `lockBytesMax` bytes; null: unchanged. */
   readonly lock: Bytes | null;
-  /** The log's last position confirmed durable before this batch. Never runs back. */
+  /** The log's last position confirmed durable before this batch. Never decreases. */
   readonly log: LogPosition;
-  /** The highest height that the log holds as decided at `log`: votes up to it are given up (GRD-5). Default: none is. */
+  /** The highest height that the log holds as decided at `log`. Votes up to it are given up (GRD-5). Default: none. */
   readonly decided?: Height;
 }
 
 /** A proposal: its signature is the primary's prepare vote. */
 export type ProposalPlace = Omit<VotePlace, 'phase'>;
 
-/** What the guard remembers. For recovery; never needed to decide whether to sign. */
+/** The guard's memory, for recovery. Never needed to decide whether to sign. */
 export interface GuardState {
   readonly epoch: Epoch;
   /** The highest view of any mark: the core must not start below it. */
@@ -59,28 +59,28 @@ export interface GuardState {
   readonly burned: View | null;
   /** Nothing is signed at or below these, ever (GRD-12); null and 0: no such place. */
   readonly abstained: { readonly view: View | null; readonly height: Height };
-  /** What this key has signed is not known: no pledge is, until `readmit`. */
+  /** True if the key's earlier signatures are unknown. No pledge is signed until `readmit`. */
   readonly quarantined: boolean;
   readonly lock: Bytes | null;
   readonly floor: LogPosition;
   readonly viewChange: ViewMark | null;
   readonly newView: ViewMark | null;
-  /** The payload of the view-change for `view`, while this key has signed nothing else there (GRD-18); null: it has, or asks for nothing. */
+  /** The payload of the view-change for `view` (GRD-18). Null if there is none, or if the key has signed anything else in that view. */
   readonly request: Bytes | null;
   /** Votes of `view`, by rising height. */
   readonly marks: readonly Omit<VotePlace, 'epoch'>[];
 }
 
-/** The floor alone is written when the log has gone so many batches ahead of it. */
+/** If the log is this many batches ahead of the floor, the floor is written even without another change. */
 export const floorLagMax = 64;
 
-/** Pledges that may be signed, this many at most. The oldest are forgotten, that is refused. */
+/** The maximum number of signable pledges. Older ones are dropped, and then refused. */
 const promisedMax = 4 * GUARDED_HEIGHTS_MAX;
 
 interface Promised {
   readonly digest: Bytes;
   readonly signingBytes: Bytes;
-  /** The change of the state that holds it. */
+  /** The number of the state change that records the pledge. */
   readonly change: number;
 }
 
@@ -94,24 +94,24 @@ export class VoteGuard {
   readonly #layouts: PledgeLayouts;
   /** Ahead of the disk while a write is under way. Replaced, never changed in place. */
   #state: SignState;
-  /** [GRD-7] The views of earlier incarnations, and what is abstained from. Only rises. */
+  /** [GRD-7] The highest view led before the start, or abstained from. Only rises. */
   #burned: number;
   #proposals = new Proposals();
-  /** By place. Only what was promised since the start; older promises are promised again, which checks them against the marks. */
+  /** The pledges remembered since the start, by place. Older ones must be remembered again, which checks them against the marks. */
   readonly #promised = new Map<string, Promised>();
   readonly #decided = new DecidedWords();
   /** Counts changes of `#state`: how many there were, and how many are durable. */
   #changes = 1;
   #durable = 0;
-  /** How many the latest write carries, and its floor. */
+  /** The number of changes in the latest write, and that write's floor. */
   #carried = 0;
   #carriedFloor: LogPosition;
-  /** Of `#state`, as it is on disk. */
+  /** The floor on disk. */
   #floor: LogPosition;
-  /** The change that made `#proposals.view` led. */
+  /** The change that recorded the lead of `#proposals.view`. */
   #leadChange = 0;
 
-  /** `state` is what the file holds. Whether its last write was synced is not known, so the first write is due at once. */
+  /** `state` is the file's content. Its last write may not have been synced, so the first write is due at once. */
   constructor(layouts: PledgeLayouts, state: SignState) {
     this.#layouts = layouts;
     this.#state = state;
@@ -129,7 +129,7 @@ export class VoteGuard {
     return shown(this.#state, this.#burned);
   }
 
-  /** What `state` will say after `beginEpoch`. Changes nothing. */
+  /** Returns the `state` that `beginEpoch` would produce. Changes nothing. */
   stateIn(epoch: Epoch): GuardState {
     const state = beginEpoch(this.#state, epoch);
     return shown(state, burnedAtFirst(state));
@@ -140,7 +140,7 @@ export class VoteGuard {
     return this.#floor;
   }
 
-  // ---- what is durable --------------------------------------------------------------------------------------------
+  // ---- durability -------------------------------------------------------------------------------------------------
 
   /** True if something has changed since the latest write began. */
   get isWriteDue(): boolean {
@@ -155,13 +155,13 @@ export class VoteGuard {
     return this.#state;
   }
 
-  /** [GRD-1] The write that began last is durable, and with it what had changed until it began. */
+  /** [GRD-1] Reports that the latest write is durable, with all changes made before it began. */
   written(): void {
     this.#durable = this.#carried;
     this.#floor = this.#carriedFloor;
   }
 
-  // ---- what is promised -------------------------------------------------------------------------------------------
+  // ---- pledges and proposals --------------------------------------------------------------------------------------
 
   /** [GRD-1] All or nothing. @throws GuardRefusal: nothing has changed */
   remember({ pledges, lock, log, decided }: PledgeBatch): void {
@@ -184,10 +184,10 @@ export class VoteGuard {
       promised.push([placeName(read.place, read.of), { digest: new Uint8Array(place.digest), signingBytes }]);
     }
     if (!fits({ marks: draft.marks, lock: lock ?? this.#state.lock })) throw new GuardRefusal('guard-lock-too-large');
-    // Here the batch is accepted. Marks that are held already need no write; the floor alone needs one now and then, since it
-    // stands for what earlier pledges rest upon.
+    // The batch is accepted. Existing marks need no write. The floor still needs an occasional write, since it protects the log records on
+    // which earlier pledges depend.
     const isLockNew = lock !== null && (this.#state.lock === null || !equalBytes(lock, this.#state.lock));
-    // [GRD-19] With a floor of 0, a log that is lost would pass for one that was never written.
+    // [GRD-19] With a floor of 0, a lost log would look like a new one.
     const isFloorFar = floor.sequence - this.#floor.sequence >= (this.#floor.sequence === 0 ? 1 : floorLagMax);
     if (draft.marks !== this.#state.marks || isLockNew || isFloorFar) this.#changes += 1;
     this.#state = {
@@ -200,8 +200,8 @@ export class VoteGuard {
   }
 
   /**
-   * Promises each pledge that the rules allow, and returns these. A refused one changes nothing, but it may burn its view (GRD-17). The lock
-   * is kept in any case. @throws GuardRefusal guard-lock-too-large
+   * Remembers and returns the pledges that the rules allow. A refused pledge changes nothing, but may burn its view (GRD-17). The lock is
+   * kept in any case. @throws GuardRefusal guard-lock-too-large
    */
   rememberAllowed<P extends PledgePayload>(
     batch: PledgeBatch<P>,
@@ -224,16 +224,16 @@ export class VoteGuard {
   }
 
   /**
-   * [GRD-17] A core that asks for a vote against a mark has forgotten what it accepted in this view. A vote stands for the blocks below it.
-   * So the next vote, at a free height, could contradict the forgotten ones as well: no vote of the view is signed any more.
+   * [GRD-17] Refuses all further votes in the view after a conflict. A core that contradicts a mark has forgotten what it accepted in this
+   * view. A vote also covers the blocks below it, so even a vote at a free height could contradict the forgotten ones.
    */
   #burnOnConflict(view: View, error: unknown): void {
     if (error instanceof GuardRefusal && error.code === 'guard-conflict') this.#burned = Math.max(this.#burned, view);
   }
 
   /**
-   * Returns the bytes to sign. The same pledge has the same ones, as often as they are wanted.
-   * @throws GuardRefusal guard-not-promised unless exactly this pledge was promised since the start, and is durable
+   * Returns the bytes to sign. May be repeated: the same pledge has the same bytes.
+   * @throws GuardRefusal guard-not-promised unless exactly this pledge was remembered since the start, and is durable
    */
   pledgeBytes(pledge: ReplicaPledge, payload: Bytes): Bytes {
     const read = readPledge(pledge, payload, this.#layouts);
@@ -248,7 +248,7 @@ export class VoteGuard {
     return promised.signingBytes;
   }
 
-  /** [GRD-6] This replica proposes in `view` once that is durable, until it restarts. @throws GuardRefusal */
+  /** [GRD-6] Allows proposals in `view`, from when this change is durable until the next restart. @throws GuardRefusal */
   lead(view: View): void {
     this.#assertRemembers();
     const draft = this.#draft();
@@ -285,7 +285,7 @@ export class VoteGuard {
       assertVoteFree(marks, 'prepare', view, height, hash);
       this.#proposals.assertAgrees(view, height, hash);
     } catch (error) {
-      // A proposal is its primary's prepare (PBFT-PP-5): the next one, on top of it, would stand for what was contradicted here.
+      // A proposal is its primary's prepare (PBFT-PP-5). The next proposal on top would also cover the conflicting block.
       this.#burnOnConflict(view, error);
       throw error;
     }
@@ -302,12 +302,12 @@ export class VoteGuard {
     return decidedSigningBytes(this.#layouts.chainId, { epoch, height, hash });
   }
 
-  /** Returns the bytes to sign of a message that binds nobody. @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
+  /** Returns the bytes to sign for a non-binding message. @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
   statementBytes(kind: string, payload: Bytes): Bytes {
     return statementBytes(this.#layouts.frameSigningBytes, kind, payload);
   }
 
-  // ---- what is given up -------------------------------------------------------------------------------------------
+  // ---- abstaining -------------------------------------------------------------------------------------------------
 
   /** [GRD-12] */
   abstain({ view, height }: GivenUp): void {
@@ -333,7 +333,7 @@ export class VoteGuard {
     this.#state = { ...this.#state, ...changes, marks: draft.marks };
   }
 
-  /** [GRD-10] `epoch` is a later one. */
+  /** [GRD-10] `epoch` must be later than the current one. */
   beginEpoch(epoch: Epoch): void {
     assert(epoch > this.#state.marks.epoch, 'epochs of the guard rise');
     this.#state = beginEpoch(this.#state, epoch);
@@ -353,7 +353,7 @@ export class VoteGuard {
   }
 
   #keepSignable(key: string, promised: Promised): void {
-    // Deleted first, so that the order of the map is the order of the promises.
+    // Delete first, so that the map keeps the order in which the pledges were remembered.
     this.#promised.delete(key);
     this.#promised.set(key, promised);
     for (const oldest of this.#promised.keys()) {
@@ -362,7 +362,7 @@ export class VoteGuard {
     }
   }
 
-  /** [GRD-13] What was signed rests on a log that reached the floor; a log that has not is repaired before anything is promised. */
+  /** [GRD-13] Returns the new floor. Earlier signatures depend on the log up to the floor, so a shorter log must be repaired first. */
   #risenFloor(log: LogPosition): LogPosition {
     const { floor } = this.#state;
     if (log.sequence === floor.sequence && equalBytes(log.hash, floor.hash)) return floor;
@@ -372,13 +372,13 @@ export class VoteGuard {
     return copyOf(log);
   }
 
-  /** [REC-1] Pledges, a lead and with it proposals need a memory; statements bind nobody. */
+  /** [REC-1] Refuses pledges, leads and so proposals during a quarantine. Statements are non-binding and stay allowed. */
   #assertRemembers(): void {
     if (this.#state.quarantined) throw new GuardRefusal('guard-quarantined');
   }
 }
 
-/** [GRD-7] What a guard that has just been opened signs nothing at or below. */
+/** [GRD-7] Returns the view at or below which a newly opened guard signs no vote. */
 const burnedAtFirst = ({ marks }: SignState): number => Math.max(marks.led ?? -1, marks.abstainedView ?? -1);
 
 const shown = ({ marks, floor, lock, quarantined }: SignState, burned: number): GuardState => ({

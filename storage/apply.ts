@@ -1,4 +1,4 @@
-// What each kind of record does to the store: the one place where the words of protocol/chain/log-records.ts become keys and values.
+// Applies records to the store. Only here do the records of protocol/chain/log-records.ts become keys and values.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { assert, unreachable } from '../protocol/base/assert.ts';
@@ -29,14 +29,14 @@ export interface ApplyContext {
   readonly state: LogState;
 }
 
-/** What readers learn once the batch is durable. */
+/** The changes that readers see once the batch is durable. */
 export interface Applied {
   readonly batch: Batch;
-  /** Newly decided blocks, rising; without a body where it is on disk only. */
+  /** Newly decided blocks, in order. The body is null if it is only on disk. */
   readonly decided: readonly (Omit<StoredBlock, 'bytes'> & { readonly header: Bytes; readonly body: Bytes | null })[];
   /** Blocks decided earlier whose own certificate came now. */
   readonly certified: ReadonlyMap<number, Bytes>;
-  /** A checkpoint from peers replaced the log below it, and what stood above did not link to it. */
+  /** The height of a checkpoint from peers that replaced the log, if the blocks above did not link to it. */
   readonly cutAbove: number | null;
 }
 
@@ -114,7 +114,7 @@ class Run {
     };
   }
 
-  /** [LOG-6] A second block of one height stands beside the first, until one of them is decided; a body that both have is there once. */
+  /** [LOG-6] Keeps all blocks of one height until one is decided. A shared body is stored once. */
   #block({ height, hash, bytes }: Of<'block'>): void {
     if (height <= this.#state.head || this.#state.pending.get(height, hash) !== undefined) return;
     const header = this.#header(bytes.header, height);
@@ -129,7 +129,7 @@ class Run {
     this.#state.pending.add(height, { hash, ...record, body });
   }
 
-  /** [LOG-7] The decided chain grows by one, on its own head, with the block at hand. What else stood at that height goes. */
+  /** [LOG-7] Extends the decided chain by one stored block, whose parent is the head. Deletes the other blocks of that height. */
   #decide({ height, hash, certificate, bundles }: Of<'decided'>): void {
     const state = this.#state;
     assert(height === state.head + 1, `the decided chain has no gap: ${height} after ${state.head}`);
@@ -148,7 +148,7 @@ class Run {
     this.#decided.set(height, { height, hash, certificate, header: block.header, body: block.body });
   }
 
-  /** Said again, perhaps with a certificate of its own this time. Another block would be a fork. */
+  /** Handles a repeated decision, which may now bring its own certificate. A different block would be a fork. */
   async #decidedAgain({ height, hash, certificate }: Of<'decided'>): Promise<void> {
     if (height < this.#state.bounds.lowest) return;
     const known = this.#decided.get(height) ?? (await this.#readDecided(height));
@@ -160,7 +160,7 @@ class Run {
     else this.#decided.set(height, { ...inBatch, certificate });
   }
 
-  /** [LOG-13] What others have decided and this replica only helped to: nothing above the head stays of it. */
+  /** [LOG-13] Deletes undecided blocks and acceptances up to `height`. Others have decided those heights, and this replica only helped. */
   #forgetAccepted(height: number): void {
     const { accepted, pending, head } = this.#state;
     for (const known of this.#accepted.keys()) if (known <= height) this.#accepted.delete(known);
@@ -178,7 +178,7 @@ class Run {
   /** [LOG-9] */
   async #checkpoint({ height, place, certificate }: Of<'checkpoint'>): Promise<void> {
     const state = this.#state;
-    // Of a block that is decided in this very batch there is none yet: no look, which whoever waits for this write would wait for.
+    // A block decided in this batch has no checkpoint yet. Skip the read, which would delay this write.
     const known = this.#decided.has(height) ? undefined : await this.#context.kv.get(keys.checkpoint(height));
     const before = known === undefined ? undefined : decodeCheckpoint(keys.checkpoint(height), known);
     // A checkpoint that was stable stays so.
@@ -193,7 +193,7 @@ class Run {
     retireChunks(state);
   }
 
-  /** [LOG-10] The log starts anew from a checkpoint of the peers. What was decided above it stays only if it links to it. */
+  /** [LOG-10] Restarts the log from a checkpoint of the peers. Decided blocks above the checkpoint stay only if they link to it. */
   async #reset({ height, header, place, certificate }: Of<'reset-to-checkpoint'>): Promise<void> {
     const state = this.#state;
     assert(this.#header(header, height) !== undefined, 'a checkpoint of this chain and of its height');
@@ -217,13 +217,13 @@ class Run {
       state.stable = height;
       state.stableSequence = state.position.sequence + 1;
     }
-    // Nothing older may serve a recovery any more: the versions from before belong to a log that is gone.
+    // A recovery must not use anything older: the earlier versions belong to the replaced log.
     state.previousStable = 0;
     state.previousStableSequence = 0;
     retireChunks(state);
   }
 
-  /** Rare, and unbounded on purpose: what does not link may not survive the batch that says so. */
+  /** Rare, and unbounded on purpose: all blocks that do not link must be deleted in this batch. */
   async #cutDecidedAbove(height: number): Promise<void> {
     const state = this.#state;
     for (let above = height + 1; above <= state.head; above++) {
@@ -252,12 +252,12 @@ class Run {
     }
   }
 
-  /** What is on disk in this range of keys. */
+  /** Deletes all stored keys in this range. */
   async #drop(gte: Bytes, lt: Bytes): Promise<void> {
     for await (const { key } of this.#context.kv.range({ gte, lt, values: false })) this.#batch.del(key);
   }
 
-  /** Its body too, but for the one that a block has which stays. */
+  /** Deletes the header, and also the body unless its hash is `kept`. */
   #dropBlock(
     height: number,
     { hash, header }: { readonly hash: Bytes; readonly header: Bytes },

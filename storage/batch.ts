@@ -1,4 +1,4 @@
-// One batch in the making: what goes to the key-value store, and what the journal will say of it.
+// Collects one batch: the operations for the key-value store, and the items of its journal entry.
 
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import type { JournalItem } from './journal.ts';
@@ -9,14 +9,14 @@ export class Batch {
   readonly ops: KvOp[] = [];
   readonly items: JournalItem[] = [];
 
-  /** A value with its checksum behind it. */
+  /** Adds a value, followed by its checksum. */
   put(key: Bytes, ...parts: readonly Bytes[]): void {
     const { value, crc } = seal(key, ...parts);
     this.ops.push({ type: 'put', key, value });
     this.items.push({ key, length: value.length, crc });
   }
 
-  /** A body as it came, uncopied and hashed once. Gives back its checksum, which the header records of its blocks carry. */
+  /** Adds a body without copying it. Returns its checksum, which the header records of its blocks store. */
   putBody(height: number, bodyHash: Bytes, body: Bytes): number {
     const key = keys.body(height, bodyHash);
     const crc = checksum(key, body);
@@ -30,8 +30,8 @@ export class Batch {
   }
 
   /**
-   * The list of a block's bundles, and an index entry for each: key (33 bytes), height, checksum, side by side in one buffer for
-   * all, so that an entry costs one call of the checksum and no allocation. In the journal the list stands for its entries.
+   * Adds the list of a block's bundles, and an index entry for each: key (33 bytes), height, checksum. All entries share one buffer, so
+   * each costs one checksum and no allocation. The journal records only the list.
    */
   putBundles(height: number, digests: readonly Bytes[]): void {
     if (digests.length === 0) return;
@@ -55,7 +55,7 @@ export class Batch {
     this.items.push({ key, length: 0, crc: -1 });
   }
 
-  /** A deletion that something else in the journal stands for: the bounds record, or the journal's own front. */
+  /** Deletes a key without a journal item. The bounds record, or the journal's first sequence, implies the deletion. */
   delUnlisted(key: Bytes): void {
     this.ops.push({ type: 'del', key });
   }

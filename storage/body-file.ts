@@ -1,23 +1,22 @@
-// A file of bodies, one behind the other: what refers to them says where they lie and what they are (bulk.ts). What is appended at once begins at a
-// whole number of blocks, and goes around the page cache where the system lets it: nobody reads it soon, and copying it there costs more than the rest
-// of the write.
+// A file of consecutive bodies; bulk.ts stores their positions and identities. Each append begins at a disk block boundary, and bypasses
+// the page cache if the system allows that. The data is not read soon, and copying it to the cache costs more than the rest of the write.
 
 import { constants, type FileHandle, open, rm } from 'node:fs/promises';
 import type { Bytes } from '../crypto/bytes.ts';
 
-/** What a write around the page cache has to be a multiple of, in its place, its length and its memory. No disk in use asks for more. */
+/** The alignment of offset, length and memory for direct I/O. No current disk needs more. */
 const blockBytes = 4096;
 /** Bytes written at once. */
 const stageBytes = 4 << 20;
-/** Bytes read at once where bodies lie side by side. */
+/** Bytes read at once if bodies are adjacent. */
 const spanBytesMax = 4 << 20;
 
-/** The part of it that is used here; the types of Node do not know it. */
+/** The part of WebAssembly that is used here. Node's types do not declare it. */
 declare const WebAssembly: {
   readonly Memory: new (pages: { initial: number; maximum: number }) => { readonly buffer: ArrayBuffer };
 };
 
-/** Memory that a write goes from. That of WebAssembly begins at a page, which nothing else in Node promises. */
+/** Returns a write buffer. In Node, only WebAssembly memory is guaranteed to be page-aligned. */
 export function makeStage(): Bytes {
   const pages = stageBytes / 65_536;
   return new Uint8Array(new WebAssembly.Memory({ initial: pages, maximum: pages }).buffer);
@@ -35,7 +34,7 @@ export class BodyFile {
     this.#stage = stage;
   }
 
-  /** A new file; its name is not durable yet. Throws what the system throws. */
+  /** Creates a file, whose name is not durable yet. Throws system errors. */
   static async create(path: string, number: number, stage: Bytes): Promise<BodyFile> {
     const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL;
     const handle = (await openDirect(path, flags, stage)) ?? (await open(path, flags, 0o600));
@@ -46,7 +45,7 @@ export class BodyFile {
     return this.#bytes;
   }
 
-  /** Durable when it resolves, which it does with the place of the first. After an error nothing more may be appended: nobody knows what is there. */
+  /** Appends the values durably, and returns the offset of the first. After an error the content is unknown, so do not append again. */
   async append(values: readonly Bytes[]): Promise<number> {
     const start = this.#bytes;
     const stage = this.#stage;
@@ -81,9 +80,9 @@ export class BodyFile {
   }
 }
 
-/** Null: not here. Some file systems say so when the file is opened, and others with the first write. */
+/** Returns null if direct I/O is not supported. Some file systems report that at open, others at the first write. */
 async function openDirect(path: string, flags: number, stage: Bytes): Promise<FileHandle | null> {
-  // Absent where there is no such thing.
+  // Some platforms lack this flag.
   const { O_DIRECT } = constants;
   if (O_DIRECT === undefined) return null;
   let handle: FileHandle | null = null;
@@ -94,22 +93,22 @@ async function openDirect(path: string, flags: number, stage: Bytes): Promise<Fi
   } catch (error) {
     await handle?.close();
     const isRefused = error instanceof Error && 'code' in error && error.code === 'EINVAL';
-    // It may be there all the same.
+    // The file may have been created despite the error.
     if (handle !== null || isRefused) await rm(path, { force: true });
     if (isRefused) return null;
     throw error;
   }
 }
 
-/** Where a body lies in a file. */
+/** The position of a body in a file. */
 export interface Part {
   readonly at: number;
   readonly bytes: number;
 }
 
 /**
- * The bodies at these places, in this order; each as long as the file reaches, so that what is cut off is noticed by whoever knows its length and
- * checksum. Undefined: there is no such file. Throws what the system throws.
+ * Returns the bodies at these positions, in order, or undefined if there is no such file. A truncated file gives short bodies, which the
+ * caller detects by length and checksum. Throws system errors.
  */
 export async function readParts(path: string, parts: readonly Part[]): Promise<readonly Bytes[] | undefined> {
   let handle: FileHandle;
@@ -136,7 +135,7 @@ interface Span extends Part {
   readonly parts: readonly Part[];
 }
 
-/** Parts that lie side by side are read together; never more than the file has. */
+/** Joins adjacent parts into one read, and cuts them at the end of the file. */
 function spansOf(parts: readonly Part[], size: number): readonly Span[] {
   const out: Span[] = [];
   for (const { at, bytes } of parts) {

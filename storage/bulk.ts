@@ -1,6 +1,6 @@
-// Bodies that come many at a time lie in files of their own beside the engine, which keeps where: they are written once, and not into its log, a
-// table and every table that this one is merged into. What comes in small batches, as all does that an acknowledgement waits for, stays in the
-// engine and takes one sync; a batch with files takes two, the bytes first and then what refers to them. docs/adr/0002-storage.md.
+// Large batches of bodies go to separate files, and the engine stores their positions. So they are written once, not to the engine's log, a
+// table and every merged table. Small batches, including all that an acknowledgement waits for, stay in the engine and take one sync. A
+// batch with files takes two: first the bytes, then the references. See docs/adr/0002-storage.md.
 
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -14,14 +14,14 @@ import { BODY_KEY_BYTES, column, damaged, keys, placeOf, seal, unseal } from './
 
 /** Bytes of bodies in one batch that are worth a sync of their own. */
 export const bulkBytesMin = 2 << 20;
-/** A file that is so long gets no more. */
+/** A file of this size gets no more bodies. */
 const fileBytesMax = 64 << 20;
 
 /** Above every column of the log (layout.ts): one record for each file. */
 const FILES = 0xff;
-/** Behind a body's key: the key of its place, so that the two lie side by side. */
+/** Appended to a body's key to form the key of its position, so that the two keys are adjacent. */
 const PLACE = Uint8Array.of(1);
-/** Nine digits count: a number is four bytes in the engine. */
+/** Only nine digits are used, since the engine stores a file number in four bytes. */
 const fileNamePattern = /^bodies-0(\d{9})$/;
 
 interface Place extends Part {
@@ -37,11 +37,11 @@ interface Heights {
 interface BulkParts {
   readonly engine: KeyValueStore;
   readonly directory: string;
-  /** Without it bulkBytesMin. */
+  /** Default: bulkBytesMin. */
   readonly bytesMin: number | undefined;
 }
 
-/** The engine of this directory, with files of bodies beside it. Closes the engine where it throws: `storage-damaged`, or what reading throws. */
+/** Wraps the engine with files for bodies. On failure, closes the engine and throws `storage-damaged` or a read error. */
 export async function withBulk(parts: BulkParts): Promise<KeyValueStore> {
   const { engine, directory } = parts;
   try {
@@ -64,15 +64,15 @@ class BulkStore implements KeyValueStore {
   readonly #engine: KeyValueStore;
   readonly #directory: string;
   readonly #bytesMin: number;
-  /** Files that the engine has a record of, or is to have with the batch under way. */
+  /** Files that have a record in the engine, or get one with the current batch. */
   readonly #known: Map<number, Heights>;
-  /** Files of batches that a crash interrupted: nothing refers to them. They go before another file comes. */
+  /** Unreferenced files of batches that a crash interrupted. They are deleted before the next file is created. */
   readonly #orphans: Set<number>;
-  /** Files that are gone: their records go with the next batch. */
+  /** Deleted files. The next batch deletes their records. */
   #gone: number[] = [];
-  /** Where the next bodies go; null: into a new file. One that was written before this start gets no more. */
+  /** The file for the next bodies; null if a new one is needed. Files from before this start are never appended to. */
   #file: BodyFile | null = null;
-  /** From the first file on. */
+  /** Allocated with the first file. */
   #stage: Bytes | null = null;
   #next: number;
   #writing = false;
@@ -92,7 +92,7 @@ class BulkStore implements KeyValueStore {
     return (await this.getMany([key]))[0];
   }
 
-  /** A body never changes and lies on one side, so two looks are as good as one moment. */
+  /** A body never changes, and is either in the engine or in a file. So two reads are as consistent as one snapshot. */
   getMany(keys: readonly Bytes[]): Promise<readonly (Bytes | undefined)[]> {
     return this.#underWay.track(async () => {
       const values = await this.#engine.getMany(keys);
@@ -122,7 +122,7 @@ class BulkStore implements KeyValueStore {
       else if (range.values === false) yield { key: bodyKey(key), value };
       else {
         const [body] = await this.#underWay.track(() => this.#read([decodePlace(key, value)]));
-        // Gone since the range began.
+        // The body may have been deleted since the range began.
         if (body !== undefined) yield { key: bodyKey(key), value: body };
       }
     }
@@ -152,7 +152,7 @@ class BulkStore implements KeyValueStore {
       await this.#engine.write([...this.#withPlaces(ops), ...forget]);
       return;
     }
-    // [LOG-14] Durable before what refers to it.
+    // [LOG-14] The bodies are durable before their references.
     const { file, start } = await this.#append(bodies.map(({ value }) => value));
     let at = start;
     let heights = this.#known.get(file.number);
@@ -165,12 +165,12 @@ class BulkStore implements KeyValueStore {
     });
     assert(heights !== undefined, 'a batch of bodies has a body');
     this.#known.set(file.number, heights);
-    // First: without its record a file is nobody's, and goes.
+    // The file's record comes first: a file without a record is deleted as an orphan.
     await this.#engine.write([putFile(file.number, heights), ...placed, ...forget]);
     if (file.bytes >= fileBytesMax) await this.#leaveFile();
   }
 
-  /** A body that is deleted may lie on either side. */
+  /** Adds the deletion of each deleted body's position, since the body may be in the engine or in a file. */
   #withPlaces(ops: readonly KvOp[], always = this.#known.size > 0): readonly KvOp[] {
     if (!always) return ops;
     return ops.flatMap((op) => (op.type === 'del' && isBody(op.key) ? [op, { ...op, key: placeKey(op.key) }] : [op]));
@@ -195,7 +195,7 @@ class BulkStore implements KeyValueStore {
       await this.#unlink(file);
       this.#orphans.delete(file);
     }
-    // Each start begins one: without this a node that is often started keeps those that retention has emptied.
+    // Each start begins a new file. Without this call, a node that restarts often would keep files that retention has emptied.
     await this.#dropFiles();
     const number = this.#next++;
     this.#stage ??= makeStage();
@@ -235,8 +235,8 @@ class BulkStore implements KeyValueStore {
   }
 
   /**
-   * The oldest files, while no body of their heights is left; the one that is written to stays. The map itself is walked: what is written meanwhile
-   * has changed the heights of the file that was written to.
+   * Deletes the oldest files as long as no body of their heights is left. Keeps the current file. Iterates over the live map, since
+   * concurrent writes change the heights of the current file.
    */
   async #dropFiles(): Promise<void> {
     for (const [file, { lowest, highest }] of this.#known) {

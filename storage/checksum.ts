@@ -1,10 +1,10 @@
-// CRC-32 (the one of zlib and Ethernet) over what the log stores. The checksum is there against disks and engines, which do not
-// forge; whoever can write to the directory could recompute any unkeyed hash. Measured on Node 20.20, 500 KB: crc32 100 us,
-// SHA-256 290 us; 64 bytes: 0.2 and 1.4 us. What must chain (the journal) is SHA-256 all the same.
+// CRC-32 (as in zlib and Ethernet) over the log's data. It detects faults of disks and engines, not forgery: anyone who can write to the
+// directory could recompute any unkeyed hash. Measured on Node 20.20, 500 KB: crc32 100 us, SHA-256 290 us; 64 bytes: 0.2 and 1.4 us. The
+// journal's hash chain still uses SHA-256.
 
 import type { Bytes } from '../crypto/bytes.ts';
 
-/** The CRC-32 of the bytes, going on from `seed`, the CRC-32 of what came before them. An unsigned 32-bit integer. */
+/** Returns the CRC-32 as an unsigned 32-bit integer. `seed` is the CRC-32 of the preceding bytes. */
 export type Crc32 = (bytes: Bytes, seed?: number) => number;
 
 const table = makeTable();
@@ -16,7 +16,7 @@ export const portableCrc32: Crc32 = (bytes, seed = 0) => {
   return ~crc >>> 0;
 };
 
-/** node:zlib's where there is one (Node 20.15), without an import that would keep this file out of a browser. */
+/** Uses node:zlib if available (Node 20.15). Avoids an import, so that this file also loads in a browser. */
 export const crc32: Crc32 = nativeCrc32() ?? portableCrc32;
 
 function nativeCrc32(): Crc32 | undefined {

@@ -1,5 +1,5 @@
 // The store on disk for every Node that cannot load rocksdb: LevelDB through classic-level, whose binary is bound to Node-API and
-// not to one version of Node. docs/adr/0002-storage.md compares the two. Every option that matters is spelled at the call.
+// not to one version of Node. docs/adr/0002-storage.md compares the two. Every option that matters is set explicitly.
 
 import type { ClassicLevel } from 'classic-level';
 import type { Bytes } from '../crypto/bytes.ts';
@@ -15,7 +15,7 @@ const openOptions = {
   valueEncoding: 'view',
   createIfMissing: true,
   errorIfExists: false,
-  // Bodies are signed and hashed bytes of others; what can be compressed came compressed.
+  // Bodies are opaque bytes of clients, who compress them if that helps.
   compression: false,
   writeBufferSize: 64 << 20,
   cacheSize: 64 << 20,
@@ -37,7 +37,7 @@ export async function openClassic(directory: string): Promise<KeyValueStore> {
   try {
     await db.open();
   } catch (error) {
-    // What the engine said is the cause.
+    // The engine's own error is in `cause`.
     const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;
     const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
     throw openError(directory, cause, code === 'LEVEL_LOCKED' || /LOCK: /.test(String(cause)));

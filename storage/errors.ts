@@ -1,8 +1,8 @@
-// What can go wrong with the replication log, as stable codes with fields. The sentence an operator reads is made at the edge.
+// The errors of the replication log, as stable codes with fields. The daemon makes the messages for operators.
 
 /**
- * - `storage-damaged`: bytes on disk are not what was written; fields `kind` and, where it has one, `height` or `sequence`.
- * - `storage-lost-writes`: the log is older than, or other than, what this replica signed for; fields `expected`, `found`, `advice`.
+ * - `storage-damaged`: bytes on disk differ from those written; fields `kind` and, if known, `height` or `sequence`.
+ * - `storage-lost-writes`: the log lacks writes on which this replica's signatures depend; fields `expected`, `found`, `advice`.
  * - `storage-wrong-chain`: the directory belongs to another chain; fields `expected`, `found` (hex).
  * - `storage-format-newer`: written by a later version; fields `supported`, `found`.
  * - `storage-format-older`: written by an earlier one, with another layout; the same fields.

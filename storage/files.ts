@@ -1,14 +1,14 @@
-// What the two stores on disk share: the directory, how an engine's errors become ours, and the waiting for what is under way.
+// Code that both disk stores share: directories, translation of engine errors, and waiting for pending calls.
 
 import { mkdir, open, readdir, rename, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { reasonOf, StorageError } from './errors.ts';
 
-/** With its parents, mode 0700. Throws `storage-not-writable`. */
+/** Creates the directory and its parents, with mode 0700. Throws `storage-not-writable`. */
 export async function makeDirectory(directory: string): Promise<void> {
   try {
     const first = await mkdir(directory, { recursive: true, mode: 0o700 });
-    // A directory that a power cut can take back would take the log with it.
+    // Without a sync, a power loss could remove the directory and the log in it.
     if (first !== undefined) await syncDirectory(dirname(first));
   } catch (error) {
     throw new StorageError('storage-not-writable', { directory, reason: reasonOf(error) }, error);
@@ -42,7 +42,7 @@ export async function writeWhole(path: string, content: Uint8Array, modified?: D
 export async function directoryBytes(directory: string): Promise<number> {
   let total = 0;
   for (const name of await readdir(directory)) {
-    // A file may go between the listing and the look: a compaction removes what it replaced.
+    // A compaction may delete a file between the listing and the stat.
     const found = await stat(join(directory, name)).catch(() => undefined);
     if (found?.isFile()) total += found.size;
     // A converted log has its engine in a folder. Other folders, such as lost+found, may be unreadable.
@@ -70,7 +70,7 @@ export function openError(directory: string, error: unknown, lock: boolean): Sto
 
 export function readError(error: unknown): StorageError {
   const reason = reasonOf(error);
-  // The last is how LevelDB's mapped files say that a table ends too early.
+  // LevelDB's mapped files report a truncated table with the last pattern.
   if (/corruption|no such file|truncated|checksum|\.ldb: invalid argument/i.test(reason)) {
     return new StorageError('storage-damaged', { kind: 'engine', why: reason }, error);
   }
@@ -82,7 +82,7 @@ export function writeError(error: unknown): StorageError {
   return new StorageError('storage-write-failed', { reason: reasonOf(error) }, error);
 }
 
-/** The calls into an engine that have not come back: it must not be closed below them. */
+/** The pending calls into an engine. The engine must stay open until they return. */
 export class UnderWay {
   readonly #calls = new Set<Promise<unknown>>();
   #closing: Promise<void> | undefined;
@@ -103,7 +103,7 @@ export class UnderWay {
     }
   }
 
-  /** For what is not one promise: from here until the returned function is called. */
+  /** Tracks work that is not a single promise, until the returned function is called. */
   begin(): () => void {
     let end = (): void => {};
     const ended = new Promise<void>((resolve) => {
@@ -116,7 +116,7 @@ export class UnderWay {
     };
   }
 
-  /** Once, when nothing is under way any more. */
+  /** Closes the engine once, after all pending calls. */
   close(closeEngine: () => Promise<void>): Promise<void> {
     this.#closing ??= (async () => {
       while (this.#calls.size > 0) await Promise.allSettled([...this.#calls]);

@@ -1,5 +1,5 @@
-// The journal: one entry per batch, each naming what the batch wrote and the hash of the entry before. The engine below may lose
-// synced data and say nothing (docs/adr/0002-storage.md); a lost, changed or foreign batch shows here, at the next start.
+// The journal has one entry per batch, with the batch's writes and the hash of the previous entry. The engine may silently lose synced data
+// (docs/adr/0002-storage.md). The journal reveals a lost, changed or foreign batch at the next start.
 
 import { type Bytes, concat, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
@@ -20,7 +20,7 @@ export interface JournalItem {
 export interface JournalEntry {
   /** Hash of the entry before; 32 zero bytes in the first one. */
   readonly previous: Bytes;
-  /** The lowest sequence that is still here once this batch is: a journal that lost its front is noticed. */
+  /** The lowest sequence that remains after this batch. Reveals a journal that has lost its oldest entries. */
   readonly first: number;
   readonly items: readonly JournalItem[];
 }
@@ -64,16 +64,16 @@ function decodeEntry(key: Bytes, payload: Bytes): JournalEntry {
   }
 }
 
-/** [LOG-3] What a LogPosition's hash is: it depends on every batch since the first. */
+/** [LOG-3] Returns the hash of a LogPosition, which depends on every batch since the first. */
 export function entryHash(sha256: Sha256, chainId: Bytes, sequence: number, payload: Bytes): Bytes {
   return sha256(concat(journalTag, chainId, keys.journal(sequence), payload));
 }
 
 export interface Journal {
   readonly position: LogPosition;
-  /** Lowest sequence still here; position.sequence + 1 where there is none. */
+  /** The lowest retained sequence; position.sequence + 1 if the journal is empty. */
   readonly first: number;
-  /** The last thing each key saw in the retained journal, by its bytes as text. */
+  /** The last operation on each key in the retained journal, indexed by the key's bytes as text. */
   readonly latest: ReadonlyMap<string, JournalItem & { readonly sequence: number }>;
 }
 
@@ -123,7 +123,7 @@ function checkFloor(floor: LogPosition | null, position: LogPosition, start: num
 const checkKeysMax = 256;
 const checkBytesMax = 8 << 20;
 
-/** [LOG-5] What the retained journal wrote last under each key is what stands there. Throws `storage-damaged`. */
+/** [LOG-5] Checks that each key has the value that the retained journal last recorded. Throws `storage-damaged`. */
 export async function checkValues(kv: KeyValueStore, journal: Journal, lowest: number): Promise<void> {
   let group: JournalItem[] = [];
   let bytes = 0;
@@ -142,7 +142,7 @@ export async function checkValues(kv: KeyValueStore, journal: Journal, lowest: n
   if (group.length > 0) await flush();
 }
 
-/** Deletions below the lowest height are not in the journal, one by one: the bounds record stands for them. */
+/** True if the key is below the lowest height. The journal does not list such deletions, since the bounds record implies them. */
 function isBelow(key: Bytes, lowest: number): boolean {
   const place = placeOf(key);
   if (place === undefined || place.number < 0) return false;
@@ -167,7 +167,7 @@ async function checkValue(kv: KeyValueStore, item: JournalItem, value: Bytes | u
   if (key[0] === column.bundles) await checkIndex(kv, key, payload);
 }
 
-/** The index entries of a block have no line of their own in the journal: the list of the block's bundles stands for them. */
+/** Checks a block's index entries against its list of bundles, since the journal records only the list. */
 async function checkIndex(kv: KeyValueStore, listKey: Bytes, list: Bytes): Promise<void> {
   const height = placeOf(listKey)?.number ?? Number.NaN;
   const entries: Bytes[] = [];

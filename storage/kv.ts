@@ -10,7 +10,7 @@ export type KvOp =
 
 export interface KvEntry {
   readonly key: Bytes;
-  /** Empty where the range was asked for keys only. */
+  /** Empty if only keys were requested. */
   readonly value: Bytes;
 }
 
@@ -20,30 +20,30 @@ export interface KvRange {
   /** The first key above the range. */
   readonly lt: Bytes;
   readonly reverse?: boolean;
-  /** Entries at most; without it, all. */
+  /** The maximum number of entries. Default: all. */
   readonly limit?: number;
   /** False: keys only. */
   readonly values?: boolean;
 }
 
-/** Keys: 1 to 64 bytes, ordered as unsigned bytes. What is given in must not be changed afterwards; the same for what comes out. */
+/** Keys have 1 to 64 bytes, ordered as unsigned bytes. The caller must not change bytes that it has passed in or received. */
 export interface KeyValueStore {
   /** For logs and metrics only. */
   readonly name: string;
   get(key: Bytes): Promise<Bytes | undefined>;
-  /** All as of one moment, in the order of the keys. */
+  /** Returns the values from one snapshot, in the order of `keys`. */
   getMany(keys: readonly Bytes[]): Promise<readonly (Bytes | undefined)[]>;
   /**
    * One atomic batch, applied in order; resolves when it is durable. One at a time: a second call before the first has
    * settled is a bug and throws. Rejects with `storage-write-failed`; what is durable then is unknown.
    */
   write(ops: readonly KvOp[]): Promise<void>;
-  /** As of the moment of the first step. */
+  /** Reads from a snapshot taken at the first step. */
   range(range: KvRange): AsyncIterable<KvEntry>;
   /** Gives the disk space of deleted keys in [gte, lt) back to the operating system. In the background, may take seconds. */
   reclaim(gte: Bytes, lt: Bytes): Promise<void>;
   /** Bytes on disk. */
   sizeBytes(): Promise<number>;
-  /** Waits for what is under way. */
+  /** Waits for pending calls. */
   close(): Promise<void>;
 }

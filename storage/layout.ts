@@ -1,6 +1,5 @@
-// How the log lies in the key-value store: one byte of column, then big-endian numbers, so that ranges are ordered by height.
-// Every value carries a CRC-32 over its key and its bytes (LOG-2): as its last four bytes, or, for a block's body, which is
-// stored as it came, in the header record beside it.
+// The log's layout in the key-value store. A key is one column byte, then big-endian numbers, so that ranges are ordered by height. Every
+// value ends with a CRC-32 over its key and its bytes (LOG-2). Only a block's body is stored unchanged, with its CRC in the header record.
 
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';
@@ -14,8 +13,8 @@ import { StorageError } from './errors.ts';
 export const FORMAT_VERSION = 5;
 
 export const column = {
-  // Below all that is small and written again and again: so a table of new blocks overlaps none of older ones, and no engine writes the chain
-  // again for every part of it that is added (docs/adr/0002-storage.md).
+  // Bodies sort below all small, often rewritten records. So a table of new blocks overlaps no table of older blocks, and the engine does
+  // not rewrite the chain as it grows (docs/adr/0002-storage.md).
   body: 0x00,
   meta: 0x01,
   hardState: 0x02,
@@ -49,7 +48,7 @@ export const keys = {
   bundles: (height: number): Bytes => numbered(column.bundles, height),
   journal: (sequence: number): Bytes => numbered(column.journal, sequence),
   header: (height: number, hash: Bytes): Bytes => concat(numbered(column.header, height), hash),
-  /** By the body hash in the header: blocks of one height that have one body share it (LOG-6). */
+  /** Uses the header's body hash, so that blocks of one height with the same body share it (LOG-6). */
   body: (height: number, bodyHash: Bytes): Bytes => concat(numbered(column.body, height), bodyHash),
   bundle: (digest: Bytes): Bytes => concat(Uint8Array.of(column.bundle), digest),
   chunk: (chunk: number, height: number): Bytes => new LayoutWriter(13).u8(column.chunk).u32(chunk).u64(height).done(),
@@ -69,14 +68,14 @@ function numbered(prefix: number, number: number): Bytes {
 
 export interface KeyPlace {
   readonly kind: Column;
-  /** The height, or the sequence of a journal entry; -1 where the key has none. */
+  /** The height, or the sequence of a journal entry; -1 if the key has none. */
   readonly number: number;
   readonly chunk: number;
-  /** What follows the number: a block's hash, a body's, or a bundle's digest. */
+  /** The bytes after the number: a block hash, a body hash or a bundle digest. */
   readonly hash: Bytes;
 }
 
-/** What a key names; undefined for bytes this version never wrote. */
+/** Parses a key. Returns undefined for a key that this version never writes. */
 export function placeOf(key: Bytes): KeyPlace | undefined {
   const kind = key.length === 0 ? undefined : columnNames.get(key[0]!);
   if (kind === undefined) return undefined;
@@ -113,7 +112,7 @@ export interface Sealed {
   readonly crc: number;
 }
 
-/** The parts, then the checksum. One copy. */
+/** Joins the parts and appends the checksum, with one copy. */
 export function seal(key: Bytes, ...parts: readonly Bytes[]): Sealed {
   const crc = checksum(key, ...parts);
   const tail = new Uint8Array(4);
@@ -126,21 +125,21 @@ export function crcOf(value: Bytes): number {
   return value.length < 4 ? -1 : new DataView(value.buffer, value.byteOffset + value.length - 4, 4).getUint32(0);
 }
 
-/** What was sealed; throws `storage-damaged`. A view, not a copy. */
+/** Returns the checked payload as a view, not a copy. Throws `storage-damaged`. */
 export function unseal(key: Bytes, value: Bytes): Bytes {
   const payload = value.subarray(0, Math.max(0, value.length - 4));
   if (checksum(key, payload) !== crcOf(value)) throw damaged(key, 'checksum');
   return payload;
 }
 
-/** A header record: the header's bytes, and how long the body is and what its checksum is. */
+/** The header's bytes, and the length and checksum of the body. */
 export interface HeaderRecord {
   readonly header: Bytes;
   readonly bodyBytes: number;
   readonly bodyCrc: number;
 }
 
-/** Of a header that was checked when it was written, or by its hash. */
+/** The header must have been checked, either when it was written or by its hash. */
 export function bodyHashIn(header: Bytes): Hash {
   const decoded = decodeHeader(header);
   assert(decoded !== undefined, 'a header that was checked');
@@ -186,7 +185,7 @@ export function decodeDecided(key: Bytes, value: Bytes): DecidedRecord {
 }
 
 export interface CheckpointRecord {
-  /** Header bytes of the block at its height; null where that block was not decided here when it was written. */
+  /** The header of the block at the checkpoint's height. Null if that block was not decided here when the record was written. */
   readonly header: Bytes | null;
   readonly place: Bytes;
   readonly certificate: Bytes | null;
@@ -220,7 +219,7 @@ export function decodeCheckpoint(key: Bytes, value: Bytes): CheckpointRecord {
   };
 }
 
-/** How far the log reaches down. */
+/** The lower bounds of the log. */
 export interface Bounds {
   /** Nothing below this height exists any more for a reader. */
   readonly lowest: number;

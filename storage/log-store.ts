@@ -1,5 +1,5 @@
-// The replication log: one store for every protocol (blueprint, section 4). One write at a time, synced, of everything a loop turn
-// decided; reads that check what they read; a start that notices what the disk lost. Keeps records, never interprets them.
+// The replication log: one store for every protocol. Each turn of the loop makes one synced write, and writes never overlap. Reads verify
+// their data, and a start detects lost writes. The log stores records and never interprets them.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { BoundedCache } from '../crypto/cache.ts';
@@ -56,9 +56,9 @@ class Log implements LogStore {
   readonly #options: LogOptions;
   readonly #state: LogState;
   readonly #recent: RecentBlocks;
-  /** What readers may see. Follows the writer's state when a batch is durable; `lowest` and the floors go ahead of it. */
+  /** The state that readers see. It follows the writer's state when a batch is durable; `lowest` and the floors move earlier. */
   readonly #view: { lowest: number; head: number; stable: number; previousStable: number; chunkFloor: number };
-  /** Of the log tree. */
+  /** Cached subtree roots of the log tree. */
   #roots: Roots = new BoundedCache(rootsMax);
   #position: LogPosition;
   #floor: number;
@@ -78,7 +78,7 @@ class Log implements LogStore {
     this.#state = state;
     this.#recent = recent;
     this.#position = state.position;
-    // Sequence 0: nothing was ever signed on this log, so nothing holds its journal yet.
+    // Sequence 0 means that no signature depends on this log, so no floor limits the trimming of the journal.
     this.#floor = options.floor?.sequence || Number.POSITIVE_INFINITY;
     const { head, stable, previousStable, bounds } = state;
     this.#view = { lowest: bounds.lowest, head, stable, previousStable, chunkFloor: bounds.chunkFloor };
@@ -140,7 +140,7 @@ class Log implements LogStore {
   async recover(): Promise<RecoveredLog> {
     this.#assertUsable();
     assert(this.#writing === undefined, 'no write in flight');
-    // Every batch of it was written or checked by this process: the journal has nothing to add.
+    // This process has written or checked every batch, so it need not read the journal.
     const journal = { position: this.#position, first: this.#state.journalFirst, latest: new Map() };
     const { recovered } = await load(this.#kv, this.#options, { journal, recent: this.#recent });
     return recovered;
@@ -218,7 +218,7 @@ class Log implements LogStore {
     this.#addChunkDeletes(applied.batch);
     const { entry, position } = this.#makeEntry(applied.batch);
     this.#state.position = position;
-    // Readers stop looking below `lowest` before anything there goes.
+    // Readers must stop reading below `lowest` before anything there is deleted.
     this.#view.lowest = this.#state.bounds.lowest;
     this.#view.chunkFloor = this.#state.bounds.chunkFloor;
     this.#view.previousStable = this.#state.previousStable;
@@ -230,7 +230,7 @@ class Log implements LogStore {
     return position;
   }
 
-  /** The deletions that housekeeping has read up, if any are ready and a reset has not overtaken them. */
+  /** Adds the deletions that housekeeping has planned, if they are ready and no reset has made them obsolete. */
   #addPurge({ batch }: Applied): Purge | undefined {
     const purge = this.#purge;
     this.#purge = undefined;
@@ -278,7 +278,7 @@ class Log implements LogStore {
     this.#position = position;
   }
 
-  /** Reads up the next deletions, and gives disk space back, beside the writes. Never throws: it only ever falls behind. */
+  /** Plans the next deletions and frees disk space, in the background. Never throws: an error only delays this work. */
   #keepHouse(): void {
     if (this.#housekeeping !== undefined || this.#closing !== undefined) return;
     const { bounds, previousStable } = this.#state;
@@ -292,7 +292,7 @@ class Log implements LogStore {
     };
     this.#housekeeping = work()
       .catch(() => {
-        // An engine that cannot read what is to be deleted says so on the next read that matters; pruning waits.
+        // Pruning waits. If the engine cannot read, the next read that matters reports the error.
       })
       .finally(() => {
         this.#housekeeping = undefined;

@@ -1,5 +1,5 @@
-// The log tree over the decided blocks, as far as the log keeps it: its frontier after every 64th block or so, and the headers, whose leaves are the rest. So a
-// proof of any block costs a few small reads, and a block costs next to nothing.
+// The stored part of the log tree over the decided blocks: a frontier about every 64 blocks, and the headers, which give the leaves. So a
+// proof of any block costs a few small reads, and adding a block costs almost nothing.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { bitsSet, type FrontierState } from '../crypto/frontier.ts';
@@ -16,13 +16,10 @@ import { decodeHeader, logLeafData, type Place } from '../protocol/chain/block.t
 import { damaged, decodeHeaderRecord, keys, placeOf, unseal } from './layout.ts';
 import { type ReaderContext, readDecidedRange } from './reader.ts';
 
-/** [LOG-16] Of the blocks below `lowest`, the headers from this height on are still needed, and the frontier before it. */
+/** [LOG-16] Returns the first height whose header is still needed below `lowest`. The frontier before that height is needed too. */
 export const headersFrom = (lowest: number): number => lowest - (lowest % FRONTIER_INTERVAL);
 
-/**
- * [LOG-15] The proof that the block at `height` lies below the one at `end`, which has the log root. Undefined: one of the two is not here, or
- * not any more.
- */
+/** [LOG-15] Returns the proof that the block at `height` is under the log root of the block at `end`. Undefined if either is not stored. */
 export async function readPlace(
   context: ReaderContext,
   roots: Roots,
@@ -55,7 +52,7 @@ async function readFrontier({ kv }: ReaderContext, size: number): Promise<Fronti
   const due = lastKept(size);
   const value = due < 0 ? undefined : await kv.get(keys.tree(due));
   if (value !== undefined) return frontierIn(keys.tree(due), value);
-  // A log that began anew with the state of its peers begins with the frontier of that size (LOG-10).
+  // A log that restarted from its peers' state begins with the frontier of that size (LOG-10).
   const range = { gte: keys.start('tree'), lt: keys.tree(size + 1), reverse: true, limit: 1 };
   for await (const entry of kv.range(range)) return frontierIn(entry.key, entry.value);
   return { size: 0, hashes: [] };
@@ -68,13 +65,13 @@ function frontierIn(key: Bytes, value: Bytes): FrontierState {
   return { size, hashes: Array.from({ length: bytes.length / 32 }, (_, i) => bytes.subarray(32 * i, 32 * (i + 1))) };
 }
 
-/** The data of leaves [start, end), out of the headers of decided blocks; it ends before one that is missing. */
+/** Returns the data of leaves [start, end) from the headers of decided blocks. Stops at the first missing header. */
 async function leavesIn({ kv }: ReaderContext, start: number, end: number): Promise<readonly Bytes[]> {
   const leaves: Bytes[] = [];
   for await (const { key, value } of kv.range({ gte: keys.at('header', start + 1), lt: keys.at('header', end + 1) })) {
     const header = decodeHeader(decodeHeaderRecord(key, value).header);
     if (header === undefined) throw damaged(key, 'layout');
-    // Once a block is decided no other one of its height is here.
+    // A decided height has only one stored header.
     if (header.height !== start + 1 + leaves.length) break;
     leaves.push(logLeafData(header));
   }

@@ -1,5 +1,5 @@
-// The store in memory, for the simulator and the tests: a disk that outlives its process and breaks the way it is told to. It has
-// no clock and no randomness of its own; whoever plans the faults decides.
+// The store in memory, for the simulator and the tests: a disk that outlives its process and fails on command. It has no clock and no
+// randomness; the caller plans the faults.
 
 import { type Bytes, compareBytes } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';
@@ -7,8 +7,8 @@ import { StorageError } from './errors.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
 
 /**
- * What becomes of one write.
- * - `durable`: as the port says.
+ * The outcome of one write.
+ * - `durable`: a normal write.
  * - `unsynced`: acknowledged, and lost at the next crash: a disk that lies.
  * - `fail`: rejected, nothing of it kept.
  * - `fail-kept`: rejected, and yet it is there after a restart: a sync that failed after the data arrived.
@@ -16,13 +16,13 @@ import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
 export type WriteFate = 'durable' | 'unsynced' | 'fail' | 'fail-kept';
 
 export interface MemoryFaults {
-  /** Asked at every write, numbered from 1; a promise makes the disk slow. Without it every write is durable. */
+  /** Called at every write, numbered from 1. A promise makes the disk slow. If absent, every write is durable. */
   readonly onWrite?: (write: { readonly number: number; readonly bytes: number }) => WriteFate | Promise<WriteFate>;
-  /** Keys and values at most; a write beyond fails like a full disk. */
+  /** The maximum size of all keys and values. A write beyond it fails as on a full disk. */
   readonly capacityBytes?: number;
 }
 
-/** What becomes of a write that the crash interrupts. `torn`: half of its operations are there, as no sound engine would leave it. */
+/** The outcome of a write that a crash interrupts. `torn` keeps half of its operations, which no correct engine does. */
 export type Interrupted = 'lost' | 'kept' | 'torn';
 
 /** How many durable batches can be taken back with loseLast. */
@@ -63,7 +63,7 @@ export class MemoryDisk {
     return this.#store;
   }
 
-  /** The process ends here: nothing of it runs on, unsynced writes are gone, and the disk can be opened again. */
+  /** Simulates a crash: the store stops, unsynced writes are lost, and the disk can be opened again. */
   crash(interrupted: Interrupted = 'lost'): void {
     const ops = this.#store?.abandon();
     this.#store = undefined;
@@ -80,19 +80,19 @@ export class MemoryDisk {
     return copy;
   }
 
-  /** Durable batches vanish without a word, newest first: a write-ahead log cut or deleted. At most 64. */
+  /** Silently loses up to 64 durable batches, newest first, like a truncated or deleted write-ahead log. */
   loseLast(batches: number): void {
     for (let i = 0; i < batches && this.#undo.length > 0; i++) this.#takeBack();
   }
 
-  /** Everything is gone. */
+  /** Erases the disk. */
   wipe(): void {
     this.#columns.clear();
     this.#undo.length = 0;
     this.#bytes = 0;
   }
 
-  /** Flips a bit of the value under a key; false where there is none or the value is empty. */
+  /** Flips a bit of the value under a key. Returns false if the value is missing or empty. */
   flipBit(key: Bytes, bit: number): boolean {
     const value = this.read(key);
     if (value === undefined || value.length === 0) return false;
@@ -121,7 +121,7 @@ export class MemoryDisk {
       return { key: op.key, before };
     });
     this.#undo.push(undo);
-    // A sync covers everything written before it, what was acknowledged too early included.
+    // A sync covers all earlier writes, including those acknowledged too early.
     this.#unsynced = durable ? 0 : this.#unsynced + 1;
     if (this.#undo.length > undoBatchesMax + this.#unsynced) this.#undo.shift();
   }
@@ -180,7 +180,7 @@ export class MemoryDisk {
   }
 }
 
-/** The keys of one first byte; ordered only when a range is asked for, since most columns never are. */
+/** The keys with the same first byte. Sorted only for a range query, which most columns never get. */
 interface Column {
   readonly values: Map<string, KvEntry>;
   order: readonly KvEntry[] | undefined;
@@ -221,7 +221,7 @@ class MemoryStore implements KeyValueStore {
     const { onWrite, capacityBytes } = this.#disk.faults;
     const number = this.#disk.begin();
     const bytes = ops.reduce((sum, op) => sum + op.key.length + (op.type === 'put' ? op.value.length : 0), 0);
-    // Never durable before the caller can look up: a caller that does not wait would pass here and fail on a disk.
+    // Always yield before the write is durable. Otherwise a caller that forgets to wait would pass here and fail on a real disk.
     const fate = await (onWrite?.({ number, bytes }) ?? 'durable');
     // A crash came first: the caller is gone, and crash() has dealt with the operations.
     if (this.#closed) throw new StorageError('storage-closed');
@@ -254,7 +254,7 @@ class MemoryStore implements KeyValueStore {
     this.#release();
   }
 
-  /** What was in flight when the process died. */
+  /** Closes the store as in a crash, and returns the operations in flight. */
   abandon(): readonly KvOp[] | undefined {
     this.#closed = true;
     const ops = this.#inFlight;

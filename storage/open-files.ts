@@ -16,5 +16,5 @@ export function openFilesMax(): number {
   return known;
 }
 
-/** LevelDB takes 74 at least, whatever it is told. */
+/** LevelDB uses at least 74, even with a lower setting. */
 export const engineFilesMax = (limit = openFilesMax()): number => Math.max(74, Math.min(1_000, Math.floor(limit / 4)));

@@ -13,9 +13,9 @@ import { openRocks } from './rocks.ts';
 export type Backend = 'rocksdb' | 'classic-level';
 
 export interface StoreOptions {
-  /** For a new directory; one that has an engine and is asked for another is refused. */
+  /** The engine for a new directory. If an existing directory has another engine, opening fails. */
   readonly backend?: Backend;
-  /** Bytes of bodies in one batch that are worth files of their own (bulk.ts). Without it 2 MiB. */
+  /** Bodies go to separate files if one batch has this many bytes of them (bulk.ts). Default: 2 MiB. */
   readonly bulkBytesMin?: number;
 }
 
@@ -28,12 +28,12 @@ export interface EnginePlace {
 /** The file that names the engine. A slash after the name says that the engine has its own folder. */
 const MARK = 'BACKEND';
 
-/** From this major version of Node on, rocksdb 5.2.1 aborts the process when it is loaded. setup.mjs says the same. */
+/** From this major version of Node on, loading rocksdb 5.2.1 aborts the process. setup.mjs has the same limit. */
 const ROCKS_NODE_END = 22;
 
 /**
- * Opens or creates the directory, mode 0700. Throws `storage-backend-unavailable` where this Node cannot load the engine that
- * wrote it, and what the engine's own opening throws.
+ * Opens or creates the directory, mode 0700. Throws `storage-backend-unavailable` if this Node cannot load the directory's engine. Also
+ * throws the engine's own errors.
  */
 export async function openStore(directory: string, options: StoreOptions = {}): Promise<KeyValueStore> {
   await makeDirectory(directory);
@@ -91,7 +91,7 @@ export const isBackend = (name: string): name is Backend => name === 'rocksdb' |
 
 const namesIn = (directory: string): Promise<string[]> => attempt(directory, () => readdir(directory));
 
-/** By the names that only one of the two gives to its files; undefined where there is none of them. */
+/** Identifies the engine by file names that only it uses. Returns undefined if there is no such file. */
 function backendByFiles(names: readonly string[]): Backend | undefined {
   if (names.some((name) => /^(OPTIONS-\d+|IDENTITY|\d+\.sst)$/.test(name))) return 'rocksdb';
   return names.some((name) => /^\d+\.ldb$/.test(name)) ? 'classic-level' : undefined;
@@ -121,7 +121,7 @@ async function attempt<T>(directory: string, work: () => Promise<T>): Promise<T>
   }
 }
 
-/** Why rocksdb does not run here; undefined where it does. */
+/** Returns why rocksdb does not run here, or undefined if it does. */
 async function rocksMissing(): Promise<string | undefined> {
   if (!loadsRocks(process.versions.node)) return `rocksdb does not run under Node ${process.versions.node}`;
   try {

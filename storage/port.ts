@@ -1,5 +1,5 @@
-// The port above the log: what the daemon, the simulator and the tests see of it. log-store.ts is the one implementation; what
-// differs between disk and memory lies below it (kv.ts).
+// The log's interface for the daemon, the simulator and the tests. log-store.ts is the only implementation. The differences between disk
+// and memory are behind kv.ts.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
@@ -20,11 +20,11 @@ export interface LogOptions {
   readonly sha256: Sha256;
   /** 32 bytes; the directory belongs to this chain from its first write on. */
   readonly chainId: Hash;
-  /** What the signer's guard last remembered; null where this replica has never signed. */
+  /** The floor that the vote guard last recorded. Null if this replica has never signed. */
   readonly floor: LogPosition | null;
-  /** Decided blocks kept below the head; never less than what lies above the newest stable checkpoint. */
+  /** Decided blocks kept below the head. Blocks above the newest stable checkpoint are always kept. */
   readonly retainBlocks: RetainBlocks;
-  /** Decided blocks kept in memory, in bytes. Without it 32 MiB. */
+  /** Decided blocks kept in memory, in bytes. Default: 32 MiB. */
   readonly recentBytesMax?: number;
 }
 
@@ -33,36 +33,36 @@ export interface LogStore {
   readonly position: LogPosition;
   /** The highest decided height that is durable; 0 before the first. */
   readonly head: Height;
-  /** The lowest decided block that is here; head + 1 where there is none. */
+  /** The lowest stored decided block; head + 1 if there is none. */
   readonly lowest: Height;
   /**
    * One synced batch; resolves to its position when it is durable. One at a time. The first failure is final: every later call of
    * any method rejects with the same error, since nobody knows what is durable, and the process must end.
-   * Rejects with StorageError, or with InvariantViolation where the records contradict the log.
+   * Rejects with StorageError, or with InvariantViolation if the records contradict the log.
    */
   write(records: readonly LogRecord[]): Promise<LogPosition>;
   /**
-   * The floor that the guard's file holds durably, and no later one: the journal below it may go. Told too little, the journal
-   * stays; told too much, the next start cannot find the guard's floor and refuses.
+   * Reports the floor that is durable in the guard's file. The journal below it may be deleted. A value that is too low only keeps more
+   * journal. If it is too high, the next start cannot find the guard's floor and fails.
    */
   moveFloor(floor: LogPosition): void;
-  /** So many decided blocks stay whatever `retainBlocks` says: the chain's own word, of the epoch at hand. */
+  /** Keeps at least this many decided blocks, regardless of `retainBlocks`. The current epoch sets this minimum. */
   retainAtLeast(blocks: number): void;
   /** Keeps no more decided blocks than these, unless `retainAtLeast` wants more. */
   retainAtMost(blocks: number): void;
-  /** What a start would find now, where a replica in quarantine begins the next epoch (EPO-12). Not while a write is under way. */
+  /** Returns what a start would find now, for a replica in quarantine that begins the next epoch (EPO-12). Do not call during a write. */
   recover(): Promise<RecoveredLog>;
   readDecided(height: Height): Promise<StoredBlock | undefined>;
   readDecidedRange(query: DecidedRangeQuery): Promise<DecidedRange>;
-  /** A block by height and hash, decided or not; undefined where it is not (or no longer) here. */
+  /** Returns a block, decided or not. Undefined if it is not stored. */
   readBlock(height: Height, hash: Hash): Promise<BlockBytes | undefined>;
-  /** [LOG-15] What proves that a decided block lies below the decided block at `end`; undefined if one of them is not here. */
+  /** [LOG-15] Returns the proof that a decided block is below the decided block at `end`. Undefined if either is not stored. */
   readPlace(height: Height, end: Height): Promise<Place | undefined>;
-  /** The height that decided this bundle; undefined where no block from `lowest` on did. */
+  /** Returns the height of the block with this bundle. Undefined if no block from `lowest` on holds it. */
   findBundle(digest: Hash): Promise<Height | undefined>;
   /** The checkpoint at this height, stable or not; without a height the newest stable one. */
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined>;
-  /** A chunk of the state as of a checkpoint: its newest version at or below it. Only the last two stable checkpoints are whole. */
+  /** Returns the chunk's newest version at or below the checkpoint. Only the last two stable checkpoints are complete. */
   readStateChunk(checkpointHeight: Height, chunk: number): Promise<Bytes | undefined>;
   /** Bytes on disk. */
   sizeBytes(): Promise<number>;
@@ -71,6 +71,6 @@ export interface LogStore {
 }
 
 export interface CheckpointRead extends StoredCheckpoint {
-  /** Header bytes of the block at its height; null where that block is not decided here yet. */
+  /** The header of the block at the checkpoint's height. Null if that block is not decided here yet. */
   readonly header: Bytes | null;
 }

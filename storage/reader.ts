@@ -1,5 +1,4 @@
-// Reading blocks back. Nothing leaves here unchecked: checksums of header and body, the header's hash, and, along a range, the
-// parent of every block (LOG-2, LOG-11).
+// Reads blocks. Always verifies the checksums of header and body, the header's hash, and in a range each block's parent (LOG-2, LOG-11).
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
@@ -20,7 +19,7 @@ export interface DecidedRangeQuery {
   readonly from: Height;
   /** Included. */
   readonly to: Height;
-  /** Header, body and certificate bytes at most, except that one block is always given. */
+  /** Limits the bytes of headers, bodies and certificates. The first block is returned even if it is larger. */
   readonly bytesMax: number;
   /** Bodies stay empty and do not count. */
   readonly headersOnly?: boolean;
@@ -29,9 +28,9 @@ export interface DecidedRangeQuery {
 }
 
 export interface DecidedRange {
-  /** Consecutive from `from`; empty where `from` is below `lowest` or above `head`. */
+  /** Consecutive from `from`. Empty if `from` is below `lowest` or above `head`. */
   readonly blocks: readonly StoredBlock[];
-  /** With `toCertificate`, where no block within the budget has one: the headers that follow, up to the first that has. */
+  /** With `toCertificate`, if no block within the budget has a certificate: the following headers, up to the first certified one. */
   readonly proof: readonly StoredHeader[];
   /** The last of `blocks`, or of `proof`, has a certificate. */
   readonly proven: boolean;
@@ -45,7 +44,7 @@ const windowHeightsMax = 64;
 
 const noBody = new Uint8Array(0);
 
-/** A decided block without its body's bytes; `block` where memory has it whole. */
+/** A decided block without its body. `block` is set if the whole block is in memory. */
 interface Found extends StoredHeader {
   readonly record: HeaderRecord | undefined;
   readonly block: StoredBlock | undefined;
@@ -55,7 +54,7 @@ export interface ReaderContext {
   readonly kv: KeyValueStore;
   readonly sha256: Sha256;
   readonly recent: RecentBlocks;
-  /** What is durable now: readers never see what a write in flight may still lose. */
+  /** The durable range. Readers never see the data of a write in flight, which may still be lost. */
   readonly view: { readonly lowest: number; readonly head: number };
 }
 
@@ -74,7 +73,7 @@ export async function readDecidedRange(context: ReaderContext, query: DecidedRan
     else proof = await findProof(context, within.at(-1)!);
   }
   const blocks = headersOnly ? within.map(headerOnly) : await withBodies(context, within);
-  // A block pruned while it was read ends the answer before it.
+  // If a block was pruned during the read, the answer ends before it.
   const cut = blocks.length < within.length;
   const proven = !cut && (proof.at(-1) ?? within.at(-1))?.certificate != null;
   return { blocks, proof: cut ? [] : proof.map(plain), proven };
@@ -90,7 +89,7 @@ export async function readBlock(context: ReaderContext, height: Height, hash: Ha
   const record = checkedHeader(context, height, hash, header);
   const bodyKey = keys.body(height, bodyHashIn(record.header));
   const body = await context.kv.get(bodyKey);
-  // Pruned, but for its header (LOG-16), or dropped while it was read.
+  // The block was pruned except for its header (LOG-16), or dropped during the read.
   if (body === undefined && (height < context.view.lowest || (await context.kv.get(headerKey)) === undefined))
     return undefined;
   return { header: record.header, body: checkedBody(bodyKey, record, body) };
@@ -130,7 +129,7 @@ async function findProof(context: ReaderContext, after: Found): Promise<readonly
   return proof;
 }
 
-/** Decided entries and headers from..to, from memory where they are there. Shorter where the front was pruned meanwhile. */
+/** Returns decided entries and headers from..to, from memory if possible. Returns none if the first ones were pruned meanwhile. */
 async function find(context: ReaderContext, from: number, to: number): Promise<readonly Found[]> {
   const { kv, recent, view } = context;
   if (from < view.lowest || to > view.head) return [];

@@ -40,7 +40,7 @@ export class RecentBlocks {
 
 export interface PendingBlock extends HeaderRecord {
   readonly hash: Hash;
-  /** Null: on disk only, since the budget was used up. */
+  /** Null if the body is only on disk, because the memory budget was used up. */
   readonly body: Bytes | null;
 }
 
@@ -93,7 +93,7 @@ export class PendingBlocks {
   }
 }
 
-/** Bytes that keep alive no more than twice their own size: what came in a frame is often a small slice of it. */
+/** Copies the bytes if they keep more than twice their size alive. Received data is often a small slice of a frame. */
 function unpinned(bytes: Bytes): Bytes {
   return bytes.buffer.byteLength > 2 * bytes.length + 64 ? Uint8Array.from(bytes) : bytes;
 }

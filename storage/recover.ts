@@ -1,5 +1,5 @@
-// The start: is this directory ours, has it everything we wrote, and what does it say. Loads the newest complete checkpoint and
-// what was decided above it, never the whole chain; what lies below is checked when it is read.
+// At the start, checks that the directory belongs to this chain and has lost no writes. Loads the newest complete checkpoint and the
+// decided blocks above it, never the whole chain. Older blocks are checked when they are read.
 
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { asHash, asHeight, type Hash } from '../protocol/base/types.ts';
@@ -46,13 +46,13 @@ export async function recover(kv: KeyValueStore, options: LogOptions, recent: Re
   return load(kv, options, { journal, recent });
 }
 
-/** What a start finds, of a log that has been checked. */
+/** Loads the state of a log that has been checked. */
 export async function load(
   kv: KeyValueStore,
   options: LogOptions,
   { journal, recent }: { readonly journal: Journal; readonly recent: RecentBlocks },
 ): Promise<Recovery> {
-  // Together: a replica that begins an epoch has others waiting for it.
+  // Read in parallel: other replicas wait while this one begins an epoch.
   const [bounds, decidedHead, chunkVersions, hardState] = await Promise.all([
     readBounds(kv),
     readDecidedHead(kv),
@@ -100,7 +100,7 @@ export async function load(
   };
 }
 
-/** [LOG-1] The meta record: format and chain. An empty directory becomes this chain's, unless we signed for something in it. */
+/** [LOG-1] Checks format and chain in the meta record. Claims an empty directory, unless signatures depend on an earlier log. */
 async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise<void> {
   const meta = await kv.get(keys.meta);
   if (meta !== undefined) {
@@ -167,7 +167,7 @@ async function completed(context: ReaderContext, newest: FoundCheckpoints['newes
   return { height, place, certificate, header };
 }
 
-/** [LOG-11] From the checkpoint to the head: every block is here and names the one before it. */
+/** [LOG-11] Loads the blocks from the checkpoint to the head. Each must exist and name the previous one. */
 async function loadDecided(context: ReaderContext, from: number, base: Hash | null): Promise<readonly StoredBlock[]> {
   const out: StoredBlock[] = [];
   const { head } = context.view;

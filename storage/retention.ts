@@ -1,5 +1,5 @@
-// [PBFT-CP-3] What is old goes, a little with every batch: decided blocks below the retention, their index entries, checkpoints and state
-// chunks that no recovery can need. Disk space comes back by compacting the range that was emptied, in the background.
+// [PBFT-CP-3] Each batch deletes some old data: decided blocks below the retention, their index entries, and checkpoints and state chunks
+// that no recovery needs. A background compaction of the emptied range frees the disk space.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { StorageError } from './errors.ts';
@@ -14,7 +14,7 @@ export const purgeDeletesMax = 8192;
 export const chunkDeletesMax = 256;
 export const journalDeletesMax = 64;
 
-/** [LOG-3] Entries that stay whatever happens, and entries above which the front goes even without a checkpoint. */
+/** [LOG-3] The journal always keeps the minimum. Above the maximum, its oldest entries are deleted even without a checkpoint. */
 export const journalEntriesMin = 256;
 export const journalEntriesMax = 16_384;
 
@@ -24,12 +24,15 @@ export const reclaimBytes = 64 << 20;
 /** Decided blocks to keep below the head. */
 export type RetainBlocks = number | 'all';
 
-/** [LOG-8] Everything below this height may go: never the newest stable checkpoint's block nor anything above it. */
+/** [LOG-8] Returns the height below which blocks may be deleted. The newest stable checkpoint's block and all above it stay. */
 export function lowestWanted(state: LogState, retainBlocks: number): number {
   return Math.max(state.bounds.lowest, Math.min(state.head - retainBlocks, state.stable));
 }
 
-/** [LOG-3] Journal entries below this sequence may go: never the floor, nor what the last two stable checkpoints rest on. */
+/**
+ * [LOG-3] Returns the sequence below which journal entries may be deleted. Keeps the floor and, up to the maximum, the entries of the last
+ * two stable checkpoints.
+ */
 export function journalWanted(state: LogState, floorSequence: number): number {
   const newest = state.position.sequence + 1;
   const needed = Math.min(newest - journalEntriesMin + 1, state.previousStableSequence);
@@ -43,10 +46,7 @@ export interface Purge {
   readonly bodyBytes: number;
 }
 
-/**
- * Reads what must be deleted for the next heights from `from` up to, without, `target`. Damage among what goes anyway is no
- * reason to stop; an error of the engine is.
- */
+/** Returns the deletions for the next heights in [from, target). Ignores damage in those records, but throws errors of the engine. */
 export async function planPurge(
   kv: KeyValueStore,
   from: number,
@@ -95,7 +95,7 @@ async function needlessForTree(kv: KeyValueStore, from: number, to: number): Pro
   return found;
 }
 
-/** Where no header says what a body is called. */
+/** Returns the keys of all bodies at this height. Needed if a damaged header cannot give the body hash. */
 async function bodiesAt(kv: KeyValueStore, height: number): Promise<readonly Bytes[]> {
   const found: Bytes[] = [];
   const range = { gte: keys.at('body', height), lt: keys.at('body', height + 1), values: false };

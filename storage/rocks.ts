@@ -1,5 +1,5 @@
-// The store on disk where Node can load it: RocksDB through the rocksdb binding. docs/adr/0002-storage.md says why this one and
-// what it cannot be trusted with. Every option that matters is spelled at the call.
+// The store on disk if Node can load it: RocksDB through the rocksdb binding. docs/adr/0002-storage.md explains the choice and its
+// weaknesses. Every option that matters is set explicitly.
 
 import type { RocksDatabase } from 'rocksdb';
 import type { Bytes } from '../crypto/bytes.ts';
@@ -20,12 +20,12 @@ const openOptions = {
 };
 
 /**
- * Opens or creates the directory, mode 0700. Ask open.ts first whether this Node bears the binding.
+ * Opens or creates the directory, mode 0700. First check with open.ts that this Node can load the binding.
  * Throws `storage-locked`, `storage-not-writable`, `storage-damaged` or `storage-open-failed`.
  */
 export async function openRocks(directory: string): Promise<KeyValueStore> {
   await makeDirectory(directory);
-  // Not at the top: under Node 22 and later, loading the binding ends the process.
+  // Import only here: under Node 22 and later, loading the binding aborts the process.
   const { default: rocksdb } = await import('rocksdb');
   const db = rocksdb(directory);
   try {
@@ -60,7 +60,7 @@ const bindingOf = (db: RocksDatabase): Binding => ({
   close: () => called((done) => db.close(done)),
 });
 
-/** The same memory; the binding copies it into its batch before the call returns. */
+/** Returns a view of the same memory. The binding copies it into its batch before the call returns. */
 function asBuffer(bytes: Bytes): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
@@ -69,7 +69,7 @@ function called<T = void>(start: (done: (error: Error | null | undefined, result
   return new Promise((resolve, reject) => {
     start((error, result) => {
       if (error) reject(error);
-      // Cast: where T is not void the binding's callback always carries the result.
+      // Cast: if T is not void, the binding's callback always carries the result.
       else resolve(result as T);
     });
   });

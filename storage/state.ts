@@ -1,4 +1,4 @@
-// What the writer knows without reading: where the log ends and begins, what is accepted, pending and stable.
+// The writer's state in memory: the bounds of the log, accepted and pending blocks, and stable checkpoints.
 
 import type { Hash } from '../protocol/base/types.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
@@ -51,7 +51,7 @@ export function addChunkVersion(state: LogState, chunk: number, height: number):
     versions.push(height);
     versions.sort((a, b) => a - b);
   }
-  // Written again before its old bytes were collected: it is no garbage any more.
+  // A version that is rewritten before its deletion is no longer garbage.
   if (state.chunkGarbage.length > 0) {
     state.chunkGarbage = state.chunkGarbage.filter((old) => old.chunk !== chunk || old.height !== height);
   }
