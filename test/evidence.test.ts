@@ -678,7 +678,7 @@ t.test('ACC-2: what is kept is bounded, the oldest stay; damage is told and harm
   // Not both of one key, or no conflict: a bug of ours; reported, never kept.
   const wrong = { ...pair(3, 1), second: pair(3, 2).second };
   book.found(wrong);
-  t.equal(lines.at(-1), 'error evidence was reported that does not hold');
+  t.equal(lines.at(-1), 'error invalid evidence was reported');
 
   // New-views: the newest stay.
   const newView = (view: number): NewView => ({
@@ -713,7 +713,7 @@ t.test('ACC-2: what is kept is bounded, the oldest stay; damage is told and harm
   writeFileSync(join(directory, `${files[1]!}.partial`), 'a crash in the middle');
   lines.length = 0;
   book = await open();
-  t.strictSame(lines, ['warn this file of evidence does not hold']);
+  t.strictSame(lines, ['warn this evidence file is invalid']);
   t.equal(book.pieces.length, piecesPerMemberMax);
   t.equal(await book.read('../sign-state'), null, 'only what is kept can be read');
   t.equal(await collectWitness(join(directory, 'nowhere'), made.genesis), null);

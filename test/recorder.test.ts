@@ -421,7 +421,7 @@ t.test('FLR-3: no flipped bit goes unnoticed, and none does harm', async (t) => 
   const run = await replay(file);
   t.match(run, {
     code: 2,
-    stderr: /^synod: .*at byte \d+: the checksum of a record does not hold \[recording-damaged\]\n/,
+    stderr: /^synod: .*at byte \d+: the checksum of a record is wrong \[recording-damaged\]\n/,
   });
   t.match(run.stdout, /identical up to the damage\n$/);
 });
@@ -449,7 +449,7 @@ t.test('FLR-5: a changed recording differs, and the first step that does is name
     [
       'an input less',
       { steps: whole.steps.map((step, i) => (i === 4 ? { ...step, inputs: timePassed(5) } : step)) },
-      /step 1\.5 of .*: what the core wants done is not what it wanted then \[replay-differs\]/,
+      /step 1\.5 of .*: the output of the core differs from the recording \[replay-differs\]/,
     ],
     [
       'another digest',
