@@ -120,7 +120,7 @@ export class Persister {
    * The marks refer to the log's position before this write (GRD-13).
    */
   begin(): Write {
-    assert(this.#batch === null && !this.isEmpty, 'one write at a time, and none of nothing');
+    assert(this.#batch === null && !this.isEmpty, 'one write at a time, and no empty write');
     const pending = this.#pending;
     this.#pending = nothingPending();
     this.#pendingBytes = 0;

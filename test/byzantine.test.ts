@@ -355,7 +355,7 @@ t.test('REQ-5, A5: a primary that leaves out one client is replaced at a low rat
     'after eight blocks that had room for it',
   );
   t.ok(explain(cluster, 1).view > 0);
-  t.match(started(cluster)[0]!.detail, /passes a bundle over|orders \d+ % of what it could/);
+  t.match(started(cluster)[0]!.detail, /keeps skipping a bundle|orders \d+ % of what it could/);
 });
 
 // ---- small requests, large answers --------------------------------------------------------------------------------------------

@@ -91,7 +91,7 @@ tap.test('init: a local network', async (t) => {
   const net = join(t.testdir(), 'net');
   const made = await synod(['init', net, '--unsealed', '--name', 'harbour', '--param', 'viewTimeoutMs=900']);
   t.match(made, { code: 0, stderr: '' });
-  t.match(made.stdout, /^chain [0-9a-f]{64} "harbour": pbft, 4 replicas, quorum 3, bears 1 faulty\n/);
+  t.match(made.stdout, /^chain [0-9a-f]{64} "harbour": pbft, 4 replicas, quorum 3, tolerates 1 faulty\n/);
   t.strictSame(readdirSync(net).sort(), [
     'client.key',
     'genesis.json',
@@ -145,7 +145,7 @@ tap.test('init: what it refuses, it refuses before it writes', async (t) => {
     [['--param', 'speed=3'], /speed/],
     [['--param', 'heartbeatMs=400'], /parameters.heartbeatMs: .*three heartbeats/],
     [['--hosts', 'a:1,b:2,c:3'], /at least 4/],
-    [['--hosts', 'a:1,a=b:2,a=c:3,d:4'], /members.2.name: a stands twice/],
+    [['--hosts', 'a:1,a=b:2,a=c:3,d:4'], /members.2.name: a appears twice/],
     [['--hosts', 'North=a:1,b:2,c:3,d:4'], /"North=a:1" is not/],
     [['--hosts', 'a:1,b,c:3,d:4'], /"b" is not/],
   ];
@@ -176,7 +176,7 @@ tap.test('keys', async (t) => {
   t.match(await synod(['keys', 'unseal', file, '--passphrase-file', join(dir, 'right')]), { code: 0 });
   t.match(await synod(['keys', 'show', '--check', file]), { code: 0, stdout: new RegExp(publicKey) });
   complains(t, await synod(['keys', 'show', join(dir, 'none.key')]), 'key-file-missing', 2, /no such key file/);
-  complains(t, await synod(['keys', 'show', join(dir, 'right')]), 'key-file-invalid', 2, /no key file/);
+  complains(t, await synod(['keys', 'show', join(dir, 'right')]), 'key-file-invalid', 2, /not a key file/);
   t.strictSame(readdirSync(dir).sort(), ['one.key', 'right', 'wrong'], 'no draft is left');
 });
 
@@ -403,7 +403,7 @@ tap.test(
     complains(t, await quietStart(config), 'guard-copied', 2, /--moved[\s\S]*--readmit/);
     complains(t, await synod(['repair', config, '--moved', '--readmit']), 'usage', 2, /readmit/);
     const marks = readFileSync(signState);
-    t.match(await synod(['repair', config, '--moved']), { code: 0, stdout: /at home here[\s\S]*nothing to repair/ });
+    t.match(await synod(['repair', config, '--moved']), { code: 0, stdout: /new location accepted[\s\S]*nothing to repair/ });
     t.match(await synod(['repair', config]), { code: 0 }, 'from now on');
     t.same(readFileSync(signState), marks, 'its marks are what they were');
 

@@ -23,7 +23,7 @@ export function crashQuorums(n: number): Quorums {
   const f = Math.floor((n - 1) / 2);
   const quorum = Math.floor(n / 2) + 1;
   assert(2 * quorum - n >= 1, 'two majorities share a replica');
-  assert(quorum <= n - f, 'those who live are a quorum');
+  assert(quorum <= n - f, 'the live replicas are a quorum');
   return { n, f, quorum, oneHonest: 1 };
 }
 

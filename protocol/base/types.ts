@@ -25,7 +25,7 @@ export type Hash = Branded<Bytes, 'Hash'>;
 /** A digest or a key as a map key: 64 characters of lower-case hex. */
 export type Hex = Branded<string, 'Hex'>;
 
-// Casts: the one place where a plain number becomes a branded one. Callers have checked the range (schema) or computed it.
+// Only these casts turn a plain number into a branded one. Callers have checked the range (schema) or computed it.
 export const asHeight = (n: number): Height => n as Height;
 export const asView = (n: number): View => n as View;
 export const asEpoch = (n: number): Epoch => n as Epoch;

@@ -148,7 +148,7 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
       keys.add(hex);
       return bytes;
     };
-    if (names.has(member.name)) return refuse(`members.${index}.name`, `${member.name} stands twice`);
+    if (names.has(member.name)) return refuse(`members.${index}.name`, `${member.name} appears twice`);
     names.add(member.name);
     const publicKey = take('publicKey', member.publicKey);
     if ('refused' in publicKey) return publicKey;

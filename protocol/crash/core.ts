@@ -90,7 +90,7 @@ export abstract class CrashCore extends Shell implements Core {
     readonly accepted: readonly { readonly height: Height; readonly ballot: View; readonly value: Block }[];
   } {
     const { s } = this;
-    assert(!quarantine, 'who has forgotten what its key has signed does not start here (CFT-R-1)');
+    assert(!quarantine, 'a replica that has forgotten its votes cannot start in crash-fault mode (CFT-R-1)');
     for (const id of connected) Object.assign(this.peer(id), { connected: true, heardAt: s.now, heard: 'handshake' });
     if (inherited) inherit(s, inherited);
     if (log === null) return { hardState: null, accepted: [] };

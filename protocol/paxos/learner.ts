@@ -42,7 +42,7 @@ export class Learner {
     const chosen = this.#chosen.get(slot);
     assert(
       chosen === undefined || equalBytes(chosen.hash, cast.hash),
-      () => `two values were chosen for slot ${slot}: more went wrong than members that are silent`,
+      () => `two values were chosen for slot ${slot}: crashes alone cannot cause this`,
     );
     this.#chosen.set(slot, { ...cast, holders: equal });
   }

@@ -34,6 +34,6 @@ const knownView = (s: State): number => Math.max(s.view.number, s.ownWords.view)
 function assertKnown(known: boolean): void {
   assert(
     known,
-    'guard-behind: this key has signed what its marks do not know. Its disk was rolled back, or a second process has the key: stop that, then synod repair CONFIG --readmit',
+    'guard-behind: this key signed a vote that the guard does not remember. The disk was rolled back, or a second process has the key: stop that, then synod repair CONFIG --readmit',
   );
 }

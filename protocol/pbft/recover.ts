@@ -60,13 +60,13 @@ function recoverView(s: State, hard: HardState | null, guard: Recovery['guard'],
     s.view = activeView(s, hard.view, null);
     if (hard.newView !== null) {
       const message = known(decodePayload('new-view', hard.newView.payload, context));
-      assert(message.kind === 'new-view', 'a stored new-view is one');
+      assert(message.kind === 'new-view', 'a stored new-view has that kind');
       s.view = activeView(s, hard.view, asVerified({ ...hard.newView, message })); // verified before it was stored
     }
     if (hard.mode === 'changing') {
       assert(hard.viewChange !== null, 'a view that is asked for has its view-change');
       const message = known(decodePayload('view-change', hard.viewChange, context));
-      assert(message.kind === 'view-change', 'a stored view-change is one');
+      assert(message.kind === 'view-change', 'a stored view-change has that kind');
       s.view = changingView(s, hard.view);
       const ledAlready = isPrimary(s) && guard.led !== null && guard.led >= s.view.number;
       if (guard.view <= s.view.number && !ledAlready) s.out.pledge(message); // the same bytes again
@@ -77,7 +77,7 @@ function recoverView(s: State, hard: HardState | null, guard: Recovery['guard'],
     const message = known(decodePayload('view-change', guard.request, context));
     assert(
       message.kind === 'view-change' && message.view === guard.view,
-      'a promised view-change is one, for its view',
+      'the guard holds a view-change for its own view',
     );
     s.view = changingView(s, guard.view);
     s.out.pledge(message);

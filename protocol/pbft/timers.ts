@@ -99,7 +99,7 @@ function suspectPrimary(s: State): void {
     if (since(s.decidedAt) > timeout) return give('a bundle waits and nothing is ordered');
     const rightly = 4 * Math.ceil(waiting.waitingBefore / s.parameters.blockBundlesMax);
     if (waiting.passedOver.roomy > PASSED_ROOMY_MAX || waiting.passedOver.all > PASSED_FULL_MAX + rightly)
-      return give('the primary passes a bundle over');
+      return give('the primary keeps skipping a bundle');
   }
 }
 
