@@ -1,4 +1,4 @@
-// The attackers of the siege (siege.ts): one process that calls every replica of a bench cluster from three loopback addresses, until it is stopped.
+// The attackers of the siege (siege.ts): one process that connects to every replica from three loopback addresses, until it is stopped.
 
 import { randomBytes, randomInt } from 'node:crypto';
 import { connect } from 'node:net';
@@ -20,9 +20,9 @@ export interface AttackTask {
   readonly kind: 'attack';
   readonly directory: string;
   readonly attacks: readonly Attack[];
-  /** Of the chain, when the attack begins. */
+  /** The chain's height when the attack begins. */
   readonly height: number;
-  /** Of bundles in large blocks that are decided. */
+  /** Digests of bundles in large decided blocks. */
   readonly digests: readonly Hash[];
 }
 
@@ -30,7 +30,7 @@ const ADDRESSES = ['127.0.0.2', '127.0.0.3', '127.0.0.4'];
 const TICK_MS = 12;
 /** Bundles or questions of one connection that have no answer yet. */
 const UNANSWERED_MAX = 32;
-/** Of one address at one replica: three addresses want more places than there are. */
+/** Connections per address and replica. Three addresses together exceed the replica's limit. */
 const SQUATTERS = 350;
 
 /** One address against one replica. */
@@ -79,7 +79,7 @@ class Attacker {
     });
   }
 
-  /** Sends frames as fast as the replica answers them, and calls again if it is thrown out. */
+  /** Sends frames as fast as the replica answers them, and reconnects if it is disconnected. */
   async flood(next: () => Bytes, unansweredMax = UNANSWERED_MAX): Promise<void> {
     let unanswered = 0;
     const ws = await this.call(this.#key, (count) => {

@@ -1,5 +1,5 @@
-// How fast a node that has nothing comes to the head of a long chain, and what it needs for that. Beside it, of the same run: what this disk writes, and what
-// a verifier checks of the same blocks when nothing else is to be done with them.
+// Measures the time and resources that an empty node needs to catch up with a long chain. The same run measures two floors: the disk's
+// write rate, and the rate of only verifying the same blocks.
 
 import { spawn } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
@@ -15,7 +15,7 @@ export interface CatchUpResult {
   /** Payload bytes of the chain, and its blocks. */
   readonly bytes: number;
   readonly blocks: number;
-  /** From the first word of the observer to the head. */
+  /** From the observer's "observing" log line until it reaches the head. */
   readonly seconds: number;
   readonly cpuSeconds: number;
   readonly peakResidentBytes: number;
@@ -37,7 +37,7 @@ export async function measureCatchUp(options: {
     replicas: n,
     standIns: { sign: false, sync: false },
     profileDirectory: null,
-    // Nobody is to be given up for a machine that is busy with making blocks.
+    // Avoids view changes while the machine is busy with making blocks.
     viewTimeoutMs: 20_000,
     recorderMiB: options.recorderMiB,
   });
@@ -53,7 +53,7 @@ export async function measureCatchUp(options: {
   }
 }
 
-/** Full load until the chain is so long; returns how long it is. */
+/** Applies full load until the chain has this many bytes. Returns its actual size. */
 async function fill(cluster: BenchCluster, bytes: number): Promise<number> {
   const phase: Phase = {
     name: 'fill',
@@ -95,7 +95,7 @@ async function catchUp(cluster: BenchCluster, height: number) {
     peakResidentBytes = Math.max(peakResidentBytes, usage.residentBytes);
     cpuSeconds = usage.cpuSeconds;
     if (performance.now() > deadline) throw new Error('bench: the observer does not catch up');
-    // Who asks takes part of the processor.
+    // Poll rarely, because requests cost processor time.
     if (performance.now() - asked < 5 * sampleMs) continue;
     asked = performance.now();
     if (((await cluster.status(fifth))?.height ?? 0) < height) continue;
@@ -104,12 +104,12 @@ async function catchUp(cluster: BenchCluster, height: number) {
   }
 }
 
-/** When it had opened its doors and began to follow. */
+/** Returns the time at which the observer began to follow the chain. */
 function startOf(cluster: BenchCluster): number {
   const line = readFileSync(cluster.logOf(fifth), 'utf8')
     .split('\n')
     .find((each) => each.includes('"observing"'));
-  if (line === undefined) throw new Error('bench: the observer says nothing');
+  if (line === undefined) throw new Error('bench: the observer did not log its start');
   return new Date(JSON.parse(line).time).getTime();
 }
 
@@ -123,7 +123,7 @@ async function verify(cluster: BenchCluster) {
   return { verifySeconds: seconds, verifyCpuSeconds: cpuSeconds };
 }
 
-/** `synod` with these arguments; rejects unless it ends well. */
+/** Runs `synod` with these arguments. Rejects unless it exits with 0. */
 function run(args: readonly string[]): Promise<{ readonly seconds: number; readonly cpuSeconds: number }> {
   const began = performance.now();
   const child = spawn(process.execPath, [daemon, ...args], { stdio: ['ignore', 'ignore', 'inherit'] });

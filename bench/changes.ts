@@ -1,4 +1,4 @@
-// Changes of the epoch on a cluster of the bench: with the keys that lie beside it signed at once, and handed in at a door.
+// Epoch changes for a bench cluster: signed with its local key files, and submitted through the HTTP API.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -18,14 +18,14 @@ import type { BenchCluster } from './cluster.ts';
 const nextKeyFile = 'next.key';
 const askMs = 5_000;
 
-/** Before the replica starts: a key that can follow its first one. */
+/** Creates the replica's next key. Call this before the replica starts. */
 export async function giveNextKey({ directory, genesis }: BenchCluster, name: string): Promise<void> {
   const path = join(directory, name, nextKeyFile);
   await makeKey(path, genesis);
   setFields(join(directory, name, CONFIG_FILE), { nextKey: nextKeyFile });
 }
 
-/** A directory for one that is no member yet. */
+/** Creates the directory of a node that is not a member yet. */
 export async function makeObserver({ directory, genesis, names }: BenchCluster, name: string): Promise<void> {
   mkdirSync(join(directory, name));
   await makeKey(join(directory, name, REPLICA_KEY_FILE), genesis);
@@ -51,7 +51,7 @@ export const addressOf = ({ directory }: BenchCluster, name: string): string =>
 export const publicKeyOf = async ({ directory }: BenchCluster, name: string, which: 'replica' | 'next' | 'operator') =>
   (await keyAt(pathOf(directory, name, which))).publicKey;
 
-/** Ready to be handed in: signed by the operators of all members, and by the new replica's key. */
+/** Returns a control transaction, signed by the operators of all members and by any new replica key. */
 export async function signedChange(
   cluster: BenchCluster,
   change: Change,
@@ -80,10 +80,10 @@ export async function signedChange(
   return { control: encodeControl({ payload, signatures, joins }), epoch: epoch + 1 };
 }
 
-/** Resolves when a replica has taken it in. */
+/** Resolves when a replica has accepted the transaction. */
 export async function handIn(cluster: BenchCluster, control: Uint8Array): Promise<void> {
   const answer = await postTransaction(cluster.door(cluster.names[1]!), control, askMs);
-  if (answer?.code !== null) throw new Error(`bench: the change was not taken in: ${answer?.code} ${answer?.message}`);
+  if (answer?.code !== null) throw new Error(`bench: the change was not accepted: ${answer?.code} ${answer?.message}`);
 }
 
 async function makeKey(path: string, genesis: BenchCluster['genesis']): Promise<void> {

@@ -1,5 +1,5 @@
-// Replicas as processes in a directory of their own: files as `synod init` makes them, each replica a real `synod start`, or for the
-// ceiling runs the same over stand-ins (replica.ts). Watched from outside: their HTTP doors and /proc.
+// Runs replicas as real `synod start` processes, with files as `synod init` makes them. Ceiling runs add stand-ins (replica.ts). The bench
+// watches only from outside, through the HTTP API and /proc.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -34,11 +34,11 @@ export interface ClusterOptions {
   readonly profileDirectory: string | null;
   /** Null: the default of a new chain. */
   readonly viewTimeoutMs: number | null;
-  /** Of the flight recorders, replica by replica in turns; empty: the default. */
+  /** Sizes of the flight recorders, assigned to the replicas in rotation. Empty: the default. */
   readonly recorderMiB: readonly number[];
   /** A module that each replica loads first. */
   readonly preload?: URL;
-  /** Beside the network's files, before a replica starts. */
+  /** Called after the network's files are created, before any replica starts. */
   readonly prepare?: (cluster: BenchCluster) => Promise<void>;
 }
 
@@ -69,13 +69,13 @@ export class BenchCluster {
     this.genesis = genesis;
     this.#replicas = replicas;
     this.names = replicas.map(({ name }) => name);
-    // The last resort, synchronous: this process is ending without having stopped them.
+    // A synchronous last resort, in case this process exits without stopping the replicas.
     process.on('exit', this.#onExit);
   }
 
   /**
-   * Ready when every replica says so. On a busy machine one of them may give the first view up before the others are there, and stays
-   * out of the first view alone: then all begin anew, since a cluster with one replica less is another measurement.
+   * Resolves when every replica is ready. On a busy machine one replica may abandon the first view before the others start, and stay out of
+   * it. Then the cluster restarts, because a missing replica would change the measurement.
    */
   static async start(options: ClusterOptions): Promise<BenchCluster> {
     for (let attempt = 1; ; attempt++) {
@@ -87,7 +87,9 @@ export class BenchCluster {
       } catch (error) {
         await cluster.stop();
         if (attempt === attemptsMax) throw error;
-        process.stderr.write(`${error instanceof Error ? error.message : String(error)}\nbench: starting anew\n`);
+        process.stderr.write(
+          `${error instanceof Error ? error.message : String(error)}\nbench: restarting the cluster\n`,
+        );
       }
     }
   }
@@ -142,7 +144,7 @@ export class BenchCluster {
       ...more,
     ];
     const log = openSync(this.logOf(name), 'a', 0o600);
-    // A group of its own: Ctrl-C in a terminal goes to the bench alone, which stops them in order.
+    // A separate process group: Ctrl-C reaches only the bench, which then stops the replicas.
     const child = spawn(process.execPath, args, { stdio: ['pipe', log, 'pipe'], detached: true });
     closeSync(log);
     child.stdin?.on('error', () => undefined);
@@ -166,7 +168,7 @@ export class BenchCluster {
     this.#running.set(name, running);
   }
 
-  /** Resolves when all that run say that they are ready. */
+  /** Resolves when all replicas report that they are ready. */
   async ready(): Promise<void> {
     const deadline = performance.now() + readyMsMax;
     for (const { name } of this.#replicas) {
@@ -184,7 +186,7 @@ export class BenchCluster {
     return `bench: ${name} was not ready in ${readyMsMax} ms (${reason}); its log ends with\n${log}`;
   }
 
-  /** Beside the profiles where there are any: what it said explains them. */
+  /** Returns the log's path. If there are profiles, the log is stored with them, because it helps to explain them. */
   logOf(name: string): string {
     return join(this.#options.profileDirectory ?? this.#root, `${name}.log`);
   }
@@ -193,19 +195,19 @@ export class BenchCluster {
     return await fetchStatus(this.door(name), 2_000);
   }
 
-  /** Its HTTP door. */
+  /** Returns the URL of the replica's HTTP API. */
   door(name: string): string {
     const { http } = configSchema.parse(JSON.parse(readFileSync(join(this.directory, name, CONFIG_FILE), 'utf8')));
     return `http://${http.host}:${http.port}`;
   }
 
-  /** It will end by itself. */
+  /** Suppresses the warning when this replica exits by itself. */
   expectEnd(name: string): void {
     const running = this.#running.get(name);
     if (running !== undefined) running.asked = true;
   }
 
-  /** Of the highest view that any replica answers for. */
+  /** Returns the highest reported view with its primary, and the highest height. */
   async lead(): Promise<{ readonly view: number; readonly height: number; readonly primary: string }> {
     const statuses = await Promise.all(this.names.map((name) => this.status(name)));
     const known = statuses.filter((status) => status !== null).sort((a, b) => b.view - a.view);
@@ -227,7 +229,7 @@ export class BenchCluster {
     return found;
   }
 
-  /** SIGKILL, as a crash would have it; resolves when the process is gone. */
+  /** Simulates a crash with SIGKILL. Resolves when the process has exited. */
   async kill(name: string): Promise<void> {
     const running = this.#running.get(name);
     if (running === undefined) return;
@@ -236,7 +238,7 @@ export class BenchCluster {
     await running.ended;
   }
 
-  /** Asks it to end, and resolves when it has. */
+  /** Sends SIGTERM. Resolves when the process has exited. */
   async end(name: string): Promise<void> {
     const running = this.#running.get(name);
     if (running === undefined) return;
@@ -269,7 +271,7 @@ function setField(config: string, name: keyof NodeConfigDocument, value: number)
   writeFileSync(config, JSON.stringify({ ...document, [name]: value }));
 }
 
-/** Below the working directory and not in the system's temporary one, which often lies in memory: then no write would be real. */
+/** Uses the working directory, because the system's temporary directory is often in memory, so writes would not reach a disk. */
 export function makeDirectory(): string {
   mkdirSync('data', { recursive: true });
   return mkdtempSync(resolve('data', 'bench-'));
@@ -280,6 +282,6 @@ export function removeDirectory(directory: string): void {
   try {
     rmdirSync(resolve('data'));
   } catch {
-    // Others are in it.
+    // The directory is not empty.
   }
 }

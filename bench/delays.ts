@@ -1,5 +1,6 @@
-// What a decision costs in message delays, on real processes and real sockets: replicas that bear two faults, and a delay between them that outweighs all
-// the work. A bundle at a time goes to one of them by HTTP, which no delay is on, and waits for its receipt. docs/family.md counts the same in the simulator.
+// Measures the message delays of a decision, with real processes and sockets. The cluster tolerates two faults, and the delay between
+// replicas outweighs all work. One bundle at a time is sent by HTTP, without added delay, and awaited. docs/family.md counts the same in
+// the simulator.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,12 +16,12 @@ export interface DelaysResult {
   readonly protocol: Protocol;
   readonly n: number;
   readonly delayMs: number;
-  /** Medians, from the request to its answer, at the leader and at a replica that does not lead; one and the same where nobody does. */
+  /** Median times from request to answer, at the leader and at another replica. Without a leader both measure the same. */
   readonly leaderMs: number;
   readonly elsewhereMs: number;
 }
 
-/** Long beside the few milliseconds of work, short beside a view timeout. */
+/** Much longer than the few milliseconds of work, and much shorter than a view timeout. */
 const delayMs = 40;
 const warmupRequests = 30;
 const peersSchema = z.looseObject({
@@ -59,7 +60,7 @@ export async function measureDelays(options: {
   }
 }
 
-/** Everybody dials a relay in the place of each other replica. */
+/** Makes every replica reach its peers through relays. */
 async function slowDown(cluster: BenchCluster): Promise<SlowLink[]> {
   const paths = cluster.names.map((name) => join(cluster.directory, name, CONFIG_FILE));
   const configs = paths.map((path) => peersSchema.parse(JSON.parse(readFileSync(path, 'utf8'))));
@@ -84,7 +85,7 @@ async function ask(door: string, requests: number): Promise<number> {
     if (!answer.ok) throw new Error(`bench: ${door} answered ${answer.status}: ${await answer.text()}`);
     await answer.arrayBuffer();
     if (i >= 0) times.push(performance.now() - since);
-    // What the others say of it afterwards is not to stand in the way of the next one.
+    // Let the remaining messages of this decision arrive before the next request.
     await pause(delayMs);
   }
   return median(times);

@@ -1,7 +1,6 @@
-// What a change of the epoch costs those who order: one bundle at a time all along, and changes of every kind meanwhile. The pause is the longest
-// time between two acknowledgements, from when a change is handed in until everybody has begun the next epoch, by their logs, and half a second more
-// for what is put off until then. Beside it stand the longest such time in as long a while just before, without a change, the latency of the same load
-// away from all of them, and what the exchange of a checkpoint takes on the same cluster.
+// Measures the cost of each kind of epoch change for a client that submits one bundle at a time. The pause is the longest gap between two
+// acknowledgements. It is measured from the submission until all replicas log the next epoch, plus half a second for deferred work. For
+// comparison: the longest gap in an equal period just before, the latency away from changes, and the time of a checkpoint exchange.
 
 import { existsSync, readFileSync } from 'node:fs';
 import { addressOf, giveNextKey, handIn, makeObserver, publicKeyOf, signedChange } from './changes.ts';
@@ -22,11 +21,11 @@ export type ChangeKind = (typeof changeKinds)[number];
 export interface ChangeRound {
   readonly kind: ChangeKind;
   readonly epoch: number;
-  /** The longest time between two acknowledgements in a row around it. */
+  /** The longest gap between consecutive acknowledgements around the change. */
   readonly pauseMs: number;
-  /** The same, in as long a while that ended as it was handed in. */
+  /** The same, in an equal period just before the change. */
   readonly undisturbedMs: number;
-  /** Of what was submitted around it, from due to acknowledged. */
+  /** Latency around the change, from due to acknowledged. */
   readonly p99Ms: number;
 }
 
@@ -45,9 +44,9 @@ const n = 4;
 const fifth = 'node-4';
 /** Between changes: a few checkpoints' worth of undisturbed load. */
 const quietMs = 1_500;
-/** Around a change, from the moment when it is handed in: nobody asks anything meanwhile. */
+/** The bench sends no status requests for this long after it submits a change. */
 const windowMs = 2_000;
-/** After everybody has begun the epoch. */
+/** The measurement continues for this long after all replicas have begun the epoch. */
 const afterMs = 500;
 const patienceMs = 30_000;
 
@@ -71,7 +70,7 @@ export async function measureEpochs(options: {
     transactionBytes: 256,
     bundle: 1,
     pace: { kind: 'closed', outstanding: 1 },
-    // V8 compiles late what runs a hundred times a second, and a pause in code that is still interpreted is no replica's that has run for a minute.
+    // V8 is slow to compile code that runs only 100 times a second. Interpreted code would pause longer than a warm replica does.
     warmupMs: 25_000,
     ms: 20 * 60_000,
     timeline: true,
@@ -110,7 +109,7 @@ export async function measureEpochs(options: {
   }
 }
 
-/** Null: of this kind there are no more in this run. */
+/** Null if the run has no more changes of this kind. */
 async function makeChange(cluster: BenchCluster, kind: ChangeKind, round: number) {
   const rekey = async (name: string) =>
     signedChange(
@@ -128,7 +127,7 @@ async function makeChange(cluster: BenchCluster, kind: ChangeKind, round: number
     case "the primary's key":
       return round > 0 ? null : rekey(cluster.names[0]!);
     case 'a member comes': {
-      // Whoever looks for the network's files finds members alone until now.
+      // Created late, so that earlier searches for the network's files find only members.
       if (round === 0) await makeObserver(cluster, fifth);
       cluster.startReplica(fifth, ['--observe']);
       await untilClose(cluster);
@@ -153,13 +152,13 @@ async function makeChange(cluster: BenchCluster, kind: ChangeKind, round: number
 async function eventually(what: string, isSo: () => Promise<boolean>): Promise<void> {
   const deadline = performance.now() + patienceMs;
   while (!(await isSo())) {
-    if (performance.now() > deadline) throw new Error(`bench: never: ${what}`);
+    if (performance.now() > deadline) throw new Error(`bench: timed out waiting for: ${what}`);
     await pause(250);
   }
 }
 
 async function untilEpoch(cluster: BenchCluster, epoch: number, names: readonly string[]): Promise<void> {
-  // Who asks takes part of the processor.
+  // Wait before polling, because requests cost processor time.
   await pause(windowMs);
   await eventually(`epoch ${epoch}`, async () => {
     const all = await Promise.all(names.map((name) => cluster.status(name)));
@@ -176,7 +175,7 @@ const untilClose = (cluster: BenchCluster): Promise<void> =>
 interface Changed {
   readonly kind: ChangeKind;
   readonly epoch: number;
-  /** Milliseconds since 1970: handed in, and all was quiet again. */
+  /** Milliseconds since 1970: when the change was submitted, and when the cluster had settled. */
   readonly at: number;
   readonly until: number;
 }
@@ -218,7 +217,7 @@ function resultOf(
   };
 }
 
-/** When the last of them had the first block of this epoch, or started in it. */
+/** Returns when the last replica had the first block of this epoch, or started in it. */
 function begunAt(cluster: BenchCluster, epoch: number): number {
   const names = [...cluster.names, fifth].filter((name) => existsSync(cluster.logOf(name)));
   const times = names.flatMap((name) =>
@@ -233,8 +232,8 @@ function begunAt(cluster: BenchCluster, epoch: number): number {
 }
 
 /**
- * From the acknowledgement of the block at a checkpoint's height, at the client, until a quorum of replicas has said in its log that the checkpoint is
- * stable: its state is written, its votes have been signed, sent and counted. By clocks of one machine, to the millisecond.
+ * Returns the time of each checkpoint exchange: from the client's acknowledgement of its block until a quorum logs it as stable. This
+ * includes writing the state, and signing, sending and counting the votes. The times come from one machine, to the millisecond.
  */
 function checkpointsOf(cluster: BenchCluster, acks: PhaseResult['timeline']): number[] {
   const ackAt = new Map(acks.map(([, ack, height]) => [height, ack]));

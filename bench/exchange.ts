@@ -1,6 +1,5 @@
-// One commit without a protocol: the same 5 hops, 2 synced writes and signatures between n processes and a client, over the same
-// sockets, and nothing else. What the parts cost one after the other is one floor; what n of them cost on this machine's cores, where
-// messages of all to all take turns, is this one.
+// One commit without a protocol: only the same 5 hops, 2 synced writes and signatures, between n processes and a client. It uses the same
+// sockets. Unlike the sum of the parts, this floor includes the contention of n processes for the machine's cores.
 
 import { fdatasyncSync, openSync, writeSync } from 'node:fs';
 import WebSocket, { type RawData, WebSocketServer } from 'ws';
@@ -22,7 +21,7 @@ export type ExchangeTask =
     }
   | { readonly kind: 'exchange-client'; readonly ports: readonly number[]; readonly ms: number };
 
-/** As long as a small vote in its frame, a bundle of one small transaction, a block with that. */
+/** The sizes of a framed vote or small bundle, and of a block with that bundle. */
 const frameBytes = 200;
 const recordBytes = 1024;
 const kinds = { bundle: 0, proposal: 1, prepare: 2, commit: 3, receipt: 4 } as const;
@@ -32,12 +31,12 @@ export function exchange(task: ExchangeTask): Promise<unknown> {
   return task.kind === 'exchange-replica' ? replica(task) : client(task);
 }
 
-/** Whatever is signed is signed by one key, known to all: it costs what it costs with keys of their own. */
+/** All processes share one key, which costs the same as separate keys. */
 const secret = SecretKey.fromSeed(new Uint8Array(32).fill(7));
 const chainId = asHash(native.sha256(secret.publicKey));
 const signer = clientSigner(secret, chainId);
 
-/** Byte 0 the kind, 4 bytes the round, 64 the signature of both. */
+/** Layout: the kind (1 byte), the round (4), and the signature of both (64). */
 function signedFrame(kind: Kind, round: number): Buffer {
   const frame = Buffer.alloc(frameBytes);
   frame[0] = kind;
@@ -52,7 +51,7 @@ const digestOf = (frame: Bytes): Hash => asHash(native.sha256(frame.subarray(0, 
 function assertSigned(frame: Bytes): void {
   const message = bundleSigningBytes(chainId, digestOf(frame));
   if (!native.verify(secret.publicKey, message, frame.subarray(5, 69)))
-    throw new Error('bench: a frame of the exchange is not sound');
+    throw new Error('bench: a frame of the exchange has an invalid signature');
 }
 
 /** Runs until its parent kills it. */
@@ -72,9 +71,9 @@ async function replica({ index, ports, path }: Extract<ExchangeTask, { kind: 'ex
   };
   const isPrimary = index === 0;
   let round = 0;
-  /** Prepares and commits of `round`, own ones too; and whether the own one is durable. */
+  /** The prepares and commits of `round`, including this replica's, and whether its own commit is durable. */
   let heard = { prepares: 0, commits: 0, prepared: false, done: false };
-  /** Of rounds that this replica has not been told of yet: others may be faster. */
+  /** Votes of rounds that this replica has not begun, because others may be faster. */
   let early: Buffer[] = [];
   function begin(next: number): void {
     round = next;
@@ -102,7 +101,7 @@ async function replica({ index, ports, path }: Extract<ExchangeTask, { kind: 'ex
     else if (of === round) onVote(frame);
   }
   function onVote(frame: Buffer): void {
-    // Nobody has to look at what comes after a quorum.
+    // Votes beyond a quorum need no verification.
     if (frame[0] === kinds.prepare && heard.prepares < quorum) {
       assertSigned(frame);
       heard.prepares += 1;
@@ -142,10 +141,10 @@ async function replica({ index, ports, path }: Extract<ExchangeTask, { kind: 'ex
   return new Promise(() => undefined);
 }
 
-/** In milliseconds: from the bundle to a receipt whose quorum of signatures is checked. */
+/** Measures the milliseconds from sending a bundle until its receipt's quorum of signatures is verified. */
 async function client({ ports, ms }: Extract<ExchangeTask, { kind: 'exchange-client' }>): Promise<Quantiles> {
   const { quorum } = byzantineQuorums(ports.length);
-  // A replica's first word: it is connected to all others.
+  // A replica's first message means that it is connected to all others.
   let onFrame = (_data: RawData): void => undefined;
   const readies: Promise<void>[] = [];
   const sockets = await Promise.all(
@@ -158,7 +157,7 @@ async function client({ ports, ms }: Extract<ExchangeTask, { kind: 'exchange-cli
   );
   await Promise.all(readies);
   const histogram = new Histogram();
-  // As long again before it, in which the code gets compiled.
+  // An equally long warm-up lets V8 compile the code.
   const warmUntil = performance.now() + ms;
   const until = warmUntil + ms;
   let round = 0;
@@ -186,7 +185,7 @@ async function client({ ports, ms }: Extract<ExchangeTask, { kind: 'exchange-cli
 
 const dialsMax = 200;
 
-/** Until the other process listens. */
+/** Retries until the other process listens. */
 async function dial(url: string, prepare: (socket: WebSocket) => void = () => undefined): Promise<WebSocket> {
   for (let tried = 1; ; tried++) {
     const socket = new WebSocket(url, [], { perMessageDeflate: false });

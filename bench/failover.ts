@@ -1,5 +1,5 @@
-// The primary dies under a steady load: how long do clients see no commit? Several rounds, each with another primary; the killed
-// replica comes back before the next. Nothing that was submitted may stay without an answer.
+// Kills the primary under steady load, and measures how long clients see no commit. Each round kills another primary, which restarts before
+// the next round. Every submission must get an answer.
 
 import { BenchCluster } from './cluster.ts';
 import { median } from './histogram.ts';

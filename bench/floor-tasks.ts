@@ -1,4 +1,4 @@
-// The floors, each measured in a worker process of its own: what the disk, the processor and the loopback give at best.
+// The floors: the best performance of the disk, the processor and the loopback. Each is measured in its own worker process.
 
 import { closeSync, fdatasyncSync, fsyncSync, openSync, rmSync, writeSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
@@ -18,7 +18,7 @@ export type FloorTask =
       readonly kind: 'sync';
       readonly path: string;
       readonly bytes: number;
-      /** Into blocks that are there, as the vote guard writes; else at the end of the file, as a log does. */
+      /** True: overwrites existing blocks, as the vote guard does. False: appends, as a log does. */
       readonly preallocated: boolean;
       readonly ms: number;
     }
@@ -53,7 +53,7 @@ export function measure(task: FloorTask, tell: (report: Report) => void): Promis
 
 const preallocatedBytes = 8 << 20;
 
-/** In milliseconds, one write with its sync. */
+/** Measures the milliseconds of one write with its sync. */
 function syncedWrites({ path, bytes, preallocated, ms }: Extract<FloorTask, { kind: 'sync' }>): Quantiles {
   const fd = openSync(path, 'w', 0o600);
   const histogram = new Histogram();
@@ -97,7 +97,7 @@ function compute(ms: number): ComputeFloors {
   };
 }
 
-/** By the median of short rounds: one in which the process was not running does not count. */
+/** Returns calls per second. The median of short rounds ignores rounds in which the process was preempted. */
 function perSecond(ms: number, work: () => unknown): number {
   const rounds = new Histogram();
   const until = performance.now() + ms;

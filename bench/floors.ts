@@ -1,4 +1,4 @@
-// What this machine gives at best, measured in the same run as the replicas, and the latency that follows from it.
+// This machine's best performance, measured in the same run as the replicas, and the resulting minimum latency.
 
 import { join } from 'node:path';
 import { freePortRange } from '../daemon/cli/ports.ts';
@@ -11,7 +11,7 @@ import { runWorker, startWorker } from './task.ts';
 export interface SyncFloor {
   readonly bytes: number;
   readonly preallocated: boolean;
-  /** Of one process that has the disk to itself, and of the slowest of n at once; milliseconds. */
+  /** Milliseconds for one process alone, and for the slowest of n concurrent processes. */
   readonly alone: Quantiles;
   readonly together: Quantiles;
 }
@@ -40,9 +40,9 @@ const syncKinds = [
 export async function measureFloors(options: {
   readonly directory: string;
   readonly processes: number;
-  /** For which the bare exchange is measured. */
+  /** The cluster sizes for the bare exchange. */
   readonly replicas: readonly number[];
-  /** For each of them. */
+  /** The duration of each measurement. */
   readonly ms: number;
 }): Promise<Floors> {
   const { directory, processes, replicas, ms } = options;
@@ -134,9 +134,8 @@ export interface LatencyFloor {
 }
 
 /**
- * The least that one commit can take: its hops, the synced writes that it waits for, and the signatures that somebody waits for, one after the
- * other, of the fastest quorum (paths.ts). What the replicas do at the same moment, writes and signatures, takes what it takes when n processes
- * of this machine do it at once.
+ * Returns the minimum time of one commit: the sum of the hops, synced writes and signatures on the fastest quorum's path (paths.ts). With
+ * 'together', the replicas' concurrent writes and signatures use the times measured with n concurrent processes.
  */
 export function latencyFloor(
   floors: Floors,

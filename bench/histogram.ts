@@ -25,7 +25,7 @@ export class Histogram {
     if (ms > this.#max) this.#max = ms;
   }
 
-  /** The upper edge of the bucket, so never too good; NaN while nothing was recorded. */
+  /** Returns the bucket's upper edge, so it never underestimates. NaN if nothing was recorded. */
   quantile(q: number): number {
     if (this.#count === 0) return Number.NaN;
     let left = Math.ceil(q * this.#count);

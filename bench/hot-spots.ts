@@ -1,4 +1,4 @@
-// CPU profiles in one table: where each process spends its own time. `--profile DIR` makes them; this reads them.
+// Reads the CPU profiles that `--profile DIR` writes, and lists each process's functions by self time.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -27,7 +27,7 @@ export function hotSpots(directory: string): string {
   return `${parts.join('\n\n')}\n`;
 }
 
-/** Shares are of the time that the process did something. */
+/** Percentages exclude idle time. */
 function linesOf(text: string): string[] {
   const { nodes, samples, timeDeltas } = profileSchema.parse(JSON.parse(text));
   const nameOf = new Map(nodes.map(({ id, callFrame }) => [id, label(callFrame)]));
@@ -43,7 +43,7 @@ function linesOf(text: string): string[] {
     .map(([name, time]) => `${((100 * time) / total).toFixed(1).padStart(6)} %  ${name}`);
 }
 
-/** `write rocks.js:81`: enough to find it, and no path of one machine. */
+/** Returns a label like `write rocks.js:81`: enough to find the function, without a machine's paths. */
 function label({ functionName, url, lineNumber }: z.infer<typeof profileSchema>['nodes'][number]['callFrame']): string {
   const file = url.split('/').slice(-2).join('/');
   const name = functionName === '' ? '(anonymous)' : functionName;

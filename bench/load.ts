@@ -1,6 +1,6 @@
-// The clients, in a process of their own: the SDK as users have it, every receipt verified. Closed loops keep so many bundles
-// outstanding; open loops send on time whatever comes back, and count latency from the moment a bundle was due, so that a
-// stall costs what it would cost its users (no coordinated omission).
+// The clients, in their own process. They use the real SDK and verify every receipt. Closed loops keep a fixed number of bundles
+// outstanding. Open loops send on schedule, and count latency from when a bundle was due. So a stall counts as users would feel it (no
+// coordinated omission).
 
 import { randomBytes } from 'node:crypto';
 import { type Client, ClientError, connect } from '../client/index.ts';
@@ -11,9 +11,9 @@ import { pause, type Report } from './task.ts';
 
 export interface LoadTask {
   readonly kind: 'load';
-  /** Of the network's files. */
+  /** The directory of the network's files. */
   readonly directory: string;
-  /** The replicas' signatures are stand-ins: checked by stand-ins. */
+  /** True if the replicas use stand-in signatures, which the clients must then accept. */
   readonly noSign: boolean;
   readonly clients: number;
   /** One after the other, on the same connections. */
@@ -34,7 +34,7 @@ export interface Phase {
 export type Pace =
   | { readonly kind: 'closed'; readonly outstanding: number }
   | { readonly kind: 'open'; readonly transactionsPerSecond: number }
-  /** Of what the phase before reached. */
+  /** A share of the previous phase's rate. */
   | { readonly kind: 'open-share'; readonly share: number };
 
 export interface PhaseResult {
@@ -43,21 +43,21 @@ export interface PhaseResult {
   readonly transactionsPerSecond: number;
   readonly payloadBytesPerSecond: number;
   readonly latencyMs: Quantiles;
-  /** Of bundles that failed, by code. */
+  /** Counts of failed bundles, by code. */
   readonly failures: Readonly<Record<string, number>>;
-  /** Bundles whose fate was open when the phase had ended and its patience too. */
+  /** Bundles without a result `patienceMs` after the phase ended. */
   readonly unsettled: number;
   /** Milliseconds since 1970: due, committed; and the height. */
   readonly timeline: readonly (readonly [due: number, committed: number, height: number])[];
 }
 
-/** How long what is outstanding at the end of a phase is waited for. */
+/** The time to wait for outstanding bundles at the end of a phase. */
 const patienceMs = 20_000;
 const payloadsMax = 8;
-/** An open loop that has so much outstanding has lost its race, and is not let fill the memory. */
+/** Keeps an open loop that has fallen behind from filling the memory. */
 const outstandingMax = 16_384;
 
-/** `stopped`: ends the phase at hand early. */
+/** `stopped` ends the current phase early. */
 export async function runLoad(
   task: LoadTask,
   tell: (report: Report) => void,

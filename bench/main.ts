@@ -1,5 +1,4 @@
-// `npm run bench`: floors, throughput, latency, failover and what it costs, in one run on this machine. docs/benchmarks.md says what
-// is measured and how to read it.
+// `npm run bench`: measures floors, throughput, latency, failover and use of resources in one run. docs/benchmarks.md explains the results.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
@@ -57,20 +56,20 @@ const program = new Command('bench')
   .description('measure a whole cluster on this machine, beside the floors that the machine sets')
   .option('--quick', 'a few short runs in place of all of them')
   .addOption(new Option('--only <part...>', 'one or more parts').choices(parts))
-  .option('--seconds <n>', 'of each measured phase (default: 10; quick: 3)', wholeNumber(1, 3600))
-  .addOption(new Option('--protocol <word...>', 'of the part `family` (default: all)').choices(protocols))
+  .option('--seconds <n>', 'length of each measured phase (default: 10; quick: 3)', wholeNumber(1, 3600))
+  .addOption(new Option('--protocol <word...>', 'protocols for the part `family` (default: all)').choices(protocols))
   .option('--n <n>', 'replicas (default: 4 and 7)', wholeNumber(3, 31))
-  .option('--size <bytes>', 'of a transaction (default: 256 and 1024)', wholeNumber(1, 100_000))
+  .option('--size <bytes>', 'size of a transaction (default: 256 and 1024)', wholeNumber(1, 100_000))
   .option('--bundle <n>', 'transactions in a bundle (default: 1 and 500)', wholeNumber(1, 1024))
   .addOption(new Option('--sync <which>', 'only with, or only without, waiting for the disk').choices(['on', 'off']))
-  .option('--view-timeout <ms>', 'of the chain (default: its own default)', wholeNumber(300, 600_000))
+  .option('--view-timeout <ms>', 'view timeout (default: as in a new chain)', wholeNumber(300, 600_000))
   .option(
     '--recorder <mib...>',
-    'flight recorder, replica by replica in turns; 0: none (default: its own default)',
+    'flight recorder sizes, assigned to the replicas in rotation; 0: none (default: as in a new node)',
     (text, before: readonly number[] = []) => [...before, recorderSize(text)],
   )
-  .option('--chain <mib>', 'to catch up with (default: 1024; quick: 64)', wholeNumber(1, 65_536))
-  .option('--json <file>', 'write everything there as well')
+  .option('--chain <mib>', 'size of the chain for catch-up (default: 1024; quick: 64)', wholeNumber(1, 65_536))
+  .option('--json <file>', 'also write all results to this file')
   .option('--profile <dir>', 'leave CPU profiles there, and print where the time went; slows the run')
   .option('--check', 'exit with 1 if a target is missed')
   .action(bench);
@@ -168,7 +167,7 @@ function plan(options: Options, seconds: number, wants: (part: Part) => boolean)
     seconds: seconds * times,
     withLatency: times === 1 && sign,
   });
-  // As few replicas as bear one fault.
+  // The fewest replicas that tolerate one fault.
   const ofFamily = (protocol: Protocol, bundle: number): Scenario => {
     const n = options.n ?? membersMin(protocol);
     return { ...scenario(n, size, bundle, true), protocol, name: `${protocol}, n=${n} ${size} B x ${bundle}` };
@@ -202,7 +201,7 @@ async function inDirectory<T>(run: (directory: string) => Promise<T>): Promise<T
   }
 }
 
-/** Progress: never mixed into the tables that a pipe reads. */
+/** Writes progress to standard error, apart from the tables. */
 function say(sentence: string): void {
   process.stderr.write(`bench: ${sentence}\n`);
 }

@@ -1,5 +1,5 @@
-// The path of one commit in each protocol, from the client that signs a bundle to the same client with a checked receipt, when nothing else is
-// going on: what somebody waits for, one thing after the other. docs/family.md counts the same, and test/family-page.test.ts sees it in the simulator.
+// The critical path of one commit in each protocol on an idle cluster, from signing a bundle to verifying its receipt. docs/family.md
+// counts the same, and test/family-page.test.ts checks it in the simulator.
 
 import { type Protocol, quorumsAmong } from '../protocol/base/modes.ts';
 
@@ -8,12 +8,12 @@ export interface Path {
   readonly hops: number;
   /** Synced writes, one after the other. */
   readonly syncs: number;
-  /** Of one process alone; and of replicas at the same moment. */
+  /** `alone`: by one process. `shared`: by several replicas at the same moment. */
   readonly signs: { readonly alone: number; readonly shared: number };
   readonly verifies: { readonly alone: number; readonly shared: number };
 }
 
-/** With the client at the leader, where there is one. */
+/** Assumes that the client talks to the leader, if there is one. */
 export function pathOf(protocol: Protocol, n: number): Path {
   const { quorum } = quorumsAmong(protocol, n);
   switch (protocol) {
@@ -38,7 +38,7 @@ export function pathOf(protocol: Protocol, n: number): Path {
         verifies: { alone: 2 + (quorum - 1), shared: 2 },
       };
     case 'basic-paxos':
-      // And before that a prepare, which waits for its own promise, and a promise.
+      // Adds a prepare, which waits for the proposer's own promise, and a promise.
       return {
         hops: 6,
         syncs: 3,

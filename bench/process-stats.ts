@@ -1,4 +1,4 @@
-// What a process has used, from /proc: processor time and resident memory. Linux only; elsewhere the columns stay empty.
+// Reads a process's processor time and resident memory from /proc. Linux only; elsewhere the columns stay empty.
 
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';

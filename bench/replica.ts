@@ -1,5 +1,5 @@
-// A replica of a ceiling run: `replica.js [--no-sign] [--no-sync] start CONFIG` is `synod start CONFIG` over stand-ins. The runs that
-// measure the product do not come through here: they start the daemon itself.
+// A replica of a ceiling run: `replica.js [--no-sign] [--no-sync] start CONFIG` is `synod start CONFIG` with stand-ins. Runs that measure
+// the product start the daemon directly.
 
 import { install } from './stand-ins.ts';
 
@@ -7,5 +7,5 @@ const isSwitch = (argument: string) => argument === '--no-sign' || argument === 
 const switches = process.argv.filter(isSwitch);
 process.argv = process.argv.filter((argument) => !isSwitch(argument));
 install({ sign: switches.includes('--no-sign'), sync: switches.includes('--no-sync') });
-// Only now: what it imports must find the stand-ins.
+// Imported last, so that the daemon's imports find the stand-ins.
 await import('../daemon/main.ts');

@@ -16,7 +16,7 @@ export interface Machine {
   readonly processor: string;
   readonly cores: number;
   readonly memoryGiB: number;
-  /** Of the last minute, before and after: above the number of cores, others took part of the machine. */
+  /** One-minute load averages. A value above the number of cores means that other work shared the machine. */
   readonly loadBefore: number;
   readonly loadAfter: number;
 }
@@ -104,7 +104,7 @@ function throughputTable({ scenarios, floors }: RunResult): string {
     const phase = phaseOf(scenario, saturatedName);
     if (phase === undefined) return [];
     const blocks = phase.blocks / phase.seconds;
-    // What a replica's disk would give if every block cost two synced writes, one after the other.
+    // The disk's limit if every block cost two sequential synced writes.
     const syncsPerSecond = 1000 / (floors.syncs[1]?.together.p50 ?? Number.NaN);
     return [
       [
@@ -165,7 +165,7 @@ function usageTable({ scenarios, machine }: RunResult): string {
       [scenario.name, 'together', '', (1000 * together).toFixed(2), '', '', carried],
     ];
   });
-  // What all cores would carry if nobody else used them and nothing waited: of use where others do.
+  // The last column is the rate if all cores were free and nothing waited. It is useful on a shared machine.
   const head = ['', 'process', 'cores', 'CPU ms per 1000 tx', 'RSS MiB', 'growth', 'all cores carry'];
   return table('use at full load', [head, ...rows]);
 }

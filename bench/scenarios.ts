@@ -16,7 +16,7 @@ export interface Scenario {
   readonly bundle: number;
   readonly standIns: StandIns;
   readonly seconds: number;
-  /** Beside full load: one bundle at a time before it, and half of what it reached after it. */
+  /** Adds two phases after full load: half of the reached rate, and one bundle at a time. */
   readonly withLatency: boolean;
 }
 
@@ -40,10 +40,10 @@ export interface ScenarioResult extends Scenario {
 }
 
 const clients = 2;
-/** Of all clients together: enough bundles for a full window of full blocks, or as many single ones as fill blocks. */
+/** Total for all clients: enough bundles for a full window of full blocks, or enough single ones to fill blocks. */
 const outstandingOf = (bundle: number) => Math.max(48, Math.round(2048 / bundle));
 const sampleMs = 250;
-/** One bundle at a time runs a replica's code a hundred times less often than full load does: it takes so long until V8 has compiled it. */
+/** One bundle at a time runs the code 100 times less often than full load, so V8 needs this long to compile it. */
 const unloadedWarmupMs = 30_000;
 export const unloadedName = 'unloaded';
 export const saturatedName = 'saturated';
@@ -104,14 +104,14 @@ function phasesOf({ transactionBytes, bundle, seconds, withLatency }: Scenario):
     warmupMs: Math.min(unloadedWarmupMs, 5 * ms),
   };
   const steady: Phase = { ...common, name: steadyName, pace: { kind: 'open-share', share: 0.5 } };
-  // Last and late, when the code of every process has been compiled: a replica runs for years, and its first minute says little about it.
+  // The unloaded phase comes last, when all code is compiled. A replica runs for years, and its first minute is not typical.
   return [saturated, steady, unloaded];
 }
 
 type Snapshot = ReadonlyMap<string, Usage>;
 type Measured = Pick<PhaseReport, 'blocks' | 'viewChanges' | 'processes'>;
 
-/** What the processes use between the marks of each phase. */
+/** Measures the processes' use of resources between the marks of each phase. */
 class Meter {
   readonly #cluster: BenchCluster;
   readonly #phases: Promise<Measured>[] = [];

@@ -1,4 +1,4 @@
-// The siege: what honest clients keep of their rate while attackers work on every replica (attacks.ts), each kind alone and then all at once.
+// Measures how much of their rate honest clients keep while every replica is attacked (attacks.ts): by each attack alone, then by all.
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';

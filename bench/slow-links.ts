@@ -1,5 +1,5 @@
-// Between replicas: a relay before each one, which hands everything on after a while, in both directions. As if they stood in different places, on one
-// machine: real sockets, real frames, and a message delay that is long enough to be told from the work.
+// A relay in front of each replica delays all traffic in both directions, to simulate distance on one machine. Sockets and frames are real,
+// and the delay is long enough to distinguish from the work.
 
 import { connect, createServer, type Server, type Socket } from 'node:net';
 
@@ -16,7 +16,7 @@ export class SlowLink {
     this.port = port;
   }
 
-  /** Whoever dials its port reaches `port`, each way `delayMs` later. */
+  /** Starts a relay to `port` that adds `delayMs` in each direction. */
   static async before(port: number, delayMs: number): Promise<SlowLink> {
     const sockets = new Set<Socket>();
     const server = createServer((near) => {
@@ -40,7 +40,7 @@ export class SlowLink {
   }
 }
 
-/** In order: timers of one length ring in the order in which they were set. */
+/** Keeps the order, because timers of equal length fire in the order in which they were set. */
 function relay(from: Socket, to: Socket, delayMs: number): void {
   from.on('data', (bytes) => void setTimeout(() => to.writable && to.write(bytes), delayMs));
   from.on('error', () => undefined);

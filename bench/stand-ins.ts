@@ -1,5 +1,5 @@
-// What a ceiling is measured with: signatures that cost nothing and writes that wait for no disk, put in place of the real ones
-// below all of our code, so that everything above is the product as it is. In bench/ only: no daemon has a switch for this.
+// Stand-ins for ceiling runs: cheap signatures and unsynced writes. They replace functions below our code, so the product runs unchanged.
+// They exist only in bench/: the daemon has no switch for them.
 
 import crypto from 'node:crypto';
 import fs from 'node:fs';
@@ -7,13 +7,13 @@ import { createRequire, syncBuiltinESMExports } from 'node:module';
 import { sodium } from '../crypto/sodium.ts';
 
 export interface StandIns {
-  /** Signatures are made by a hash and hold always. Whoever checks them must have this too. */
+  /** Signatures are hashes and always verify. Every verifying process needs this setting too. */
   readonly sign: boolean;
   /** Nothing is forced to disk: written, and left to the operating system. */
   readonly sync: boolean;
 }
 
-/** Before anything else of ours is loaded. */
+/** Call this before any other module of the project is loaded. */
 export function install({ sign, sync }: StandIns): void {
   if (sign) standInForSignatures();
   if (sync) standInForSyncs();
@@ -22,7 +22,7 @@ export function install({ sign, sync }: StandIns): void {
 }
 
 function standInForSignatures(): void {
-  // Different for different bytes, the same for the same, and S = 1 < L: it passes every check of form.
+  // Deterministic, different for different bytes, and S = 1 < L, so the signature passes every format check.
   const signature = (_algorithm: unknown, bytes: NodeJS.ArrayBufferView): Buffer => {
     const out = Buffer.alloc(64);
     out.set(crypto.createHash('sha256').update(bytes).digest());
@@ -43,7 +43,7 @@ function standInForSyncs(): void {
     return Reflect.apply(open, fs, [path, plain, ...rest]);
   };
   Object.assign(fs, { fsync: done, fdatasync: done, open: unsyncedOpen });
-  // Of the binding: how it hands a batch to the engine.
+  // Patches the function with which the binding passes a batch to RocksDB.
   const batch: unknown = createRequire(import.meta.url)('rocksdb/chained-batch.js');
   if (typeof batch !== 'function') throw new Error('bench: rocksdb keeps its batches elsewhere');
   const prototype: { _write?: (options: object, callback: unknown) => void } = batch.prototype;

@@ -1,4 +1,4 @@
-// What the bench must reach, as ratios within one run: a slow or busy machine moves both sides.
+// The bench's targets, as ratios within one run: a slow or busy machine affects both sides.
 
 import { type ChangeKind, changeKinds, type EpochsResult } from './epochs.ts';
 import { type Floors, latencyFloor } from './floors.ts';
@@ -16,16 +16,16 @@ export interface Target {
 const ceilingShareMin = 1 / 4;
 const latencyFloorsMax = 3;
 const trustedFloorsMax = 2.5;
-/** Of the rate of PBFT, with a leader and members that are trusted. */
+/** The rate of a crash-fault protocol with a leader, relative to PBFT. */
 const trustedRateMin = 1.5;
 const viewTimeoutsMax = 2;
 const pauseLatenciesMax = 3;
 const catchUpShareMin = 1 / 2;
 const residentMiBMax = 400;
-/** Last quarter over second: above it memory is not called flat. A run of seconds still fills caches and write buffers. */
+/** Memory is flat if the last quarter divided by the second is at most this. A short run is still filling caches and write buffers. */
 const growthMax = 1.25;
 
-/** Only what this run has measured. */
+/** Returns the targets that this run has measured. */
 export function targetsOf({ scenarios, failover, epochs, catchUp, floors }: RunResult): Target[] {
   const targets: Target[] = [];
   const atMost = (name: string, value: number, limit: number, unit: string) =>
@@ -56,7 +56,7 @@ export function targetsOf({ scenarios, failover, epochs, catchUp, floors }: RunR
     if (scenario.seconds >= 30)
       atMost(`its growth, ${scenario.name}`, Math.max(...replicas.map(({ memory }) => memory.growth)), growthMax, '');
   }
-  // Where members are trusted: against the same load of PBFT, with a replica more.
+  // Compares crash-fault mode with PBFT, which has one more replica, under the same load.
   for (const { protocol, bundle } of scenarios.filter(isProduct)) {
     if (protocol !== 'multi-paxos' && protocol !== 'raft') continue;
     const [own, pbft] = [protocol, 'pbft'].map((word) =>
@@ -99,7 +99,7 @@ export function targetsOf({ scenarios, failover, epochs, catchUp, floors }: RunR
   return targets;
 }
 
-/** Bytes per second, of large writes one after the other, each waited for. */
+/** Returns the bytes per second of large sequential synced writes. */
 export function diskFloor({ syncs }: Floors): number {
   const large = syncs.reduce((a, b) => (b.bytes > a.bytes ? b : a));
   return (1_000 * large.bytes) / large.alone.p50;

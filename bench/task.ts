@@ -1,4 +1,4 @@
-// Tasks for worker processes, and the parent's end of them.
+// Tasks for worker processes, and the parent's interface to them.
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { modulePath } from '../daemon/own-files.ts';
@@ -15,11 +15,11 @@ export type Report =
 
 export interface Worker {
   readonly pid: number | undefined;
-  /** What `run` of the task returned. The cast to T is the caller's: both ends are this folder's. */
+  /** Resolves to the task's result. The caller chooses T unchecked, because both ends are in this folder. */
   result<T>(): Promise<T>;
-  /** The phase at hand is long enough, and the last. */
+  /** Ends the current phase early, as the last one. */
   stop(): void;
-  /** Ends it at once; harmless when it has ended. */
+  /** Kills the worker. Does nothing if it has exited. */
   kill(): void;
 }
 
@@ -55,7 +55,7 @@ export function startWorker({ task, msMax, execArgv = [], onMark }: WorkerOption
       if (report.type === 'failed') reject(new Error(report.error));
     });
     child.on('error', reject);
-    // Only when it is gone: a CPU profile is written at the very end.
+    // Wait for the exit, because a CPU profile is written last.
     child.on('exit', (code, signal) => {
       alive.delete(child);
       clearTimeout(timer);
@@ -64,7 +64,7 @@ export function startWorker({ task, msMax, execArgv = [], onMark }: WorkerOption
     });
     child.send(task);
   });
-  // Whoever kills it does not wait for it.
+  // A caller that kills the worker does not await the result.
   result.catch(() => undefined);
   return {
     pid: child.pid,

@@ -1,4 +1,4 @@
-// What must hold of what is said where members are trusted: promises, acceptances, votes and appends (checks.ts has the rest).
+// Checks the messages of crash-fault mode: promises, acceptances, votes and appends. checks.ts has the other checks.
 
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
@@ -10,22 +10,22 @@ import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
 import type { SimDisk } from './disk.ts';
 import { fail } from './failure.ts';
 
-/** In front of a place; nothing in the first epoch. */
+/** Returns the prefix for the name of a place; empty in the first epoch. */
 export const inEpoch = ({ epoch }: { readonly epoch: number }): string => (epoch === 0 ? '' : `epoch ${epoch} `);
 
 export class BallotChecks {
   readonly #mark: (replica: ReplicaId, place: string, what: string) => void;
   /** Raft: hashes of entries by term and index, in hex. */
   readonly #entries = new Map<string, string>();
-  /** Raft: by the term of a leader and an index, the term of the entry that its log has there. */
+  /** Raft: the term of each entry in a leader's log, by the leader's term and the index. */
   readonly #logs = new Map<string, number>();
 
-  /** @param mark notes what a replica signed at a place where it may sign one thing */
+  /** @param mark records what a replica signed at a place, at which it may sign only one value */
   constructor(mark: (replica: ReplicaId, place: string, what: string) => void) {
     this.#mark = mark;
   }
 
-  /** @param said `givenUp`: the ballot or term below which this replica says nothing any more */
+  /** @param said `givenUp`: the replica must send nothing below this ballot or term */
   said(replica: ReplicaId, message: ReplicaMessage, said: { givenUp: number }): void {
     switch (message.kind) {
       case 'vote':
@@ -33,7 +33,7 @@ export class BallotChecks {
         return this.#mark(replica, `${inEpoch(message)}vote ${message.term}`, `for node-${message.candidate}`);
       case 'append-entries': {
         this.#risen(message.term, said.givenUp, `node-${replica} leads term`, 'it voted in');
-        // In a term one leader makes one entry at an index, whoever passes it on later.
+        // A term's leader creates one entry per index, even if another leader forwards it later.
         const { term, prev, prevTerm, entry } = message;
         if (prevTerm !== 0) this.#logs.set(`${inEpoch(message)}${term} ${prev}`, prevTerm);
         if (entry === null) return;
@@ -46,7 +46,7 @@ export class BallotChecks {
       case 'promise':
         said.givenUp = Math.max(said.givenUp, message.ballot);
         return;
-      // A proposer proposes one value in a slot of its ballot, an acceptor accepts that one, and nothing below what it promised.
+      // A proposer proposes one value per slot and ballot. An acceptor accepts only that value, and nothing below its promise.
       case 'accept': {
         const { ballot, value } = message;
         return this.#mark(replica, `${inEpoch(message)}accept ${ballot} ${value.header.height}`, toHex(value.hash));
@@ -64,7 +64,7 @@ export class BallotChecks {
     }
   }
 
-  /** [GEN-3] What a crash now would leave holds the very thing that this pledge says, not just something at its place (PXS-A-3, RAFT-E-2, RAFT-L-2, CHP-3). */
+  /** [GEN-3] Checks that the pledge's exact content is durable, not just some value at its place (PXS-A-3, RAFT-E-2, RAFT-L-2, CHP-3). */
   mustBeDurable(
     message: ReplicaMessage,
     disk: SimDisk,
@@ -79,7 +79,7 @@ export class BallotChecks {
       case 'appended': {
         const { term = 0, last = 0 } = serverOn(disk, message.epoch) ?? {};
         must(term >= message.term, 'its term');
-        // In a later term the entry may have been cut off since.
+        // A later term may have truncated the entry.
         if (term > message.term || message.match <= disk.head) return;
         const held = disk.accepted.get(message.match)?.view;
         const leaders = this.#logs.get(`${inEpoch(message)}${message.term} ${message.match}`) ?? held;
@@ -90,7 +90,7 @@ export class BallotChecks {
         for (const { slot: height, ballot: view, hash } of message.accepted)
           must(
             height <= forsakenOn(disk, message.epoch) || holdsAccepted(disk, { height, view, hash }),
-            'what it tells of',
+            'the reported value',
           ); // CHP-6
         return;
       case 'configured':
@@ -98,10 +98,10 @@ export class BallotChecks {
       case 'accepted':
       case 'fast-accepted': {
         must(promisedOn(disk, message.epoch) >= message.ballot, 'its promise');
-        // How the log numbers what was accepted: in Fast Paxos by rounds, of which a ballot has two.
+        // In Fast Paxos the log numbers acceptances by round, and a ballot has two rounds.
         const round = 2 * message.ballot + (message.kind === 'fast-accepted' ? 0 : 1);
         const view = protocol === 'fast-paxos' ? round : message.ballot;
-        // CHP-6: of what all mains hold an auxiliary keeps nothing.
+        // CHP-6: an auxiliary forgets the values that all mains hold.
         const forsaken = forsakenOn(disk, message.epoch);
         for (const { slot: height, hash } of message.places)
           must(height <= forsaken || holdsAccepted(disk, { height, view, hash }), 'its value');
@@ -125,7 +125,7 @@ export class BallotChecks {
   }
 }
 
-/** Whether the disk holds this acceptance, the very value under the very number, or one that has followed it. A value of an earlier number is not enough. */
+/** True if the disk holds exactly this value under this number, or a later acceptance or decision. */
 export function holdsAccepted(
   { head, accepted }: SimDisk,
   { height, view, hash }: { readonly height: number; readonly view: number; readonly hash: Hash },
@@ -140,17 +140,17 @@ const acceptorOn = (disk: SimDisk, epoch: Epoch) => {
   return bytes === null ? undefined : decodeHardState(bytes);
 };
 
-/** Term, vote and end of the log of a Raft server; undefined: none are there. */
+/** Returns the stored term, vote and last index of a Raft server, if any. */
 function serverOn(disk: SimDisk, epoch: Epoch): ReturnType<typeof decodeRaftState> {
   const bytes = hardStateIn(disk, epoch);
   return bytes === null ? undefined : decodeRaftState(bytes);
 }
 
-/** The ballot of the working set that the disk says was noted; 0: none. */
+/** Returns the ballot of the stored working set, or 0. */
 const workingOn = (disk: SimDisk, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.ballot ?? 0;
 
-/** Up to here an auxiliary may have forgotten; 0: nothing. */
+/** Returns the slot up to which an auxiliary may have forgotten values, or 0. */
 const forsakenOn = (disk: SimDisk, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.floor ?? 0;
 
-/** The highest ballot that the disk says was promised; 0: none. */
+/** Returns the highest stored promise, or 0. */
 const promisedOn = (disk: SimDisk, epoch: Epoch): number => acceptorOn(disk, epoch)?.promised ?? 0;

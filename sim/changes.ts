@@ -1,5 +1,5 @@
-// Changes of the epoch as they come in a life: members come and go, keys are replaced, limits change, at any moment and sometimes two at once.
-// The operators are careful in one thing: what is broken for ever stays within what the next epoch's members bear.
+// Random epoch changes: members join and leave, keys are replaced and limits change, at any moment and sometimes two at once. The operators
+// only ensure that the next epoch tolerates the permanently broken members.
 
 import { isByzantine, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
 import { parameterNames } from '../protocol/chain/genesis.ts';
@@ -10,20 +10,20 @@ import { nodeOf } from './membership.ts';
 import { Operators } from './operators.ts';
 import { Dice } from './random.ts';
 
-/** Nodes beside the first members, for those that come. */
+/** Extra nodes that can join as members. */
 export const SPARE_NODES = 3;
 const MEMBERS_MAX = 7;
-/** Drawn as often as they stand here. */
+/** A kind that is listed twice is drawn twice as often. */
 export const CHANGE_KINDS = [
   ...(['add', 'add', 'remove', 'rekey', 'rekey', 'parameter'] as const),
   ...(['operator-key', 'policy', 'address'] as const),
 ];
-/** An operator or an address that goes, and no other comes: so often. */
+/** Probability that an operator or an address is removed without a replacement. */
 const GONE = 0.2;
-/** In a minute, where a life has any. */
+/** In runs that have changes. */
 const CHANGES_PER_MINUTE = [1, 14] as const;
 
-/** [EPO-12] For a third of all lives; drawn apart from everything else, so that the draws of that stay what they were. */
+/** [EPO-12] Draws changes for a third of all runs. Separate dice leave all other draws unchanged. */
 export function drawChanges(
   dice: Dice,
   { ms, wanted }: { readonly ms: number; readonly wanted: boolean | null },
@@ -41,13 +41,13 @@ export function drawChanges(
       pick: dice.between(0, 1_000_000),
     });
     faults.push(drawn());
-    // Two that cannot both be: the one that is decided first ends the epoch of the other.
+    // Two conflicting changes: the first to be decided ends the epoch that the other was signed for.
     if (dice.chance(0.15)) faults.push(drawn());
   }
   return faults;
 }
 
-/** The faults of a life with its changes behind them. Who is deaf for ever is so alone, and not with the spare nodes. */
+/** Returns the faults, followed by the changes. A permanently deaf replica receives nothing from the spare nodes either. */
 export function withChanges(faults: readonly Fault[], changes: readonly Fault[], n: number): Fault[] {
   if (changes.length === 0) return [...faults];
   const spare = Array.from({ length: SPARE_NODES }, (_, i) => n + i);
@@ -66,7 +66,7 @@ export class Changes {
   readonly #operators: Operators;
   readonly #broken: ReadonlySet<number>;
 
-  /** @param broken nodes that are in an adversary's hand, or broken from some time on for ever */
+  /** @param broken nodes that the adversary controls, or that break permanently at some time */
   constructor(cluster: Cluster, { broken, realSignatures }: { broken: ReadonlySet<number>; realSignatures: boolean }) {
     this.#cluster = cluster;
     this.#operators = new Operators(cluster, realSignatures);
@@ -78,13 +78,13 @@ export class Changes {
     return this.#operators.members;
   }
 
-  /** Those of them that keep the log: in Cheap Paxos not all do. */
+  /** The members that store the log. In Cheap Paxos not all do. */
   get mains(): readonly number[] {
     const { epoch } = this.#operators;
     return mainsOf(epoch).map((id) => nodeOf(epoch, id));
   }
 
-  /** Handed to every replica that is up; where it cannot be done as things stand, nothing happens. */
+  /** Submits the change to every running replica. Does nothing if the change is impossible now. */
   submit({ what, pick }: EpochChange): void {
     const bundle = this.#bundle(what, pick);
     if (bundle === null) return;
@@ -132,8 +132,8 @@ export class Changes {
   }
 
   /**
-   * [EPO-3] Not one more than it takes: as many as the policy wants, whoever they are; now and then the operator of the one member that is concerned,
-   * where it suffices.
+   * [EPO-3] Returns a random set of exactly as many signers as the policy needs. If the affected member's operator is enough, sometimes
+   * returns only that one.
    */
   #signers(dice: Dice, own?: number): readonly number[] {
     const { epoch } = this.#operators;
@@ -145,7 +145,7 @@ export class Changes {
     return dice.shuffled(able).slice(0, signaturesNeeded(epoch).need);
   }
 
-  /** Those that are borne cannot take the network over, and every operator may be wanted. */
+  /** Draws a policy that f operators cannot meet. It may require all operators. */
   #policy(dice: Dice) {
     const { epoch } = this.#operators;
     const { f } = quorumsOf(epoch);
@@ -153,7 +153,7 @@ export class Changes {
     return { signatures: dice.chance(0.2) ? 'quorum' : dice.between(f + 1, operators) } as const;
   }
 
-  /** A policy that those who stay could not meet goes with the member. */
+  /** Also resets the policy if the remaining operators could not meet it. */
   #removal(node: number): Change[] {
     const { epoch } = this.#operators;
     const name = `node-${node}`;
@@ -163,7 +163,7 @@ export class Changes {
     return need > operators ? [removal, { change: 'set-policy', policy: { signatures: 'quorum' } }] : [removal];
   }
 
-  /** Never before a member: a key is a member's once. */
+  /** True if the node was never a member, because a key may join only once. */
   #mayCome(node: number): boolean {
     return node >= this.#cluster.genesis.members.length && !this.#cluster.nodes[node]!.wasMember;
   }
@@ -177,8 +177,8 @@ export class Changes {
   }
 
   /**
-   * Another protocol; null: none. Only where members are trusted in all of them: a liar that PBFT bears, the others do not. And to Cheap Paxos only in lives
-   * that begin with it, since those have times in which all mains are well (run.ts).
+   * Returns a change to another protocol, or null. Only runs that begin in crash-fault mode change it, because only PBFT tolerates liars.
+   * Only runs that begin with Cheap Paxos return to it, because they have a period in which all mains are healthy (run.ts).
    */
   #protocol(pick: number): Change | null {
     const { genesis } = this.#cluster;
@@ -209,6 +209,6 @@ export class Changes {
         .filter((value) => value !== parameters[parameter])
         .map((value) => ({ change: 'set-parameter', parameter, value }) as const),
     );
-    return all[pick % all.length]!; // of each there are two others
+    return all[pick % all.length]!; // each parameter has two other values
   }
 }

@@ -1,5 +1,5 @@
-// The checks: what must hold at every moment, whatever fails. They see all that honest replicas say and decide, over all their lives, and
-// they reckon for themselves: nothing here believes a replica's own counting.
+// The properties that must always hold, whatever fails. The checks see all that honest replicas send and decide, across restarts. They
+// compute their own results and never trust a replica's counting.
 
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { heightsMax } from '../keys/marks.ts';
@@ -23,23 +23,23 @@ import { sealOf } from './sealed.ts';
 
 export { CHECKS, CheckFailure, type CheckName, fail } from './failure.ts';
 
-/** Accepted blocks in flight and blocks on the disk that are not decided, at most: views that fail leave some behind until a height is decided. */
+/** Limits the undecided blocks on a disk. Failed views leave some behind until their height is decided. */
 const UNDECIDED_ON_DISK_MAX = 4096;
 
-/** What one replica has said, over all its lives. */
+/** The history of one replica's messages, across restarts. */
 interface Said {
   readonly votes: Map<string, string>;
-  /** Views below this one were given up: no vote in them any more. */
+  /** The replica has abandoned the views below this one, and must not vote in them. */
   givenUp: number;
-  /** The epoch that the two beside it are of. */
+  /** The epoch of `givenUp` and `committed`. */
   epoch: number;
-  /** The last epoch in which it has signed anything that binds. */
+  /** The last epoch in which the replica signed a binding message. */
   boundIn: number;
   /** The highest height of any vote. */
   votedTo: number;
   /** The highest commit it signed. */
   committed: { readonly view: number; readonly height: number } | null;
-  /** Of its present life. */
+  /** Since the last restart. */
   statusView: number;
   deliveredTo: number;
 }
@@ -50,15 +50,15 @@ interface SessionSeen {
 }
 
 export class Checks {
-  /** More than f lie: honest replicas may decide two chains, and each of them must still do nothing that proves it guilty. */
+  /** Set if more than f replicas lie. Honest replicas may then decide two chains, but must never produce evidence against themselves. */
   mayFork = false;
-  /** Heights at which an honest replica has decided another block than the first one that decided there. */
+  /** Heights at which an honest replica's decision differs from the first decision. */
   readonly forks: { readonly replica: ReplicaId; readonly height: number }[] = [];
   /** The chain that all honest replicas share, in hex, by height. */
   readonly chain = new Map<number, string>();
-  /** By digest in hex: where a bundle stands. */
+  /** The height of each bundle, by digest in hex. */
   readonly executed = new Map<string, number>();
-  /** Of that chain, from height 1 on. */
+  /** The headers of the shared chain, from height 1. */
   readonly headers: BlockHeader[] = [];
   /** By epoch: the proof of its end, as an honest replica has decided it. */
   readonly ends = new Map<number, EpochProof>();
@@ -67,18 +67,18 @@ export class Checks {
   readonly #durable: (replica: ReplicaId) => Durable;
   readonly #said: Said[];
   readonly #sessions = new Map<string, SessionSeen>();
-  /** Where the views of honest primaries begin, from their own new-views. */
+  /** The base of each view with an honest primary, computed from its new-view. */
   readonly #bases = new Map<string, Certificate | null>();
   readonly #certified = new Map<string, string>();
-  /** By phase and height, the last one that was verified: most replicas make the same of the same votes. */
+  /** Caches the last verified certificate by phase and height: most replicas build identical ones. */
   readonly #proved = new Map<Certificate['phase'], Map<number, Certificate>>();
   readonly #ballots = new BallotChecks((replica, place, what) => this.#mark(replica, place, what));
-  /** What clients saw, and when. */
+  /** The results that clients saw, in order of time. */
   readonly history = new Linearizability(() => this.chain.size);
   readonly #acknowledged = new Map<string, number>();
   #highestAcknowledged = 0;
 
-  /** @param contextOf what the messages of an epoch are checked with; undefined: no replica has come to it */
+  /** @param contextOf returns an epoch's verification context; undefined if no replica has reached the epoch */
   constructor(
     contextOf: (epoch: number) => VerifyContext | undefined,
     n: number,
@@ -98,13 +98,13 @@ export class Checks {
     }));
   }
 
-  /** An honest replica starts anew: what it says of the moment may fall back to what was durable, what it signed may not. */
+  /** Records a restart. The replica's status may fall back to its durable state, but its signatures stay binding. */
   booted(replica: ReplicaId, height: number, epoch: number, forgets = false): void {
     const said = this.#said[replica]!;
-    // With an older log, and without a vote, it may begin in an epoch that it had left.
+    // A replica with an older log may start, without voting, in an epoch that it had left.
     if (epoch < said.epoch && !forgets)
       fail('views-never-run-back', `node-${replica} starts in epoch ${epoch}, after ${said.epoch}`);
-    // Views begin anew, and what was locked is decided.
+    // In a new epoch views restart, and the locked block is decided.
     if (epoch > said.epoch) {
       said.epoch = epoch;
       said.givenUp = 0;
@@ -120,12 +120,12 @@ export class Checks {
     said.epoch = said.boundIn;
   }
 
-  /** The state of a checkpoint was taken: deliveries go on above it. */
+  /** Records an installed checkpoint. Deliveries continue above it. */
   installed(replica: ReplicaId, height: number): void {
     this.#said[replica]!.deliveredTo = height;
   }
 
-  /** An honest replica says this, to someone or to all. */
+  /** Checks a message that an honest replica sends. */
   said(replica: ReplicaId, signed: Signed<ReplicaMessage>, isOwn = signed.sender === replica): void {
     const seal = isOwn ? sealOf(signed) : undefined;
     if (!isOwn || seal?.looked === true) return;
@@ -136,7 +136,7 @@ export class Checks {
     switch (message.kind) {
       case 'status':
         if (message.view < said.statusView)
-          fail('views-never-run-back', `node-${replica} says it is in view ${message.view}, after ${said.statusView}`);
+          fail('views-never-run-back', `node-${replica} reports view ${message.view}, after ${said.statusView}`);
         said.statusView = message.view;
         return;
       case 'pre-prepare':
@@ -161,14 +161,14 @@ export class Checks {
     }
   }
 
-  /** A replica on an older disk says this: what it signs may contradict what it has forgotten, and what it signs later may not contradict this. */
+  /** Records a message of a rolled-back replica. The message may contradict forgotten ones, but later messages must not contradict it. */
   saidUnknowing(replica: ReplicaId, { message, payload }: Signed<ReplicaMessage>): void {
     const said = this.#said[replica]!;
-    const epoch = 'epoch' in message ? Number(message.epoch) : 0; // whatever binds has one
+    const epoch = 'epoch' in message ? Number(message.epoch) : 0; // every binding message has one
     const [at, isOfNow] = [inEpoch({ epoch }), epoch === said.epoch];
     const note = (place: string, what: string) => {
       const before = said.votes.get(place);
-      // Whatever stands there from now on is one thing too many.
+      // After two different values, any further signature at this place fails the check.
       said.votes.set(place, before === undefined || before === what ? what : 'two things');
     };
     switch (message.kind) {
@@ -192,7 +192,7 @@ export class Checks {
         if (isOfNow) said.givenUp = Math.max(said.givenUp, message.view);
         return note(`${at}view-change ${message.view}`, toHex(payload));
       case 'new-view':
-        // A faulty primary makes two, of different requests, and each of them is sound (PBFT-NV-2).
+        // A faulty primary can build two valid new-views from different view-changes (PBFT-NV-2).
         this.#bases.delete(`${inEpoch(message)}${message.view}`);
         return note(`${at}new-view ${message.view}`, toHex(payload));
       default:
@@ -200,17 +200,17 @@ export class Checks {
     }
   }
 
-  /** [REC-3] [REC-4] A quarantine is over: what this replica abstains from covers all that its key ever signed. */
+  /** [REC-3] [REC-4] Checks at the end of a quarantine that the replica's abstention covers all that its key ever signed. */
   readmitted(replica: ReplicaId, { view, height }: ViewAndHeight): void {
     const { votedTo, givenUp } = this.#said[replica]!;
     if (votedTo > height)
       fail('readmitted-above-votes', `node-${replica} votes again above height ${height}, and has voted at ${votedTo}`);
-    // The view above may have been asked for: it is entered by the others' requests, and asked for no more.
+    // The replica may have requested the next view. It enters that view on the others' requests, and does not request it again.
     if (givenUp > view + 1)
       fail('readmitted-above-votes', `node-${replica} votes again above view ${view}, and has asked for ${givenUp}`);
   }
 
-  /** A core counts this pledge of its own from now on. What was sent was looked at then. */
+  /** Checks that a core's own pledge is durable when the core counts it. A sent pledge was checked already. */
   counted(replica: ReplicaId, signed: Signed<ReplicaMessage>): void {
     if (sealOf(signed)?.looked !== true) this.#isDurable(replica, signed.message);
   }
@@ -223,7 +223,7 @@ export class Checks {
   #vote(replica: ReplicaId, vote: Omit<Vote, 'epoch'> & { readonly epoch: number }): void {
     const { kind: phase, epoch, view, height, hash } = vote;
     const said = this.#said[replica]!;
-    // Said again after the next epoch has begun: by whoever carries it.
+    // A retransmission after the next epoch has begun.
     if (epoch < said.epoch) return this.#mark(replica, `${inEpoch(vote)}${phase} ${view} ${height}`, toHex(hash));
     if (view < said.givenUp)
       fail('views-never-run-back', `node-${replica} votes in view ${view}, which it gave up for ${said.givenUp}`);
@@ -249,12 +249,12 @@ export class Checks {
     votes.set(place, what);
   }
 
-  /** What an honest replica ever signed at a place, such as `prepare 1 2` for view 1 and height 2; undefined: nothing. */
+  /** Returns what an honest replica signed at a place, if anything. Example: `prepare 1 2` for view 1 and height 2. */
   signedBy(replica: ReplicaId, place: string): string | undefined {
     return this.#said[replica]!.votes.get(place);
   }
 
-  /** PBFT-VC-2: who signed a commit holds the prepared certificate for it, and shows it or a later one. */
+  /** PBFT-VC-2: a replica that signed a commit must show its prepared certificate, or a later one. */
   #givesUp(replica: ReplicaId, { view, prepared, commit }: ViewChange): void {
     const said = this.#said[replica]!;
     said.givenUp = Math.max(said.givenUp, view);
@@ -269,13 +269,13 @@ export class Checks {
   }
 
   #soundInside(replica: ReplicaId, signed: Signed<ReplicaMessage>): void {
-    // What a replica serves to those behind it may be of an epoch that it has left: its blocks say of which.
+    // A replica may serve blocks of an earlier epoch for catch-up. The blocks name their epoch.
     const { message } = signed;
     const epoch =
       message.kind === 'blocks' ? (message.blocks[0]?.block.header.epoch ?? null) : this.#said[replica]!.epoch;
     const context = epoch === null ? undefined : this.#contextOf(epoch);
     if (context === undefined || (message.kind === 'checkpoint-proof' && message.checkpoint.epoch !== epoch)) return;
-    // The certificates inside: who sends it may sign under another key by now.
+    // Skip the check if the sender's key or number has changed since that epoch.
     const name = `node-${replica}`;
     const own = context.members.find((member) => member.name === name);
     const now = this.#contextOf(this.#said[replica]!.epoch)?.members.find((member) => member.name === name);
@@ -288,7 +288,7 @@ export class Checks {
       );
   }
 
-  /** Two certificates of one place are for one block. */
+  /** Checks that all certificates of one place name the same block. */
   #certificate({ phase, epoch, view, height, hash }: Certificate): void {
     const place = phase === 'prepare' ? `prepare ${inEpoch({ epoch })}${view} ${height}` : `decided ${height}`;
     const before = this.#certified.get(place);
@@ -299,7 +299,7 @@ export class Checks {
     this.#certified.set(place, name);
   }
 
-  /** What an honest replica keeps as proved, it could prove to anyone. */
+  /** Checks that the certificates which an honest replica stores are valid. */
   kept(replica: ReplicaId, { lock, records }: Ready): void {
     const check = (what: string, problem: { readonly refused: string } | null) => {
       if (problem !== null)
@@ -335,7 +335,7 @@ export class Checks {
     return problem;
   }
 
-  /** An honest replica has decided this. */
+  /** Checks a decision of an honest replica. */
   decided(replica: ReplicaId, { block, certificate }: Decided): void {
     const said = this.#said[replica]!;
     const { height } = block.header;
@@ -362,7 +362,7 @@ export class Checks {
     this.followed(replica, block);
   }
 
-  /** An honest replica has it from others, with its proof: it may be the first that does, where a liar alone had counted the votes. */
+  /** Checks a block that an honest replica received with its proof. If only a liar counted the votes, the block may be new here. */
   followed(replica: ReplicaId, block: Block): void {
     const { height } = block.header;
     const before = this.#blocks.get(height);
@@ -375,7 +375,7 @@ export class Checks {
     this.#blocks.set(height, block.hash);
     this.chain.set(height, toHex(block.hash));
     this.headers.push(block.header);
-    // What stands above a fork stands on one of two chains: what the shared chain must be like is no longer to be asked.
+    // Above a fork there is no shared chain to check.
     if (this.forks.length > 0) return;
     for (const bundle of block.bundles) {
       const name = toHex(bundle.digest);
@@ -388,7 +388,7 @@ export class Checks {
       if (bundle.sequence !== last + 1)
         fail('session-order', `sequence ${bundle.sequence} of a session follows ${last} at height ${height}`);
       if (bundle.validUntil < height)
-        fail('session-order', `a bundle valid until ${bundle.validUntil} stands at ${height}`);
+        fail('session-order', `a bundle valid until ${bundle.validUntil} is ordered at ${height}`);
       const expires = Math.max(last === 0 ? 0 : (session?.expires ?? 0), bundle.validUntil);
       this.#sessions.set(key, { last: bundle.sequence, expires });
     }
@@ -397,7 +397,7 @@ export class Checks {
   /** A client was shown that its bundle is decided. */
   acknowledged(digest: string, height: number): void {
     if (this.executed.get(digest) !== height)
-      fail('acknowledged-stays', `a client was told that its bundle stands at height ${height}, and it does not`);
+      fail('acknowledged-stays', `a client was told that its bundle is at height ${height}, but it is not`);
     this.history.acknowledged(digest, height);
     this.#acknowledged.set(digest, height);
     this.#highestAcknowledged = Math.max(this.#highestAcknowledged, height);
@@ -407,7 +407,7 @@ export class Checks {
     return this.#acknowledged.size;
   }
 
-  /** At the end: what clients were told stands on every healed replica. */
+  /** Checks at the end that a healed replica has every acknowledged block. */
   atEnd(replica: ReplicaId, height: number): void {
     if (height < this.#highestAcknowledged)
       fail(
@@ -416,7 +416,7 @@ export class Checks {
       );
   }
 
-  /** A look at a replica now and then. */
+  /** Checks a replica's use of resources. Called periodically. */
   bounds(replica: ReplicaId, held: Held): void {
     const { explanation, undecidedOnDisk, marks, inbox, inboxMax } = held;
     const within = (what: string, value: number, max: number) => {
@@ -432,8 +432,7 @@ export class Checks {
   }
 }
 
-/** Only so many are held, and with a log that was lost all heights are said again in a row: one that later ones have displaced was durable. */
-/** What a replica holds, and how much of it the rules allow. */
+/** A replica's use of resources, and the limits. */
 export interface Held {
   readonly explanation: Explanation;
   readonly inFlightMax: number;
@@ -454,11 +453,11 @@ const isSame = (a: Certificate, b: Certificate): boolean =>
   equalBytes(a.hash, b.hash) &&
   a.signatures.length === b.signatures.length &&
   a.signatures.every(({ replica, signature }, i) => {
-    const other = b.signatures[i]!; // as many
+    const other = b.signatures[i]!; // equal lengths
     return replica === other.replica && equalBytes(signature, other.signature);
   });
 
-/** PBFT-NV-2, reckoned here once more: the latest certificate by view, then height. */
+/** Recomputes PBFT-NV-2 independently: returns the latest certificate by view, then height. */
 function baseOf({ viewChanges }: NewView): Certificate | null {
   let base: Certificate | null = null;
   for (const { message } of viewChanges)

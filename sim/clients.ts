@@ -1,4 +1,4 @@
-// Clients: bundles in sequence, sent again and again, to whoever is up, until somebody shows that they are decided.
+// Simulated clients. They retransmit their bundles to random running replicas until one shows that the bundles are decided.
 
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { leafHash } from '../crypto/merkle.ts';
@@ -26,7 +26,7 @@ export class SimClient {
     this.#session = session;
   }
 
-  /** The next one of the session, or the one of this sequence. */
+  /** Returns the session's next bundle, or the one with the given sequence number. */
   bundle(
     transactions: readonly Bytes[],
     { validUntil = 1_000, sequence }: { validUntil?: number; sequence?: number } = {},
@@ -45,32 +45,32 @@ export class SimClient {
   }
 }
 
-/** What clients ask of the cluster. */
+/** The cluster, as clients use it. */
 export interface Service {
   readonly genesis: Genesis;
   after(ms: number, run: () => void): void;
   live(): number[];
   submit(to: number, bundle: SignedBundle): void;
   height(id: number): number;
-  /** Where the shared chain has this bundle; undefined: nowhere yet. */
+  /** Returns the bundle's height in the shared chain; undefined if it is not decided. */
   placeOf(digest: string): number | undefined;
   acknowledge(digest: string, height: number): void;
 }
 
 export interface Habits {
   readonly clients: number;
-  /** Between two looks at what became of a bundle, on average. */
+  /** Mean time between two polls for results. */
   readonly everyMs: number;
-  /** Bundles of one client under way at once. */
+  /** Bundles in flight per client. */
   readonly ahead: number;
   /** Bytes of a transaction, at least (default: 1) and at most. */
   readonly bytesMin?: number;
   readonly bytesMax: number;
-  /** How far above the height at hand a bundle's valid-until lies; one that expires is made anew. */
+  /** `validUntil` minus the current height. The client replaces a bundle that expires. */
   readonly validFor: number;
   /** How often a client sends an old bundle again. */
   readonly replay: number;
-  /** Sessions of one client, one after the other: this many bundles in each. */
+  /** Bundles per session; then the client starts a new session. */
   readonly sessionBundles: number;
 }
 
@@ -81,10 +81,10 @@ interface Open {
   readonly transactions: readonly Bytes[];
 }
 
-/** Decided bundles that a client remembers, to say them again. */
+/** Decided bundles that a client keeps for replays. */
 const OLD_MAX = 32;
 
-/** One client that never gives up. Everything it has sent is ordered in the end, or was replaced by what is. */
+/** A client that never gives up. Each of its bundles, or a replacement, is eventually ordered. */
 export class PatientClient {
   readonly #service: Service;
   readonly #dice: Dice;
@@ -114,7 +114,7 @@ export class PatientClient {
     service.after(dice.between(0, habits.everyMs), () => this.#look());
   }
 
-  /** Nothing new from now on; what is under way is still asked for. */
+  /** Stops creating bundles. Bundles in flight are still retransmitted. */
   stop(): void {
     this.#stopped = true;
   }
@@ -136,7 +136,7 @@ export class PatientClient {
     this.#service.after(1 + this.#dice.exponential(this.#habits.everyMs), () => this.#look());
   }
 
-  /** What a replica that is up has decided is acknowledged. */
+  /** Acknowledges the bundles that a running replica has decided. */
   #settle(live: readonly number[]): void {
     const height = Math.max(0, ...live.map((id) => this.#service.height(id)));
     this.#open = this.#open.filter((open) => {
@@ -153,7 +153,7 @@ export class PatientClient {
     const waiting = this.#open.filter(({ digest }) => this.#service.placeOf(digest) === undefined);
     const isForgotten = this.#knownUntil !== null && this.#knownUntil <= height;
     if (!isForgotten && waiting.every(({ bundle }) => bundle.validUntil > height)) return;
-    // If the session is forgotten (SES-3), or one of them has expired, the others can stand nowhere either (SES-1). All of them again, in a new one.
+    // If the session is forgotten (SES-3) or a bundle has expired, the rest cannot be ordered (SES-1). Resend all in a new session.
     this.#beginSession();
     for (const open of waiting) {
       open.sequence = ++this.#sequence;
@@ -169,7 +169,7 @@ export class PatientClient {
     this.#client = new SimClient(this.#service.genesis, this.#name, this.#session, this.#key);
   }
 
-  /** False: the session is full, and the next one begins when this one is done. */
+  /** Creates a bundle. False if the session is full and still has bundles in flight. */
   #begin(): boolean {
     if (this.#sequence >= this.#habits.sessionBundles) {
       if (this.#open.length > 0) return false;

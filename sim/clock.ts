@@ -19,7 +19,7 @@ export class SimClock {
     this.#seenAt = timeline.now;
   }
 
-  /** The process has ended: the clock of the next one begins with what the wall clock shows then. */
+  /** Called when the process ends. The next process starts its monotonic clock from the wall clock. */
   stop(): void {
     this.#runs = false;
   }
@@ -27,7 +27,7 @@ export class SimClock {
   #look(): void {
     const { now } = this.#timeline;
     if (!this.#runs) [this.#runs, this.#at, this.#seenAt] = [true, now + this.offsetMs, now];
-    // Asked several times in each turn, and nothing has gone by since.
+    // A turn reads the clock several times at the same moment.
     if (now === this.#seenAt) return;
     this.#at += (now - this.#seenAt) * this.rate;
     this.#seenAt = now;
@@ -45,7 +45,7 @@ export class SimClock {
     return Math.round(this.#timeline.now + this.offsetMs - this.#at);
   }
 
-  /** The milliseconds of the simulation until this clock shows `at`, at its present rate; at least 1. */
+  /** Returns the simulated milliseconds until this clock shows `at`, at its current rate; at least 1. */
   until(at: Millis): number {
     return Math.max(1, Math.ceil((at - this.#at) / this.rate));
   }

@@ -1,5 +1,5 @@
-// A whole cluster in one thread and in virtual time: the real cores, the real rules of the vote guard, the real certificates and sessions; and
-// simulated disks, clocks and links between them. Everything comes from one seed, so a failing run is replayed by its seed alone.
+// A whole cluster in one thread and in virtual time. Cores, vote guard rules, certificates and sessions are real. Disks, clocks and links
+// are simulated. One seed determines everything, so the seed alone replays a failing run.
 
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
@@ -36,50 +36,50 @@ export type { ClusterOptions } from './options.ts';
 /** Real signatures that are remembered as valid. */
 const SEEN_MAX = 32_768;
 
-/** Every so many steps of a replica what it holds is looked at. */
+/** The bounds of a replica are checked once in this many steps. */
 const STEPS_PER_LOOK = 32;
 
 export class Cluster {
   readonly genesis: Genesis;
-  /** By place; they sign for whoever plays a replica's part. */
+  /** By node number. Tests use them to sign in a replica's name. */
   readonly keys: readonly SimulationKey[];
   readonly operators: readonly SimulationKey[];
   readonly nodes: readonly SimReplica[];
-  /** Who answers under whose name: beside `nodes` second hosts with a key of theirs. */
+  /** The processes behind each name: `nodes`, and any second hosts with the same keys. */
   readonly hosts: Hosts;
   readonly timeline = new Timeline();
   readonly trace = new Trace();
   readonly checks: Checks;
   readonly network: Network;
-  /** For whoever plays the adversary. */
+  /** For the adversary. */
   readonly dice: Dice;
-  /** Blocks delivered per replica in its present life, in order. */
+  /** The blocks that each replica has delivered since its last start, in order. */
   readonly delivered: Decided[][];
   readonly refusals: ClusterRefusal[] = [];
   readonly evidence: { readonly at: ReplicaId; readonly culprit: ReplicaId }[] = [];
   readonly events: ClusterEvent[] = [];
   tamper: Tamper | null = null;
-  /** Replicas in the hand of an adversary: what they say and deliver is not checked, and where such a core gives up it is down. */
+  /** Replicas that the adversary controls. Their output is not checked. If such a core throws, its process just ends. */
   readonly byzantine = new Set<number>();
-  /** Replicas on an older disk that do not know it: what they sign may contradict what they have signed, and is not held against them. */
+  /** Replicas that unknowingly run on an older disk. The checks allow them to contradict their earlier signatures. */
   readonly rolledBack = new Set<number>();
-  /** Those that ever were: what they signed then may arrive after their repair. */
+  /** Replicas that were ever rolled back. Their messages from that time may arrive after the repair. */
   readonly wasRolledBack = new Set<number>();
-  /** Asked at each point of a write whether the process ends there. */
+  /** Called at each point of a write. True if the process crashes there. */
   strikes: (replica: SimReplica, point: CrashPoint) => boolean = () => false;
-  /** How long a write of this replica takes beyond what is usual. */
+  /** Returns the extra time that a write of this replica takes. */
   slowMs: (replica: ReplicaId) => number = () => 0;
-  /** A core threw: true where that is no failure, and its process just ends. */
+  /** Called when a core throws. True if the error is expected, so that only the process ends. */
   forgives: (replica: SimReplica, error: unknown) => boolean = () => false;
   viewChanges = 0;
   readmissions = 0;
-  /** Of all replicas, that came to an end. */
+  /** Completed turns of all replicas. */
   turns = 0;
   readonly #hasHistory: boolean;
   readonly epochs: KnownEpochs;
   readonly #seals: Seals;
   readonly #heights: number[];
-  /** Heights that a replica delivered in any of its lives. */
+  /** Heights that each replica has delivered, across restarts. */
   readonly #deliveredEver: Set<number>[];
 
   constructor({
@@ -142,14 +142,14 @@ export class Cluster {
     });
     const surroundings = { ...this.#surroundings(seedOf(seed, 2)), diskOf };
     this.nodes = keys.map((_, id) => new Replica(asReplicaId(id), surroundings));
-    // What it does is nobody's business but its peers'.
+    // Only peers see a second host; the checks do not observe it.
     const signing = this.#seals.among((id) => this.hosts.second(id)).surroundings;
     const apart = { ...surroundings, ...signing, observe: () => {}, followed: () => {}, strikes: () => false };
     this.hosts = new Hosts(this.nodes, (id) => new Replica(id, apart));
     for (const { id } of this.nodes) this.boot(id);
   }
 
-  /** A key that a replica will have. */
+  /** Registers a future key of a replica. */
   bringKey(key: SimulationKey): void {
     this.epochs.bringKey(key);
   }
@@ -192,7 +192,7 @@ export class Cluster {
     this.timeline.after(ms, run);
   }
 
-  /** Runs until the condition holds; false where `ms` of virtual time passed before. */
+  /** Runs until the condition holds. False if `ms` of virtual time pass first. */
   until(condition: () => boolean, ms: number): boolean {
     return this.timeline.until(condition, ms);
   }
@@ -229,7 +229,7 @@ export class Cluster {
     this.network.setWeather(from, to, weather);
   }
 
-  // ---- life and death -----------------------------------------------------------------------------------------------
+  // ---- start and crash ----------------------------------------------------------------------------------------------
 
   boot(id: number, node = this.nodes[id]!): void {
     try {
@@ -258,7 +258,7 @@ export class Cluster {
     this.#say(id, () => `starts in epoch ${epoch.epoch} at height ${height}`);
   }
 
-  /** Its connections are bound to the epoch that has ended: they come up anew. */
+  /** Reconnects the node, because its connections were bound to the previous epoch. */
   #began(node: SimReplica): void {
     this.#starts(node);
     for (const other of this.nodes) {
@@ -268,7 +268,7 @@ export class Cluster {
     }
   }
 
-  /** A connection between the two comes up, where both of them are. */
+  /** Connects the two replicas if both are running. */
   connect(a: number, b: number): void {
     this.#tellBoth('connected', a, b);
   }
@@ -286,7 +286,7 @@ export class Cluster {
       }
   }
 
-  /** By its number in the epoch of whoever is told; a stranger there is nobody. */
+  /** Names the peer by its number in the receiver's epoch. Ignores a peer that is not a member there. */
   #tell(type: 'connected' | 'disconnected', to: SimReplica, about: SimReplica): void {
     const peer = memberIn(to.epoch, about.id);
     if (to.core !== null && peer !== null) to.input({ type, peer });
@@ -306,7 +306,7 @@ export class Cluster {
     }
   }
 
-  /** A second process with this replica's key, on an empty disk: faulty from now on, whatever the two do. Default: both reach everybody. */
+  /** Starts a second process with this replica's key and an empty disk. The replica then counts as faulty. By default both reach all peers. */
   twin(id: number, reaches: Reaches = () => true): SimReplica {
     this.byzantine.add(id);
     const second = this.hosts.add(asReplicaId(id), reaches);
@@ -318,7 +318,7 @@ export class Cluster {
     if (this.byzantine.has(replica.id)) return this.#end(replica);
     if (error instanceof CheckFailure) throw error;
     if (this.forgives(replica, error)) return this.#end(replica);
-    // [PBFT-C-3] It has seen the fork, and stops for good.
+    // [PBFT-C-3] The replica has seen the fork, and stops permanently.
     if (this.checks.mayFork && error instanceof InvariantViolation) return this.#end(replica);
     const message = error instanceof Error ? error.message : String(error);
     fail('no-invariant-breaks', `node-${replica.id}: ${message}`, error);
@@ -334,7 +334,7 @@ export class Cluster {
     return this.#seals.frameOf(signed);
   }
 
-  // ---- what is said -------------------------------------------------------------------------------------------------
+  // ---- messages -----------------------------------------------------------------------------------------------------
 
   #send(host: SimReplica, to: Audience, signed: Signed<ReplicaMessage>): void {
     const { id, epoch } = host;
@@ -367,7 +367,7 @@ export class Cluster {
     this.network.send(from, to, sent);
   }
 
-  /** Says it in a replica's name, as an adversary with its key would. */
+  /** Sends a message in a replica's name, as an adversary with its key would. */
   inject(from: number, to: number, message: ReplicaMessage): void {
     const sender = asReplicaId(from);
     this.network.carry(sender, asReplicaId(to), this.sign(sender, message));
@@ -388,7 +388,7 @@ export class Cluster {
     this.trace.sink?.(`${this.clockText()} ${text}`);
   }
 
-  /** A line of the trace, where someone reads it. */
+  /** Writes a line of the trace, if there is a sink. */
   #say(id: number, text: () => string): void {
     this.trace.sink?.(`${this.clockText()} node-${id} ${text()}`);
   }
@@ -398,7 +398,7 @@ export class Cluster {
     return ((this.now - this.start) / 1000).toFixed(3).padStart(9);
   }
 
-  // ---- what is decided ----------------------------------------------------------------------------------------------
+  // ---- decisions ----------------------------------------------------------------------------------------------------
 
   #observe(replica: SimReplica, ready: Ready): void {
     const { id } = replica;
@@ -448,7 +448,7 @@ export class Cluster {
     this.#say(id, () => `decides height ${height}`);
   }
 
-  /** The chain that the honest share, in hex, by height. */
+  /** The block hashes that honest replicas share, in hex, by height. */
   get chain(): Map<number, string> {
     return this.checks.chain;
   }
@@ -462,7 +462,7 @@ export class Cluster {
     return asHeight(this.nodes[id]!.core === null ? 0 : this.#heights[id]!);
   }
 
-  /** The height at which this replica itself executed a bundle, in any of its lives; undefined: it did not. */
+  /** Returns the height at which this replica itself executed a bundle, even before a restart; undefined if it never did. */
   executedAt(id: number, bundle: SignedBundle): number | undefined {
     const at = this.placeOf(toHex(bundle.digest));
     return at !== undefined && this.#deliveredEver[id]!.has(at) ? at : undefined;
@@ -472,7 +472,7 @@ export class Cluster {
     return this.executedAt(id, bundle) !== undefined;
   }
 
-  /** Of the latest view of the latest epoch that a replica which is up has reached. */
+  /** The primary of the latest epoch and view that a running replica has reached. */
   get primary(): number {
     const latest = Math.max(...this.nodes.map(({ epoch }) => epoch.epoch));
     const { epoch } = this.nodes.find((node) => node.epoch.epoch === latest)!; // as just seen
@@ -486,7 +486,7 @@ export class Cluster {
     return this.nodes.filter((node) => node.core !== null).map((node) => node.id);
   }
 
-  /** Where the shared chain has this bundle. */
+  /** Returns the bundle's height in the shared chain. */
   placeOf(digest: string): number | undefined {
     return this.checks.executed.get(digest);
   }

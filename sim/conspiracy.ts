@@ -1,5 +1,5 @@
-// f replicas in one hand. The adversary has their keys and nobody else's, hears everything they hear, and may for a time end the processes
-// of honest ones. A Byzantine replica is an honest core with what it says overridden: nothing here would be refused for its form.
+// An adversary that controls f replicas. It has only their keys, sees their messages, and may crash honest replicas for a time. A Byzantine
+// replica is an honest core whose outgoing messages are overridden.
 
 import { toHex } from '../crypto/bytes.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
@@ -11,29 +11,29 @@ import type { Tamper } from './network.ts';
 import { forged, Rivals } from './rivals.ts';
 
 const epoch = asEpoch(0);
-/** What was said before and may be said again, at most. */
+/** Old messages that are kept for replay. */
 const SAID_MAX = 200;
-/** Processes that they end, at most: each start says old votes again, and each vote may cost another process, without end. */
+/** Limits the crashes that the adversary causes. Each restart retransmits votes, and each vote may cause another crash. */
 const CUTS_MAX = 200;
 
 /**
- * They run as they should, hear everything, and lie where it hurts: as a primary they tell two halves two chains; they vote for
- * whatever an honest one votes for; they ask for views without the certificates that they hold; they open a view with two sets of
- * view-changes; and they say old things again. With their own keys only: nothing here would be refused for its form or signature.
+ * As primary, a liar proposes different chains to two halves of the cluster. The liars echo every honest vote, hide their certificates in
+ * view-changes, and replay old messages. They also open a view with two sets of view-changes. All their messages are well formed and
+ * correctly signed.
  */
 export class Conspiracy {
   readonly #cluster: Cluster;
   readonly #members: readonly number[];
   readonly #honest: readonly number[];
-  /** To what a core of theirs proposed. */
+  /** Alternatives to the blocks that the liars' cores proposed. */
   readonly #rivals: Rivals;
   readonly #deceived = new Map<View, { readonly ids: readonly number[]; readonly equivocates: boolean }>();
   readonly #asked = new Map<View, Map<number, ViewChange>>();
   readonly #opened = new Set<View>();
-  /** What honest ones prepared, by view and height: two of them, and the liars have divided them. */
+  /** The blocks that honest replicas prepared, by view and height. Two blocks mean that the liars have divided them. */
   readonly #prepared = new Map<string, Set<string>>();
   readonly #said: { readonly from: number; readonly message: ReplicaMessage }[] = [];
-  /** Whether they end the processes of honest ones as well. */
+  /** Whether the adversary also crashes honest replicas. */
   cutsPower = true;
   #cuts = 0;
   #over = false;
@@ -53,12 +53,12 @@ export class Conspiracy {
     step();
   }
 
-  /** How many places saw honest ones vote for two blocks. */
+  /** The number of places at which honest replicas voted for different blocks. */
   get divided(): number {
     return [...this.#prepared.values()].filter(({ size }) => size > 1).length;
   }
 
-  /** They fall silent. */
+  /** Stops the liars. */
   end(): void {
     this.#over = true;
     this.#cluster.tamper = null;
@@ -87,10 +87,10 @@ export class Conspiracy {
       case 'view-change':
         this.#remember(from, message);
         return this.#chance(0.5) ? { ...message, commit: null, prepared: null } : message;
-      // Whoever is behind asks them too.
+      // A replica that catches up also asks the liars.
       case 'blocks':
         return this.#chance(0.3) ? { ...message, blocks: message.blocks.map(forged) } : message;
-      // What a replica without its memory must know, and less.
+      // Hide what a replica in quarantine needs to know.
       case 'standing':
         return this.#chance(0.5) ? { ...message, commit: null, prepared: null, stable: null, asked: null } : message;
       case 'state-chunk':
@@ -100,7 +100,7 @@ export class Conspiracy {
     }
   };
 
-  /** The power of the machines is in their hand too, for as long as the faults last: whoever has just voted loses it now and then. */
+  /** Sometimes crashes a replica that has just voted. Only in the safety phase. */
   #restart(voter: number, vote: Vote): void {
     const cluster = this.#cluster;
     if (!this.cutsPower || this.#cuts >= CUTS_MAX || !this.#chance(vote.kind === 'prepare' ? 0.04 : 0.02)) return;
@@ -113,7 +113,7 @@ export class Conspiracy {
     });
   }
 
-  /** The honest one that voted hears that all of us are with it; who else hears is chance. */
+  /** Sends the liars' matching votes to the honest voter, and to random other replicas. */
   #agree(voter: number, vote: Vote): void {
     this.#restart(voter, vote);
     const place = `${vote.view}/${vote.height}`;
@@ -137,7 +137,7 @@ export class Conspiracy {
     return half.equivocates && half.ids.includes(id);
   }
 
-  /** Another block on the other chain at the same height, as sound as this one. */
+  /** Returns a valid block at the same height on the other chain. */
   #rivalOf(proposer: number, block: Block): Block | null {
     this.#rivals.follow(this.#cluster.chain);
     return this.#rivals.of(block, proposer, () =>
@@ -145,7 +145,7 @@ export class Conspiracy {
     );
   }
 
-  /** [PBFT-NV-1] Who is the primary of a view that enough ask for opens it twice: for some, from requests that know as little as can be. */
+  /** [PBFT-NV-1] Once a quorum requests its view, a lying primary opens it twice. Some replicas get the view-changes with the oldest certificates. */
   #note(from: number, message: ViewChange): void {
     const { view } = message;
     const asked = this.#asked.get(view) ?? new Map<number, ViewChange>();
@@ -187,7 +187,7 @@ export class Conspiracy {
       const ahead = asView(view + this.#cluster.between([1, 3]));
       this.#cluster.inject(from, to, { kind: 'view-change', epoch, view: ahead, commit: null, prepared: null });
     }
-    // Both blocks of one height to the same replica: that is evidence.
+    // Send both blocks of one height to the same replica, which gives it evidence.
     if (this.#chance(0.03)) {
       const rival = this.#pick(this.#rivals.last(4));
       if (rival != null)

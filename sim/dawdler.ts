@@ -1,5 +1,5 @@
-// A primary that is faulty and breaks no rule of what may be said: it runs as it should, and holds back what it ought to propose. Its core hears of
-// bundles late, a little at a time, or never; that is all that is overridden.
+// A faulty primary that sends only valid messages, but delays its proposals. Only its input is overridden: its core receives bundles late,
+// a few at a time, or never.
 
 import { toHex } from '../crypto/bytes.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
@@ -8,15 +8,17 @@ import type { Cluster } from './cluster.ts';
 import { heardInstead } from './sealed.ts';
 
 /**
- * Constant: everything that waits, once every `ms`. Adaptive: the same, as late as it can be without being given up; it sees what the others hold
- * against it, as no real one could. Trickle: one bundle every `ms`. Censor: all but one client's, the first that it hears of.
+ * Constant: releases all waiting bundles every `ms`.
+ * Adaptive: the same, as late as possible without being replaced. Unlike a real attacker, it reads the other replicas' measurements.
+ * Trickle: releases one bundle every `ms`.
+ * Censor: drops the bundles of the first client that it sees.
  */
 export type Dawdling =
   | { readonly how: 'constant' | 'trickle'; readonly ms: number }
   | { readonly how: 'adaptive' }
   | { readonly how: 'censor' };
 
-/** What an adaptive one begins with, in milliseconds; how near it goes to the timeout; and the share of the others' patience that it dares to use up. */
+/** The adaptive primary's first delay, its longest delay in timeouts, and the share of the allowed lateness that it uses. */
 const ADAPTIVE_MS_MIN = 5;
 const ADAPTIVE_TIMEOUTS_MAX = 0.9;
 const DARES = 0.6;
@@ -48,14 +50,14 @@ export class Dawdler {
     tick();
   }
 
-  /** It works as it should from now on. */
+  /** Ends the fault and releases all bundles. */
   end(): void {
     this.#over = true;
     this.#cluster.nodes[this.#id]!.hold = null;
     this.#give(this.#held.length);
   }
 
-  /** How late it is at present, in milliseconds. */
+  /** The current delay. */
   get waitMs(): number {
     return this.#waitMs;
   }
@@ -78,7 +80,7 @@ export class Dawdler {
     });
   }
 
-  /** False: it is held back. */
+  /** False if the bundles are held back. */
   #keep(bundles: readonly SignedBundle[]): boolean {
     for (const bundle of bundles) {
       if (this.#dawdling.how === 'censor') {

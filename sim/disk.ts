@@ -1,5 +1,5 @@
-// A model of one replica's log (LOG-6 to LOG-10) that answers at once, inside one moment of virtual time. A crash leaves the records of completed
-// writes. real-log.ts holds the model and the real log against each other.
+// A synchronous model of one replica's log (LOG-6 to LOG-10). A crash leaves the records of completed writes. real-log.ts compares the
+// model with the real log.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import type { ServedLog } from '../loop/server.ts';
@@ -11,7 +11,7 @@ import { STATE_CHUNKS } from '../protocol/engine/ledger.ts';
 interface StoredCheckpoint {
   readonly place: Bytes;
   readonly certificate: Bytes | null;
-  /** Of the block at its height, which may be gone. */
+  /** The header at this height; the block itself may be deleted. */
   readonly header: Bytes;
 }
 
@@ -33,7 +33,7 @@ const NO_BYTES = new Uint8Array(0);
 const NO_HASH = new Uint8Array(32);
 
 export class SimDisk {
-  /** By height: siblings stand side by side until one is decided. */
+  /** By height. Competing blocks are all kept until one is decided. */
   readonly #blocks = new Map<number, readonly Sibling[]>();
   readonly accepted = new Map<number, { readonly hash: Hash; readonly view: View }>();
   readonly decided = new Map<number, { readonly hash: Hash; readonly certificate: Bytes | null }>();
@@ -47,23 +47,23 @@ export class SimDisk {
   retain = Number.POSITIVE_INFINITY;
   /** Batches written; the position that the guard remembers. */
   writes = 0;
-  /** [LOG-3] Writes below this one may be forgotten: a guard that rests on one of them cannot go on. */
+  /** [LOG-3] Writes below this one may be forgotten. A guard that depends on one of them cannot start. */
   floor = 0;
   #head = asHeight(0);
-  /** The newest two stable checkpoints, for which alone the state is whole. */
+  /** The newest two stable checkpoints. Only their state is complete. */
   #stable = 0;
   #previousStable = 0;
 
-  /** A copy of its own, of this moment. How many blocks are kept is no part of it. */
+  /** Returns an independent copy, without the `retain` setting. */
   copy(): SimDisk {
     const copy = new SimDisk();
     copy.become(this);
     return copy;
   }
 
-  /** What is on it is lost, and what is on the other stands here. */
+  /** Replaces this disk's content with a copy of the other's. */
   become(other: SimDisk): void {
-    // What the maps hold is replaced, never changed in place; but for the lists of versions.
+    // Only the lists of versions are changed in place, so only they need a deep copy.
     refill(this.#blocks, other.#blocks);
     refill(this.accepted, other.accepted);
     refill(this.decided, other.decided);
@@ -104,9 +104,9 @@ export class SimDisk {
 
   /** Returns why a guard with this floor cannot start on this log, or null if it can. */
   lacks({ sequence }: LogPosition): string | null {
-    if (this.writes < sequence) return `ends at write ${this.writes}, and it has signed upon ${sequence}`;
+    if (this.writes < sequence) return `ends at write ${this.writes}, but its signatures depend on write ${sequence}`;
     const isGivenUp = sequence > 0 && sequence < this.floor;
-    return isGivenUp ? `gave up what is below write ${this.floor}, and its guard looks for ${sequence}` : null;
+    return isGivenUp ? `dropped everything below write ${this.floor}, and its guard looks for ${sequence}` : null;
   }
 
   /** One synced batch. */
@@ -171,12 +171,12 @@ export class SimDisk {
         this.#becameStable(record.height);
         return;
       case 'log-tree':
-        // Nobody asks a simulated log for the place of a block.
+        // The simulator never asks the model for a block's inclusion proof.
         return;
     }
   }
 
-  /** LOG-9: what the last two stable checkpoints do not need goes. */
+  /** LOG-9: deletes the data that the last two stable checkpoints do not need. */
   #becameStable(height: number): void {
     if (height <= this.#stable) return;
     this.#previousStable = this.#stable;
@@ -203,7 +203,7 @@ export class SimDisk {
     return this.#blocks.get(height)?.find((sibling) => equalBytes(sibling.hash, hash))?.bytes;
   }
 
-  // ---- what is read for those who are behind (loop/server.ts) ---------------------------------------------------------
+  // ---- reads for catch-up (loop/server.ts) ----------------------------------------------------------------------------
 
   readBlock(height: Height, hash: Hash): BlockBytes | undefined {
     return this.block(height, hash);

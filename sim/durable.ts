@@ -1,4 +1,4 @@
-// What a crash now would leave on the two disks of a replica holds what its pledges promise.
+// Checks that a replica's log and guard file durably hold what its pledges promise.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { checkpointsMax, type Marks } from '../keys/marks.ts';
@@ -10,7 +10,7 @@ import { type BallotChecks, holdsAccepted } from './ballot-checks.ts';
 import type { SimDisk } from './disk.ts';
 import { fail } from './failure.ts';
 
-/** What a crash now would leave. */
+/** The state that would survive a crash now. */
 export interface Durable {
   readonly marks: Marks;
   /** An encoded certificate. */
@@ -31,7 +31,7 @@ export function mustBeDurable(
   { ballots, protocol }: Rules,
 ): void {
   const must = (holds: boolean, what: string) => {
-    if (!holds) fail('durable-before-spoken', `node-${replica} says a ${message.kind} before ${what} is durable`);
+    if (!holds) fail('durable-before-spoken', `node-${replica} sends a ${message.kind} before ${what} is durable`);
   };
   switch (message.kind) {
     case 'pre-prepare':
@@ -44,9 +44,9 @@ export function mustBeDurable(
       must(equalsMark(marks.votes.get(message.height)?.commit, message.hash), 'its mark');
       return must(isLocked(message, lock), 'its certificate');
     case 'view-change':
-      // A later one may have shared the write: nothing below it is signed any more (GRD-9).
+      // A later view-change may have shared the write. The guard signs nothing below that one (GRD-9).
       must((marks.viewChange?.view ?? -1) >= message.view, 'its mark');
-      return must(disk.hardState !== null || marks.request !== null, 'what it says'); // GRD-18
+      return must(disk.hardState !== null || marks.request !== null, 'its content'); // GRD-18
     case 'new-view':
       return must((marks.newView?.view ?? -1) >= message.view, 'its mark');
     case 'checkpoint':
@@ -63,6 +63,7 @@ function isLocked(vote: ViewAndHeight, lock: Bytes | null): boolean {
   return !isRefusal(held) && !isAbove(vote, held);
 }
 
+/** The guard keeps few marks, and after a lost log many checkpoints are signed in a row. A displaced mark counts as durable. */
 function isMarked({ checkpoints }: Marks, height: number): boolean {
   if (checkpoints.length === checkpointsMax && checkpoints[0]!.height > height) return true;
   return checkpoints.some((mark) => mark.height === height);

@@ -1,4 +1,4 @@
-// What the replicas of each epoch check with: every epoch that one of them has come to, its members' keys, and what was checked under them.
+// The verification context of every epoch that a replica has reached: its members' keys, and cached results.
 
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -21,17 +21,17 @@ type Verdict = Verified<ReplicaMessage> | string;
 
 interface KnownEpoch {
   readonly context: VerifyContext;
-  /** Stand-ins are checked once in each epoch, not once for each who hears it: the answer is the same. */
+  /** Stand-in signatures are verified once per epoch, not once per receiver. */
   readonly verdicts: WeakMap<Signed<ReplicaMessage>, Verdict>;
 }
 
 export class KnownEpochs {
   readonly #crypto: Crypto;
-  /** One memory for all: what is valid for one of them is valid for each. */
+  /** All replicas share one cache of valid signatures. */
   readonly #seen: SeenSignatures | undefined;
   readonly #epochs = new Map<number, KnownEpoch>();
   readonly #translations = new WeakMap<Signed<ReplicaMessage>, Map<number, Signed<ReplicaMessage> | null>>();
-  /** By public key, for replicas that have come to another one. */
+  /** Replacement keys, by public key. */
   readonly #newKeys = new Map<string, SimulationKey>();
 
   constructor(crypto: Crypto, seen: SeenSignatures | undefined) {
@@ -46,12 +46,12 @@ export class KnownEpochs {
     this.#epochs.set(epoch, { context, verdicts: new WeakMap() });
   }
 
-  /** Undefined: no replica has come to it. */
+  /** Undefined if no replica has reached the epoch. */
   contextOf(epoch: number): VerifyContext | undefined {
     return this.#epochs.get(epoch)?.context;
   }
 
-  /** The secret half of a key that a replica will have. */
+  /** Registers a future key of a replica. */
   bringKey(key: SimulationKey): void {
     this.#newKeys.set(toHex(key.publicKey), key);
   }
@@ -60,12 +60,12 @@ export class KnownEpochs {
     return this.#newKeys.size === 0 ? undefined : this.#newKeys.get(toHex(publicKey));
   }
 
-  /** Under whose key a message was signed. */
+  /** Returns the public key that signed a message. */
   senderKey(signed: Signed<ReplicaMessage>): Uint8Array | undefined {
     return this.contextOf(originOf(signed) ?? 0)?.members[signed.sender]?.publicKey;
   }
 
-  /** The same with its sender's number in another epoch; null: whoever is in that one does not know the key. */
+  /** Returns the message with its sender's number in another epoch. Null if no member of that epoch has the key. */
   asHeardIn(epoch: number, signed: Signed<ReplicaMessage>): Signed<ReplicaMessage> | null {
     const origin = originOf(signed) ?? epoch;
     if (origin === epoch) return signed;
@@ -84,11 +84,11 @@ export class KnownEpochs {
     return heard;
   }
 
-  /** Verified, or the code of why not. */
+  /** Returns the verified message, or the refusal code. */
   verify(epoch: number, signed: Signed<ReplicaMessage>): Verdict {
     const seal = sealOf(signed);
     if (seal?.trusted === true && seal.epoch === epoch) return asVerified(signed);
-    const { context, verdicts } = this.#epochs.get(epoch)!; // its replica has come to it
+    const { context, verdicts } = this.#epochs.get(epoch)!; // the receiver has reached this epoch
     let verdict = verdicts.get(signed);
     if (verdict === undefined) {
       const verified = verifyMessage(signed, context);
@@ -115,7 +115,7 @@ export class KnownEpochs {
       : [];
   }
 
-  /** [EPO-20] The stable checkpoint that is served there, with its state: what a signature must show is checked here, the digest where it is taken. */
+  /** [EPO-20] Returns the node's stable checkpoint with its state. Verifies the signatures; the installer verifies the digest. */
   certifiedState(node: SimReplica): CertifiedState | null {
     const proof = node.answer({ kind: 'fetch-checkpoint' });
     if (proof?.kind !== 'checkpoint-proof') return null;
@@ -131,7 +131,7 @@ export class KnownEpochs {
     return { certificate, headerBytes, chunks };
   }
 
-  /** [EPO-14] Whoever asks under a key that was a member's once is behind, and is answered: the answers prove themselves. */
+  /** [EPO-14] Accepts a request under a former member's key, because the sender is behind. The answers carry their own proofs. */
   #ofFormerMember(signed: Signed<ReplicaMessage>, epoch: number): Verified<ReplicaMessage> | null {
     if (!isRequest(signed.message)) return null;
     for (let before = epoch - 1; before >= 0; before--) {

@@ -1,8 +1,7 @@
-// What the cores of a cluster say of themselves, with the time.
+// The events and refusals that the cores of a cluster report.
 
 import type { ReplicaId } from '../protocol/base/types.ts';
 
-/** What a core said of itself. */
 export class ClusterEvent {
   readonly at: ReplicaId;
   /** Milliseconds from the start. */
@@ -17,13 +16,13 @@ export class ClusterEvent {
     this.#fields = fields;
   }
 
-  /** As JSON; made only when it is asked for. */
+  /** The fields as JSON, built on demand. */
   get detail(): string {
     return JSON.stringify(this.#fields);
   }
 }
 
-/** What a replica refused of another one. */
+/** A message that one replica refused from another. */
 export interface ClusterRefusal {
   readonly at: ReplicaId;
   readonly from: ReplicaId;

@@ -1,4 +1,4 @@
-// What a check is called, and what it throws where its property does not hold.
+// The names of the checks, and the error that a failed check throws.
 
 /** Each is one property; docs/simulator.md says what it means. */
 export const CHECKS = [

@@ -1,5 +1,5 @@
-// What goes wrong, and when: a list that is drawn up front from the seed, so that a fault can be taken out of it and the run repeated.
-// Swarm testing: each seed draws which kinds there are at all, and how strong, since faults that are always there hide what others do.
+// The list of faults. The seed draws it in advance, so that a run can be repeated with some faults removed. Swarm testing: each seed draws
+// which kinds occur, and how strongly, because a fault that always occurs hides the effects of others.
 
 import { unreachable } from '../protocol/base/assert.ts';
 import type { Dawdling } from './dawdler.ts';
@@ -20,14 +20,14 @@ export type Fault = Timed &
     | { readonly kind: 'reordering' }
     | { readonly kind: 'clogged-link' | 'cut-link'; readonly from: number; readonly to: number }
     | { readonly kind: 'partition'; readonly side: readonly number[] }
-    /** What the side says does not arrive elsewhere; what the others say does. */
+    /** Messages from the side to the others are lost; the opposite direction works. */
     | { readonly kind: 'one-way-partition'; readonly side: readonly number[] }
-    /** On the links of these replicas, whatever is larger than a vote is lost. */
+    /** The links of these replicas lose every message that is larger than a vote. */
     | { readonly kind: 'narrow-path'; readonly side: readonly number[] }
     | { readonly kind: 'isolation'; readonly node: number }
     /**
-     * Down from then on; at a point of a write: at the first one from `at` on, or never. 'primary': whoever leads the latest view then,
-     * since what a primary has half done is what the others must cope with.
+     * Crashes at `at`, or when a write next reaches `point`, which may never happen. 'primary' means the leader of the latest view at that
+     * time, because the others must cope with its unfinished work.
      */
     | ({ readonly kind: 'crash'; readonly node: number | 'primary'; readonly point: CrashPoint | 'now' } & Interrupted)
     | ({ readonly kind: 'power-cut' } & Interrupted)
@@ -35,48 +35,48 @@ export type Fault = Timed &
     | { readonly kind: 'slow-link'; readonly node: number; readonly meanMs: number }
     | { readonly kind: 'clock-drift'; readonly node: number /** 1 is right. */; readonly rate: number }
     | { readonly kind: 'clock-jump'; readonly node: number; readonly ms: number }
-    /** Hosts whose wall clocks are wrong, by the same, and are put right at its end. */
+    /** These hosts' wall clocks are wrong by the same amount until the fault ends. */
     | { readonly kind: 'wrong-clocks'; readonly side: readonly number[]; readonly ms: number }
     | { readonly kind: 'stall'; readonly node: number }
     | Forgetting
     /** From then on a second host runs with its key, from a copy of its disk, and every peer talks to one of the two. */
     | { readonly kind: 'twin'; readonly node: number }
-    /** No write ends before it is over. */
+    /** No write completes until the fault ends. */
     | { readonly kind: 'disk-stall'; readonly node: number }
-    /** Whoever leads the latest view then holds back what it ought to propose. */
+    /** The current primary delays its proposals. */
     | { readonly kind: 'slow-primary'; readonly dawdling: Dawdling }
-    /** In an adversary's hand, with its key. */
+    /** The adversary controls the replica and its key. */
     | { readonly kind: 'liar'; readonly node: number }
-    /** A liar that leads nothing, votes for nothing, and asks for later views alone. */
+    /** A liar that never leads or votes, and only asks for later views. */
     | { readonly kind: 'shirker'; readonly node: number }
-    /** No fault: whoever leads is asked to give its place away, as an operator does who takes it away. */
+    /** Not a fault: an operator asks the leader to transfer leadership, as before a shutdown. */
     | { readonly kind: 'hand-over' }
-    /** No fault: the operators hand in a change of the epoch (changes.ts). */
+    /** Not a fault: the operators submit an epoch change (changes.ts). */
     | EpochChange
   );
 
 export interface EpochChange {
   readonly kind: 'change';
   readonly what: 'add' | 'remove' | 'rekey' | 'parameter' | 'operator-key' | 'policy' | 'address';
-  /** Which of those that could be taken. */
+  /** Selects one of the possible changes. */
   readonly pick: number;
 }
 
-/** A replica loses what it knew. It counts among the f until it is as sound as before: a fault for which there is no room is left out. */
+/** A replica loses state, and counts among the f until it has recovered. A fault that would exceed f is skipped. */
 type Forgetting = {
   readonly node: number;
-  /** For so long before its end it is alone, or nobody hears it: what it signs then, no other remembers. */
+  /** The replica is isolated or mute for this long before it crashes, so that no peer sees its last signatures. */
   readonly unheardMs: number;
   readonly unheard: 'alone' | 'mute';
-} /** The sign-state is lost, and one in quarantine made; of the log all is left, nothing, or a backup of what it was at `copiedAt`. */ & (
+} /** The sign-state is lost and replaced by a quarantined one. The log is kept, wiped, or restored to its state at `copiedAt`. */ & (
   | {
       readonly kind: 'amnesia';
       readonly log: 'wiped' | 'kept' | 'older';
       readonly copiedAt: number;
     }
-  /** The log is lost, and the sign-state is not: it begins with an empty one (REC-6). */
+  /** The log is lost, but not the sign-state. The replica starts with an empty log (REC-6). */
   | { readonly kind: 'lost-log' }
-  /** The whole disk is what it was at `copiedAt`, and nobody knows, until the replica notices (REC-9), or the operator when this is over. */
+  /** The whole disk silently returns to its state at `copiedAt`. The replica may notice (REC-9); otherwise the operator does when the fault ends. */
   | { readonly kind: 'rollback'; readonly copiedAt: number }
 );
 
@@ -94,7 +94,7 @@ type Special =
   | 'hand-over'
   | (typeof FORGETTING)[number];
 
-/** Kinds that a seed draws from, with how often they come in a minute where they are on. */
+/** The kinds that a seed can enable, with the range of faults per minute. */
 const SWARM: Readonly<Record<Exclude<FaultKind, Special | LateKind>, readonly [number, number]>> = {
   delay: [2, 12],
   loss: [2, 12],
@@ -114,7 +114,7 @@ const SWARM: Readonly<Record<Exclude<FaultKind, Special | LateKind>, readonly [n
   stall: [1, 16],
 };
 
-/** Drawn after all others, so that the draws of those stay what they were. */
+/** Drawn last, so that the other draws stay unchanged. */
 const LATE_SWARM: Readonly<Record<LateKind, readonly [number, number]>> = {
   'disk-stall': [1, 8],
   'slow-primary': [1, 6],
@@ -140,22 +140,22 @@ const idsOf = (n: number): number[] => Array.from({ length: n }, (_, id) => id);
 export interface Swarm {
   readonly n: number;
   readonly f: number;
-  /** Whether a broken replica may lie; without it, it is silent, slow or cut off. Default: yes. */
+  /** Whether a broken replica may lie. If not, it is silent, slow or cut off. Default: yes. */
   readonly liars?: boolean;
   /** Length of the safety phase. */
   readonly ms: number;
-  /** When those break that never come back. Default: at its end. */
+  /** The start of permanent faults. Default: the end of the safety phase. */
   readonly foreverAt?: number;
 }
 
-/** The faults of one life, by rising time: those of the safety phase, and those that begin at its end and never pass. */
+/** Returns the faults of one run in order of time: those of the safety phase, and the permanent ones. */
 export function drawFaults(dice: Dice, { n, f, ms, foreverAt = ms, liars = true }: Swarm): Fault[] {
   const on = KINDS.filter(() => dice.chance(0.4));
   const faults: Fault[] = [];
   for (const kind of on) {
     const [low, high] = SWARM[kind];
     const count = Math.max(1, Math.round((dice.between(low, high) * ms) / 60_000));
-    // How long they last, on average: from a blink to much longer than every timeout.
+    // The mean duration: from very short to much longer than every timeout.
     const lastsMs = dice.pick([50, 300, 1_000, 4_000]);
     const strength = dice.next();
     for (let i = 0; i < count; i++) {
@@ -172,7 +172,7 @@ export function drawFaults(dice: Dice, { n, f, ms, foreverAt = ms, liars = true 
   return faults.sort((a, b) => a.at - b.at);
 }
 
-/** Lost memories and second hosts, for a life with these other faults; they have dice of their own. */
+/** Draws losses of state and second hosts that fit the other faults. Needs separate dice. */
 export function drawForgetting(dice: Dice, { n, f, ms }: Swarm, others: readonly Fault[]): Fault[] {
   const all = idsOf(n);
   const broken = brokenForEver(others, n);
@@ -183,7 +183,7 @@ export function drawForgetting(dice: Dice, { n, f, ms }: Swarm, others: readonly
     broken.add(node);
   }
   if (!dice.chance(0.5)) return faults;
-  // Where f are broken for ever, only they may forget as well.
+  // If f replicas are permanently broken, only they may lose state.
   const victims = broken.size < f ? all : [...broken];
   if (victims.length === 0) return faults;
   for (const kind of FORGETTING.filter(() => dice.chance(0.6))) {
@@ -209,7 +209,7 @@ export function drawForgetting(dice: Dice, { n, f, ms }: Swarm, others: readonly
   return faults;
 }
 
-/** [CFT-H-1] In half of all lives in which somebody leads whom the others trust; they have dice of their own. */
+/** [CFT-H-1] Draws leadership transfers for half of the crash-fault runs that have a leader. Needs separate dice. */
 export function drawHandOvers(dice: Dice, ms: number): Fault[] {
   if (dice.chance(0.5)) return [];
   const count = Math.max(1, Math.round((dice.between(...HAND_OVERS_PER_MINUTE) * ms) / 60_000));
@@ -217,8 +217,8 @@ export function drawHandOvers(dice: Dice, ms: number): Fault[] {
 }
 
 /**
- * [BLK-4] [BLK-9] In one life of four the clocks of one replica, or of any number, are wrong by hours or weeks, which is longer than a life. They are put
- * right, and every replica is started again, before or after that. The dice are their own.
+ * [BLK-4] [BLK-9] In one run out of four, one or more clocks are wrong by hours or weeks, which is longer than a run. Every replica
+ * restarts before and after the clocks are corrected. Needs separate dice.
  */
 export function drawWrongClocks(dice: Dice, { n, ms }: Pick<Swarm, 'n' | 'ms'>): Fault[] {
   if (!dice.chance(0.25)) return [];
@@ -238,7 +238,7 @@ export function drawWrongClocks(dice: Dice, { n, ms }: Pick<Swarm, 'n' | 'ms'>):
   return faults.filter(({ at }) => at + 20 <= ms);
 }
 
-/** Trouble on all links that follows the other faults, and lasts so long. If there is room for a liar, one is left when the trouble ends. */
+/** Draws trouble on all links that follows the other faults. If f allows another liar, one remains when the trouble ends. */
 export function drawLongTrouble(
   dice: Dice,
   { n, f, ms, liars }: Swarm,
@@ -270,7 +270,7 @@ function drawLate(kind: LateKind, dice: Dice, { n, ms }: { n: number; ms: number
   });
 }
 
-/** Just under a view timeout of 500 ms, or well under it; all at once, bundle by bundle, as late as can be, or all but one client's. */
+/** Draws a slow primary's behaviour. Its delays stay below a view timeout of 500 ms. */
 export function drawDawdling(dice: Dice): Dawdling {
   const how = dice.pick(['constant', 'trickle', 'adaptive', 'censor'] as const);
   return how === 'constant' || how === 'trickle' ? { how, ms: dice.between(100, 480) } : { how };
@@ -328,7 +328,7 @@ function drawOne(
   }
 }
 
-/** How a replica stays broken from the end of the safety phase on; a liar lies from the start. */
+/** Draws a replica's permanent fault. It begins after the safety phase, but a liar lies from the start. */
 function drawForEver(
   dice: Dice,
   { node, ms, lies, n }: { node: number; ms: number; lies: boolean; n: number },
@@ -354,7 +354,7 @@ function drawForEver(
   }
 }
 
-/** The replicas that faults without an end leave broken. */
+/** Returns the replicas that have a permanent fault. */
 export function brokenForEver(faults: readonly Fault[], n: number): Set<number> {
   const broken = new Set<number>();
   for (const fault of faults) {
@@ -367,7 +367,7 @@ export function brokenForEver(faults: readonly Fault[], n: number): Set<number> 
   return broken;
 }
 
-/** A fault as a line to read. */
+/** Returns one readable line. */
 export function describeFault(fault: Fault): string {
   const from = (fault.at / 1000).toFixed(3).padStart(9);
   const lasts = fault.lasts === null ? 'for ever' : `for ${fault.lasts} ms`;
@@ -391,9 +391,9 @@ function what(fault: Fault): string {
     case 'partition':
       return `partition, on one side ${names(fault.side)},`;
     case 'one-way-partition':
-      return `nobody else hears ${names(fault.side)}`;
+      return `no messages arrive from ${names(fault.side)}`;
     case 'narrow-path':
-      return `links of ${names(fault.side)} lose what is larger than a vote`;
+      return `links of ${names(fault.side)} lose messages larger than a vote`;
     case 'shirker':
       return `node-${fault.node} only asks for later views`;
     case 'isolation':
@@ -436,7 +436,7 @@ function what(fault: Fault): string {
     case 'liar':
       return `node-${fault.node} lies`;
     case 'hand-over':
-      return 'the primary is asked to hand over,';
+      return 'the primary is asked to transfer leadership,';
     case 'change':
       return `operators: ${fault.what} (${fault.pick}),`;
     default:

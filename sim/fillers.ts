@@ -1,11 +1,11 @@
-// What ends a quarantine on a quiet chain: the fillers that the daemon around a replica submits (daemon/replica/filler.ts).
+// Submits fillers as the daemon does (daemon/replica/filler.ts), so that a quarantine ends on a quiet chain.
 
 import type { SimulationKey } from '../keys/simulation-key.ts';
 import { fillerAt, QuietChain } from '../protocol/engine/filler.ts';
 import { SimClient } from './clients.ts';
 import type { Cluster } from './cluster.ts';
 
-/** [REC-13] In each replica from now on, also after a restart. */
+/** [REC-13] Starts the fillers of every replica. They continue after restarts. */
 export function fillWhileQuiet(cluster: Cluster, keyOf: (name: string) => SimulationKey): void {
   const { heartbeatMs } = cluster.genesis.parameters;
   for (const node of cluster.nodes) {

@@ -23,7 +23,7 @@ export interface Durably {
   readonly quarantined: boolean;
 }
 
-/** What a file holds, or is to hold. Its bytes are made when somebody reads them: most are written over before that. */
+/** The content of a file. It is encoded on demand, because most versions are overwritten unread. */
 export class Content {
   #state: SignState | null;
   #bytes: Bytes | null;
@@ -46,9 +46,9 @@ export class Content {
 
 export class SimGuard {
   readonly #layouts: PledgeLayouts;
-  /** What is on the disk. */
+  /** The content on disk. */
   #content: Content;
-  /** Of the process: ahead of the file while a write is under way. */
+  /** The state in memory. It is ahead of the file during a write. */
   #rules: VoteGuard;
 
   constructor(owner: SignStateOwner) {
@@ -72,34 +72,34 @@ export class SimGuard {
     this.#content = new Content({ bytes });
   }
 
-  /** What a crash now would leave. */
+  /** The state that would survive a crash now. */
   get durable(): Durably {
     const { marks, lock, quarantined } = this.#content.state;
     return { marks, lock, quarantined };
   }
 
-  /** What is to be written. */
+  /** Returns the content to write. */
   beginWrite(): Content {
     return new Content({ state: this.#rules.beginWrite() });
   }
 
-  /** The write that began last is on the disk, and the process knows. */
+  /** Completes the last write. */
   written(content: Content): void {
     this.#content = content;
     this.#rules.written();
   }
 
-  /** The write that began last is on the disk, and the process ended before it knew. */
+  /** The last write reached the disk, but the process crashed before it learned that. */
   kept(content: Content): void {
     this.#content = content;
   }
 
-  /** Writes what is due, at once. */
+  /** Writes the pending state at once. */
   settle(): void {
     this.written(this.beginWrite());
   }
 
-  /** The start of a process, or of an epoch: the file is all there is. */
+  /** Reloads the state from the file, at the start of a process or an epoch. */
   open(epoch: Epoch): void {
     const state = decoded(this.file);
     assert(epoch >= state.marks.epoch, 'no earlier epoch than the file has seen');
@@ -114,12 +114,12 @@ export class SimGuard {
 
   // ---- while no process has it open -------------------------------------------------------------------------------
 
-  /** [REC-1] The file is lost, and one in quarantine made (`synod repair --readmit`). */
+  /** [REC-1] Replaces a lost file with a quarantined one (`synod repair --readmit`). */
   lose(): void {
     this.#begin(firstState(this.#rules.content, asEpoch(0), true));
   }
 
-  /** As it was made, before the key signed anything. */
+  /** Resets the file to its state before the first signature. */
   forget(): void {
     this.#begin(firstState(this.#rules.content, asEpoch(0), false));
   }
@@ -129,9 +129,9 @@ export class SimGuard {
     this.#begin(withoutLog(decoded(this.file)));
   }
 
-  // ---- what the process knows -------------------------------------------------------------------------------------
+  // ---- state in memory --------------------------------------------------------------------------------------------
 
-  /** Whose signatures it guards. */
+  /** The guarded key. */
   get publicKey(): Bytes {
     return this.#rules.content.publicKey;
   }
@@ -168,7 +168,7 @@ export class SimGuard {
     return recoveryOf(this.#rules.state);
   }
 
-  // ---- what it may sign -------------------------------------------------------------------------------------------
+  // ---- signing ----------------------------------------------------------------------------------------------------
 
   abstain(givenUp: GivenUp): void {
     this.#rules.abstain(givenUp);
@@ -179,7 +179,7 @@ export class SimGuard {
     return this.#rules.pledgeBytes(pledge, payload);
   }
 
-  /** The bytes to sign. @throws GuardRefusal: for a core that was told the truth, that is a bug */
+  /** Returns the bytes to sign. @throws GuardRefusal, which means a bug if the core started from correct state */
   proposalBytes({ view, block }: PrePrepare): Bytes {
     const { epoch, height } = block.header;
     return this.#rules.proposalBytes({ epoch, view, height, hash: block.hash });

@@ -1,21 +1,21 @@
-// Who answers under a replica's name: nearly always one process. Two with one key (A20; Bano et al., Twins: BFT Systems Made Robust, 2020) are a
-// faulty replica made of two honest ones: each has a disk and a guard of its own, so neither knows what the other has signed.
+// The processes behind a replica's name: usually one. Two honest processes with one key form a faulty replica (A20; Bano et al., Twins: BFT
+// Systems Made Robust, 2020). Each has its own disk and guard, so neither knows what the other has signed.
 
 import type { ReplicaId } from '../protocol/base/types.ts';
 import type { Audience } from '../protocol/core.ts';
 import type { SimReplica } from './replica.ts';
 
-/** Whether one of the two hears this replica, and is heard by it. */
+/** True if this twin can exchange messages with the other replica. */
 export type Reaches = (other: ReplicaId, which: 'first' | 'second') => boolean;
 
-/** Whether this member is meant. */
+/** True if the audience includes this member. */
 export const isAmong = (member: ReplicaId, to: Audience): boolean =>
   to === 'all' || (typeof to === 'number' ? to === member : to.includes(member));
 
 interface Second {
   readonly replica: SimReplica;
   readonly reaches: Reaches;
-  /** Peers that talk to the second one and not to the first, where every peer has a connection to one of the two. */
+  /** The peers that talk to the second host instead of the first. Used by `double` only. */
   readonly peers: Set<number>;
 }
 
@@ -23,7 +23,7 @@ export class Hosts {
   readonly #nodes: readonly SimReplica[];
   readonly #make: (id: ReplicaId) => SimReplica;
   readonly #seconds = new Map<number, Second>();
-  /** For each name its one process: asked with every message. */
+  /** The single process of each name, cached because every message needs it. */
   readonly #alone: readonly (readonly SimReplica[])[];
 
   constructor(nodes: readonly SimReplica[], make: (id: ReplicaId) => SimReplica) {
@@ -45,14 +45,14 @@ export class Hosts {
     return this.#seconds.get(id)?.replica;
   }
 
-  /** A second one with an empty disk, not yet started. */
+  /** Adds a second host with an empty disk, without starting it. */
   add(id: ReplicaId, reaches: Reaches): SimReplica {
     return this.#add(id, reaches, new Set());
   }
 
   /**
-   * A second host, from a copy of the first one's disk, as an operator makes it; it is not started, and nobody talks to it yet. A newer
-   * connection of one key takes the place of the older, so each peer talks to one of the two, and which one may change.
+   * Adds a second host with a copy of the first one's disk, without starting or connecting it. A key's newer connection replaces the older
+   * one, so each peer talks to one host at a time.
    */
   double(id: number): SimReplica {
     const { id: name, disk, keyring } = this.#nodes[id]!;
@@ -70,7 +70,7 @@ export class Hosts {
     return replica;
   }
 
-  /** From now on this peer talks to the other one of the two. What connections there are is the caller's. */
+  /** Moves this peer to the other host. The caller disconnects and reconnects. */
   move(id: number, peer: number): void {
     const peers = this.#seconds.get(id)?.peers;
     if (peers?.delete(peer) === false) peers.add(peer);

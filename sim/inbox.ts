@@ -1,4 +1,4 @@
-// The inbox of the real loop (loop/inbox.ts) over messages that go by value.
+// The inbox of the real loop (loop/inbox.ts), for messages that are passed as objects.
 
 import { PeerInbox } from '../loop/inbox.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
@@ -8,7 +8,7 @@ import type { ReplicaMessage, Signed, Verified } from '../protocol/wire/replica-
 import type { SimReplica } from './replica.ts';
 import type { Surroundings } from './surroundings.ts';
 
-/** A message as it was sent, and the node that has brought it. */
+/** A message, and the node that it came from. */
 export interface Heard {
   readonly signed: Signed<ReplicaMessage>;
   readonly from: ReplicaId;

@@ -1,5 +1,5 @@
-// Makes the faults of a list come and go in a cluster. Faults of one kind may lie on top of each other: what holds is reckoned anew from
-// those that are active, so that taking one out of the list changes nothing about the others.
+// Starts and ends the listed faults in a cluster. Faults may overlap. Their effect is recomputed from the active ones, so removing one from
+// the list does not change the others.
 
 import type { Changes } from './changes.ts';
 import type { Cluster } from './cluster.ts';
@@ -15,13 +15,13 @@ import type { CrashPoint, SimReplica } from './replica.ts';
 type Crash = Fault & { readonly kind: 'crash' };
 
 export interface InjectorOptions {
-  /** How many may be unsound at one time. */
+  /** The number of replicas that may be faulty at once. */
   readonly f: number;
   readonly faults: readonly Fault[];
   readonly seed: number;
   /** After how many milliseconds both ends notice that a link is cut; null: never. */
   readonly noticeMs: number | null;
-  /** Hands in changes of the epoch. */
+  /** Submits epoch changes. */
   readonly changes: Changes | null;
 }
 
@@ -32,12 +32,12 @@ export class Injector {
   readonly #active = new Set<Fault>();
   /** Crashes that wait for their point. */
   readonly #armed = new Set<Crash>();
-  /** Whom a crash has hit. */
+  /** The node that each crash has hit. */
   readonly #down = new Map<Fault, number>();
   readonly #dawdlers = new Map<Fault, Dawdler>();
   readonly #diskDice: readonly Dice[];
   readonly #twinDice: Dice;
-  /** Whoever is about to forget, and unheard until then. */
+  /** Faults whose replica is cut off and about to lose state. */
   readonly #unheard = new Set<ForgettingFault>();
   readonly #memories: Memories;
   #conspiracy: Conspiracy | null = null;
@@ -56,7 +56,7 @@ export class Injector {
     for (const fault of faults) cluster.after(fault.at, () => this.#begin(fault));
   }
 
-  /** The safety phase is over: what is armed strikes no more, and whoever is down by a fault that has an end comes up. */
+  /** Ends the safety phase: cancels waiting crashes, ends temporary faults, and restarts their replicas. */
   heal(): void {
     this.#armed.clear();
     for (const fault of [...this.#active]) if (fault.lasts !== null) this.#end(fault);
@@ -101,7 +101,7 @@ export class Injector {
       }
       case 'slow-primary': {
         const node = this.#primary();
-        // One at a time: what a replica holds back it holds back once.
+        // A replica has at most one such fault at a time.
         if (cluster.nodes[node]!.hold === null) this.#dawdlers.set(fault, new Dawdler(cluster, node, fault.dawdling));
         break;
       }
@@ -148,7 +148,7 @@ export class Injector {
     if (fault.lasts !== null) this.#cluster.after(fault.lasts, () => this.#end(fault));
   }
 
-  /** What it signs from now on, it alone will have known. */
+  /** Cuts the replica off until it loses its state, so that no peer sees its last signatures. */
   #silence(fault: ForgettingFault): void {
     this.#unheard.add(fault);
     this.#setLinks();
@@ -160,11 +160,11 @@ export class Injector {
 
   #forget(fault: ForgettingFault): void {
     if (this.#memories.begin(fault)) return;
-    this.#cluster.remark('no room for it: as many as may be have forgotten something, or are broken for ever');
+    this.#cluster.remark('fault skipped: too many replicas have lost state or are permanently broken');
     this.#active.delete(fault);
   }
 
-  /** A second host with its key. Whichever of the two ends is started again, and peers go from one to the other. */
+  /** Runs a second host with the same key. Restarts either host if it ends, and moves peers between the two. */
   #runTwice(id: number): void {
     const cluster = this.#cluster;
     const dice = this.#twinDice;
@@ -244,7 +244,7 @@ export class Injector {
       }
   }
 
-  /** Once for each pair, when its second direction has been set. */
+  /** Reports a cut or restored connection to both ends, once per pair. */
   #notice(from: number, to: number, wasSevered: boolean): void {
     const { network } = this.#cluster;
     const isSevered = network.isSevered(from, to);

@@ -1,5 +1,4 @@
-// The sign-state files of one replica: one for each key that it has had. Keys come with epochs, and what one of them signed stays binding for
-// whoever comes back under it.
+// The sign-state files of one replica, one for each key that it has had. Keys change with epochs, but a key's signatures stay binding.
 
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import type { Epoch, Hash } from '../protocol/base/types.ts';
@@ -16,7 +15,7 @@ export class Keyring {
     this.#chainId = chainId;
   }
 
-  /** A key that is new begins with a file of its own, made where the key was made. */
+  /** Returns the key's guard. A new key gets its own empty file. */
   guardOf(publicKey: Bytes): SimGuard {
     const name = toHex(publicKey);
     const guard = this.#guards.get(name) ?? new SimGuard({ publicKey, chainId: this.#chainId });
@@ -45,7 +44,7 @@ export class Keyring {
     return new Map([...this.#guards].map(([name, { file }]) => [name, file]));
   }
 
-  /** The files are these. A key that came later had signed nothing yet. */
+  /** Restores these files. Resets the file of any newer key. */
   put(files: KeyFiles): void {
     for (const [name, guard] of this.#guards) {
       const file = files.get(name);

@@ -1,17 +1,17 @@
-// What clients see of the one order, against when they saw it: Herlihy and Wing, Linearizability (TOPLAS 1990). A write takes effect at its place in the log, a read at the read point that it
-// was answered with. Both must lie between the asking and the answer: so a write stands above all that was acknowledged before it was first handed in, and a read covers all that any
-// replica had decided before it was asked, for any of that may have been acknowledged.
+// Checks the clients' history (Herlihy and Wing, Linearizability, TOPLAS 1990). A write takes effect at its position in the log, a read at
+// its read point. Both must lie between request and answer. So a write must follow all that was acknowledged before its first submission. A
+// read must cover all that any replica had decided before the request, because any of it may have been acknowledged.
 
 import type { ReadAnswer } from '../protocol/core.ts';
 import { fail } from './failure.ts';
 
 export class Linearizability {
   readonly #head: () => number;
-  /** Reads under way, with the head when they were asked. */
+  /** Reads in flight, with the head at the time of the request. */
   readonly #reads = new Map<number, number>();
   #begun = 0;
   #answered = 0;
-  /** By digest: what was acknowledged when a bundle was first handed in. */
+  /** By digest: the highest acknowledged height when the bundle was first submitted. */
   readonly #writes = new Map<string, number>();
   #acknowledged = 0;
 
@@ -20,7 +20,7 @@ export class Linearizability {
     this.#head = head;
   }
 
-  /** A read is asked: its number. */
+  /** Starts a read and returns its number. */
   begin(): number {
     this.#begun += 1;
     this.#reads.set(this.#begun, this.#head());
@@ -59,7 +59,7 @@ export class Linearizability {
     }
   }
 
-  /** A client hands in a bundle, perhaps again. */
+  /** Records that a client submits a bundle, perhaps again. */
   handedIn(digest: string): void {
     if (!this.#writes.has(digest)) this.#writes.set(digest, this.#acknowledged);
   }
@@ -69,7 +69,7 @@ export class Linearizability {
     if (height <= before)
       fail(
         'writes-linearizable',
-        `a bundle stands at ${height}, and ${before} was acknowledged before it was handed in`,
+        `a bundle is ordered at ${height}, and ${before} was acknowledged before it was submitted`,
       );
     this.#acknowledged = Math.max(this.#acknowledged, height);
   }

@@ -1,14 +1,14 @@
-// Which node is which member: a node keeps its name, and has another number in each epoch.
+// Maps nodes to members. A node keeps its name, but its member number may change with each epoch.
 
 import type { ReplicaId } from '../protocol/base/types.ts';
 import type { Ready } from '../protocol/core.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
 import { fail } from './failure.ts';
 
-/** Members by the number of their node: asked with every message. */
+/** Members by node number, cached because every message needs them. */
 const memberships = new WeakMap<EpochDocument, ReadonlyMap<number, ReplicaId>>();
 
-/** The number of a node as a member; null: it is none. */
+/** Returns the node's member number. Null if it is not a member. */
 export function memberIn(document: EpochDocument, node: number): ReplicaId | null {
   let byNode = memberships.get(document);
   if (byNode === undefined) {
@@ -22,7 +22,7 @@ export function memberIn(document: EpochDocument, node: number): ReplicaId | nul
 export const nodeOf = ({ members }: EpochDocument, member: ReplicaId): number =>
   Number((members[member]?.name ?? 'node--1').slice('node-'.length));
 
-/** [PBFT-B-3] The same, if everybody whom an honest replica refuses in it is faulty. Tests that lie by hand read the refusals themselves. */
+/** [PBFT-B-3] Returns `ready`, or fails if one honest replica refuses another. Tests that inject lies check the refusals themselves. */
 export function deserved(
   { byzantine, rolledBack, wasRolledBack }: Record<'byzantine' | 'rolledBack' | 'wasRolledBack', ReadonlySet<number>>,
   { id, epoch }: { readonly id: ReplicaId; readonly epoch: EpochDocument },

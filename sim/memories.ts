@@ -1,5 +1,5 @@
-// What replicas forget, as faults: lost and older disks, with the repairs that an operator makes (docs/adr/0006-amnesia.md). Whoever has
-// forgotten something is one of the f until it is as sound as before; a fault that there is no room for does not happen.
+// Faults that lose or roll back disks, and the operator's repairs (docs/adr/0006-amnesia.md). A replica that has lost state counts among
+// the f until it has recovered. A fault that would exceed f is skipped.
 
 import type { Cluster } from './cluster.ts';
 import { SimDisk } from './disk.ts';
@@ -13,7 +13,7 @@ interface Copy {
   readonly files: KeyFiles;
 }
 
-/** Between the end of a process that found that it has forgotten, and its operator. */
+/** The operator's reaction time after a replica detects its rollback and stops. */
 const REPAIR_MS = 500;
 
 export class Memories {
@@ -22,10 +22,10 @@ export class Memories {
   readonly #broken: ReadonlySet<number>;
   readonly #boot: (id: number) => void;
   readonly #copies = new Map<Fault, Copy>();
-  /** Who has lost its log, and up to which height it may have been one of few that had the blocks. */
+  /** For each replica that lost its log: the height up to which it may have held rare copies of blocks. */
   readonly #lostBelow = new Map<number, number>();
 
-  /** @param f how many may be unsound at one time @param boot starts a replica, unless another fault keeps it down */
+  /** @param f how many replicas may be faulty at once @param boot starts a replica, unless another fault keeps it down */
   constructor(cluster: Cluster, faults: readonly Fault[], f: number, boot: (id: number) => void) {
     this.#cluster = cluster;
     this.#f = f;
@@ -41,7 +41,7 @@ export class Memories {
     return { disk: node.disk.copy(), files: node.keyring.copy() };
   }
 
-  /** Ends the process and does it. False: there is no room for it. */
+  /** Crashes the replica and applies the fault. False if the fault is skipped. */
   begin(fault: ForgettingFault): boolean {
     const { node: id } = fault;
     if (!this.hasRoom(id)) return false;
@@ -58,7 +58,7 @@ export class Memories {
         cluster.rolledBack.delete(id);
         return true;
       case 'lost-log':
-        // Its marks are older than its votes: they are lost already.
+        // A rolled-back replica has already lost marks.
         if (cluster.rolledBack.has(id)) return false;
         cluster.crash(id);
         this.#lostBelow.set(
@@ -86,7 +86,7 @@ export class Memories {
     else this.#boot(fault.node);
   }
 
-  /** Whether this replica may forget something now: with it no more than f are unsound. */
+  /** True if at most f replicas are faulty after this one loses state. */
   hasRoom(id: number): boolean {
     if (this.#cluster.byzantine.has(id)) return false;
     const faulty = new Set(this.#broken);
@@ -98,7 +98,7 @@ export class Memories {
     return guard.durable.quarantined || this.#cluster.rolledBack.has(id) || disk.head < (this.#lostBelow.get(id) ?? 0);
   }
 
-  /** [REC-9] One that was rolled back may end itself, by this and nothing else. */
+  /** [REC-9] A rolled-back replica may stop itself, but only with this error. */
   #forgives({ id }: SimReplica, error: unknown): boolean {
     if (!this.#cluster.rolledBack.has(id) || !(error instanceof Error) || !error.message.startsWith('guard-behind: '))
       return false;
@@ -107,7 +107,7 @@ export class Memories {
     return true;
   }
 
-  /** `synod repair --readmit`, once somebody knows. */
+  /** Simulates `synod repair --readmit` after the rollback is detected. */
   #repair(id: number): void {
     const cluster = this.#cluster;
     if (!cluster.rolledBack.delete(id)) return;

@@ -1,5 +1,5 @@
-// The network between the replicas: it delays, loses, repeats, changes and holds back what they say, link by link, and keeps the order of a
-// link only where it is told to. Nothing is altered without a trace: a changed message is changed bytes, for the real decoder to judge.
+// The network between the replicas. Each link can delay, lose, duplicate, corrupt and hold messages, and keeps their order only on request.
+// Corruption changes the bytes, which then go through the real decoder.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
@@ -7,7 +7,7 @@ import type { ReplicaMessage, Signed } from '../protocol/wire/replica-messages.t
 import { Dice, seedOf } from './random.ts';
 import type { Timeline } from './timeline.ts';
 
-/** How every link behaves; faults of single links come on top. */
+/** The behaviour of every link. Faults of single links add to it. */
 export interface Faults {
   /** Message delay in milliseconds, at least 1. */
   readonly delayMs: readonly [number, number];
@@ -20,19 +20,19 @@ export interface Faults {
 }
 export const calm: Faults = { delayMs: [1, 5], loss: 0, repeat: 0, writeMs: [1, 3] };
 
-/** What a test may change on the way: drop, alter or multiply what a replica says. */
+/** Lets a test drop, alter or duplicate a replica's messages. */
 export type Tamper = (from: ReplicaId, to: ReplicaId, message: ReplicaMessage) => ReplicaMessage | null;
 
-/** What is wrong with one link, in one direction, from all faults together. */
+/** The combined effect of all faults on one direction of a link. */
 export interface Weather {
   readonly cut: boolean;
-  /** Nothing arrives, and nothing is lost, until it is over. */
+  /** Messages are held until the fault ends. */
   readonly clogged: boolean;
   readonly loss: number;
   readonly repeat: number;
-  /** One bit of this share of the messages is turned over. */
+  /** The share of messages that get one bit flipped. */
   readonly corrupt: number;
-  /** The mean of an exponential delay on top; 0: none. */
+  /** The mean of an additional exponential delay; 0: none. */
   readonly delayMs: number;
   readonly reorder: boolean;
   /** A message that is much larger than a vote is lost, as on a path with a wrong MTU. */
@@ -49,7 +49,7 @@ export const fair: Weather = {
   narrow: false,
 };
 
-/** Messages on their way on one link, at most: beyond it they are lost, as from a full send queue. */
+/** Messages in flight per link. Further messages are lost, as from a full send queue. */
 export const LINK_MESSAGES_MAX = 4096;
 
 /** The largest payload that passes a narrow path: a vote or a status does, a header does not. */
@@ -61,9 +61,9 @@ interface Link {
   readonly dice: Dice;
   weather: Weather;
   held: Signed<ReplicaMessage>[];
-  /** Under way or held. */
+  /** Messages in flight or held. */
   count: number;
-  /** When the last one arrives: the next is not before it where the link keeps its order. */
+  /** The arrival time of the last message. If the link keeps its order, the next one arrives no earlier. */
   lastAt: number;
 }
 
@@ -75,7 +75,7 @@ export interface Receiver {
 
 export class Network {
   faults: Faults = calm;
-  /** Sets of replicas that hear each other; null: everyone. */
+  /** Sets of replicas that reach each other. Null if there is no partition. */
   partition: readonly (readonly number[])[] | null = null;
   /** Messages that were sent, repeated ones included. */
   messages = 0;
@@ -93,7 +93,7 @@ export class Network {
       ids.map((to) => ({
         from,
         to,
-        // Of its own: a fault less on one link changes no draw on another.
+        // Separate dice: removing a fault on one link changes no draw on another.
         dice: new Dice(seedOf(seed, 7, from, to)),
         weather: fair,
         held: [],
@@ -103,7 +103,7 @@ export class Network {
     );
   }
 
-  /** From now on. What was held back goes on its way when a link is no longer clogged. */
+  /** Sets a link's faults. If it is no longer clogged, sends the held messages. */
   setWeather(from: number, to: number, weather: Weather): void {
     const link = this.#links[from]![to]!;
     link.weather = weather;
@@ -114,7 +114,7 @@ export class Network {
     for (const signed of held) this.#carry(link, signed);
   }
 
-  /** By the weather: a connection over it does not last. */
+  /** True if a fault cuts either direction, so that a connection cannot last. */
   isSevered(a: number, b: number): boolean {
     return this.#links[a]![b]!.weather.cut || this.#links[b]![a]!.weather.cut;
   }
@@ -124,7 +124,7 @@ export class Network {
     return this.partition !== null && !this.partition.some((side) => side.includes(from) && side.includes(to));
   }
 
-  /** Once, or twice where the link repeats; or never. */
+  /** Sends a message, which the link may lose or duplicate. */
   send(from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
     const link = this.#links[from]![to]!;
     const { dice, weather } = link;
@@ -136,7 +136,7 @@ export class Network {
       this.#carry(link, signed);
   }
 
-  /** Whatever the link is like but for its delay and its cuts: for what a test says in a replica's name. */
+  /** Sends without random loss or duplication. For messages that a test injects. */
   carry(from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
     this.#carry(this.#links[from]![to]!, signed);
   }

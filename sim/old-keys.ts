@@ -1,4 +1,4 @@
-// A thief has all keys of the epochs that have ended in a run. He shows blocks that he has signed to verifiers that know the later epochs (EPO-28, EPO-29).
+// A thief has all keys of a run's ended epochs, and shows forged blocks to verifiers that know the later epochs (EPO-28, EPO-29).
 
 import { inclusionProof, leafHash } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
@@ -14,7 +14,7 @@ import type { Dice } from './random.ts';
 
 const { sha256 } = native;
 
-/** Fails if a verifier believes a forged block of an epoch that has ended, or refuses a true one that comes with its place. */
+/** Fails if a verifier accepts a forged block of an ended epoch, or refuses a real one with its inclusion proof. */
 export function tryOldKeys(cluster: Cluster, dice: Dice): void {
   const { genesis, checks } = cluster;
   const epochs = new EpochChain({ genesis, crypto: cluster.epochs.contextOf(0)!.crypto }); // every run has epoch 0

@@ -1,4 +1,4 @@
-// The operators of a simulated chain: changes of its epoch, signed by all of them or by some, each change in a session of its own.
+// The operators of a simulated chain. All or some of them sign each epoch change, which gets its own session.
 
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
@@ -20,7 +20,7 @@ import { keyPair, standInKey } from './signatures.ts';
 export class Operators {
   readonly #cluster: Cluster;
   readonly #keyOf: (name: string) => SimulationKey;
-  /** The secret halves, by public key: those that the nodes begin with, and those that came since. */
+  /** The secret keys, initial and later ones, by public key. */
   readonly #operatorKeys: Map<string, SimulationKey>;
   #made = 0;
 
@@ -35,12 +35,12 @@ export class Operators {
     return this.#cluster.nodes.map(({ epoch }) => epoch).reduce((a, b) => (b.epoch > a.epoch ? b : a));
   }
 
-  /** The nodes that are members of it, by number. */
+  /** The node numbers of the latest epoch's members. */
   get members(): number[] {
     return this.epoch.members.map(({ name }) => Number(name.replace('node-', '')));
   }
 
-  /** A bundle that ends this epoch. @param by nodes whose operators sign; without: all members' */
+  /** Returns a bundle that ends this epoch. @param by the nodes whose operators sign; default: all members */
   bundle(
     changes: readonly Change[],
     joining: readonly SimulationKey[] = [],
@@ -78,7 +78,7 @@ export class Operators {
     });
   }
 
-  /** A key that nobody has used, for this member. */
+  /** Returns an unused key for this member. */
   newKey(name: string): SimulationKey {
     this.#made += 1;
     const key = this.#keyOf(`${name}-${this.#made}`);
@@ -86,7 +86,7 @@ export class Operators {
     return key;
   }
 
-  /** Its public half; the secret one signs as soon as an epoch names it. */
+  /** Returns the public key. The secret key signs as soon as an epoch names it. */
   newOperatorKey(name: string): Bytes {
     this.#made += 1;
     const key = this.#keyOf(`${name}-operator-${this.#made}`);
@@ -98,7 +98,7 @@ export class Operators {
     const key = this.#cluster.keys[node]!;
     const operatorKey = this.#cluster.operators[node]!.publicKey;
     const name = `node-${node}`;
-    // Who was a member before comes back under a key that nobody has used: the old one has votes of an earlier life.
+    // Uses the node's first key. A former member would need an unused key, because its old one has already voted.
     return this.bundle(
       [{ change: 'add-member', name, publicKey: key.publicKey, operatorKey, address: null }],
       [key],

@@ -1,4 +1,4 @@
-// What a cluster is made of, and what it writes down of what its cores said.
+// The options of a simulated cluster.
 
 import type { Protocol } from '../protocol/base/modes.ts';
 import type { GenesisDocument } from '../protocol/chain/genesis.ts';
@@ -6,20 +6,20 @@ import type { SimReplica } from './replica.ts';
 import type { Surroundings } from './surroundings.ts';
 
 export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
-  /** 4 to 128; 3 to 128 where members are trusted. Default: 4. */
+  /** 4 to 128; 3 to 128 in crash-fault mode. Default: 4. */
   readonly n?: number;
-  /** Nodes beyond the first n, which are no members and observe. Default: none. */
+  /** Additional nodes that start as observers. Default: none. */
   readonly spare?: number;
   readonly seed?: number;
   /** Of the first epoch. Default: pbft. */
   readonly protocol?: Protocol;
   readonly parameters?: GenesisDocument['parameters'];
-  /** Ed25519, and every message through its bytes. Default: stand-ins, and messages go by value. */
+  /** Uses Ed25519, and encodes and decodes every message. Default: stand-in signatures, and messages are passed as objects. */
   readonly realSignatures?: boolean;
   /** Whether each member has an operator, who may end the epoch. Default: no. */
   readonly operators?: boolean;
-  /** Whether `delivered`, `executedAt`, `events`, `refusals` and `evidence` are written down; they grow with time. Default: yes. */
+  /** Whether to record `delivered`, `executedAt`, `events`, `refusals` and `evidence`, which grow with time. Default: yes. */
   readonly history?: boolean;
-  /** What each replica is; a planted bug is a class of its own. */
+  /** The class of the replicas. A planted bug is a subclass. */
   readonly Replica?: typeof SimReplica;
 }

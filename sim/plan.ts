@@ -17,13 +17,13 @@ export interface PlanOptions {
   readonly protocol?: Protocol;
   /** Replicas; null: drawn. */
   readonly n: number | null;
-  /** Replicas that may be broken for ever, lie or forget at one time. Default, and at most: as many as n bears. */
+  /** Replicas that may be permanently broken, lie or lose state at once. Default and maximum: as many as n replicas tolerate. */
   readonly f?: number | null;
   /** Length of the safety phase in simulated milliseconds, at least 1000. */
   readonly ms: number;
   /** Null: one seed in 16 has them. */
   readonly realSignatures: boolean | null;
-  /** Whether the operators change the epoch now and then. Default: drawn, one life in three. */
+  /** Whether the operators change the epoch. Default: in one run out of three. */
   readonly changes?: boolean | null;
 }
 
@@ -39,27 +39,27 @@ export interface Plan {
   readonly retain: readonly number[];
   readonly base: Faults;
   readonly habits: Habits;
-  /** Between two reads of one reader, on average; null: nobody reads. */
+  /** Mean time between two reads of one reader. Null if there are no readers. */
   readonly readEveryMs: number | null;
   readonly noticeMs: number | null;
-  /** How the primary of the end holds back what it should propose; null: it does not. */
+  /** How the primary delays proposals in the final trial. Null if it does not. */
   readonly dawdling: Dawdling | null;
   /** Whether clients fall silent before the last quarantine has ended. */
   readonly endsQuietly: boolean;
   /** How long the network is bad after the other faults, in milliseconds; mostly 0. */
   readonly troubleMs: number;
-  /** Whether the run goes on after recovery, to see that the chain does not stand still again. */
+  /** Whether the run continues after recovery, to check that the chain does not stop again. */
   readonly watchesProgress: boolean;
-  /** All of them, then changes of the epoch, then hand-overs, then wrong clocks; their places in this list are their numbers. */
+  /** Ordinary faults, then epoch changes, leadership transfers and wrong clocks. A fault's number is its index here. */
   readonly faults: readonly Fault[];
 }
 
 /**
- * In Cheap Paxos a failed main is dropped, and what the others choose without it only they know: when all of those fail before it is taken back, nothing
- * goes on (Lamport and Massa, section 3.2). So mains break for ever only after so long a time in which all of them were well.
+ * Cheap Paxos drops a failed main, and only the other mains know the later decisions. If they all fail before it rejoins, the protocol
+ * stops (Lamport and Massa, section 3.2). So permanent faults begin only after all mains have been healthy for this long.
  */
 export const MAINS_WELL_MS = 12_000;
-/** If the epoch changes, so many replicas may be forgetful or broken at one time. The smallest network tolerates no more. */
+/** Replicas that may lose state or be broken at once, in runs with epoch changes. The smallest network tolerates no more. */
 export const FORGETFUL_WITH_CHANGES_MAX = 1;
 /** As long as the shortest view timeout that is drawn. */
 const LEASE_MS = 400;
@@ -109,11 +109,11 @@ export function drawPlan({
   const window = drawWideWindow(new Dice(seedOf(seed, 109)));
   const reading = new Dice(seedOf(seed, 105));
   const readEveryMs = lies || reading.chance(0.5) ? null : reading.pick([20, 100, 500]);
-  // A lease is of Multi-Paxos alone, and an epoch of another protocol may follow where there are operators.
+  // Only Multi-Paxos has leases, and operators might switch to another protocol.
   const leased = readEveryMs !== null && protocol === 'multi-paxos' && !operators && reading.chance(0.5);
-  // Where members come and go, four may be left, who bear one.
+  // If members leave, four may remain, which tolerate one fault.
   const forgetful = operators ? { ...swarm, f: Math.min(f, FORGETFUL_WITH_CHANGES_MAX) } : swarm;
-  // Where members are trusted, whoever loses a memory starts no more (CFT-R-1).
+  // In crash-fault mode a replica that loses state cannot restart (CFT-R-1).
   if (lies) faults.push(...drawForgetting(new Dice(seedOf(seed, 103)), forgetful, faults));
   return {
     n: size,
@@ -145,7 +145,7 @@ export function drawPlan({
       ...(window === null ? {} : FILLS_WINDOWS),
     },
     noticeMs: dice.pick([null, 300, 2_000]),
-    // A member that is trusted does not hold back on purpose.
+    // In crash-fault mode no member delays on purpose.
     dawdling: lies ? drawTrial(new Dice(seedOf(seed, 102))) : null,
     endsQuietly: lies && new Dice(seedOf(seed, 108)).chance(0.5),
     troubleMs,
@@ -163,12 +163,12 @@ export function drawPlan({
   };
 }
 
-/** [PBFT-B-2] Up to the widest that a genesis document permits, in one life out of eight. Null: one of the narrow windows that are drawn with the rest. */
+/** [PBFT-B-2] Returns a wide window, up to the maximum, in one run out of eight. Null keeps the narrow window. */
 function drawWideWindow(dice: Dice): number | null {
   return dice.chance(1 / 8) ? dice.pick([WINDOW_MAX / 4, WINDOW_MAX / 2, WINDOW_MAX, WINDOW_MAX]) : null;
 }
 
-/** [PXS-R-2] Two drifts of one clock at once may be more than leases bear. */
+/** [PXS-R-2] Removes overlapping drifts of one clock, which may exceed what leases tolerate. */
 function withinBound(faults: readonly Fault[]): Fault[] {
   const until = new Map<number, number>();
   return faults.filter((fault) => {
@@ -179,7 +179,7 @@ function withinBound(faults: readonly Fault[]): Fault[] {
   });
 }
 
-/** In every other life, where fewer than f are broken for ever. Adaptive ones are left out: what they do is as slow as is allowed. */
+/** Draws a slow primary for half of the runs. It is never adaptive, because an adaptive primary stays within the allowed delay. */
 function drawTrial(dice: Dice): Dawdling | null {
   if (dice.chance(0.5)) return null;
   return dice.chance(0.7) ? { how: 'constant', ms: dice.between(300, 480) } : { how: 'censor' };

@@ -1,6 +1,6 @@
-// Chance, from one seed: the same numbers on every machine, for ever. Nothing in this folder asks Math.random.
+// Seeded random numbers, identical on every machine. Nothing in this folder calls Math.random.
 
-/** Numbers from 0 up to, and without, 1. mulberry32: small, fast, and the same everywhere. */
+/** Returns a generator of numbers in [0, 1). It uses mulberry32, which is small, fast and portable. */
 export function randomFrom(seed: number): () => number {
   let a = seed >>> 0;
   return () => {
@@ -12,7 +12,7 @@ export function randomFrom(seed: number): () => number {
   };
 }
 
-/** A seed of its own for each use of one seed, so that a draw more in one place shifts nothing elsewhere. */
+/** Derives a separate seed for each use, so that an extra draw in one place changes no other draws. */
 export function seedOf(...parts: readonly number[]): number {
   let h = 0x811c9dc5;
   for (const part of parts) {
@@ -40,7 +40,7 @@ export class Dice {
     return low + Math.floor(this.next() * (high - low + 1));
   }
 
-  /** Whole milliseconds, exponential with this mean: nearly always short, now and then very long. At most 20 means. */
+  /** Returns whole milliseconds, exponentially distributed, and capped at 20 times the mean. */
   exponential(mean: number): number {
     return Math.floor(Math.min(20, -Math.log(1 - this.next())) * mean);
   }

@@ -1,4 +1,4 @@
-// Clients that read: a read point of any replica that is up, again and again.
+// Clients that repeatedly ask a random running replica for a read point.
 
 import type { Dice } from './random.ts';
 

@@ -1,6 +1,6 @@
-// The real log code (storage/) over a simulated disk, in one run out of ten. The log answers with promises, and virtual time waits for none.
-// So a run notes every write, crash, start and read of every disk, with the answer of the model (disk.ts). Then the real log goes through the same
-// history, and must give the same answers. docs/adr/0014-one-loop.md gives the reasons.
+// Runs the real log code (storage/) over a simulated disk, in one run out of ten. The log returns promises, which virtual time cannot
+// await. So a run records every write, crash, start and read of every disk, with the answer of the model (disk.ts). Then the real log
+// replays that history, and must give the same answers. docs/adr/0014-one-loop.md gives the reasons.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
@@ -28,7 +28,7 @@ interface Step {
 
 type Note = (what: string, run: Step['run']) => void;
 
-/** Runs a seed as `live` does. If the seed is a multiple of ten, the real log then goes through the history of every disk. */
+/** Runs a seed as `simulate` does. If the seed is a multiple of ten, the real log then replays the history of every disk. */
 export async function simulateWithLog(options: SimulationOptions, open = openLogStore): Promise<Outcome> {
   if (options.seed % REAL_LOG_ONE_IN !== 0) return simulate(options);
   const steps: Step[] = [];
@@ -55,7 +55,7 @@ class RealLog {
   readonly #open: typeof openLogStore;
   #disk = new MemoryDisk();
   #store: LogStore | null = null;
-  /** Of every write, rising. The model knows only their numbers. */
+  /** The position of every write, in order. The model knows only their numbers. */
   #positions: LogPosition[] = [];
 
   constructor(chainId: Hash, open: typeof openLogStore) {
@@ -115,7 +115,7 @@ class RealLog {
   }
 }
 
-/** The model, which notes for the real log what it is asked and what it answers. */
+/** A model that records its calls and answers for the real log. */
 class NotingDisk extends SimDisk {
   readonly #real: RealLog;
   readonly #note: Note;

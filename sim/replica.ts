@@ -1,5 +1,5 @@
-// One replica: the real core, and around it the real loop (loop/), with a simulated network and disk, in a process that ends whenever the
-// simulation wants it to. What a planted bug may override is `protected`.
+// One replica: the real core and the real loop (loop/), with a simulated network and disk, in a process that can crash at any time. Planted
+// bugs may override the `protected` members.
 
 import { ascii, type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
@@ -34,23 +34,23 @@ import { memberIn } from './membership.ts';
 import type { Interrupted, Surroundings } from './surroundings.ts';
 import { Alarm } from './timeline.ts';
 
-/** Between two looks of a node that is no member. */
+/** An observer's polling interval. */
 const OBSERVE_MS = 40;
 
-/** Between two looks of a member at whether its epoch is over (EPO-19). */
+/** The interval at which a member checks whether its epoch has ended (EPO-19). */
 const SCOUT_MS = 3_000;
 
 export type { CrashPoint, Interrupted, Surroundings } from './surroundings.ts';
 
 export class SimReplica {
-  /** Its place among the nodes: for ever, and in the first epoch its number as a member. */
+  /** The permanent node number. In the first epoch it is also the member number. */
   readonly id: ReplicaId;
-  /** Its number as a member of `epoch`; null: it is none, and observes. */
+  /** The member number in `epoch`. Null for an observer. */
   member: ReplicaId | null;
   /** In this epoch or an earlier one. */
   wasMember = false;
   readonly disk: SimDisk;
-  /** Of its key in this epoch, or of the last one that it had. */
+  /** The guard of the current or most recent key. */
   guard: SimGuard;
   readonly keyring: Keyring;
   readonly clock: SimClock;
@@ -59,26 +59,26 @@ export class SimReplica {
   /** The epoch that this replica is in. */
   epoch: EpochDocument;
   #ending: EpochEnd | null = null;
-  /** Grows with every start and every end: what an older incarnation planned is void. */
+  /** Increases with every start and stop, which cancels the timers of the previous process. */
   life = 0;
   crashes = 0;
   /** The process hangs until then. */
   stalledUntil = 0;
-  /** What an adversary lets through of that which comes in; null: all. */
+  /** The adversary's filter for inputs, if any. */
   hold: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
   protected readonly world: Surroundings;
   readonly #server: Server;
-  /** Of the core that runs, as are the three below it. */
+  /** This field and the next three belong to the running core. */
   #inbox: SimInbox | null = null;
   #loop: Loop<Heard> | null = null;
   #persister: Persister | null = null;
-  /** What is being written, and not on the disk yet. */
+  /** The writes in progress. */
   readonly #writing: { log: readonly LogRecord[] | null; guard: Content | null } = { log: null, guard: null };
   #lazy = false;
-  /** A pledge was signed since this was last put down. */
+  /** True if a pledge was signed since the last completed write. */
   #hasPledged = false;
   #woken = false;
-  /** When the core wants to be asked again. */
+  /** Rings when the core needs its next step. */
   readonly #alarm: Alarm;
   #alarmLife = 0;
   #turns = 0;
@@ -91,7 +91,7 @@ export class SimReplica {
     const { genesis, timeline } = world;
     this.epoch = genesisEpoch(native.sha256, genesis);
     this.member = memberIn(this.epoch, id);
-    const publicKey = genesis.members[id]?.publicKey ?? new Uint8Array(32); // of its own once it is a member
+    const publicKey = genesis.members[id]?.publicKey ?? new Uint8Array(32); // replaced when the node joins
     this.keyring = new Keyring(genesis.chainId);
     this.guard = this.keyring.guardOf(publicKey);
     this.clock = new SimClock(timeline);
@@ -104,12 +104,12 @@ export class SimReplica {
     });
   }
 
-  /** The process runs, as a member or as one that observes. */
+  /** True if the process runs, as a member or an observer. */
   get isUp(): boolean {
     return this.core !== null || this.#isObserving;
   }
 
-  // ---- life and death -----------------------------------------------------------------------------------------------
+  // ---- start and crash ----------------------------------------------------------------------------------------------
 
   boot(inherited: Inheritance | null = null): void {
     this.life += 1;
@@ -121,7 +121,7 @@ export class SimReplica {
     this.#ending = null;
     const log = this.disk.recover();
     this.#openEpoch(log);
-    // [EPO-19] Its marks have seen a later epoch than the log that is left: it follows to where it was.
+    // [EPO-19] If the marks are from a later epoch than the log, catch up as an observer first.
     if (this.member === null || this.keyring.isAhead(this.epoch.epoch)) return this.#observe();
     this.guard.open(this.epoch.epoch);
     const lack = this.disk.lacks(this.guard.floor);
@@ -181,7 +181,7 @@ export class SimReplica {
         return ms > 0 ? [{ type: 'stalled', what: 'disk', ms }] : [];
       },
       step: (inputs, now) => core.step(this.hold === null ? inputs : this.hold(inputs), now),
-      deliver: () => {}, // `observe` is shown it
+      deliver: () => {}, // `observe` gets the blocks
       speak: (ready) => persister.take(ready),
       wake: () => this.wake(),
     });
@@ -194,7 +194,7 @@ export class SimReplica {
     return new Persister(parts);
   }
 
-  /** What ran runs no more, and what it was writing is lost. */
+  /** Stops the core, and drops the writes in progress. */
   #stops(): void {
     this.core = null;
     this.#inbox = null;
@@ -203,13 +203,16 @@ export class SimReplica {
     Object.assign(this.#writing, { log: null, guard: null });
   }
 
-  /** [EPO-12] [FLR-1] What a core inherits is what it would find in the log. */
+  /** [EPO-12] [FLR-1] Checks that the inherited state equals the state recovered from the log. */
   #assertAlike(core: Core, recovery: Recovery): void {
     if (!equalBytes(core.snapshot(), this.#coreFrom(recovery).snapshot()))
-      fail('no-invariant-breaks', `node-${this.id} begins epoch ${this.epoch.epoch} otherwise than its log has it`);
+      fail(
+        'no-invariant-breaks',
+        `node-${this.id} begins epoch ${this.epoch.epoch} with a state that differs from its log`,
+      );
   }
 
-  /** [EPO-12] The log says which epoch goes on. A key that is new in it begins with a file of its own. */
+  /** [EPO-12] Reads the current epoch from the log. A new key gets its own guard file. */
   #openEpoch(log: RecoveredLog): void {
     this.epoch = epochOf(native.sha256, this.world.genesis, log);
     this.member = memberIn(this.epoch, this.id);
@@ -219,7 +222,7 @@ export class SimReplica {
     this.guard = this.keyring.guardOf(publicKey);
   }
 
-  /** [EPO-17] As daemon/epochs/observe.ts does: blocks of whoever has them, until this one is a member of the latest epoch that anybody can prove. */
+  /** [EPO-17] Fetches blocks from any node until this one is a member of the latest provable epoch, as daemon/epochs/observe.ts does. */
   #observe(): void {
     const { genesis } = this.world;
     this.#isObserving = true;
@@ -245,7 +248,7 @@ export class SimReplica {
     this.#soon(OBSERVE_MS, pull);
   }
 
-  /** [EPO-19] Its epoch is over, as somebody can prove, and it gets no further in it: nobody there answers to its key, or it to theirs. */
+  /** [EPO-19] Becomes an observer if the epoch has provably ended and the head is stuck, because this node and its peers reject each other's keys. */
   #scout(stuckAt: number | null): void {
     this.#soon(SCOUT_MS, () => {
       if (this.core === null || this.world.latestEpochFor(this) <= this.epoch.epoch) return this.#scout(null);
@@ -256,7 +259,7 @@ export class SimReplica {
     });
   }
 
-  /** [REC-1] As daemon/node.ts: what the log still shows of this key's words is durable before following overwrites it. */
+  /** [REC-1] Makes the log's traces of this key's votes durable before catch-up overwrites them, as the daemon does. */
   #quarantine(log: RecoveredLog): QuarantineStart | null {
     if (!this.guard.quarantined) return null;
     this.guard.abstain(tracesIn(log, this.epoch.epoch));
@@ -265,7 +268,7 @@ export class SimReplica {
     return { nonce, abstained: this.guard.abstained };
   }
 
-  /** What starts from the recovered state. */
+  /** Creates the core from the recovered state. */
   protected makeCore(recovery: Recovery): Core {
     return this.#coreFrom(recovery);
   }
@@ -278,7 +281,7 @@ export class SimReplica {
     return makeCore(options, recovery, this.clock.now());
   }
 
-  /** The process ends here. False: it was down already. */
+  /** Ends the process. False if it was already down. */
   crash({ log, guard }: Interrupted): boolean {
     if (!this.isUp) return false;
     this.#isObserving = false;
@@ -292,14 +295,14 @@ export class SimReplica {
     return true;
   }
 
-  // ---- what comes in ------------------------------------------------------------------------------------------------
+  // ---- inputs -------------------------------------------------------------------------------------------------------
 
   input(input: Input): void {
     if (input.type === 'bundle') this.#loop?.submit(input.bundle);
     else this.#loop?.input(input);
   }
 
-  /** A message at the door. Requests are answered at once; all else waits for a turn, as in the daemon. */
+  /** Receives a message. Requests are answered at once; other messages wait for a turn, as in the daemon. */
   arrive(from: ReplicaId, signed: Signed<ReplicaMessage>): void {
     if (this.core === null) return;
     const { message } = signed;
@@ -310,18 +313,18 @@ export class SimReplica {
       return;
     }
     const member = memberIn(this.epoch, from);
-    // A node that is a member in another epoch alone says it again there.
+    // A sender that is a member only of another epoch retransmits in that epoch.
     if (member !== null) this.#loop?.frame({ from: member, frame: { signed, from } });
   }
 
-  /** What a replica that is behind asks for, from this one's disk; null: it is not there. */
+  /** Answers a catch-up request from the disk. Null if the data is missing. */
   answer(request: Request): Answer | null {
     const answer = this.#server.answer(request);
     assert(!(answer instanceof Promise), 'a simulated disk answers at once');
     return answer;
   }
 
-  /** Bytes that were changed on their way. If they still hold a message, it arrives like any other. */
+  /** Receives corrupted bytes. If they still hold a valid message, it arrives like any other. */
   arriveBytes(from: ReplicaId, bytes: Bytes): void {
     const signed = this.core === null ? null : this.acceptsBytes(bytes);
     if (signed !== null) this.arrive(from, signed);
@@ -343,7 +346,7 @@ export class SimReplica {
     this.#soon(Math.max(0, this.stalledUntil - this.world.timeline.now), () => this.#turn());
   }
 
-  /** In this life only, and not while the process hangs. */
+  /** Schedules a call. A restart cancels it, and a stall postpones it. */
   #soon(ms: number, run: () => void): void {
     const { life } = this;
     const { timeline } = this.world;
@@ -368,13 +371,13 @@ export class SimReplica {
       this.world.broke(this, error);
       return;
     }
-    if (this.#loop !== loop) return; // it crashed in the middle of it
+    if (this.#loop !== loop) return; // crashed during the turn
     this.#turns += 1;
     this.#alarmLife = this.life;
     this.#alarm.set(this.clock.until(loop.wakeAt));
   }
 
-  /** There was no turn since the one that asked for it. */
+  /** Called if no turn has run since the alarm was set. */
   #ring(): void {
     if (this.life !== this.#alarmLife) return;
     const restMs = this.stalledUntil - this.world.timeline.now;
@@ -435,7 +438,7 @@ export class SimReplica {
     this.#persistSoon();
   }
 
-  /** [EPO-12] The end of the epoch is durable: what follows is what a start of the process would do, without its loss of the pool. */
+  /** [EPO-12] Starts the next epoch once the end of this one is durable. Works like a restart, but keeps the pool. */
   #nextEpoch({ waiting }: EpochEnd): void {
     if (this.world.strikes(this, 'epoch-ended')) return;
     const ledger = this.core?.successor ?? null;
@@ -447,17 +450,17 @@ export class SimReplica {
     for (const { frame } of frames) this.arrive(frame.from, frame.signed); // EPO-22
   }
 
-  /** What the guard lets this replica sign. */
+  /** Returns the bytes that the guard lets this replica sign. */
   protected pledgeBytes(pledge: ReplicaPledge, payload: Bytes): Bytes | undefined {
     return this.guard.pledgeBytes(pledge, payload);
   }
 
-  /** How long the write under way has taken; 0: none is. As in daemon/replica/persist-then-send.ts. */
+  /** The age of the write in progress, or 0. As in daemon/replica/persist-then-send.ts. */
   get writingMs(): number {
     return this.#persister?.writingMs ?? 0;
   }
 
-  // ---- what it holds ------------------------------------------------------------------------------------------------
+  // ---- use of resources ---------------------------------------------------------------------------------------------
 
   held(): Held | null {
     if (this.core === null) return null;
@@ -467,7 +470,7 @@ export class SimReplica {
       inFlightMax: undecidedMax(this.epoch.parameters),
       undecidedOnDisk: disk.blockCount - disk.decided.size,
       decidedOnDisk: disk.decided.size,
-      // What the retention asks for, and what lies above the stable checkpoint (LOG-8).
+      // The retained blocks, or all blocks from the stable checkpoint on (LOG-8).
       decidedMax: Math.max(disk.retain, disk.head - disk.stable + 1),
       marks: this.guard.marks.votes.size,
       inbox: (this.#loop?.waiting ?? 0) + (this.#inbox?.size ?? 0),

@@ -1,5 +1,5 @@
-// Other blocks for the same height, as sound as those that were proposed: what a primary needs who wants to tell two chains. A block commits
-// to the log below it, so a rival is built by the ledger, on the rival of its parent where there is one.
+// Builds valid alternatives to proposed blocks, for a primary that proposes two chains. A block commits to the log below it, so the ledger
+// builds each rival. If the parent has a rival, the new one extends that.
 
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
@@ -11,22 +11,22 @@ import { type Extension, Ledger } from '../protocol/engine/ledger.ts';
 import type { CertifiedBlock } from '../protocol/wire/replica-messages.ts';
 
 export class Rivals {
-  /** Follows what is decided, so that the other chains are sound. */
+  /** Follows the decided chain, so that the rivals are valid. */
   readonly #ledger: Ledger;
   readonly #blocks = new Map<string, Block>();
-  /** By the hash of what was proposed; null where nothing else could stand there. */
+  /** By the hash of the proposed block. Null if no rival could be built. */
   readonly #rivals = new Map<string, Block | null>();
 
   constructor(genesis: Genesis) {
     this.#ledger = new Ledger({ sha256: native.sha256, genesis });
   }
 
-  /** A block that others may stand on. */
+  /** Registers a possible parent. */
   know(block: Block): void {
     this.#blocks.set(toHex(block.hash), block);
   }
 
-  /** Goes as far as the decided chain is known; hashes in hex, by height. */
+  /** Advances along the decided chain as far as its blocks are known. Takes hashes in hex, by height. */
   follow(decided: { get(height: number): string | undefined }): void {
     for (;;) {
       const hash = decided.get(this.#ledger.height + 1);
@@ -42,12 +42,12 @@ export class Rivals {
     return this.#rivals.get(toHex(hash));
   }
 
-  /** The last ones, oldest first. */
+  /** Returns the latest rivals, oldest first. */
   last(count: number): (Block | null)[] {
     return [...this.#rivals.values()].slice(-count);
   }
 
-  /** The same one each time. Null: what lies below it is not known here, or it is decided already. */
+  /** Returns the block's rival, always the same one. Null if an ancestor is unknown or the height is decided. */
   of(block: Block, proposer: number, bundles: () => readonly SignedBundle[] = () => block.bundles): Block | null {
     const known = this.find(block.hash);
     if (known !== undefined) return known;
@@ -81,12 +81,12 @@ export class Rivals {
   }
 }
 
-/** The same block a millisecond later: another one, and no sound one, for its log root is of the block as it was (`Rivals` makes sound ones). */
+/** Returns the block with its time one millisecond later. The result is invalid, because its log root is unchanged (`Rivals` builds valid blocks). */
 export function spoilt(block: Block): Block {
   const header = { ...block.header, time: asWallTime(block.header.time + 1) };
   const headerBytes = encodeHeader(header);
   return { header, headerBytes, hash: blockHash(native.sha256, headerBytes), bundles: block.bundles };
 }
 
-/** Under a certificate that is not its own. */
+/** Returns an altered block with the original's certificate. */
 export const forged = (entry: CertifiedBlock): CertifiedBlock => ({ ...entry, block: spoilt(entry.block) });

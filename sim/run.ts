@@ -1,5 +1,5 @@
-// One life of a cluster, from a seed: a safety phase in which everything may fail at once, then a liveness phase in which a quorum is well,
-// up to f replicas stay broken for ever, and the quorum must order everything that was submitted.
+// One run of a cluster, from a seed. In the safety phase everything may fail at once. In the liveness phase up to f replicas stay broken,
+// and a healthy quorum must order everything that was submitted.
 
 import { toHex } from '../crypto/bytes.ts';
 import { isByzantine, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
@@ -38,7 +38,7 @@ export interface Failure {
   readonly message: string;
   /** Milliseconds from the start. */
   readonly atMs: number;
-  /** Where the check was, for a bug of the simulator itself. */
+  /** The stack trace, for debugging the simulator itself. */
   readonly stack: string;
 }
 
@@ -46,9 +46,9 @@ export interface Outcome {
   readonly seed: number;
   readonly n: number;
   readonly realSignatures: boolean;
-  /** Null: everything held. */
+  /** Null if all checks passed. */
   readonly failure: Failure | null;
-  /** Two runs with one digest went the same way. */
+  /** Runs with the same digest are identical. */
   readonly digest: string;
   readonly simulatedMs: number;
   /** From the beginning of the liveness phase until everything was ordered. */
@@ -68,16 +68,16 @@ export interface Outcome {
   readonly faults: number;
 }
 
-/** Clients go on for so long in the liveness phase, so that there is something to order. */
+/** Clients keep submitting for this long in the liveness phase, so that there is something to order. */
 const STILL_BUSY_MS = 1_000;
 /** How long a quorum may take to order everything: a view timeout that has doubled 8 times is 128 s, and f + 1 of them may come. */
 export const LIVENESS_MS_MAX = 900_000;
-/** How long a healed replica may stay in quarantine: as long, for it takes decided blocks. */
+/** How long a healed replica may stay in quarantine. The limit is the same, because readmission needs decided blocks. */
 export const READMISSION_MS_MAX = LIVENESS_MS_MAX;
 const HEADS_AGREE_MS_MAX = 60_000;
 /** Before the last trial. */
 const SETTLE_MS = 2_000;
-/** A slow primary leads for so many times the lateness that is held against it before it is given up (two timeouts at first), at most. */
+/** A slow primary must be replaced within this multiple of the allowed lateness, which starts at two timeouts. */
 const PACE_PATIENCES = 2.5;
 const FULL_BLOCKS_MAX = 300;
 /** Clients that always have a small bundle waiting, or soon. */
@@ -149,7 +149,7 @@ class Simulation {
     const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error;
     const stack = cause instanceof Error ? (cause.stack ?? '') : '';
     if (error instanceof CheckFailure) return { check: error.check, message: error.message, atMs, stack };
-    // What throws and is no check is a bug, of the simulator or of what it runs.
+    // Any other exception is a bug in the simulator or in the simulated code.
     return {
       check: 'no-invariant-breaks',
       message: error instanceof Error ? error.message : String(error),
@@ -182,7 +182,7 @@ class Simulation {
     const since = cluster.now;
     cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? MAINS_WELL_MS : 0));
     const healed = () => changes.mains.filter((id) => !broken.has(id));
-    // A quarantine ends by traffic, and without any by its own (REC-13).
+    // A quarantine ends through client traffic, or else through fillers (REC-13).
     if (this.#plan.endsQuietly) silence();
     const isReadmitted = (id: number) => !cluster.nodes[id]!.guard.quarantined;
     if (!cluster.until(() => healed().every(isReadmitted), READMISSION_MS_MAX))
@@ -199,7 +199,7 @@ class Simulation {
       );
     this.#recoveryMs = cluster.now - since;
     const head = () => cluster.chain.size;
-    // Who is no member, or is none any more, follows to the head as well.
+    // Observers, including removed members, must also reach the head.
     const agree = () =>
       healed().every((id) => cluster.height(id) === head()) &&
       cluster.nodes.every(({ id, disk, member }) => broken.has(id) || member !== null || disk.head === head());
@@ -227,14 +227,14 @@ class Simulation {
     return this.#clients('busy', { ...this.#plan.habits, clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 });
   }
 
-  /** One more replica breaks, for ever: whoever leads now works just under every timeout, while clients are busy at all replicas. */
+  /** Checks that a primary which stays just under every timeout is replaced, while clients are busy at all replicas. */
   #trySlowPrimary(dawdling: Dawdling, healed: readonly number[]): void {
     const cluster = this.#cluster;
     const slow = cluster.primary;
     if (!healed.includes(slow)) return;
     const others = healed.filter((id) => id !== slow);
     const busy = this.#busyClients();
-    // Until rounds are measured as they are now.
+    // Let the replicas measure their rounds under the new load.
     cluster.run(SETTLE_MS);
     const explained = () =>
       others.flatMap((id) => {
@@ -243,12 +243,12 @@ class Simulation {
         const e = core.explain();
         return [{ ...e, leader: nodeOf(epoch, e.primary) }];
       });
-    // Who asks for a later view knows of another primary than those who order, and is followed in the middle of the trial.
+    // Skip the trial if a replica requests a later view, because the others might follow it during the trial.
     if (!explained().every(({ leader, phase }) => leader === slow && phase !== 'view-change')) return;
     const patience = explained().map(({ pace, timeoutMs }) => PACE_PATIENCES * (pace?.lateMsMax ?? 0) + 2 * timeoutMs);
     cluster.remark(`node-${slow} holds bundles back, ${dawdling.how}, for ever`);
     const dawdler = new Dawdler(cluster, slow, dawdling);
-    // A liar may keep one of them in a view change of its own: those who order without it are enough.
+    // A liar may keep one replica alone in a view change. It is enough that the others order blocks.
     const { f, quorum } = quorumsOf(cluster.nodes[slow]!.epoch);
     const isLeft = sampled(cluster, () => {
       const now = explained();
@@ -257,7 +257,7 @@ class Simulation {
         now.filter(({ phase }) => phase !== 'view-change').length >= quorum - f
       );
     });
-    // [REQ-5] If every block is full, a primary may pass a bundle over for some hundred blocks.
+    // [REQ-5] If every block is full, a primary may skip a bundle for a few hundred blocks.
     if (dawdling.how === 'censor' && cluster.nodes[slow]!.epoch.parameters.blockBundlesMax === 1) {
       const last = cluster.chain.size + FULL_BLOCKS_MAX;
       cluster.until(() => isLeft() || cluster.chain.size >= last, HEADS_AGREE_MS_MAX);
@@ -303,7 +303,7 @@ class Simulation {
         cluster.checks.history.handedIn(toHex(bundle.digest));
         cluster.submit(to, bundle);
       },
-      // A liar's word is no receipt.
+      // A liar's height is not a receipt.
       height: (id: number) => (cluster.byzantine.has(id) ? 0 : cluster.height(id)),
       placeOf: (digest: string) => cluster.placeOf(digest),
       acknowledge: (digest: string, height: number) => cluster.checks.acknowledged(digest, height),

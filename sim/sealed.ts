@@ -1,22 +1,22 @@
-// What the simulation knows of a message that one of its replicas signed. It stands beside the message, which goes by value from one core to the next:
-// a core keeps what it was given, and its state is what is in that (FLR-1).
+// The simulator's metadata for a signed message. It is stored outside the message object, because cores keep those objects as part of their
+// state (FLR-1).
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';
 import { asVerified, type ReplicaMessage, type Signed, type Verified } from '../protocol/wire/replica-messages.ts';
 
 export interface Seal {
-  /** The very object; another one with its signature may say anything. */
+  /** The signed object itself. Another object with the same signature may have any content. */
   readonly of: Signed<unknown>;
-  /** The epoch of its signer: the sender's number is of that one. */
+  /** The signer's epoch, to which the sender's number refers. */
   readonly epoch: number;
-  /** Made by whoever may make it, and with nothing inside to look at: whoever is in its epoch may believe it. */
+  /** True if a member signed the message and it contains no proofs. Receivers in the same epoch may skip verification. */
   readonly trusted: boolean;
-  /** The checks have seen it: a retransmission is the same object. */
+  /** True if the checks have seen the message. A retransmission is the same object. */
   looked: boolean;
 }
 
-/** By signature, which stays the same wherever it is put. */
+/** By signature, which copies of a message share. */
 const seals = new WeakMap<Bytes, Seal>();
 
 export function sealed<S extends Signed<unknown>>(of: S, { epoch, trusted }: Pick<Seal, 'epoch' | 'trusted'>): S {
@@ -24,18 +24,15 @@ export function sealed<S extends Signed<unknown>>(of: S, { epoch, trusted }: Pic
   return of;
 }
 
-/** Undefined: it was read from bytes, or is not what was signed. */
+/** Undefined if the message was decoded from bytes, or is not the signed object. */
 export function sealOf(signed: Signed<unknown>): Seal | undefined {
   const seal = seals.get(signed.signature);
   return seal?.of === signed ? seal : undefined;
 }
 
-/** In which epoch it was signed; undefined: it was read from bytes. */
+/** Returns the epoch in which the message was signed. Undefined if it was decoded from bytes. */
 export const originOf = ({ signature }: Signed<unknown>): number | undefined => seals.get(signature)?.epoch;
 
-/**
- * What a core hears in place of a signed message. The payload follows the message: a recording has the payload alone, and a replay must hear the same
- * (FLR-2).
- */
+/** Returns a substitute for a signed message. Also replaces the payload, because a recording stores only that, and a replay must get the same input (FLR-2). */
 export const heardInstead = (signed: Signed<unknown>, message: ReplicaMessage): Verified<ReplicaMessage> =>
   asVerified({ ...signed, message, payload: encodePayload(message) });

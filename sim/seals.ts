@@ -1,5 +1,5 @@
-// Signing and checking in a cluster: each replica under its key of its present epoch. Stand-ins go by value and are checked once; real ones go through
-// the frames that the daemon would send.
+// Signs and verifies for each replica, with its key of its current epoch. With stand-in signatures, messages are passed as objects and
+// verified once. With real ones, they go through the daemon's frames.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
@@ -18,7 +18,7 @@ export interface SealsOptions {
   readonly epochs: KnownEpochs;
   readonly chainId: Hash;
   readonly isReal: boolean;
-  /** Of the nodes by place, before any was replaced. */
+  /** The initial keys, by node number. */
   readonly keys: readonly SimulationKey[];
   /** Undefined while the nodes are being made. */
   readonly nodeOf: (id: number) => SimReplica | undefined;
@@ -64,7 +64,7 @@ export class Seals {
     const signature = this.keyOf(id).sign(bytes);
     const { member } = nodeOf(id)!;
     const { epoch } = this.#contextAt(id);
-    // Messages go by value here, so what a member has signed a line ago need not be looked at again.
+    // The receiver gets this same object, so it need not verify a member's signature.
     const trusted = !isReal && member !== null && PLAIN_KINDS.has(message.kind);
     return sealed(asVerified({ sender: member ?? id, message, payload, signature }), { epoch, trusted });
   }
@@ -96,9 +96,9 @@ export class Seals {
     return null;
   }
 
-  /** What replicas of this node's epoch check with. */
+  /** Returns the verification context of this node's epoch. */
   #contextAt(id: number): VerifyContext {
     const { epochs, nodeOf } = this.#options;
-    return epochs.contextOf(nodeOf(id)?.epoch.epoch ?? 0)!; // known since the node has come to it
+    return epochs.contextOf(nodeOf(id)?.epoch.epoch ?? 0)!; // the node has reached this epoch
   }
 }

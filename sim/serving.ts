@@ -1,5 +1,5 @@
-// What nodes that are up give to one that follows, whoever is in its reach: blocks, a certified checkpoint, and how far the epochs have come. Each proves
-// itself, so members and observers serve alike.
+// Serves an observer from any reachable node: blocks, a certified checkpoint, and the latest epoch. All of these carry proofs, so both
+// members and observers can serve them.
 
 import type { KnownEpochs } from './epochs.ts';
 import type { Network } from './network.ts';
@@ -33,7 +33,7 @@ export function servingOf(world: ServingWorld): Pick<Surroundings, 'blocksFor' |
       }
       return null;
     },
-    // [EPO-18] As links from anybody prove.
+    // [EPO-18] Any node can supply the epoch proofs.
     latestEpochFor: (replica) => Math.max(replica.epoch.epoch, ...inReach(replica).map(({ epoch }) => epoch.epoch)),
   };
 }

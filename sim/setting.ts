@@ -1,4 +1,4 @@
-// What a simulated chain starts from: its genesis document, and the keys of its members.
+// The genesis document of a simulated chain, and the keys of its members.
 
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
@@ -9,14 +9,14 @@ import { keyPair, standInKey } from './signatures.ts';
 
 export interface Setting {
   readonly genesis: Genesis;
-  /** By place in the member list. */
+  /** By index in the member list. */
   readonly keys: readonly SimulationKey[];
-  /** The same, where there are operators. */
+  /** In the same order. Empty if there are no operators. */
   readonly operators: readonly SimulationKey[];
   readonly document: Uint8Array;
 }
 
-/** @param n 4 to 128; 3 to 128 where members are trusted */
+/** @param n 4 to 128; 3 to 128 in crash-fault mode */
 export function settingOf(
   n: number,
   parameters: GenesisDocument['parameters'] = {},

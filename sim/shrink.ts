@@ -1,12 +1,12 @@
-// A failing life with as few faults as it takes: delta debugging by deletion (Zeller and Hildebrandt, 2002). First halves of the list are
-// left out, then ever smaller pieces; what fails in the same way without them did not need them.
+// Minimizes the faults of a failing run by delta debugging (Zeller and Hildebrandt, 2002). Removes halves of the list first, then smaller
+// pieces. If the same check still fails, the removed faults were not needed.
 
 import { drawPlan } from './plan.ts';
 import { simulateWithLog } from './real-log.ts';
 import type { Failure, Outcome, SimulationOptions } from './run.ts';
 
 export interface Shrunk {
-  /** Numbers of the faults that are left; they are needed, one by one, unless the runs ran out. */
+  /** The numbers of the remaining faults. Each is needed, unless `runsMax` was reached. */
   readonly faults: readonly number[];
   readonly of: number;
   readonly failure: Failure;
@@ -19,7 +19,7 @@ export interface ShrinkOptions {
   readonly onRun?: (runs: number, faults: number) => void;
 }
 
-/** @param failure of the life with these options; another failure does not count as the same */
+/** @param failure the failure of the run with these options; only failures of the same check count */
 export async function shrink(
   options: SimulationOptions,
   failure: Failure,

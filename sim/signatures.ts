@@ -1,6 +1,6 @@
-// Whose signatures the simulated replicas and clients give. Real ones are Ed25519. A stand-in is a SHA-256 over a secret of its key and the
-// message: it binds the key to the bytes like a signature, nobody without the secret can make one, and it costs a fiftieth. Everything
-// above is the same: the real verifier (protocol/verify/verify.ts) checks both through the port of crypto/provider.ts.
+// The signatures of simulated replicas and clients. Real ones are Ed25519. A stand-in is a SHA-256 of the key's secret and the message. It
+// binds the key to the bytes, cannot be forged without the secret, and is 50 times cheaper. The real verifier (protocol/verify/verify.ts)
+// checks both through the interface in crypto/provider.ts.
 
 import { ascii, type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
@@ -9,14 +9,14 @@ import { type SimulationKey, simulationKey } from '../keys/simulation-key.ts';
 
 interface Registered {
   readonly real: SimulationKey;
-  /** 32 bytes in front of what is signed. */
+  /** 32 bytes that are hashed before the message. */
   readonly secret: Bytes;
 }
 
 const SECRET_BYTES = 32;
 const SIGNATURE_BYTES = 64;
 
-/** Names of clients and replicas in one process, at most: beyond it a simulation invents names without end, which is a bug of its own. */
+/** Limits the names of clients and replicas in one process. More names mean a bug in the simulator. */
 const NAMES_MAX = 100_000;
 const byName = new Map<string, Registered>();
 const secretOf = new Map<string, Bytes>();
@@ -36,13 +36,13 @@ function registered(name: string): Registered {
 /** The real key of a name. */
 export const keyPair = (name: string): SimulationKey => registered(name).real;
 
-/** The same public key, which gives stand-ins. */
+/** Returns a key with the same public key that makes stand-in signatures. */
 export function standInKey(name: string): SimulationKey {
   const { real, secret } = registered(name);
   return { publicKey: real.publicKey, sign: (bytes) => standIn(secret, bytes) };
 }
 
-/** Takes stand-ins of every key that was ever named here, and real signatures as well. */
+/** Accepts stand-in signatures of every registered key, and real signatures. */
 export const standInCrypto: Crypto = {
   ...native,
   name: 'stand-in',
@@ -56,7 +56,7 @@ export const standInCrypto: Crypto = {
   },
 };
 
-/** Nearly always it is the very array that was seen before. */
+/** Caches by identity, because callers nearly always pass the same array. */
 const secretOfArray = new WeakMap<Bytes, Bytes>();
 
 function secretFor(publicKey: Bytes): Bytes | undefined {
@@ -84,7 +84,7 @@ function standIn(secret: Bytes, bytes: Bytes): Bytes {
 
 const nameOf = (publicKey: Bytes): string => String.fromCharCode(...publicKey);
 
-/** Kinds with nothing inside that would have to verify. */
+/** Kinds of messages that contain no proofs to verify. */
 export const PLAIN_KINDS: ReadonlySet<string> = new Set([
   'prepare',
   'commit',

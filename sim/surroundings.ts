@@ -1,4 +1,4 @@
-// What a simulated replica asks of the cluster around it, and where a crash may strike it.
+// The interface between a simulated replica and its cluster, and the points at which it may crash.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
@@ -12,7 +12,6 @@ import type { SimDisk } from './disk.ts';
 import type { SimReplica } from './replica.ts';
 import type { Timeline } from './timeline.ts';
 
-/** What a replica asks of the cluster around it. */
 export interface Surroundings {
   readonly timeline: Timeline;
   readonly genesis: Genesis;
@@ -22,42 +21,42 @@ export interface Surroundings {
   writeMs(replica: ReplicaId): number;
   /** `payload`: of the message, if it is encoded already. `bytes`: what the guard lets the replica sign. */
   sign<M extends ReplicaMessage>(replica: ReplicaId, message: M, payload?: Bytes, bytes?: Bytes): Verified<M>;
-  /** The same with its sender's number in the epoch of this replica; null: nobody there has the key. */
+  /** Returns the message with its sender's number in this replica's epoch. Null if no member of that epoch has the key. */
   heard(replica: SimReplica, signed: Signed<ReplicaMessage>): Signed<ReplicaMessage> | null;
-  /** As protocol/verify/verify.ts says; null: refused, and counted. */
+  /** Verifies with protocol/verify/verify.ts. On failure, records the refusal and returns null. */
   verify(replica: ReplicaId, signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> | null;
-  /** Decoded and verified from bytes; null: refused, and counted. */
+  /** Decodes and verifies. On failure, records the refusal and returns null. */
   verifyBytes(replica: ReplicaId, bytes: Bytes): Verified<ReplicaMessage> | null;
-  /** Its word that a block is decided. */
+  /** Returns the replica's signature that a block is decided. */
   signDecided(replica: ReplicaId, place: Parameters<Witness['sign']>[0]): Bytes;
   /** `to` are members of the sender's epoch. */
   send(from: SimReplica, to: Audience, signed: Signed<ReplicaMessage>): void;
-  /** `to` is whoever has asked. */
+  /** `to` is the node that sent the request. */
   answer(from: SimReplica, to: ReplicaId, signed: Signed<ReplicaMessage>): void;
   /** Certified blocks from this height on, as some replica serves them; often none. */
   blocksFor(replica: SimReplica, from: number): readonly CertifiedBlock[];
-  /** It has verified such a block, and keeps it. */
+  /** Reports that the replica has verified and stored such a block. */
   followed(replica: SimReplica, block: Block): void;
-  /** A stable checkpoint above this height with its state, as some replica serves it; null: nobody in reach. */
+  /** Returns a stable checkpoint above this height, with its state. Null if no reachable node has one. */
   checkpointFor(replica: SimReplica, above: number): CertifiedState | null;
-  /** The latest epoch that somebody in reach can prove; its own, where nobody knows a later one. */
+  /** Returns the latest epoch that this replica or a reachable node can prove. */
   latestEpochFor(replica: SimReplica): number;
-  /** The epoch of this replica has ended, and the next one has begun here: a core of its own, and new connections. */
+  /** Reports that the replica has begun a new epoch, with a new core and new connections. */
   began(replica: SimReplica): void;
-  /** Its core is told of this pledge of its own, and counts it from now on. */
+  /** Reports that the core now counts its own pledge. */
   counted(replica: SimReplica, signed: Signed<ReplicaMessage>): void;
-  /** A Ready, once its messages are on their way. */
+  /** Reports a Ready, after its messages were sent. */
   observe(replica: SimReplica, ready: Ready): void;
   /** The core threw. */
   broke(replica: SimReplica, error: unknown): void;
-  /** A moment at which an armed crash may strike. True: it did. */
+  /** Reports a possible crash point. True if the replica crashed. */
   strikes(replica: SimReplica, point: CrashPoint): boolean;
 }
 
-/** Where between the steps of a write a process may end. */
+/** The points of a write at which a process may crash. */
 export type CrashPoint = 'write-begun' | 'log-written' | 'guard-written' | 'spoken' | 'epoch-ended';
 
-/** What becomes of the writes that a crash interrupts. */
+/** The outcome of the writes that a crash interrupts. */
 export interface Interrupted {
   readonly log: 'lost' | 'kept';
   readonly guard: 'lost' | 'kept';

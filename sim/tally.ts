@@ -1,4 +1,4 @@
-// Many lives, added up.
+// Totals over many runs.
 
 import type { Outcome } from './run.ts';
 

@@ -1,5 +1,5 @@
-// Virtual time: a queue of what is to happen, in order of time and, at one moment, in the order in which it was asked for. Nothing waits;
-// time leaps to the next event. It never reads a clock.
+// Virtual time: a queue of events, ordered by time and then by when they were scheduled. Time jumps to the next event. No real clock is
+// read.
 
 interface Planned {
   readonly at: number;
@@ -16,21 +16,21 @@ export class Timeline {
   readonly start = START_MS;
   /** Events that have happened. */
   happened = 0;
-  /** A binary heap by (at, order): what was asked for before its time came. */
+  /** Events scheduled in advance, as a binary heap by (at, order). */
   readonly #queue: Planned[] = [];
-  /** What was asked for at this very moment, in order, and how much of it has happened. */
+  /** Events scheduled without a delay, in order, and how many of them have run. */
   readonly #atOnce: Planned[] = [];
   #atOnceDone = 0;
   #order = 0;
 
-  /** In `ms` from now; whole milliseconds, at once where it is not above 0. */
+  /** Schedules an event in `ms` whole milliseconds; at once if `ms` is 0 or less. */
   after(ms: number, run: () => void): void {
     const planned = { at: this.now + Math.max(0, ms), order: this.takeOrder(), run };
     if (ms <= 0) this.#atOnce.push(planned);
     else this.plan(planned);
   }
 
-  /** A place in the order of what is asked for, for something that `plan` is told at a later moment. */
+  /** Reserves a position in the scheduling order, for a later call of `plan`. */
   takeOrder(): number {
     return this.#order++;
   }
@@ -48,7 +48,7 @@ export class Timeline {
     queue[i] = planned;
   }
 
-  /** Runs until the condition holds; false where `ms` of virtual time passed before. */
+  /** Runs until the condition holds. False if `ms` of virtual time pass first. */
   until(condition: () => boolean, ms: number): boolean {
     const end = this.now + ms;
     while (!condition()) {
@@ -68,10 +68,10 @@ export class Timeline {
     this.until(() => false, ms);
   }
 
-  /** Undefined: nothing up to then. */
+  /** Undefined if no event is due by `end`. */
   #next(end: number): Planned | undefined {
     const first = this.#queue[0];
-    // What was asked for before this moment came is before what is asked for in it.
+    // Events scheduled in advance run before those scheduled at this moment.
     if (first !== undefined && first.at <= this.now) {
       this.#pop();
       return first;
@@ -92,7 +92,7 @@ export class Timeline {
 
   #pop(): void {
     const queue = this.#queue;
-    const last = queue.pop()!; // called with something in it
+    const last = queue.pop()!; // the queue is not empty
     const { length } = queue;
     if (length === 0) return;
     let i = 0;
@@ -108,13 +108,13 @@ export class Timeline {
   }
 }
 
-/** Rings once, when it was told last. Telling it anew is cheap: only the earliest of its times stands in the queue. */
+/** Rings once, at the time that was set last. Resetting is cheap, because only the earliest time is queued. */
 export class Alarm {
   readonly #timeline: Timeline;
   readonly #ring: () => void;
   #at = 0;
   #order = -1;
-  /** Of what stands in the queue for it; null: nothing. */
+  /** This alarm's entry in the queue, if any. */
   #queued: { readonly at: number; readonly order: number } | null = null;
 
   constructor(timeline: Timeline, ring: () => void) {
@@ -122,7 +122,7 @@ export class Alarm {
     this.#ring = ring;
   }
 
-  /** In `ms` from now, at least 1, and not when it was told before. */
+  /** Replaces the previous time with `ms` from now, at least 1. */
   set(ms: number): void {
     this.#at = this.#timeline.now + ms;
     this.#order = this.#timeline.takeOrder();

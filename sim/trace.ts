@@ -1,10 +1,10 @@
-// What happened, as a hash: two runs with one hash went the same way, message by message. And, if someone listens, as lines to read.
+// A hash of a run: runs with the same hash are identical, message by message. Optionally also writes readable lines.
 
 export class Trace {
-  /** Four lanes of 32 bits: not against an adversary, only against coincidence. */
+  /** Four lanes of 32 bits: enough against accidental collisions, but not against an adversary. */
   readonly #lanes = Uint32Array.of(0x9e3779b9, 0x243f6a88, 0xb7e15162, 0x8aed2a6b);
   #turn = 0;
-  /** Called with each line where someone wants to read. */
+  /** If set, receives each line. */
   sink: ((line: string) => void) | null = null;
 
   /** Adds one number, of 53 bits at most. */
@@ -13,7 +13,7 @@ export class Trace {
     this.#mix(Math.floor(value / 0x1_0000_0000) | 0);
   }
 
-  /** Adds the first eight bytes of something that is a digest of itself. */
+  /** Adds the first eight bytes of a value that is already a digest. */
   addDigest(bytes: Uint8Array): void {
     this.#mix((bytes[0]! << 24) | (bytes[1]! << 16) | (bytes[2]! << 8) | bytes[3]!);
     this.#mix((bytes[4]! << 24) | (bytes[5]! << 16) | (bytes[6]! << 8) | bytes[7]!);

@@ -1,4 +1,4 @@
-// What replicas say of each other's votes, held against who votes (WHY-8): `synod why` counts from it how many more may fail.
+// Compares the turnout that replicas report with the actual votes (WHY-8). `synod why` uses it to count how many more members may fail.
 
 import type { Explanation } from '../protocol/explanation.ts';
 import type { Cluster } from './cluster.ts';
@@ -6,12 +6,12 @@ import { fail } from './failure.ts';
 import { memberIn } from './membership.ts';
 import { sampled } from './timeline.ts';
 
-/** After so long each of them has voted often enough, or missed enough, for everybody to know. */
+/** Within this time every replica must know which members vote. */
 const KNOWN_MS_MAX = 30_000;
 
 /**
- * Clients are busy meanwhile. At first all of `sound` vote, and none of them may be called silent. Then one that does not lead withholds its votes for
- * a while, and all others must say so; and must not any more soon after it votes again.
+ * First checks that no replica in `sound` is reported as silent. Then one backup withholds its votes, and all others must report it. They
+ * must stop soon after it votes again. Clients must keep submitting.
  */
 export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
   const explained = () =>
@@ -22,7 +22,7 @@ export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
     });
   const isSilent = ({ peers }: Explanation, member: number | null) =>
     peers.some(({ replica, votes }) => replica === member && votes !== null && votes.silentSince !== null);
-  /** Who is said to be silent, by those that are at work. */
+  /** Returns the wrong reports of the replicas that are not in a view change. */
   const silent = (expected: number | null) =>
     explained().flatMap(({ id, epoch, explanation }) =>
       explanation.phase === 'view-change'
@@ -38,7 +38,10 @@ export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
         KNOWN_MS_MAX,
       )
     )
-      fail('silence-is-known', `${what}, and after ${KNOWN_MS_MAX / 1000} s it is not so to ${silent(expected)}`);
+      fail(
+        'silence-is-known',
+        `${what}, and after ${KNOWN_MS_MAX / 1000} s these reports are still wrong: ${silent(expected)}`,
+      );
   };
   hold(null, 'all vote');
   const mute = sound.find((id) => id !== cluster.primary);
