@@ -1,10 +1,10 @@
-// How much more a replica bears the next time: what was in vain doubles it, and a long while without shrinks it by a step. Clement et al.,
-// Aardvark, NSDI 2009, section 4.2: what is demanded adapts, so that where everyone is slow someone still leads.
+// Adaptive tolerance: each futile attempt doubles it, and a long period without one halves it. Clement et al., Aardvark, NSDI 2009, section
+// 4.2: the demands adapt, so that some replica still leads when all are slow.
 
 import type { Millis } from '../base/types.ts';
 
 const DOUBLINGS_MAX = 8;
-/** After so many timeouts without one it shrinks by a step. */
+/** The tolerance halves after this many view timeouts without a change. */
 const STEP_TIMEOUTS = 256;
 
 export interface Patience {
@@ -20,7 +20,7 @@ export function doubled({ doublings }: Patience, now: Millis): Patience {
   return { doublings: Math.min(doublings + 1, DOUBLINGS_MAX), since: now };
 }
 
-/** As it is by now. */
+/** Returns the patience at `now`: halved if it has not changed for long enough. */
 export function outlasted(patience: Patience, now: Millis, viewTimeoutMs: number): Patience {
   const { doublings, since } = patience;
   if (doublings === 0 || now - since < STEP_TIMEOUTS * viewTimeoutMs) return patience;

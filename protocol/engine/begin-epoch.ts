@@ -1,5 +1,5 @@
-// Which epoch a replica starts in: the log says so. An epoch begins from one state, after a crash as after the block that ended the one before
-// (ADR 10): the log holds the decision, the state and the document of the next epoch from one write on.
+// Finds the epoch in which a replica starts. An epoch begins from the same state with or without a crash (ADR 10). A single write stores
+// the last decision, the state and the document of the next epoch.
 
 import type { Crypto } from '../../crypto/provider.ts';
 import { isByzantine, type Protocol } from '../base/modes.ts';
@@ -11,13 +11,13 @@ import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { verifyBundle } from '../verify/verify-message.ts';
 import { documentIn } from './ledger.ts';
 
-/** [EPO-12] The epoch that goes on from what the log holds. */
+/** [EPO-12] Returns the epoch that continues the log. */
 export function epochOf(sha256: Sha256, genesis: Genesis, log: RecoveredLog | null): EpochDocument {
   const chunk = log?.checkpoint?.chunks.get(0);
   return (chunk === undefined ? null : documentIn(sha256, chunk)) ?? genesisEpoch(sha256, genesis);
 }
 
-/** [EPO-15] Whether a bundle that was taken in under other limits keeps to these: what does not is given up, for no block may hold it. */
+/** [EPO-15] True if a bundle admitted under other limits meets these. If not, it is dropped, because no block may hold it. */
 export function fits({ payload, transactions }: SignedBundle, limits: Parameters): boolean {
   return (
     payload.length <= limits.bundleBytesMax &&
@@ -26,14 +26,14 @@ export function fits({ payload, transactions }: SignedBundle, limits: Parameters
   );
 }
 
-/** From one epoch to the next. */
+/** The transition from one epoch to the next. */
 export interface Passage {
   readonly from: Protocol;
   readonly to: EpochDocument;
   readonly crypto: Crypto;
 }
 
-/** [CFT-W-2] Whether a bundle that waits may go on waiting: where members may lie, what trusted ones took each other's word for is checked. */
+/** [CFT-W-2] True if a bundle may stay in the pool. On a switch to Byzantine mode, checks the signatures that crash-fault mode skipped. */
 export function goesOn(bundle: SignedBundle, { from, to, crypto }: Passage): boolean {
   if (!fits(bundle, to.parameters)) return false;
   return (

@@ -1,5 +1,5 @@
-// Catch-up: how a replica that is behind gets what the others decided, block by block or from a checkpoint, believing nothing that
-// carries no certificate. Shared by every protocol on this log. Castro and Liskov, OSDI 1999, sections 4.4 and 6.2 (state transfer).
+// Catch-up: a lagging replica fetches decided blocks or a checkpoint, and trusts nothing without a certificate. All protocols share this
+// code. Castro and Liskov, OSDI 1999, sections 4.4 and 6.2 (state transfer).
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
@@ -29,7 +29,7 @@ import { type Ledger, STATE_CHUNKS } from './ledger.ts';
 
 type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
 
-/** What catch-up sees of its core, and asks of it. */
+/** The part of a core that catch-up uses. */
 export interface CatchUpHost {
   readonly now: Millis;
   readonly self: ReplicaId;
@@ -50,11 +50,11 @@ export interface CatchUpHost {
 }
 
 export interface CatchUpActions {
-  /** A commit certificate, verified; its block may be missing. */
+  /** Reports a verified commit certificate. Its block may be missing. */
   noteCertificate(certificate: Certificate): void;
   /** The block follows the head and a commit certificate covers it. */
   decideFetched(block: Block, certificate: Certificate | null): void;
-  /** The state at a stable checkpoint above the head, every chunk proved. */
+  /** Installs the state of a stable checkpoint above the head. Every chunk has been verified. */
   install(state: {
     certificate: CheckpointCertificate;
     header: BlockHeader;
@@ -69,7 +69,7 @@ interface Want {
   readonly holders: readonly ReplicaId[];
   readonly since: Millis;
   turn: number;
-  /** The last question for it. */
+  /** The last request for this block. */
   asked: { readonly peer: ReplicaId; readonly at: Millis } | null;
 }
 
@@ -88,17 +88,17 @@ const CHUNKS_IN_FLIGHT_MAX = 16;
 export class CatchUp {
   readonly #actions: CatchUpActions;
   #wants: Map<Hex, Want> = new Map();
-  /** Questions for single blocks that a peer has left unanswered since it last gave one. */
+  /** For each peer, the number of unanswered requests for single blocks since its last answer. */
   #unanswered: Map<ReplicaId, number> = new Map();
-  /** Peers that withheld or lied are passed over until then. */
+  /** Peers that withheld data or lied are skipped until this time. */
   #passedOver: Map<ReplicaId, Millis> = new Map();
-  /** Since when the others are ahead while this replica stands at `at`. */
+  /** Since when this replica has lagged at height `at`. */
   #behind: { since: Millis; at: Height } | null = null;
-  /** When something was last gained while the others are ahead; null while they are not. */
+  /** The time of the last progress. Null unless this replica is behind. */
   #gainedAt: Millis | null = null;
   #request: { readonly peer: ReplicaId; readonly at: Millis; readonly what: 'blocks' | 'checkpoint' } | null = null;
   #transfer: Transfer | null = null;
-  /** Since when peers show a stable checkpoint at or below our head that we have no certificate of. */
+  /** Since when peers have reported a stable checkpoint at or below our head whose certificate we lack. */
   #unstableSince: Millis | null = null;
   #announced = false;
   #turn = 0;
@@ -107,12 +107,12 @@ export class CatchUp {
     this.#actions = actions;
   }
 
-  /** Blocks have been asked for, and not for a moment only. */
+  /** True during a long catch-up or a state transfer. A brief lag does not count. */
   get active(): boolean {
     return this.#announced || this.#transfer !== null;
   }
 
-  /** [PBFT-NV-4] This block is needed by its hash; these replicas signed for it. */
+  /** [PBFT-NV-4] Requests a block by its hash. `holders` are the replicas that voted for it. */
   want(host: CatchUpHost, height: Height, hash: Hash, holders: readonly ReplicaId[]): void {
     const key = toHex(hash) as Hex; // toHex of 32 bytes is what Hex means
     if (this.#wants.has(key) || this.#wants.size >= WANTS_MAX) return;
@@ -127,7 +127,7 @@ export class CatchUp {
     this.#askForWants(host);
   }
 
-  /** Whether this answer was asked for, from this peer. */
+  /** True if this answer was requested from this peer. */
   awaits(kind: 'blocks' | 'checkpoint-proof', sender: ReplicaId): boolean {
     const what = kind === 'blocks' ? 'blocks' : 'checkpoint';
     return this.#request?.peer === sender && this.#request.what === what;
@@ -144,7 +144,7 @@ export class CatchUp {
   onBlockData(host: CatchUpHost, signed: Verified<BlockData>): void {
     const { block } = signed.message;
     const key = toHex(block.hash) as Hex; // as above
-    if (!this.#wants.delete(key)) return; // asked for twice, or never: of no use
+    if (!this.#wants.delete(key)) return; // a duplicate, or never requested
     this.#unanswered.delete(signed.sender);
     if (block.header.height > host.ledger.height) host.known.set(key, { block, stored: false });
   }
@@ -164,7 +164,7 @@ export class CatchUp {
     }
     if (this.#behind === null || (this.#behind.at < height && !this.#announced))
       this.#behind = { since: host.now, at: height };
-    // Votes are usually a little behind heads, and about to arrive.
+    // Votes usually arrive shortly after the status, so wait for them.
     const near = goal - height <= 2 * host.parameters.window;
     if (near && host.now - this.#behind.since < 2 * host.parameters.heartbeatMs) return;
     this.#ask(host, goal);
@@ -179,7 +179,7 @@ export class CatchUp {
     return goal;
   }
 
-  /** A height that a certificate proves, or that more peers claim than can all be lying. */
+  /** Returns the highest height that a certificate proves, or that at least one honest peer claims. */
   believed(host: CatchUpHost): Height {
     const claims = [...host.peers.values()]
       .map(({ status, connected }) => (connected && status !== null ? status.height : 0))
@@ -191,13 +191,13 @@ export class CatchUp {
     if (this.#announced) host.out.events.push({ type: 'caught-up', height: host.ledger.height });
     this.#announced = false;
     this.#behind = null;
-    // Also here while it is behind and all who are ahead are passed over for a while.
+    // A lagging replica also gets here while it skips all peers that are ahead.
     if (this.#gainedAt !== null && this.believed(host) <= host.ledger.height) this.#gainedAt = null;
     if (this.#request?.what === 'blocks') this.#request = null;
     this.#learnStable(host);
   }
 
-  /** A stable checkpoint that this replica passed on its way by blocks bounds its window too. */
+  /** Fetches the certificate of a checkpoint that this replica passed during catch-up, because the window depends on it. */
   #learnStable(host: CatchUpHost): void {
     if (this.#request !== null) {
       if (host.now - this.#request.at < host.parameters.viewTimeoutMs) return;
@@ -207,7 +207,7 @@ export class CatchUp {
     for (const [replica, { status, connected }] of host.peers) {
       if (!connected || status === null || this.#isPassedOver(host, replica)) continue;
       if (status.stable <= host.checkpoints.stableHeight || status.stable > host.ledger.height) continue;
-      // The votes for it are probably on their way.
+      // The checkpoint votes are probably in transit.
       this.#unstableSince ??= host.now;
       if (host.now - this.#unstableSince < host.parameters.viewTimeoutMs) return;
       this.#unstableSince = null;
@@ -225,7 +225,7 @@ export class CatchUp {
           host.headCertificate?.signatures.some((by) => by.replica === replica) === true),
     );
     if (ahead.length === 0) return;
-    // One peer's claim is worth a question, not an alarm.
+    // One peer's claim justifies a request, but not a `catching-up` event.
     const believed = this.believed(host);
     if (!this.#announced && believed - host.ledger.height > 2 * host.parameters.window) {
       this.#announced = true;
@@ -237,7 +237,7 @@ export class CatchUp {
       const to = asHeight(Math.min(goal, host.ledger.height + BLOCKS_PER_REQUEST));
       this.#send(host, peer, 'blocks', { kind: 'fetch-blocks', from, to });
     } else {
-      // [PBFT-CU-3] Nobody serves what comes next: from a checkpoint.
+      // [PBFT-CU-3] No peer serves the next block, so fetch a checkpoint.
       const [peer] = ahead[this.#turn++ % ahead.length]!;
       this.#announced = true;
       this.#send(host, peer, 'checkpoint', { kind: 'fetch-checkpoint' });
@@ -260,7 +260,7 @@ export class CatchUp {
     for (const { block, certificate } of blocks.slice(0, certified + 1)) {
       const above = block.header.height - host.ledger.height;
       if (above <= 0) continue;
-      if (above > 1) break; // PBFT-B-3: perhaps the answer to a question from before a restart
+      if (above > 1) break; // PBFT-B-3: perhaps the answer to a request from before a restart
       if (!equalBytes(block.header.parent, host.ledger.head.hash)) {
         host.out.refuse(signed.sender, 'blocks', 'blocks-not-linked');
         break;
@@ -299,7 +299,7 @@ export class CatchUp {
     this.#askForChunks(host, this.#transfer);
   }
 
-  /** [PBFT-CU-3] Keeps some requests under way, spread over the peers. */
+  /** [PBFT-CU-3] Keeps several requests in flight, spread over the peers. */
   #askForChunks(host: CatchUpHost, transfer: Transfer): void {
     for (const [chunk, { peer, at }] of transfer.asked) {
       if (host.now - at < host.parameters.viewTimeoutMs) continue;
@@ -310,7 +310,7 @@ export class CatchUp {
       .filter(([replica, { connected }]) => connected && !this.#isPassedOver(host, replica))
       .map(([replica]) => replica);
     if (peers.length === 0) {
-      // Nobody has this checkpoint any more, perhaps: begin again with a newer one.
+      // Perhaps no peer has this checkpoint any more. Start again with a newer one.
       if (transfer.asked.size === 0) this.#transfer = null;
       return;
     }
@@ -333,7 +333,7 @@ export class CatchUp {
     if (!verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root })) {
       host.out.refuse(signed.sender, 'state-chunk', 'state-chunk-proof');
       this.#passOver(host, signed.sender);
-      // What else it was asked for is asked of others: a liar costs one chunk. Who is only late may still deliver.
+      // Move this peer's other requests to other peers, so that a liar costs one chunk. A peer that is only late may still deliver.
       for (const [other, { peer }] of transfer.asked) if (peer === signed.sender) transfer.asked.delete(other);
     } else {
       transfer.chunks.set(chunk, Uint8Array.from(bytes));
@@ -346,7 +346,7 @@ export class CatchUp {
     host.out.events.push({ type: 'checkpoint-installed', height: transfer.certificate.height });
   }
 
-  /** What is asked for, of whom, since when; null: nothing. */
+  /** Returns the open requests and the time of the last progress. Null unless this replica is behind. */
   view(host: CatchUpHost): CatchUpView | null {
     if (this.#gainedAt === null) return null;
     const transfer = this.#transfer;
@@ -360,7 +360,7 @@ export class CatchUp {
     };
   }
 
-  /** Single blocks that are asked for by hash. */
+  /** Returns the blocks that are requested by hash. */
   wanted(): readonly Pick<Want, 'height' | 'hash' | 'holders' | 'since'>[] {
     return [...this.#wants.values()];
   }
@@ -382,7 +382,7 @@ export class CatchUp {
     }
   }
 
-  /** [LIVE-1] The holder with the fewest unanswered questions. Holders with equally many take turns. */
+  /** [LIVE-1] Returns the holder with the fewest unanswered requests. Holders with equally many take turns. */
   #holderOf(want: Want): ReplicaId {
     const first = want.turn++ % want.holders.length;
     const inTurn = [...want.holders.slice(first), ...want.holders.slice(0, first)];

@@ -12,7 +12,7 @@ import type { CheckpointCertificate, CheckpointPlace, CheckpointVote, Verified }
 import type { Ledger } from './ledger.ts';
 import { Tally } from './votes.ts';
 
-/** What a checkpoint needs from the core it belongs to. */
+/** The part of a core that checkpoints use. */
 export interface CheckpointHost {
   readonly ledger: Ledger;
   readonly epoch: Epoch;
@@ -42,20 +42,18 @@ const keyOf = (place: CheckpointPlace): string =>
     toHex(place.stateDigest),
   ].join(':');
 
-/**
- * The state at the head, as a checkpoint that nobody has signed. [EPO-10] At the start of an epoch its own members will, in their epoch.
- */
+/** Returns the records of an unsigned checkpoint at the head. [EPO-10] At the start of an epoch, the new members sign it in their epoch. */
 export function checkpointOf(ledger: Ledger): LogRecord[] {
   const { changed } = ledger.checkpoint();
   return recordsOf(placeOf(ledger), changed);
 }
 
-/** [LOG-15] What the log needs to prove the place of any block in an epoch that has ended (verify/place.ts). */
+/** [LOG-15] Returns the record that the log needs to prove that a block belongs to an ended epoch (verify/place.ts). */
 export function logTreeOf({ height, logFrontier }: Ledger): LogRecord {
   return { type: 'log-tree', height, hashes: logFrontier };
 }
 
-/** Where the checkpoint at the head stands, just taken or restored. */
+/** Returns the place of the checkpoint at the head, which must have just been taken or restored. */
 export function placeOf({ document, height, head, logRoot, stateDigest }: Ledger): CheckpointPlace {
   const { epoch, hash: memberSetHash } = document;
   return { epoch, height, hash: head.hash, logRoot, memberSetHash, stateDigest };
@@ -72,13 +70,13 @@ function recordsOf(place: CheckpointPlace, changed: ReturnType<Ledger['checkpoin
 export class Checkpoints {
   readonly #quorums: Quorums;
   readonly #interval: number;
-  /** Where the epoch starts: a checkpoint wherever it lies (EPO-10). */
+  /** The start of the epoch, which is a checkpoint at any height (EPO-10). */
   readonly #start: Height;
   #votes: Map<Height, Tally<Verified<CheckpointVote>>> = new Map();
-  /** What this replica computed itself, until it is stable. */
+  /** The checkpoints that this replica computed and that are not yet stable. */
   #own: Map<Height, CheckpointPlace> = new Map();
   #stable: CheckpointCertificate | null = null;
-  /** Where a vote was cast before a start, or an epoch has begun: it is still to be cast. */
+  /** The height of a vote that must still be cast after a restart or at the start of an epoch. */
   #resumed: Height | null = null;
 
   constructor(quorums: Quorums, interval: number, start: Height = asHeight(0)) {
@@ -95,12 +93,12 @@ export class Checkpoints {
     return this.#stable?.height ?? asHeight(0);
   }
 
-  /** What the window is counted from (PBFT-PP-7): what lies at or below the start of the epoch is decided, signed for or not. */
+  /** The height at which the window starts (PBFT-PP-7). Blocks up to the start of the epoch are decided even without a stable checkpoint. */
   get anchorHeight(): Height {
     return asHeight(Math.max(this.#start, this.stableHeight));
   }
 
-  /** [PBFT-CP-1] The block just decided is a checkpoint: digests the state, writes what changed, and votes once that is durable. */
+  /** [PBFT-CP-1] Takes a checkpoint at the block just decided: hashes the state, writes the changes, and votes once they are durable. */
   take(host: CheckpointHost, block: Block): void {
     const { changed } = host.ledger.checkpoint();
     const { height } = block.header;
@@ -112,13 +110,13 @@ export class Checkpoints {
     this.#settle(host, height);
   }
 
-  /** After a restart: the vote for a checkpoint that was written and is not yet stable is cast again. At the start of an epoch, for the first time. */
+  /** Schedules the vote for a stored checkpoint that is not yet stable, after a restart or at the start of an epoch. */
   resume(place: CheckpointPlace): void {
     this.#own.set(place.height, place);
     this.#resumed = place.height;
   }
 
-  /** With the first heartbeat, or behind the first block: that one has others waiting for it. */
+  /** Casts the scheduled vote. Called at the first heartbeat, or after the first block, so that the vote does not delay that block. */
   sayResumed(host: CheckpointHost): void {
     const place = this.#resumed === null ? undefined : this.#own.get(this.#resumed);
     this.#resumed = null;
@@ -147,7 +145,7 @@ export class Checkpoints {
     this.#settle(host, message.height);
   }
 
-  /** [PBFT-CP-2] Stable with a quorum of votes equal to our own. A quorum that differs from our own state means that we are broken. */
+  /** [PBFT-CP-2] Makes a checkpoint stable once a quorum's votes match ours. If a quorum signs a different state, this replica is broken. */
   #settle(host: CheckpointHost, height: Height): void {
     const own = this.#own.get(height);
     const tally = this.#votes.get(height);
@@ -175,7 +173,7 @@ export class Checkpoints {
     host.out.events.push({ type: 'checkpoint-stable', height: certificate.height });
   }
 
-  /** A stable checkpoint from the log or from a peer, its signatures checked. Never goes back. */
+  /** Adopts a verified stable checkpoint from the log or from a peer. Ignores older ones. */
   adopt(certificate: CheckpointCertificate): void {
     if (certificate.height <= this.stableHeight && this.#stable !== null) return;
     this.#stable = certificate;
@@ -183,11 +181,11 @@ export class Checkpoints {
       for (const at of map.keys()) if (at <= certificate.height) map.delete(at);
   }
 
-  /** A stable checkpoint at or below the head, shown by a peer, its signatures checked. */
+  /** Accepts a peer's verified stable checkpoint at or below the head. */
   learn(host: StableHost & Pick<CheckpointHost, 'ledger'>, certificate: CheckpointCertificate): void {
     if (certificate.height <= this.stableHeight || certificate.height > host.ledger.height) return;
     const own = this.#own.get(certificate.height);
-    if (own === undefined) return; // decided before this replica took it: nothing to compare with, a later one will do
+    if (own === undefined) return; // this replica has no checkpoint to compare with, so it waits for a later one
     assert(
       keyOf(own) === keyOf(certificate),
       () => `the state at height ${certificate.height} differs from what a quorum signed`,
@@ -199,7 +197,7 @@ export class Checkpoints {
     return vote.height > this.stableHeight;
   }
 
-  /** The lowest checkpoint that this replica has taken and that is not yet stable, with who has signed the same; null: none. */
+  /** Returns this replica's lowest unstable checkpoint and the replicas whose votes match it. Null if there is none. */
   awaited(): { readonly height: Height; readonly voters: readonly ReplicaId[] } | null {
     const [height, own] = [...this.#own].sort(([a], [b]) => a - b)[0] ?? [];
     if (height === undefined || own === undefined) return null;
@@ -207,7 +205,7 @@ export class Checkpoints {
     return { height, voters: equal.map(([replica]) => replica) };
   }
 
-  /** This replica's own votes that are not yet stable, to say again. */
+  /** Returns this replica's votes for unstable checkpoints, for retransmission. */
   ownVotes(self: ReplicaId): Verified<CheckpointVote>[] {
     return [...this.#votes.values()].flatMap((tally) => tally.get(self) ?? []);
   }

@@ -1,5 +1,5 @@
-// Client sessions: what makes execution exactly-once and keeps a client's order. Deduplication is replicated state, not a cache
-// (blueprint, section 4): the same on every replica at the same height, part of every checkpoint's digest.
+// Client sessions make execution exactly-once and keep each client's order. Deduplication is replicated state, not a cache. The table is
+// the same on every replica at the same height, and is part of every checkpoint's digest.
 
 import { type Bytes, compareBytes, concat, toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -16,7 +16,7 @@ export interface ClientSession {
   readonly lastSequence: number;
   /** The highest valid-until of its bundles so far; beyond it the session is forgotten (SES-3). */
   readonly expires: Height;
-  /** The stored reply: where the last bundle stands. */
+  /** The stored reply: the position of the last bundle. */
   readonly height: Height;
   readonly firstTransaction: number;
   readonly transactionCount: number;
@@ -31,14 +31,14 @@ export const sessionKey = (bundle: Pick<Bundle, 'client' | 'session'>): SessionK
 export const SESSION_BUCKETS = 256;
 /** [SES-5] Live sessions per bucket: bounds the table, and a chunk to 288 KiB. */
 export const BUCKET_SESSIONS_MAX = 4096;
-/** Of one session in a chunk of the state. */
+/** The size of one session in a state chunk. */
 export const SESSION_BYTES = 32 + 8 + 8 + 8 + 8 + 4 + 4;
 
 /** [SES-7] Sessions that one block may open. */
 export const BLOCK_OPENINGS_MAX = 64;
-/** So the first bundles that are in date can fill a quarter of the table at most: 4,096 blocks. */
+/** 4,096 blocks. With this limit, unexpired first bundles can fill at most a quarter of the table. */
 const FIRST_VALID_BLOCKS = (SESSION_BUCKETS * BUCKET_SESSIONS_MAX) / 4 / BLOCK_OPENINGS_MAX;
-/** So many bundles of a session earn it that time once more. */
+/** Each group of this many bundles extends a session's maximum validity by FIRST_VALID_BLOCKS. */
 const EARNING_BUNDLES = 64;
 
 /** [SES-2] Returns how far above its block the valid-until height of a bundle may lie. Long validity is earned by use. */
@@ -64,7 +64,7 @@ export interface Placed {
 
 /** A session's name in a chunk: key and number. Chunks are sorted by these bytes, on every replica alike. */
 const NAME_BYTES = 32 + 8;
-/** Sessions that expire within so many heights are looked at together. */
+/** Sessions that expire within a span of this many heights are checked together. */
 const EXPIRY_SPAN = 64;
 const NO_BYTES = new Uint8Array(0);
 
@@ -74,7 +74,7 @@ export class SessionTable {
   readonly #buckets: Map<SessionKey, ClientSession>[] = Array.from({ length: SESSION_BUCKETS }, () => new Map());
   /** Each bucket as it was last encoded. */
   readonly #chunks: Bytes[] = Array.from({ length: SESSION_BUCKETS }, () => NO_BYTES);
-  /** By bucket: the sessions that were set or forgotten since. */
+  /** By bucket: the sessions that were set or forgotten since its last encoding. */
   readonly #dirty = new Map<number, Map<SessionKey, ClientSession>>();
   /** By the first height of a span: sessions that expire in that span or later. */
   readonly #expiring = new Map<number, Set<SessionKey>>();
@@ -131,7 +131,7 @@ export class SessionTable {
     return this.#buckets[bucket]!.size;
   }
 
-  /** [SES-3] Forgets what has expired below `height`. Called at checkpoint heights only, so that all replicas do it alike. */
+  /** [SES-3] Forgets sessions that expired below `height`. Called only at checkpoint heights, so that all replicas agree. */
   forget(height: Height): void {
     const due = [...this.#expiring].filter(([span]) => span < height);
     for (const [span] of due) this.#expiring.delete(span);
@@ -146,7 +146,7 @@ export class SessionTable {
     }
   }
 
-  /** The buckets that changed since the last call, encoded. */
+  /** Returns the encodings of the buckets that changed since the last call. */
   takeChanged(): { bucket: number; bytes: Bytes }[] {
     const changed = [...this.#dirty.keys()]
       .sort((a, b) => a - b)
@@ -199,7 +199,7 @@ export class SessionTable {
     }
   }
 
-  /** Buckets as a checkpoint writes them: the order in which sessions came says nothing. */
+  /** Encodes the buckets as a checkpoint does, because the insertion order of sessions does not matter. */
   dump() {
     const buckets: [bucket: number, bytes: Bytes][] = [];
     for (const [index, bucket] of this.#buckets.entries())

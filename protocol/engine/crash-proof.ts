@@ -1,5 +1,5 @@
-// The proof of a block where the members are trusted: [CFT-PR-1] the word of the replica that serves it that a majority has decided it. The
-// cores have no key, and such a word binds nobody to anything, so the caller of a core puts it in, in one place for all protocols.
+// [CFT-PR-1] In crash-fault mode, a block's proof is the serving replica's signed statement that a majority decided it. Cores have no key,
+// and the statement is no pledge, so the caller of the core adds it here, for all protocols.
 
 import type { Certificate } from '../base/certificate.ts';
 import { asView, type Epoch, type Hash, type Height, type ReplicaId } from '../base/types.ts';
@@ -24,7 +24,7 @@ export function withProofs(ready: Ready, witness: Witness | undefined): ProvenRe
   return (witness === undefined ? ready : attested(ready, witness)) as ProvenReady; // both ways give every block its proof
 }
 
-/** The same Ready, in which every decided block has its proof: for the doors, for the log beside it, and for the link to the next epoch. */
+/** Returns the Ready with a proof for every decided block: in the deliveries, in the log records, and in the epoch proof. */
 export function attested(ready: Ready, { self, epoch, sign }: Witness): Ready {
   if (ready.deliver.length === 0) return ready;
   const proofs = new Map<Height, Certificate>();

@@ -1,5 +1,5 @@
-// The one way of a block into history, whatever protocol decided it: on the ledger, in the log, to the application, out of the pool. And the
-// other way to a new head: a state taken from peers.
+// Delivers a decided block, for every protocol: updates the ledger, the log, the application and the pool. Also installs a state fetched
+// from peers, which is the only other way to a new head.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
@@ -26,7 +26,7 @@ export interface DeliveryHost {
   readonly out: { readonly records: LogRecord[]; readonly deliver: Decided[]; readonly admissions: Admission[] };
 }
 
-/** The block's bytes are in the log, or among the records. Its checkpoint, where one is due, is the caller's to take. */
+/** The block's bytes must be in the log or among the records. If a checkpoint is due, the caller takes it. */
 export function deliver(s: DeliveryHost, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
   s.ledger.apply(extension);
@@ -42,7 +42,7 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
   s.out.admissions.push(...s.pool.settle(block.bundles, { now: s.now, hadRoom: hadRoom(s.parameters, block) }));
 }
 
-/** [REQ-3] Once in a while: what can never be ordered any more is reported. */
+/** [REQ-3] Periodically drops and reports the bundles that can no longer be ordered. */
 export function sweep(s: DeliveryHost & { sweptAt: Millis }): void {
   if (s.now - s.sweptAt < s.parameters.viewTimeoutMs) return;
   s.sweptAt = s.now;
@@ -55,7 +55,7 @@ interface EndingHost {
   readonly out: { readonly records: LogRecord[]; ended: EpochEnd | null };
 }
 
-/** [EPO-12] The block just delivered ends the epoch, and this core has done its work. The state of the next epoch is written with the decision. */
+/** [EPO-12] Ends the epoch, and this core's work, at the block just delivered. The next epoch's state is written with the decision. */
 export function endEpoch(s: EndingHost, { headerBytes }: Block, certificate: Certificate | null): void {
   assert(s.ledger.ended !== null, 'the block ends the epoch');
   const { next, control } = s.ledger.ended;
@@ -63,7 +63,7 @@ export function endEpoch(s: EndingHost, { headerBytes }: Block, certificate: Cer
   s.out.ended = { next, link: { headerBytes, certificate, control }, waiting: [...s.pool.waiting()] };
 }
 
-/** Whether any bundle that the chain allows would have fitted in as well. */
+/** True if the block had room for one more bundle of the largest allowed size. */
 export function hadRoom(parameters: Parameters, { header, bundles }: Block): boolean {
   const { blockBundlesMax, blockBytesMax, bundleBytesMax, bundleTransactionsMax } = parameters;
   return (
@@ -82,7 +82,7 @@ export interface CertifiedState {
   readonly chunks: ReadonlyMap<number, Bytes>;
 }
 
-/** [PBFT-CU-3] The ledger and the log start anew from the checkpoint. Nothing that was decided is lost: the peers hold it. */
+/** [PBFT-CU-3] Resets the ledger and the log to the checkpoint. No decided block is lost, because the peers hold them. */
 export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, chunks }: CertifiedState): void {
   const { height } = certificate;
   assert(height > s.ledger.height, 'a checkpoint is installed only above the head');

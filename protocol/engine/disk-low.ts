@@ -14,11 +14,11 @@ interface DiskHost {
   mayPropose: boolean;
 }
 
-/** [DISK-2] While f+1 members say that their disks are low, the pool takes and offers control transactions only. */
+/** [DISK-2] While f+1 members report low disks, the pool admits and offers only control transactions. */
 export function heedDisks(s: DiskHost): void {
   if (s.pool.controlOnly === lowDisks(s).length > s.quorums.f) return;
   s.pool.controlOnly = !s.pool.controlOnly;
-  // Bundles that were held back are handed on again.
+  // Forward the bundles that were held back again.
   s.pool.beginView();
   s.mayPropose = true;
 }

@@ -1,5 +1,5 @@
-// A quarantine ends only above new blocks (REC-4), and on a quiet chain nobody makes any. So a replica in quarantine submits transactions that mean
-// nothing, as a client of its own, until there are enough blocks. This file says when, and what they look like.
+// A quarantine needs new blocks to end (REC-4), and a quiet chain produces none. So a replica in quarantine acts as a client and submits
+// meaningless transactions until there are enough blocks. This file defines their content and timing.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { domainTag } from '../base/layout.ts';
@@ -12,10 +12,10 @@ const tag = domainTag('synod-v1:filler');
 /** [REC-13] True if a transaction means nothing. A ledger that follows the chain may ignore it. Anybody may submit one, and it does no harm. */
 export const isFiller = (transaction: Bytes): boolean => equalBytes(transaction, tag);
 
-/** A filler that was not ordered in so many blocks is not needed any more. */
+/** A filler expires after this many blocks. */
 const VALID_BLOCKS = 16;
 
-/** [REC-13] At one height one filler: if it is submitted again, it is still the same bundle. Each is alone in its session, so one that is lost holds up no other. */
+/** [REC-13] Returns the filler for this height, always the same bundle. Each filler has its own session, so a lost one blocks no other. */
 export const fillerAt = (height: Height, client: Bytes): Bundle => ({
   client,
   session: height + 1,
@@ -24,20 +24,20 @@ export const fillerAt = (height: Height, client: Bytes): Bundle => ({
   transactions: [tag.slice()],
 });
 
-/** The chain is quiet if nobody else's block was decided for so many heartbeats. */
+/** The chain is quiet if no block from another source was decided for this many heartbeats. */
 const QUIET_LOOKS = 10;
 
-/** What a replica in quarantine remembers of the chain, to see whether it is quiet. */
+/** Detects a quiet chain for a replica in quarantine. */
 export class QuietChain {
   #height = 0;
-  /** Since the last block of somebody else, or the last filler. */
+  /** Heartbeats since the last filler or the last block from another source. */
   #looks = 0;
-  /** A filler is under way, and nothing was decided since. */
+  /** True if a filler was submitted and nothing has been decided since. */
   #isOurs = false;
 
   /**
-   * [REC-13] True if the filler of this height is to be submitted now: the replica waits for blocks, and the chain is quiet. To be asked once in a heartbeat.
-   * The next filler waits until this one is decided, so there are no more than the bound needs.
+   * [REC-13] True if a filler should be submitted now: the replica waits for blocks, and the chain is quiet. Call once per heartbeat. The
+   * next filler waits until this one is decided, so there are no more fillers than needed.
    */
   isDue({ height, waits }: Pick<Explanation, 'height' | 'waits'>): boolean {
     const rise = height - this.#height;

@@ -1,4 +1,4 @@
-// Bundles on their way to whoever proposes: REQ-1, for every protocol that has one such replica at a time.
+// Forwards bundles to the proposer (REQ-1), for every protocol that has one proposer at a time.
 
 import { type Millis, plus, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
@@ -18,7 +18,7 @@ export interface ForwardHost {
   readonly out: { readonly send: { push(message: Outgoing<Forward>): unknown } };
 }
 
-/** [REQ-1] New bundles go to the primary; those that wait too long go to it again, and once to everyone. Null: to nobody now. */
+/** [REQ-1] Sends new bundles to the primary. Retransmits overdue ones, and broadcasts them once. Sends nothing if `primary` is null. */
 export function handOn(s: ForwardHost, primary: ReplicaId | null, timeoutMs: number): void {
   const fresh = s.pool.takeFresh();
   if (primary === null) return;

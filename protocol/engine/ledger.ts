@@ -1,5 +1,5 @@
-// The replicated state after the last decided block, and the one function that says whether a block may follow: the same for
-// a proposal, for a block taken from a peer, and for the replay at start. Pure: same chain, same verdicts, on every replica.
+// The replicated state after the last decided block, and the only function that validates the next block. That function checks proposals,
+// fetched blocks and the replay at start. The code is pure, so all replicas reach the same verdicts.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { Frontier, leafHash, merkleRoot } from '../../crypto/merkle.ts';
@@ -30,18 +30,18 @@ import {
 
 export { genesisBlock } from '../chain/genesis-block.ts';
 
-/** A block that may follow its parent, with what it changes. Undecided ones form a chain above the ledger. */
+/** A valid block and its changes to the state. Undecided extensions form a chain above the ledger. */
 export interface Extension {
   readonly block: Block;
   readonly frontier: Frontier;
   readonly sessions: ReadonlyMap<SessionKey, Placed>;
   /** New sessions per bucket. */
   readonly opened: ReadonlyMap<number, number>;
-  /** The epoch that starts from this block; null where this one goes on. */
+  /** The epoch that starts from this block. Null if the current epoch continues. */
   readonly next: EpochDocument | null;
 }
 
-/** Why a block may not follow. Stable codes; `block-` ones can only come from a faulty proposer. */
+/** Stable codes for an invalid block. Only a faulty proposer can cause them. */
 export type BlockProblem =
   | 'block-wrong-chain'
   | 'block-wrong-parent'
@@ -57,7 +57,7 @@ export type BlockProblem =
   | 'block-control'
   | 'block-after-epoch-end';
 
-/** Why a control transaction cannot stand in a block of the epoch at hand, or of any. */
+/** The reason why a control transaction is invalid in the current epoch, or in every epoch. */
 export type ControlProblem =
   | ControlRefusal
   | { readonly refused: 'control-malformed' | 'control-not-alone'; readonly field: string; readonly problem: string };
@@ -65,11 +65,11 @@ export type ControlProblem =
 /** Chunk 0 of the state holds the log; chunk 1 + b holds session bucket b. */
 export const STATE_CHUNKS = 1 + SESSION_BUCKETS;
 
-/** The session changes of the bundles of one block, as far as they have been gone through. */
+/** The session changes from the bundles of one block that have been executed so far. */
 class Execution {
   readonly sessions = new Map<SessionKey, Placed>();
   readonly opened = new Map<number, number>();
-  /** Of each bucket. Null until a new session meets a bucket that may be full. */
+  /** The size of each bucket. Null until a new session meets a bucket that may be full. */
   sizes: number[] | null = null;
   openings = 0;
   transactions = 0;
@@ -82,7 +82,7 @@ export class Ledger {
   /** The height of the last checkpoint that this object has taken. It spares work, and changes no verdict. */
   #forgottenAt = 0;
   #chunkLeaves: Bytes[];
-  /** [BLK-6] [CFT-V-3] Where a slot is decided before anyone knows what is left of its value. */
+  /** [BLK-6] [CFT-V-3] True in crash-fault mode, which decides a slot before it is known which of its bundles are still valid. */
   readonly #mayBeEmpty: boolean;
   readonly document: EpochDocument;
   readonly genesisBlock: Block;
@@ -90,7 +90,7 @@ export class Ledger {
   #head: { header: BlockHeader; hash: Hash };
   #ended: { readonly next: EpochDocument; readonly control: Bytes } | null = null;
   #successor: Ledger | null = null;
-  /** Of `#chunkLeaves`; null: not reckoned since they changed. */
+  /** The root of `#chunkLeaves`. Null if not computed since they changed. */
   #stateDigest: Hash | null = null;
 
   /** `document` gives the members and parameters. If it is absent, the ledger is in the first epoch. */
@@ -110,12 +110,12 @@ export class Ledger {
     this.#chunkLeaves = Array.from({ length: STATE_CHUNKS }, () => empty);
   }
 
-  /** What every header of the epoch names. */
+  /** The hash that every header of the epoch contains. */
   get memberSetHash(): Hash {
     return this.document.hash;
   }
 
-  /** [EPO-9] The last decided block has ended the epoch: what starts from it, and the transaction that did it. */
+  /** [EPO-9] If the last decided block ended the epoch, the next epoch and the control transaction. Otherwise null. */
   get ended(): { readonly next: EpochDocument; readonly control: Bytes } | null {
     return this.#ended;
   }
@@ -133,7 +133,7 @@ export class Ledger {
     return this.#sessions.size;
   }
 
-  /** The session after `chain`, undecided blocks above the head; undefined where it is new or already expired at `height`. */
+  /** Returns the session after the undecided blocks in `chain`. Undefined if it is new, or has expired at `height`. */
   session(chain: readonly Extension[], bundle: SignedBundle, height: Height): ClientSession | undefined {
     const found = this.#placed(chain, sessionKey(bundle))?.session;
     return found !== undefined && found.expires >= height ? found : undefined;
@@ -146,7 +146,7 @@ export class Ledger {
     return found ?? this.#sessions.get(key);
   }
 
-  /** The sequence that the next bundle of this session must have, were it in a block at `height` on top of `chain`. */
+  /** Returns the sequence number that this session's next bundle needs in a block at `height` on top of `chain`. */
   nextSequence(chain: readonly Extension[], bundle: SignedBundle, height: Height): number {
     return (this.session(chain, bundle, height)?.lastSequence ?? 0) + 1;
   }
@@ -159,13 +159,13 @@ export class Ledger {
   /** [SES-5] Takes a place for a new session, and returns its bucket. Null if every bucket is full. */
   #place(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): number | null {
     const interval = this.document.parameters.checkpointInterval;
-    // The epoch began with the state of a checkpoint, wherever the interval would have put one (EPO-10).
+    // The start of an epoch is a checkpoint, regardless of the interval (EPO-10).
     const regular = Math.floor((height - 1) / interval) * interval;
     const checkpoint = asHeight(Math.max(this.document.start.height, regular));
     const expired = this.#placed(chain, sessionKey(bundle));
     if (expired !== undefined && expired.session.expires >= checkpoint) return expired.bucket;
     const home = bucketOf(this.#sha256, bundle);
-    // Nearly always the bound alone decides.
+    // The upper bound is nearly always enough to decide.
     let bound = this.#sessions.sizeOf(home);
     for (const { opened } of [...chain, running]) bound += opened.get(home) ?? 0;
     if (bound >= BUCKET_SESSIONS_MAX) running.sizes ??= this.#sizes([...chain, running], checkpoint);
@@ -188,7 +188,7 @@ export class Ledger {
     return sizes;
   }
 
-  /** [BLK-2..6, SES-1, SES-2] The block on top of `chain`, or why it may not stand there. Its body has been checked against its header (codec). */
+  /** [BLK-2..6, SES-1, SES-2] Returns the block's extension of `chain`, or a refusal. The codec has checked the body against the header. */
   extend(chain: readonly Extension[], block: Block): Extension | { readonly refused: BlockProblem } {
     const refuse = (refused: BlockProblem) => ({ refused });
     const parent = chain.at(-1)?.block ?? this.#head;
@@ -225,21 +225,21 @@ export class Ledger {
     return { block, frontier, sessions, opened, next: this.#nextAfter(successor, block) };
   }
 
-  /** [EPO-9] [ACC-4] Nothing follows the last block of `chain`, or the head where it is empty, in this epoch. */
+  /** [EPO-9] [ACC-4] True if the last block of `chain` ends the epoch. If `chain` is empty, checks the head. */
   endsEpoch(chain: readonly Extension[]): boolean {
     return chain.length === 0 ? this.#ended !== null : chain.at(-1)!.next !== null;
   }
 
   /**
-   * [EPO-3] [EPO-8] Why a bundle with a control transaction can stand in no block at `height`; null: it can, alone, or it has none. Its
-   * signatures have been checked (verifyBundle).
+   * [EPO-3] [EPO-8] Returns why a bundle's control transaction is invalid at `height`. Null if there is none, or if it is valid alone in a
+   * block. verifyBundle has checked its signatures.
    */
   controlProblem(bundle: Pick<SignedBundle, 'transactions'>, height: Height): ControlProblem | null {
     const successor = this.#successorIn([bundle], height);
     return successor !== null && 'refused' in successor ? successor : null;
   }
 
-  /** [EPO-8] Null: no control transaction among these bundles, which are those of a whole block. */
+  /** [EPO-8] Takes all bundles of a block. Returns null if they hold no control transaction. */
   #successorIn(
     bundles: readonly Pick<SignedBundle, 'transactions'>[],
     height: Height,
@@ -258,7 +258,7 @@ export class Ledger {
     return nextEpoch(this.#sha256, this.document, successor, { height: header.height, hash });
   }
 
-  /** [SES-1] [SES-2] [SES-5] Adds one bundle to a block in the making, or says which rule it would break. */
+  /** [SES-1] [SES-2] [SES-5] Adds one bundle to `running`, or returns the rule that the bundle would break. */
   #execute(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): BlockProblem | null {
     const horizon = validBlocksMax(bundle.sequence, this.document.parameters);
     if (bundle.validUntil < height || bundle.validUntil > height + horizon) return 'block-bundle-out-of-date';
@@ -293,9 +293,9 @@ export class Ledger {
   }
 
   /**
-   * [REQ-5] A block on top of `chain`: what a primary proposes. Of the candidates it takes those that may stand there, in order, and leaves out the
-   * others: whatever clients think up, a primary never proposes what it would not accept. Null where none is left, but in a crash-fault chain
-   * (CFT-V-3). [EPO-8] Of those that would end the epoch the first is taken, and alone.
+   * [REQ-5] Builds a proposal on top of `chain` from the valid candidates, in order. So no client can make a primary propose an invalid
+   * block. Returns null if no candidate is valid, except in crash-fault mode (CFT-V-3). [EPO-8] If some candidates would end the epoch, the
+   * block holds only the first of them.
    */
   build(
     chain: readonly Extension[],
@@ -308,7 +308,7 @@ export class Ledger {
       bundles: readonly SignedBundle[];
       time: WallTime;
       proposer: ReplicaId;
-      /** Of all candidates together, where they are known. */
+      /** The marks of all candidates together, if known. */
       marks?: BodyMarks;
     },
   ): Extension | null {
@@ -317,7 +317,7 @@ export class Ledger {
     const height = asHeight(parent.header.height + 1);
     const { bundles: chosen, running, successor } = this.#choose(chain, candidates, height);
     if (chosen.length === 0 && !this.#mayBeEmpty) return null;
-    // The very list, where nothing is left out: what was made for it once is not made again.
+    // If nothing was left out, keep the same array, so that results computed for it are reused.
     const isWhole = chosen.length === candidates.length;
     const bundles = isWhole ? candidates : chosen;
     const { transactionRoot, bodyHash, bundleCount, transactionCount, payloadBytes } =
@@ -360,18 +360,18 @@ export class Ledger {
     return { bundles, running, successor: null };
   }
 
-  /** Decided: the block directly above the head becomes the head. */
+  /** Makes a decided block the new head. The block must directly follow the old head. */
   apply(extension: Extension): void {
     const { block } = extension;
     assert(equalBytes(block.header.parent, this.#head.hash), 'a decided block follows the head');
     for (const [key, placed] of extension.sessions) this.#sessions.set(key, placed);
     this.#frontier = extension.frontier;
     this.#head = { header: block.header, hash: block.hash };
-    if (extension.next !== null) this.#ended = { next: extension.next, control: controlIn(block.bundles)! }; // it has a next for that
+    if (extension.next !== null) this.#ended = { next: extension.next, control: controlIn(block.bundles)! }; // only a control transaction sets `next`
   }
 
   /**
-   * [EPO-10] The ledger of the next epoch, with everything that this one holds; this one is not used any more. Called once, when the block
+   * [EPO-10] Returns the next epoch's ledger, which takes over all state. Do not use this ledger afterwards. Called once, when the block
    * that ends the epoch is decided.
    * @param recovered [REC-24] the next epoch, if a recovery has ended this one at the head
    */
@@ -392,7 +392,7 @@ export class Ledger {
     return this.#successor;
   }
 
-  /** [SES-4] At a checkpoint height: forgets expired sessions, and digests the state. `changed` are the chunks since the last call. */
+  /** [SES-4] At a checkpoint height, forgets expired sessions and hashes the state. Also returns the chunks changed since the last call. */
   checkpoint(): { stateDigest: Hash; logRoot: Hash; changed: readonly { chunk: number; bytes: Bytes }[] } {
     this.#sessions.forget(this.height);
     this.#forgottenAt = this.height;
@@ -407,14 +407,14 @@ export class Ledger {
 
   #encodeLog(): Bytes {
     const { size, hashes } = this.#frontier.state();
-    // [EPO-10] Whoever restores the state knows which epoch it is of; the first one is in the genesis document.
+    // [EPO-10] The state includes its epoch document, except in epoch 0, which the genesis document defines.
     const document = this.document.epoch === 0 ? new Uint8Array(0) : encodeEpoch(this.document);
     const layout = new LayoutWriter(8 + 4 + 32 * hashes.length + document.length).u64(size).u32(hashes.length);
     for (const hash of hashes) layout.bytes(hash, 32);
     return layout.bytes(document, document.length).done();
   }
 
-  /** The state at a checkpoint, from chunks (absent ones are empty) that were proved against its digest or written by this replica. */
+  /** Restores a checkpoint from chunks that were verified against its digest or written by this replica. Absent chunks are empty. */
   restore(header: BlockHeader, hash: Hash, chunks: ReadonlyMap<number, Bytes>): void {
     const log = chunks.get(0);
     assert(log !== undefined && log.length >= 12, 'a certified state has its log chunk');
@@ -431,7 +431,7 @@ export class Ledger {
     this.#frontier = frontier;
     this.#head = { header, hash };
     const nothing = new Uint8Array(0);
-    // Most chunks are: one leaf for all of them.
+    // Most chunks are empty, so they share one leaf.
     const emptyLeaf = leafHash(this.#sha256, nothing);
     for (let chunk = 0; chunk < STATE_CHUNKS; chunk++) {
       const bytes = chunks.get(chunk) ?? nothing;
@@ -447,7 +447,7 @@ export class Ledger {
     return this.#stateDigest;
   }
 
-  /** Of the log tree, whose size is the height: what makes up its root, largest subtree first. */
+  /** The frontier of the log tree, largest subtree first. The size of the tree equals the height. */
   get logFrontier(): readonly Hash[] {
     return this.#frontier.state().hashes.map(asHash);
   }
@@ -478,7 +478,7 @@ export class Ledger {
   }
 }
 
-/** [EPO-10] The document in the log chunk of a state; null: it is of epoch 0. The chunk is certified, or was written by this replica. */
+/** [EPO-10] Returns the epoch document in a log chunk, or null for epoch 0. The chunk must be certified or written by this replica. */
 export function documentIn(sha256: Sha256, logChunk: Bytes): EpochDocument | null {
   const at = 12 + 32 * new LayoutReader(logChunk.subarray(8, 12)).u32();
   if (logChunk.length === at) return null;

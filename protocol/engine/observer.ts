@@ -1,5 +1,5 @@
-// A replica that does not vote: decided blocks in, what the log must remember out. It runs the same ledger as every core, so a member's core starts
-// from its log as from any other; and it crosses epochs, whoever their members are.
+// An observer turns decided blocks into log records, and does not vote. It runs the same ledger as every core, so a member's core can start
+// from its log. An observer follows the chain across epochs, regardless of their members.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
@@ -24,21 +24,21 @@ import { epochOf } from './begin-epoch.ts';
 import { checkpointOf, logTreeOf } from './checkpoints.ts';
 import { documentIn, Ledger } from './ledger.ts';
 
-/** A stable checkpoint and the state at it: each chunk proved against the digest that a quorum of its epoch has signed (verify/verify-message.ts). */
+/** A stable checkpoint and its state. Each chunk was verified against the digest that a quorum signed (verify/verify-message.ts). */
 export interface CertifiedState {
   readonly certificate: CheckpointCertificate;
   readonly headerBytes: Bytes;
-  /** All of them; those that are empty may be left out. */
+  /** All chunks. Empty ones may be left out. */
   readonly chunks: ReadonlyMap<number, Bytes>;
 }
 
 export class Observer {
   readonly #sha256: Sha256;
-  /** With the members of epoch 0. */
+  /** Holds the members of epoch 0. */
   readonly #genesis: Genesis;
   #ledger: Ledger;
 
-  /** From what its log gave back; null for an empty one. Throws where that is not what was written. */
+  /** Starts from the recovered log, which is null if empty. Throws if the log's content is invalid. */
   constructor({ sha256, genesis }: { sha256: Sha256; genesis: Genesis }, log: RecoveredLog | null) {
     this.#sha256 = sha256;
     this.#genesis = genesis;
@@ -47,17 +47,17 @@ export class Observer {
     if (log !== null) this.#restore(log);
   }
 
-  /** The last block that was taken. */
+  /** The height of the last applied block. */
   get height(): Height {
     return this.#ledger.height;
   }
 
-  /** Of that block. */
+  /** The hash of the last applied block. */
   get hash(): Hash {
     return this.#ledger.head.hash;
   }
 
-  /** The last block that was taken, with its epoch. */
+  /** The last applied block, with its epoch. */
   get head(): TrustedHead {
     const { epoch, start } = this.document;
     const isEnd = epoch > 0 && start.height === this.height;
@@ -84,8 +84,8 @@ export class Observer {
   }
 
   /**
-   * [EPO-17] The next block, which a certificate covers (verify/verify-chain.ts): what to write, in one synced write. Where it ends its epoch the
-   * state of the next one is among it, and `document` is the next one's from now on.
+   * [EPO-17] Applies the next certified block (verify/verify-chain.ts), and returns the records for one synced write. If the block ends its
+   * epoch, the records include the next epoch's state, and `document` moves to that epoch.
    * @param recovered [REC-24] the next epoch, if a recovery has ended this one at this block
    */
   take(block: Block, certificate: Certificate | null, recovered: EpochDocument | null = null): LogRecord[] {
@@ -111,16 +111,13 @@ export class Observer {
     return next !== null || isCheckpoint ? [...records, ...checkpointOf(this.#ledger)] : records;
   }
 
-  /** [REC-24] A recovery has ended the epoch at the last block, which was taken before that was known: what to write. */
+  /** [REC-24] Ends the epoch at the last block, if the recovery became known after that block was applied. Returns the records to write. */
   recover(next: EpochDocument): LogRecord[] {
     this.#ledger = this.#ledger.succeed(next);
     return checkpointOf(this.#ledger);
   }
 
-  /**
-   * [EPO-20] The state of a certified checkpoint above all that is here, of whichever epoch: what to write, in one synced write. The log starts
-   * anew from it.
-   */
+  /** [EPO-20] Installs a certified checkpoint above the head, from any epoch. Returns the records for one synced write, which reset the log. */
   install({ certificate, headerBytes, chunks }: CertifiedState): LogRecord[] {
     const { height } = certificate;
     assert(height > this.height, 'a checkpoint is installed only above the head');

@@ -1,4 +1,4 @@
-// A Ready in the making: what the rules of one step want done, in the order in which they said so.
+// Collects the outputs of one step, in order, and builds its Ready.
 
 import type { Certificate } from '../base/certificate.ts';
 import type { Height, Millis, ReplicaId, View } from '../base/types.ts';
@@ -33,7 +33,7 @@ export class Outbox {
   lead: View | null = null;
   ended: EpochEnd | null = null;
   readmit: { readonly view: View; readonly height: Height; readonly prepared: Certificate } | null = null;
-  /** [REC-1] In quarantine the rules run as ever, and what they would pledge is not said. */
+  /** [REC-1] True in quarantine: the rules run as usual, but their pledges are dropped. */
   muted = false;
 
   pledge(pledge: ReplicaPledge, { broadcast = true, to }: { broadcast?: boolean; to?: ReplicaId } = {}): void {
@@ -50,7 +50,7 @@ export class Outbox {
   }
 
   ready(wakeAt: Millis): Ready {
-    // Field by field: a spread of an instance cost a fortieth of a simulated life (measured).
+    // Copy each field: spreading the instance cost a fortieth of a simulator run (measured).
     const { records, pledges, send, resend, deliver, admissions, reads, refusals, evidence, events } = this;
     const { lock, lead, readmit, ended } = this;
     return {

@@ -9,22 +9,22 @@ export interface Entry {
   readonly client: Client;
   readonly session: Queue;
   readonly arrivedAt: Millis;
-  /** Blocks decided here, and bundles waiting here, when it came: what a fair primary may put before it. */
+  /** The counts of decided blocks and waiting bundles at arrival. They bound what a fair primary may order first. */
   readonly blocksBefore: Blocks;
   readonly waitingBefore: number;
-  /** When it was last handed on to the primary, and to everyone. */
+  /** When the bundle was last forwarded to the primary, and when it was broadcast. */
   forwardedAt: Millis | null;
   spreadAt: Millis | null;
-  /** When it was first handed on to the primary of this view; null: not yet. */
+  /** When the bundle was first forwarded to this view's primary. Null if not yet. */
   handedAt: Millis | null;
-  /** It stands in a block that was accepted in this view. */
+  /** True if the bundle is in a block that was accepted in this view. */
   proposed: boolean;
 }
 
 export interface Queue {
   readonly key: SessionKey;
   readonly bySequence: Map<number, Entry>;
-  /** When the session last moved, and the blocks until then: only from then on could its next bundle be ordered. */
+  /** The time and block counts when the session last advanced. Its next bundle could not be ordered earlier. */
   advanced: { readonly at: Millis; readonly blocks: Blocks } | null;
 }
 
@@ -38,16 +38,16 @@ export interface Client {
 /** Counters of decided blocks. */
 export interface Blocks {
   readonly all: number;
-  /** Those that had room for one more bundle. */
+  /** Blocks that had room for one more bundle. */
   readonly roomy: number;
 }
 
-/** A bundle that has waited, with what says whether the primary is to blame. */
+/** An overdue bundle, with the data that shows whether the primary is to blame. */
 export interface Waiting {
   readonly bundle: SignedBundle;
   readonly since: Millis;
-  /** Blocks that were decided without it, while it could have stood in them and this view's primary proposed. */
+  /** Decided blocks from this view's primary that could have held the bundle but did not. */
   readonly passedOver: Blocks;
-  /** Bundles that may rightly stand before it. */
+  /** The number of bundles that a fair primary may order first. */
   readonly waitingBefore: number;
 }

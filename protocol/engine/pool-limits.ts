@@ -1,4 +1,4 @@
-// The bounds of the pool, and what a bundle counts against them.
+// The limits of the pool, and the cost of a bundle.
 
 import type { SignedBundle } from '../chain/bundle.ts';
 
@@ -6,13 +6,13 @@ export const POOL_LIMITS = {
   poolBundlesMax: 16_384,
   /** In bytes of memory (`costOf`). */
   poolCostMax: 160 << 20,
-  /** How far ahead of the last decided one a session's sequence may run. */
+  /** How far a session's sequence number may run ahead of its last decided one. */
   sessionWindowMax: 4_096,
 } as const;
 
-/** Memory that a transaction takes beside its bytes: a view of them, and the hash of its leaf (350 bytes of heap, measured). */
+/** The memory overhead of a transaction: a view of its bytes, and its leaf hash (350 bytes of heap, measured). */
 const TRANSACTION_COST = 384;
 
-/** Bytes of memory that a bundle takes. Its length says little: a thousand transactions of one byte each are 3 KiB of it, and a hundred times that here. */
+/** Returns a bundle's memory use in bytes. A thousand one-byte transactions take 3 KiB on the wire, but a hundred times that in memory. */
 export const costOf = ({ payload, transactions }: SignedBundle): number =>
   payload.length + TRANSACTION_COST * transactions.length;

@@ -1,4 +1,4 @@
-// Admitted bundles that are not yet decided. Bounded; fair between clients; knows what could stand in the next block, and since when.
+// The pool of admitted, undecided bundles: bounded, and fair between clients. Tracks which bundles could be ordered, and since when.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -13,25 +13,25 @@ import { costOf, POOL_LIMITS } from './pool-limits.ts';
 
 const hex = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is what Hex means
 
-/** Bundles that are looked at for one that the primary owes: those before it can stand nowhere, and the next sweep takes them away. */
+/** The most bundles that `owedSince` examines. Those that it skips cannot be ordered, and the next sweep removes them. */
 const OWED_LOOKED_AT_MAX = 16;
 
 export class Pool {
-  /** [DISK-2] While true, other bundles are refused. Those that wait are held back, and no primary is blamed for them. */
+  /** [DISK-2] While true, ordinary bundles are refused. Waiting ones are held back, and no primary is blamed for them. */
   controlOnly = false;
   readonly #entries = new Map<Hex, Entry>();
-  /** In turn: whoever was served goes to the end. */
+  /** In round-robin order: a client that was served moves to the end. */
   readonly #clients = new Map<Hex, Client>();
   /** Admitted since takeFresh was last called. */
   #fresh: Entry[] = [];
-  /** Handed on to the primary of this view and not yet in a block of it, in that order. */
+  /** Bundles that were forwarded to this view's primary and not yet proposed, in forwarding order. */
   readonly #owed = new Map<Hex, Entry>();
-  /** When a block without room for one more was last accepted: until then, whoever waits came too late for it. */
+  /** When a full block was last accepted. The primary is not blamed for waiting time before that. */
   #fullAt: Millis | null = null;
   #bytes = 0;
   #cost = 0;
   #blocks: Blocks = { all: 0, roomy: 0 };
-  /** Where the counters stood, and how many waited, when the view began. */
+  /** The block counters and the number of waiting bundles when the view began. */
   #view: { readonly blocks: Blocks; readonly waiting: number } = { blocks: { all: 0, roomy: 0 }, waiting: 0 };
   readonly #limits = POOL_LIMITS;
 
@@ -48,7 +48,7 @@ export class Pool {
     return this.#cost;
   }
 
-  /** When the bundle came that has waited longest; null: none waits. */
+  /** The arrival time of the oldest bundle. Null if the pool is empty. */
   get oldestAt(): Millis | null {
     return this.#entries.values().next().value?.arrivedAt ?? null;
   }
@@ -57,7 +57,7 @@ export class Pool {
     for (const { bundle } of this.#entries.values()) yield bundle;
   }
 
-  /** Since when a bundle waits, and behind how many that came before it; undefined: it does not. Walks the pool. */
+  /** Returns a bundle's arrival time and the number of bundles ahead of it. Undefined if it is not pooled. Takes linear time. */
   place(
     digest: Hash,
   ): { readonly since: Millis; readonly ahead: number; readonly forwardedAt: Millis | null } | undefined {
@@ -79,7 +79,7 @@ export class Pool {
     return this.#entries.get(hex(digest))?.bundle;
   }
 
-  /** [REQ-3] Takes the bundle in ('pooled'), or says why not. Its form and signature have been checked. */
+  /** [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been checked. */
   admit(
     bundle: SignedBundle,
     {
@@ -102,7 +102,7 @@ export class Pool {
     const key = sessionKey(bundle);
     const session = client.sessions.get(key) ?? { key, bySequence: new Map<number, Entry>(), advanced: null };
     if (session.bySequence.has(bundle.sequence)) return 'sequence-taken';
-    // Without gaps: what is admitted can be ordered, so nobody fills the pool with what never can be (REQ-4).
+    // Refuse gaps, so that no client can fill the pool with bundles that can never be ordered (REQ-4).
     const isNext = bundle.sequence <= ledger.nextSequence(chain, bundle, nextHeight);
     if (!isNext && !session.bySequence.has(bundle.sequence - 1)) return 'sequence-gap';
     if (nextSequence === 1 && ledger.isSessionTableFull(bundle)) return 'sessions-full';
@@ -111,10 +111,10 @@ export class Pool {
     const cost = costOf(bundle);
     const { poolBundlesMax, poolCostMax } = this.#limits;
     if (this.#entries.size >= poolBundlesMax || this.#cost + cost > poolCostMax) return 'pool-full';
-    // [REQ-4] One that floods leaves room for the others.
+    // [REQ-4] A client that floods the pool must leave room for the others.
     const share = parameters.clientPoolPercent / 100;
     const isOver = client.bundles >= poolBundlesMax * share || client.cost + cost > poolCostMax * share;
-    // A bundle that is larger than the share would be refused for ever.
+    // Always allow one bundle. Otherwise a bundle larger than the share would be refused forever.
     if (isOver && client.bundles > 0) return 'client-quota';
 
     const entry: Entry = {
@@ -136,7 +136,7 @@ export class Pool {
     return 'pooled';
   }
 
-  /** [REQ-4] What may stand in the next block on top of `chain`: client by client in turn, each session in order, within the block's limits. */
+  /** [REQ-4] Returns bundles for the next block on top of `chain`: clients in turn, each session in order, within the block's limits. */
   pick(chain: readonly Extension[], ledger: Ledger, parameters: Parameters): SignedBundle[] {
     const height = plus.height(ledger.height, chain.length + 1);
     const picked: SignedBundle[] = [];
@@ -165,13 +165,13 @@ export class Pool {
           bytes + entry.bundle.payload.length > parameters.blockBytesMax ||
           transactions + entry.bundle.transactions.length > transactionsMax
         ) {
-          // Who was left out comes first next time.
+          // The client that was left out comes first next time.
           this.#rotateTo(client);
           return picked;
         }
         picked.push(entry.bundle);
         if (entry.bundle.sequence === 1) openings += 1;
-        // In turn here too: one session of a client never starves another.
+        // Sessions take turns too, so that one session of a client never starves another.
         client.sessions.delete(entry.session.key);
         client.sessions.set(entry.session.key, entry.session);
         bytes += entry.bundle.payload.length;
@@ -217,7 +217,7 @@ export class Pool {
     }
   }
 
-  /** A block was decided: its bundles leave, and what can never be ordered after it is given back (REQ-3). */
+  /** Removes a decided block's bundles. Also drops and returns the bundles that conflict with them (REQ-3). */
   settle(
     bundles: readonly SignedBundle[],
     { now, hadRoom }: { now: Millis; hadRoom: boolean },
@@ -239,7 +239,7 @@ export class Pool {
     return dropped;
   }
 
-  /** Drops what is past its valid-until height, or was passed by its session. Walks the pool: called now and then, not at each block. */
+  /** Drops bundles that have expired or whose sequence number is used. Takes linear time, so it runs periodically and not for each block. */
   sweep(ledger: Ledger): { readonly digest: Hash; readonly code: AdmissionCode }[] {
     const nextHeight = plus.height(ledger.height, 1);
     const dropped: { digest: Hash; code: AdmissionCode }[] = [];
@@ -253,7 +253,7 @@ export class Pool {
       if (sequence < ledger.nextSequence([], entry.bundle, nextHeight)) drop(entry, 'sequence-passed');
       else if (validUntil < nextHeight || ledger.controlProblem(entry.bundle, nextHeight) !== null) {
         drop(entry, validUntil < nextHeight ? 'expired' : 'control-refused');
-        // What came after it in its session now follows a gap that nobody will fill.
+        // The later bundles of this session now follow a gap that will never be filled.
         for (let next = sequence + 1; ; next++) {
           const follower = entry.session.bySequence.get(next);
           if (follower === undefined) break;
@@ -264,7 +264,7 @@ export class Pool {
     return dropped;
   }
 
-  /** What was admitted since the last call and is still here. */
+  /** Returns the bundles that were admitted since the last call and are still pooled. */
   takeFresh(): SignedBundle[] {
     const fresh = this.#fresh.filter((entry) => this.#entries.get(hex(entry.bundle.digest)) === entry);
     this.#fresh = [];
@@ -285,7 +285,7 @@ export class Pool {
     if (!entry.proposed) this.#owed.set(hex(entry.bundle.digest), entry);
   }
 
-  /** A block was accepted in this view: its primary owes these no more. */
+  /** Records a block that was accepted in this view. The primary no longer owes its bundles. */
   noteProposed(bundles: readonly SignedBundle[], { now, hadRoom }: { now: Millis; hadRoom: boolean }): void {
     for (const { digest } of bundles) {
       const key = hex(digest);
@@ -298,8 +298,8 @@ export class Pool {
   }
 
   /**
-   * [PACE-1] Since when the primary could have proposed a bundle that it was given and that may stand in the next block on top of `chain`; null:
-   * it owes none.
+   * [PACE-1] Returns since when the primary could have proposed a forwarded bundle that is valid in the next block on top of `chain`. Null
+   * if the primary owes no bundle.
    */
   owedSince(ledger: Ledger, chain: readonly Extension[]): Millis | null {
     const height = plus.height(ledger.height, chain.length + 1);
@@ -309,12 +309,12 @@ export class Pool {
       if (bundle.validUntil < height || this.#holdsBack(bundle)) continue;
       const next = ledger.nextSequence(chain, bundle, height);
       if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle))) continue;
-      return Math.max(handedAt ?? 0, this.#fullAt ?? 0) as Millis; // the later of branded numbers; what is owed was handed on
+      return Math.max(handedAt ?? 0, this.#fullAt ?? 0) as Millis; // the later of two Millis; an owed bundle has `handedAt`
     }
     return null;
   }
 
-  /** [REQ-1] Bundles to hand on to the primary: those never handed on to it, or not since `before`. At most `most` of them. */
+  /** [REQ-1] Returns up to `most` bundles that have not been forwarded to the primary since `before`, and marks them as forwarded. */
   toForward(now: Millis, before: Millis, most: number): SignedBundle[] {
     const due: SignedBundle[] = [];
     for (const entry of this.#entries.values()) {
@@ -326,7 +326,7 @@ export class Pool {
     return due;
   }
 
-  /** [REQ-1] Bundles that have waited since before `before` and were never given to all replicas. At most `most` of them. */
+  /** [REQ-1] Returns up to `most` bundles that arrived by `before` and were never broadcast, and marks them as broadcast. */
   toSpread(now: Millis, before: Millis, most: number): SignedBundle[] {
     const due: SignedBundle[] = [];
     for (const entry of this.#entries.values()) {
@@ -338,7 +338,7 @@ export class Pool {
     return due;
   }
 
-  /** The primary changed: everything is handed on again (PBFT-NV-6), and what was passed over before is not the new one's fault. */
+  /** Called when the primary changes. All bundles are forwarded again (PBFT-NV-6), and the new primary is not blamed for earlier delays. */
   beginView(): void {
     for (const entry of this.#entries.values()) {
       entry.forwardedAt = null;
@@ -350,7 +350,7 @@ export class Pool {
     this.#view = { blocks: this.#blocks, waiting: this.#entries.size };
   }
 
-  /** [REQ-2] The bundles that could have been ordered since before `before`; the longest-known first, at most `most`. */
+  /** [REQ-2] Returns up to `most` bundles that could already have been ordered at `before`, oldest first. */
   overdue(ledger: Ledger, before: Millis, most: number): Waiting[] {
     const nextHeight = plus.height(ledger.height, 1);
     const found: Waiting[] = [];
@@ -373,7 +373,7 @@ export class Pool {
     return found;
   }
 
-  /** Entries in order of arrival, clients and sessions in their turns; what is fresh or owed by its place among the entries. Counts and sums follow. */
+  /** Lists entries by arrival, clients and sessions in turn order, and fresh or owed entries by index. `load` recomputes the totals. */
   dump() {
     const entries = [...this.#entries.values()];
     const places = new Map(entries.map((entry, at) => [entry, at]));
@@ -381,10 +381,10 @@ export class Pool {
       name,
       sessions: [...sessions.values()].map(({ key, advanced }) => ({ key, advanced })),
     }));
-    // What takeFresh would leave out has no place: the bundle has left, or came again and stands further back.
+    // Skip the entries that takeFresh would skip: their bundles were removed, or readmitted as later entries.
     const placesOf = (some: Iterable<Entry>) => [...some].flatMap((entry) => places.get(entry) ?? []);
     return {
-      // Whatever else an entry has, it has by itself.
+      // The other fields of an entry are not shared.
       entries: entries.map(({ client: _client, session: _session, ...fields }) => fields),
       clients,
       fresh: placesOf(this.#fresh),

@@ -1,4 +1,4 @@
-// The decided part of a replica, back from its log: the same for every protocol on it.
+// Restores a replica's decided state from its log, for every protocol.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -26,27 +26,27 @@ export interface RestartHost extends CheckpointHost {
   lowest: Height;
 }
 
-/** [EPO-12] The state that an epoch starts from, as the core before left it in memory: what the write that ended its epoch has made of the log. */
+/** [EPO-12] An epoch's initial state, as the previous core left it in memory. Equals the log after the write that ended the previous epoch. */
 export interface Inheritance {
-  /** Of this epoch. */
+  /** The ledger of the new epoch. */
   readonly ledger: Ledger;
-  /** As RecoveredLog has it. */
+  /** As in RecoveredLog. */
   readonly lowest: Height;
 }
 
-/** [EPO-12] The same as if the log were read (sim/replica.ts compares them at each end of an epoch), and nothing is read. */
+/** [EPO-12] Gives the same state as reading the log, without any read. The simulator compares the two at the end of each epoch. */
 export function inherit(s: RestartHost, { ledger, lowest }: Inheritance): void {
   assert(s.ledger === ledger, 'the ledger of this epoch');
   s.checkpoints.resume(placeOf(ledger));
   s.lowest = lowest;
 }
 
-/** The last checkpoint, and the decided blocks above it by the same rules as when they were decided; `certified` for each certificate. */
+/** Restores the last checkpoint, then validates and replays the decided blocks above it. Calls `certified` for each certificate. */
 export function recoverLedger(s: RestartHost, log: RecoveredLog, certified: (certificate: Certificate) => void): void {
   if (log.stable !== null) {
     assert(log.stable.certificate !== null, 'a stable checkpoint has its certificate');
     const stable = known(decodeCheckpointCertificate(log.stable.certificate));
-    // Of another epoch's members: nobody in this one could check it.
+    // Skip a certificate of another epoch, because no member of this epoch could check it.
     if (stable.epoch === s.epoch) s.checkpoints.adopt(stable);
   }
   if (log.checkpoint !== null) {
@@ -67,8 +67,8 @@ export function recoverLedger(s: RestartHost, log: RecoveredLog, certified: (cer
 }
 
 /**
- * [EPO-12] The hard state, where it is of this epoch; null: there is none yet. What was written in another one means nothing here, whichever protocol
- * wrote it: behind the version, by which protocols are told apart, every one has its epoch, but for the first version of PBFT's, of epoch 0.
+ * [EPO-12] Returns the hard state if it belongs to this epoch, otherwise null. Every protocol's format starts with a version, which
+ * identifies the protocol, and then the epoch. The exception is PBFT's first version, which implies epoch 0.
  */
 export function hardStateIn({ hardState }: Pick<RecoveredLog, 'hardState'>, epoch: Epoch): Bytes | null {
   if (hardState === null) return null;
@@ -77,7 +77,7 @@ export function hardStateIn({ hardState }: Pick<RecoveredLog, 'hardState'>, epoc
   return of === epoch ? hardState : null;
 }
 
-/** [EPO-12] Accepted in an epoch that is over: beside the block that ended it, and of other limits perhaps. */
+/** [EPO-12] True if the block was accepted in an ended epoch. Such a block was never decided, and may follow other limits. */
 export function isOfOtherEpoch(s: Pick<RestartHost, 'epoch'>, { header }: BlockBytes): boolean {
   return decodeHeader(header)?.epoch !== s.epoch;
 }
@@ -86,7 +86,7 @@ export function decoded(bytes: BlockBytes, context: WireContext): Block {
   return known(decodeStoredBlock(bytes, context));
 }
 
-/** What this replica wrote, and the log has checked, decodes: anything else is a bug or a newer format. */
+/** Asserts that a value that this replica wrote, and the log checked, has decoded. A failure means a bug or a newer format. */
 export function known<T extends object>(value: T): Exclude<T, { readonly refused: string }> {
   assert(!isRefusal(value), () => `a stored value decodes: ${JSON.stringify(value)}`);
   return value as Exclude<T, { readonly refused: string }>; // not a refusal, as just asserted

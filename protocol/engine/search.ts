@@ -6,10 +6,10 @@ import type { Sha256 } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { costOf } from './pool-limits.ts';
 
-/** Of the bundles that are hashed, by `costOf`: 2,700 hashes of small transactions, which take a few milliseconds. */
+/** The most `costOf` that one search hashes: 2,700 small transactions, which take a few milliseconds. */
 export const SEARCHED_COST_MAX = 1 << 20;
 
-/** [WHY-1] The first bundle that holds the transaction, and the transaction's index in it. Undefined: none of those that were searched does. */
+/** [WHY-1] Returns the first bundle that holds the transaction, and the transaction's index. Undefined if not found within the limit. */
 export function findTransaction(
   sha256: Sha256,
   bundles: Iterable<SignedBundle>,

@@ -1,14 +1,14 @@
-// What this replica itself lost: its event loop (garbage collection included) and its disk. It blames itself before others (adversary's book, A32), and
-// a primary that stalls too often hands its view over before anyone has to take it away.
+// Tracks the time that this replica lost in its event loop (including garbage collection) and on its disk. A replica blames itself before
+// others (docs/adversary.md, A32). A primary that stalls too often transfers leadership before the others must replace it.
 
 import type { Millis } from '../base/types.ts';
 import type { Input, Stall } from '../core.ts';
 import type { StallsView } from '../explanation.ts';
 import { doubled, factorOf, outlasted, type Patience, usualPatience } from './back-off.ts';
 
-/** Stalls are forgotten at this rate: a primary may lose so much of its time. */
+/** Stalls are forgotten at this rate, so a primary may lose this share of its time. */
 const FORGOTTEN_SHARE = 1 / 8;
-/** More than this in all, in timeouts, and a primary hands over. */
+/** A primary transfers leadership if its stalls add up to more than this many view timeouts. */
 const STALLED_TIMEOUTS_MAX = 2;
 
 export interface LastStall {
@@ -17,15 +17,15 @@ export interface LastStall {
 }
 
 export class Stalls {
-  /** In this view, less what was forgotten; never below 0. */
+  /** The stall time in this view, minus the forgotten part. Never below 0. */
   ms = 0;
-  /** Of this life; null: none. */
+  /** The last stall of each kind since the start. Null if there was none. */
   loop: LastStall | null = null;
   disk: LastStall | null = null;
-  /** In all, of this life. */
+  /** Totals since the start. */
   loopMs = 0;
   diskMs = 0;
-  /** Doubled by each handing-over, for where everyone stalls no other is better. */
+  /** Doubles with each leadership transfer, because a transfer does not help if all replicas stall. */
   patience: Patience;
   keptTo: Millis;
 
@@ -37,7 +37,7 @@ export class Stalls {
   note(now: Millis, what: Stall['what'], ms: number): void {
     this.ms += ms;
     const last = this[what];
-    // One that is told of piece by piece is one.
+    // A stall that is reported in pieces counts as one.
     const goesOn = last !== null && now - last.at <= 2 * ms;
     this[what] = { at: now, ms: goesOn && what === 'disk' ? last.ms + ms : ms };
     if (what === 'loop') this.loopMs += ms;
@@ -64,7 +64,7 @@ export class Stalls {
   }
 }
 
-/** All that is said of one kind of stall, in ms. */
+/** Returns the total reported time of one kind of stall, in ms. */
 export function stalledMs(inputs: readonly Input[], what: Stall['what']): number {
   let ms = 0;
   for (const input of inputs) if (input.type === 'stalled' && input.what === what) ms += input.ms;

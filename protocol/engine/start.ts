@@ -20,32 +20,31 @@ export interface CoreOptions {
 }
 
 export interface Recovery {
-  /** Null for a new chain, and where the state was inherited. */
+  /** Null for a new chain, or if the state was inherited. */
   readonly log: RecoveredLog | null;
-  /** Given at the start of an epoch that this process has seen begin. */
+  /** Set if this process also ran the end of the previous epoch. */
   readonly inherited?: Inheritance | null;
-  /** Given where an epoch begins over connections that go on: to whom. They have nothing to be told before the next heartbeat (EPO-22). */
+  /** The peers whose connections stay open across the epoch change. They need no message before the next heartbeat (EPO-22). */
   readonly connected?: readonly ReplicaId[];
-  /** What the guard's file says: the highest view it has a mark of, the view it led last, the highest prepared certificate. */
+  /** From the vote guard's file: the highest marked view, the last view that this replica led, and the highest prepared certificate. */
   readonly guard: {
     readonly view: View;
     readonly led: View | null;
     readonly lock: Certificate | null;
     /** The payload of the view-change for `view`, while the key has signed nothing else there (GRD-18). */
     readonly request?: Bytes | null;
-    /** The highest view that it abstains from, and the highest height of any mark; without them there are none. */
+    /** The highest view that the guard abstains from, and the highest height of any mark. Absent if there are none. */
     readonly abstained?: View | null;
     readonly height?: Height;
   };
-  /** Given where the guard's memory is lost: then nothing of its file counts, and of the log only what is decided. */
+  /** Set if the guard's memory is lost. The core then ignores the guard's file, and uses only the decided part of the log. */
   readonly quarantine?: QuarantineStart | null;
 }
 
-/** What a quarantine starts from. */
 export interface QuarantineStart {
-  /** 32 random bytes, made after the key's last process has ended. */
+  /** 32 random bytes, generated after the last process that used the key has ended. */
   readonly nonce: Bytes;
-  /** What the key is known to have signed already (GRD-12); null and 0: nothing is known. */
+  /** The highest view and height that the key is known to have signed (GRD-12). Null and 0 if unknown. */
   readonly abstained: { readonly view: View | null; readonly height: Height };
 }
 

@@ -16,7 +16,7 @@ import type { Stalls } from './stalls.ts';
 export interface Peer {
   connected: boolean;
   heardAt: Millis | null;
-  /** The kind of what was heard last. */
+  /** The kind of the last received message. */
   heard: string | null;
   status: Status | null;
   /** How far its wall clock is ahead of `now`, as of its last status. */
@@ -33,7 +33,6 @@ export interface SharedState {
   now: Millis;
   /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
   wallAheadMs: number;
-  /** What held this replica up. */
   readonly stalls: Stalls;
   out: Outbox;
   readonly ledger: Ledger;
@@ -49,6 +48,6 @@ export interface SharedState {
   readonly chain: readonly Extension[];
   readonly peers: ReadonlyMap<ReplicaId, Peer>;
   readonly pool: Pool;
-  /** Proposals wait for this instead of a timer: a bundle came, or the chain moved. */
+  /** True after a bundle arrived or the chain advanced. Proposals wait for this flag instead of a timer. */
   mayPropose: boolean;
 }

@@ -1,32 +1,32 @@
-// Counts which of the others vote. A vote beyond a quorum is thrown away unread (LOOP-2), so certificates and counted votes cannot tell. The
-// core therefore takes in every vote at some places, also a late one. Its signature is checked like that of any other vote.
+// Counts which peers vote. Votes beyond a quorum are dropped unread (LOOP-2), so certificates cannot show this. The core therefore samples
+// some heights, called places, and accepts every vote for them, even a late one. Signatures are checked as usual.
 
 import { type Height, type Hex, hexOf, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { TurnoutView } from '../explanation.ts';
 import type { Status, Vote } from '../wire/replica-messages.ts';
 
-/** So many places are remembered. */
+/** The number of places that are remembered. */
 const PLACES_MAX = 16;
-/** A place is begun after this share of the view timeout at the earliest. At full load few votes more are checked. */
+/** The least time between two places, as a share of the view timeout. This keeps the extra signature checks few at full load. */
 const SPACING = 1 / 8;
 /** A vote may come later than the decision by this share of the view timeout. */
 const LATE = 1 / 2;
-/** A member that has missed one place may have been held up. */
+/** A member that missed only one place may just have stalled. */
 const MISSED_MIN = 2;
 
 interface Place {
   readonly height: Height;
-  /** When the first vote for it was heard; null: none was. */
+  /** When the first vote was received. Null if none was. */
   begunAt: Millis | null;
   decidedAt: Millis | null;
-  /** The block that a quorum committed; null: not yet. */
+  /** The block that a quorum committed. Null until then. */
   hash: Hex | null;
   /** Each member's first vote. */
   readonly prepare: Map<ReplicaId, Hex>;
   readonly commit: Map<ReplicaId, Hex>;
 }
 
-/** A connected member by its statuses: whether it can vote here, since when, and the height of this replica at the last one. */
+/** From a connected member's statuses: whether it can vote, since when, and this replica's height at the last status. */
 interface Member {
   readonly able: boolean;
   readonly since: Millis;
@@ -45,13 +45,13 @@ export class Turnout {
   places: Place[] = [];
   readonly members = new Map<ReplicaId, Member>();
 
-  /** [WHY-8] True if this vote is wanted for the count: its height is one of the places, and the sender has not been heard there. */
+  /** [WHY-8] True if the count needs this vote: its height is sampled, and no such vote has been received from the sender. */
   wants(kind: Vote['kind'], height: Height, sender: ReplicaId): boolean {
     const place = this.#at(height);
     return place !== undefined && !place[kind].has(sender);
   }
 
-  /** A vote of the view at hand whose signature was checked. */
+  /** Records a verified vote of the current view. */
   heard({ kind, height, hash }: Vote, sender: ReplicaId, now: Millis): void {
     const place = this.#at(height);
     if (place === undefined || place[kind].has(sender)) return;
@@ -66,7 +66,7 @@ export class Turnout {
       : this.places.findLast((place) => place.height === height);
   }
 
-  /** On a quiet chain nobody votes: there a member's statuses tell whether it could. */
+  /** Records whether a member could vote. On a quiet chain there are no votes, so only statuses show this. */
   status(sender: ReplicaId, status: Status, ownView: View, { now, height, window }: Position): void {
     const before = this.members.get(sender);
     const keepsUp = status.height + window >= (before?.height ?? height);
@@ -74,12 +74,12 @@ export class Turnout {
     this.members.set(sender, { able, since: before?.able === able ? before.since : now, height });
   }
 
-  /** A place is decided. If this replica has not heard a quorum for it, this replica was the one that missed the votes. */
+  /** Marks a place as decided. Discards the place if no quorum of commits was received, because then this replica missed the votes. */
   decided(height: Height, now: Millis, { quorum, primary }: { quorum: number; primary: ReplicaId }): void {
     const last = this.places.at(-1);
     if (last === undefined || last.decidedAt !== null || last.height > height) return;
     const votes = [...last.commit.values()];
-    // Its own vote is not among them.
+    // This replica's own vote is not in the list.
     const hash = votes.find((vote) => votes.filter((each) => each === vote).length >= quorum - 1);
     if (hash === undefined) {
       this.places.pop();
@@ -97,13 +97,13 @@ export class Turnout {
     return last.decidedAt !== null && now - (last.begunAt ?? last.decidedAt) >= SPACING * viewTimeoutMs;
   }
 
-  /** `height`: above all that anybody has voted for, or votes for it may have been thrown away already. */
+  /** Starts a place. `height` must be above every vote so far, or some of its votes may already have been dropped. */
   begin(height: Height): void {
     this.places.push({ height, begunAt: null, decidedAt: null, hash: null, prepare: new Map(), commit: new Map() });
     if (this.places.length > PLACES_MAX) this.places.shift();
   }
 
-  /** Late votes of the view before are not heard any more. */
+  /** Discards unfinished places, because late votes of the previous view are no longer accepted. */
   beginView(now: Millis, viewTimeoutMs: number): void {
     this.places = this.places.filter((place) => isOver(place, now, viewTimeoutMs));
   }

@@ -1,4 +1,4 @@
-// Where votes are counted, and the only place. The protocols ask for a certificate; they never write `>= 2*f+1`.
+// The only code that counts votes. The protocols ask for a certificate; they never write `>= 2*f+1`.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Certificate, VotePhase } from '../base/certificate.ts';
@@ -26,7 +26,7 @@ export class VoteBox {
     this.#quorums = quorums;
   }
 
-  /** [PBFT-P-3] Counts a replica's first vote for (phase, height); a second one never counts, and is 'conflicting' where its hash differs. */
+  /** [PBFT-P-3] Counts a replica's first vote for (phase, height). A second vote never counts, and is 'conflicting' if its hash differs. */
   add(
     phase: VotePhase,
     height: Height,
@@ -50,7 +50,7 @@ export class VoteBox {
     return this.#slots.get(height)?.[phase].get(replica);
   }
 
-  /** Who voted for this hash. */
+  /** Returns the replicas that voted for this hash. */
   voters(phase: VotePhase, height: Height, hash: Hash): ReplicaId[] {
     const found: ReplicaId[] = [];
     for (const [replica, cast] of this.#slots.get(height)?.[phase] ?? [])
@@ -68,7 +68,7 @@ export class VoteBox {
     return [...new Set(others)].sort((a, b) => a - b);
   }
 
-  /** How many votes for this hash there are, with those of `others`, who have cast the same. [LOOP-2] Another vote that is counted stays the one that counts. */
+  /** Counts the votes for this hash, plus the matching votes of `others`. [LOOP-2] If a replica has a counted vote, only that vote counts. */
   count(phase: VotePhase, height: Height, hash: Hash, others: ReadonlySet<ReplicaId>): number {
     const counted = this.#slots.get(height)?.[phase];
     let count = 0;
@@ -77,7 +77,7 @@ export class VoteBox {
     return count;
   }
 
-  /** What was voted for at this height, in the order in which it came. */
+  /** Returns the hashes with votes at this height, in order of arrival. */
   hashes(height: Height): Hash[] {
     const slot = this.#slots.get(height);
     const found = new Map<string, Hash>();
@@ -86,11 +86,11 @@ export class VoteBox {
     return [...found.values()];
   }
 
-  /** The hash at this height that a quorum voted for, if one did. There is at most one while the faulty are at most f. */
+  /** Returns the hash that a quorum voted for at this height, if any. With at most f faulty replicas, there is at most one. */
   quorumHash(phase: VotePhase, height: Height): Hash | undefined {
     const slot = this.#slots.get(height);
     if (slot === undefined || slot[phase].size < this.#quorums.quorum) return undefined;
-    // Nearly always the first one's: asked in every step, so without a map and its keys.
+    // This runs in every step, and the first hash nearly always wins, so no map is built.
     for (const { hash } of slot[phase].values()) {
       let count = 0;
       for (const cast of slot[phase].values()) if (equalBytes(cast.hash, hash)) count += 1;
@@ -99,7 +99,7 @@ export class VoteBox {
     return undefined;
   }
 
-  /** [PBFT-P-2] [PBFT-C-2] Exactly a quorum of signatures, by rising replica; undefined where there is no quorum. */
+  /** [PBFT-P-2] [PBFT-C-2] Returns exactly a quorum of signatures, sorted by replica. Undefined if there is no quorum. */
   certificate(phase: VotePhase, view: View, height: Height, hash: Hash): Certificate | undefined {
     if ((this.#slots.get(height)?.[phase].size ?? 0) < this.#quorums.quorum) return undefined;
     const voters = this.voters(phase, height, hash);
@@ -119,7 +119,7 @@ export class VoteBox {
     for (const at of this.#slots.keys()) if (at <= height) this.#slots.delete(at);
   }
 
-  /** [FLR-1] What it holds, as plain values (recording/snapshot.ts); `load` takes them back. So in every class of the state. */
+  /** [FLR-1] Returns the fields as plain values (recording/snapshot.ts), and `load` restores them. All state classes follow this pattern. */
   dump() {
     return { slots: this.#slots };
   }
@@ -133,7 +133,7 @@ export class VoteBox {
 export class Tally<Value> {
   #byReplica: Map<ReplicaId, { readonly key: string; readonly value: Value }> = new Map();
 
-  /** The replica's value; replaces what it said before. */
+  /** Sets the replica's value, replacing any earlier one. */
   set(replica: ReplicaId, key: string, value: Value): void {
     this.#byReplica.set(replica, { key, value });
   }
@@ -143,7 +143,7 @@ export class Tally<Value> {
   }
 
   entries(): [ReplicaId, Value][] {
-    // Asked in every step, and nearly always there is nothing.
+    // This runs in every step, and the map is nearly always empty.
     return this.#byReplica.size === 0 ? [] : [...this.#byReplica].map(([replica, { value }]) => [replica, value]);
   }
 
@@ -151,7 +151,7 @@ export class Tally<Value> {
     this.#byReplica.delete(replica);
   }
 
-  /** The values under this key, by rising replica. */
+  /** Returns the values with this key, sorted by replica. */
   withKey(key: string): [ReplicaId, Value][] {
     return [...this.#byReplica]
       .filter(([, entry]) => entry.key === key)

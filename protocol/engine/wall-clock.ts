@@ -1,21 +1,21 @@
-// The time in blocks. A replica has two clocks, and a type for each: `Millis` is for timers and never leaps; `WallTime` dates blocks, and may be
-// wrong for a while. So every status says what its sender's wall clock shows, and a clock that differs from the others' counts for nothing.
+// The time in blocks. A replica has two clocks: `Millis` drives timers and never jumps; `WallTime` dates blocks and may be wrong for a
+// while. So every status carries its sender's wall time, and a clock that differs from the others is ignored.
 
 import type { Quorums } from '../base/quorum.ts';
 import { asWallTime, type Millis, type ReplicaId, type WallTime } from '../base/types.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { ClockView } from '../explanation.ts';
 
-/** What a core knows of the clocks. */
+/** The clocks that a core knows. */
 export interface Clocks {
   readonly now: Millis;
-  /** How far this replica's wall clock is ahead of `now`, in ms; negative: behind it. */
+  /** How far this replica's wall clock is ahead of `now`, in ms. Negative if behind. */
   readonly wallAheadMs: number;
   readonly peers: ReadonlyMap<
     ReplicaId,
     {
       readonly connected: boolean;
-      /** The same of the peer's wall clock, as of its last status; null: it has sent none. */
+      /** The same offset for the peer, as of its last status. Null if the peer has sent none. */
       readonly wallAheadMs: number | null;
     }
   >;
@@ -23,12 +23,12 @@ export interface Clocks {
   readonly parameters: Parameters;
 }
 
-/** What this replica's own wall clock shows: for its status alone. */
+/** Returns this replica's own wall time. Used only for its status. */
 export const ownWall = ({ now, wallAheadMs }: Clocks): WallTime => asWallTime(now + wallAheadMs);
 
 /**
- * [BLK-9] The time for blocks: this replica's wall clock, or the median of a quorum's if the two differ by more than a quarter of the drift. Then the
- * clocks of two honest replicas never differ by more than half of the drift, and the other half is left for the way of a proposal.
+ * [BLK-9] Returns the time for blocks: this replica's wall clock, or a quorum's median if they differ by over a quarter of the drift. So
+ * two honest replicas differ by at most half of the drift. The other half covers a proposal's network delay.
  */
 export function blockClock(clocks: Clocks): WallTime {
   const { now, wallAheadMs, parameters } = clocks;
@@ -38,8 +38,8 @@ export function blockClock(clocks: Clocks): WallTime {
 }
 
 /**
- * How far this replica's wall clock is ahead of the others', in ms; negative: behind. 0 if it lies between the two middle ones: nobody can tell then which
- * half is right. Null: fewer than a quorum are heard.
+ * Returns how far this replica's wall clock is ahead of the others, in ms, or a negative number if behind. Returns 0 between the two
+ * medians, because either half may be right. Null if fewer than a quorum of clocks are known.
  */
 export function clockOffset(clocks: Clocks): number | null {
   const middle = medians(clocks);
@@ -49,15 +49,15 @@ export function clockOffset(clocks: Clocks): number | null {
   return wallAheadMs < low ? wallAheadMs - low : Math.max(0, wallAheadMs - high);
 }
 
-/** The two middle ones of all wall clocks that are known, ahead of `now`; of an odd number it is one. Null: fewer than a quorum. */
+/** Returns the lower and upper median of the known clock offsets, which are equal for an odd count. Null without a quorum of clocks. */
 function medians(clocks: Clocks): readonly [number, number] | null {
   const known = knownClocks(clocks);
-  return known === null ? null : [known[(known.length - 1) >> 1]!, known[known.length >> 1]!]; // there is at least its own
+  return known === null ? null : [known[(known.length - 1) >> 1]!, known[known.length >> 1]!]; // the list has at least this replica's clock
 }
 
 /**
- * [BLK-4] The earliest and the latest clock that a voter believes: its own one, and all that remain without the f earliest and the f latest. So f clocks
- * that are wrong, or lie, widen nothing. If more are wrong, two replicas that know different clocks still accept a common time.
+ * [BLK-4] Returns the earliest and latest time that a voter trusts. The voter trusts its own clock, and all but the f earliest and f
+ * latest. So f wrong clocks cannot widen the range. If more are wrong, two replicas that know different clocks still accept a common time.
  */
 function believed(clocks: Clocks): readonly [WallTime, WallTime] {
   const own = blockClock(clocks);
@@ -69,7 +69,7 @@ function believed(clocks: Clocks): readonly [WallTime, WallTime] {
   return [asWallTime(Math.min(own, now + low)), asWallTime(Math.max(own, now + high))];
 }
 
-/** All wall clocks that are known, ahead of `now`, in order. Null: fewer than a quorum. */
+/** Returns the sorted offsets of all known wall clocks from `now`. Null if fewer than a quorum are known. */
 function knownClocks({ wallAheadMs, peers, quorums }: Clocks): readonly number[] | null {
   const known = [wallAheadMs];
   for (const peer of peers.values()) if (peer.connected && peer.wallAheadMs !== null) known.push(peer.wallAheadMs);
@@ -77,8 +77,8 @@ function knownClocks({ wallAheadMs, peers, quorums }: Clocks): readonly number[]
 }
 
 /**
- * [BLK-4] By how much a block's time is too far from the clocks, in ms; negative: it is too old. 0: it may be voted for. A chain that is ahead goes on
- * at its own time until the clocks have caught up; one that is not cannot be held back.
+ * [BLK-4] Returns 0 if a block's time is acceptable. Otherwise returns its distance from the clocks in ms, negative if too old. A chain
+ * that is ahead keeps its own time until the clocks catch up. No other chain's time can be held back.
  */
 export function timeProblem(
   clocks: Clocks,
@@ -87,7 +87,7 @@ export function timeProblem(
 ): number {
   const drift = clocks.parameters.timeDriftMsMax;
   const [earliest, latest] = believed(clocks);
-  // One that runs back is no matter of clocks: the ledger refuses it.
+  // The ledger refuses a time before the parent's, regardless of the clocks.
   if (time < parent) return 0;
   if (time < earliest - drift - heldUpMs) return time - earliest;
   return time > latest + drift && time > parent ? time - latest : 0;

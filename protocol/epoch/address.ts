@@ -1,19 +1,19 @@
-// Where a member is dialled: each epoch may name an address for it, and whoever dials may have been given another one.
+// Chooses the address at which to dial a member: the one in the epoch document, or one that the caller was given.
 
 import type { EpochDocument } from './document.ts';
 
 export interface GivenAddress {
   readonly url: string;
-  /** What the epochs said of this member when it was given. Undefined: nothing. */
+  /** The member's address in the epoch document when `url` was given. Undefined if there was none. */
   readonly said: string | undefined;
 }
 
-/** [EPO-25] `address`: what the epoch at hand says. What was given before an epoch said something else is older than that. */
+/** [EPO-25] Returns the newer address. The current epoch's `address` wins if it has changed since the other one was given. */
 export function addressOf(address: string | undefined, given: GivenAddress | undefined): string | undefined {
   return given === undefined || (address !== undefined && address !== given.said) ? address : given.url;
 }
 
-/** [EPO-25] As a config gives it: nobody can tell when, so it is taken to be as old as the member. */
+/** [EPO-25] Wraps an address from a config. Its age is unknown, so it counts as given when the member joined. */
 export function givenByConfig(
   { documents }: { readonly documents: readonly EpochDocument[] },
   name: string,

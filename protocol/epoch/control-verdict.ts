@@ -1,5 +1,5 @@
-// Checks the control transaction in a bundle, before a core hears of that bundle. A stranger can put thousands of signatures and new keys into one
-// frame, so the cheap checks come first, and every check is paid for by the one before it.
+// Checks the control transaction in a bundle before a core receives the bundle. A stranger can put thousands of signatures and new keys
+// into one frame. So the cheap checks come first, and each check runs only if the previous one passed.
 
 import type { Crypto } from '../../crypto/provider.ts';
 import { SeenSignatures, verifyOnce } from '../base/seen.ts';
@@ -11,14 +11,15 @@ import { judgeAuthority, judgeControl } from './successor.ts';
 
 /**
  * `sound`: the bundle has no control transaction, or one that may end this epoch at some height, with valid signatures.
- * `unfit`: the ledger of this epoch refuses it at every height, or at the one that was asked about, so not every signature was checked. It may be right in another epoch.
- * `invalid`: no honest replica passes it on, in any epoch.
+ * `unfit`: this epoch's ledger refuses the transaction at every height, or at the given one, so not every signature was checked. The
+ * transaction may be valid in another epoch.
+ * `invalid`: no honest replica forwards the bundle, in any epoch.
  */
 export type ControlVerdict = 'sound' | 'unfit' | 'invalid';
 
 /**
- * [EPO-4] [EPO-7] [EPO-8] The verdict on a bundle's control transaction. A stranger's costs one signature check at most: operators of this epoch
- * must have signed before anything else in it is looked at.
+ * [EPO-4] [EPO-7] [EPO-8] Returns the verdict on a bundle's control transaction. A stranger's transaction costs at most one signature
+ * check, because the operators' signatures are checked first.
  */
 export function controlVerdict(
   { transactions }: Pick<SignedBundle, 'transactions'>,
@@ -43,8 +44,8 @@ const MEMORY_ENTRIES = 512;
 const memories = new WeakMap<EpochDocument, SeenSignatures>();
 
 /**
- * [EPO-4] A signature that was found valid in a control transaction of this epoch is not checked again. Until the operators' transaction is decided,
- * anybody who has seen it can send it again and again, each time in a new bundle or with a new flaw at its end.
+ * [EPO-4] Returns a Crypto that caches the valid signatures of this epoch's control transactions. Until such a transaction is decided,
+ * anybody can replay it many times, in new bundles or with a new flaw at its end.
  */
 function withMemory(crypto: Crypto, epoch: EpochDocument): Crypto {
   const seen = memories.get(epoch) ?? new SeenSignatures(MEMORY_ENTRIES);
@@ -52,7 +53,7 @@ function withMemory(crypto: Crypto, epoch: EpochDocument): Crypto {
   return { ...crypto, verify: (key, message, signature) => verifyOnce(crypto, seen, key, message, signature) };
 }
 
-/** Whether a client's transactions may go to the core. Not if they are unfit: the core of the next epoch may be the one that gets them. */
+/** True if a client's transactions may go to the core. Unfit ones may not, because the next epoch's core might receive them. */
 export const isControlSound = (
   bundle: Pick<SignedBundle, 'transactions'>,
   crypto: Crypto,

@@ -1,5 +1,5 @@
-// Control transactions: what ends an epoch and says what the next one is. To the log a transaction like any other, told by its first 16
-// bytes; here its form and its signatures, which need no state to be checked. Whether it may end the epoch at hand is successor.ts' to say.
+// A control transaction ends an epoch and defines the next. In the log it is an ordinary transaction, recognised by its first 16 bytes.
+// This file checks its form and signatures, which needs no state. successor.ts decides whether it may end the current epoch.
 
 import { type Bytes, compareBytes, concat } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -16,7 +16,7 @@ import { CHANGES_MAX, CONTROL_BYTES_MAX, CONTROL_PAYLOAD_BYTES_MAX } from '../wi
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
 
 export type Change =
-  /** A member at the end of the list. Its key must have signed for it (`Join`). */
+  /** Appends a member to the list. Its key must sign the change (`Join`). */
   | {
       readonly change: 'add-member';
       readonly name: string;
@@ -24,37 +24,37 @@ export type Change =
       readonly operatorKey: Bytes | null;
       readonly address: string | null;
     }
-  /** The numbers of those behind it fall by one. */
+  /** The ids of all later members decrease by one. */
   | { readonly change: 'remove-member'; readonly name: string }
-  /** The new key must have signed for it (`Join`). */
+  /** The new key must sign the change (`Join`). */
   | { readonly change: 'replace-replica-key'; readonly name: string; readonly publicKey: Bytes }
   | { readonly change: 'replace-operator-key'; readonly name: string; readonly operatorKey: Bytes | null }
   | { readonly change: 'change-address'; readonly name: string; readonly address: string | null }
   | { readonly change: 'set-parameter'; readonly parameter: keyof Parameters; readonly value: number }
   | { readonly change: 'set-policy'; readonly policy: Policy }
-  /** By name: a protocol that this program does not have is refused where it is judged. */
+  /** Any name decodes. successor.ts refuses a protocol that this program does not have. */
   | { readonly change: 'set-protocol'; readonly protocol: string }
   /**
-   * [REC-21] The first of the changes makes the control transaction a *recovery*: the epoch ends at the block of this header, which replicas have decided or
-   * prepared, and not at the block that the transaction is in, for it is in none. `certificate` is encoded, and shows that.
+   * [REC-21] As the first change, makes the control transaction a *recovery*, which is in no block. The epoch ends at the block of
+   * `header`. The encoded `certificate` shows that replicas decided or prepared that block.
    */
   | { readonly change: 'recover'; readonly header: Bytes; readonly certificate: Bytes };
 
 export type Recovery = Extract<Change, { readonly change: 'recover' }>;
 
-/** What operators sign: good for one epoch, and up to one height. */
+/** The part that operators sign. Valid for one epoch, up to a given height. */
 export interface ControlBody {
   readonly chainId: Hash;
-  /** The epoch that it ends, and its document's hash. */
+  /** The epoch to end, and the hash of its document. */
   readonly epoch: Epoch;
   readonly epochHash: Hash;
-  /** The last height at which it may stand in a block. */
+  /** The last height at which a block may hold the transaction. */
   readonly validUntil: Height;
-  /** In this order; 1 to 32. */
+  /** 1 to 32 changes, applied in order. */
   readonly changes: readonly Change[];
 }
 
-/** A replica key that is new in the next epoch: its holder is there, and so far behind at most. */
+/** A new replica key's signature. Shows that the key's holder is running, and how far behind it is at most. */
 export interface Join {
   readonly publicKey: Bytes;
   /** The height that the holder's replica had decided or followed when it signed. */
@@ -63,7 +63,7 @@ export interface Join {
 }
 
 export interface Control {
-  /** The bytes that were signed; nobody encodes a body again to check a signature. */
+  /** The signed bytes. A body is never re-encoded to check a signature. */
   readonly payload: Bytes;
   /** SHA-256 of the payload. */
   readonly digest: Hash;
@@ -78,24 +78,24 @@ const controlTag = domainTag('synod-v1:control');
 const joinTag = domainTag('synod-v1:join');
 const VERSION = 1;
 
-/** [EPO-2] Every transaction that begins with these 16 bytes is one, sound or not: nobody else can use them. */
+/** [EPO-2] True if the transaction begins with the reserved 16-byte control tag, whether or not it is valid. */
 export function isControl(transaction: Bytes): boolean {
   if (transaction.length < controlTag.length) return false;
   for (let i = 0; i < controlTag.length; i++) if (transaction[i] !== controlTag[i]) return false;
   return true;
 }
 
-/** [WIRE-33] What an operator signs: 80 bytes. */
+/** [WIRE-33] Returns the 80 bytes that an operator signs. */
 export function controlSigningBytes(chainId: Hash, digest: Hash): Bytes {
   return new LayoutWriter(80).bytes(controlTag, 16).bytes(chainId, 32).bytes(digest, 32).done();
 }
 
-/** [WIRE-33] What a new replica key signs: 88 bytes. */
+/** [WIRE-33] Returns the 88 bytes that a new replica key signs. */
 export function joinSigningBytes(chainId: Hash, digest: Hash, height: Height): Bytes {
   return new LayoutWriter(88).bytes(joinTag, 16).bytes(chainId, 32).bytes(digest, 32).u64(height).done();
 }
 
-/** The payload of a body. Throws where no reader would accept it: a bug of its maker. */
+/** Returns the payload of a body. Throws if the decoder would refuse it, which is a bug in the caller. */
 export function encodeControlBody(body: ControlBody): Bytes {
   const { chainId, epoch, epochHash, validUntil, changes } = body;
   const payload = encodeMsgpack([VERSION, chainId, epoch, epochHash, validUntil, changes.map(changeValue)]);
@@ -126,7 +126,7 @@ function changeValue(change: Change): readonly WireValue[] {
   }
 }
 
-/** [WIRE-33] The body in a payload. Bytes from outside: never throws. */
+/** [WIRE-33] Decodes untrusted bytes. Never throws. */
 export function decodeControlBody(payload: Bytes): ControlBody | WireRefusal {
   const decoded = decodeMsgpack(payload, {
     bytesMax: CONTROL_PAYLOAD_BYTES_MAX,
@@ -199,12 +199,12 @@ function readChange(fields: Fields): Change {
   }
 }
 
-/** [REC-21] Null: an ordinary change, which stands in a block. */
+/** [REC-21] Returns the recovery, or null for an ordinary control transaction, which goes into a block. */
 export function recoveryIn({ changes: [first] }: Pick<ControlBody, 'changes'>): Recovery | null {
   return first?.change === 'recover' ? first : null;
 }
 
-/** [WIRE-33] The transaction's bytes. Signatures and joins in any order: they are written in theirs. */
+/** [WIRE-33] Returns the transaction's bytes. Sorts the signatures and joins. */
 export function encodeControl({
   payload,
   signatures,
@@ -222,7 +222,7 @@ export function encodeControl({
   );
 }
 
-/** [WIRE-33] The control transaction in these bytes, its form alone checked. Bytes from outside: never throws, and keeps none of them. */
+/** [WIRE-33] Decodes untrusted bytes and checks only their form. Never throws, and keeps no view into the input. */
 export function decodeControl(sha256: Sha256, transaction: Bytes): Control | WireRefusal {
   if (!isControl(transaction)) return refuse('payload-malformed', 'control', 'tag');
   if (transaction.length > CONTROL_BYTES_MAX) return refuse('field-out-of-range', 'control', '(size)');
@@ -253,20 +253,20 @@ export function decodeControl(sha256: Sha256, transaction: Bytes): Control | Wir
   return { payload, digest: asHash(sha256(payload)), body, signatures, joins };
 }
 
-/** So that nobody is counted twice, and one set has one encoding. */
+/** Strict order ensures that no key counts twice, and that a set has only one encoding. */
 function isRising(keys: readonly Bytes[]): boolean {
   return keys.every((key, i) => i === 0 || compareBytes(keys[i - 1]!, key) < 0);
 }
 
-/** Why a control transaction can stand in no block of any epoch; null: nothing is wrong by itself. */
+/** A flaw that makes a control transaction invalid in every epoch. */
 export type ControlFlaw = { readonly refused: 'control-signature' | 'control-key'; readonly field: string };
 
-/** [EPO-4] The first signature in it that is not valid, or the first new key that is not admissible; null: there is none. */
+/** [EPO-4] Returns the first invalid signature or inadmissible new key. Null if there is none. */
 export function controlFlaw(crypto: Crypto, chainId: Hash, control: Control): ControlFlaw | null {
   return operatorFlaw(crypto, chainId, control) ?? newKeyFlaw(crypto, chainId, control);
 }
 
-/** The first operator's signature that is not valid. Whether these are operators of the epoch, successor.ts says, and is asked before. */
+/** Returns the first invalid operator signature. Check first with successor.ts that the signers are operators of the epoch. */
 export function operatorFlaw(crypto: Crypto, chainId: Hash, { digest, signatures }: Control): ControlFlaw | null {
   const message = controlSigningBytes(chainId, digest);
   for (const [index, { operatorKey, signature }] of signatures.entries())
@@ -275,7 +275,7 @@ export function operatorFlaw(crypto: Crypto, chainId: Hash, { digest, signatures
   return null;
 }
 
-/** The first flaw in what the change brings: a join whose signature is not valid, or a key that is not admissible. */
+/** Returns the first invalid join signature or inadmissible new key. */
 export function newKeyFlaw(crypto: Crypto, chainId: Hash, { body, digest, joins }: Control): ControlFlaw | null {
   for (const [index, { publicKey, height, signature }] of joins.entries())
     if (!crypto.verify(publicKey, joinSigningBytes(chainId, digest, height), signature))

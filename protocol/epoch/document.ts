@@ -1,6 +1,6 @@
-// The epoch document: who the members are, with which keys, under which protocol, parameters and policy, and at which block it begins.
-// Everybody computes it: that of epoch 0 from the genesis document, every later one from the one before and the control transaction that
-// ended it (successor.ts). Its hash stands in every header of the epoch, so replicas that differed in it could not decide one block.
+// The epoch document lists an epoch's members, keys, protocol, parameters, policy and starting block. Every node computes it: for epoch 0
+// from the genesis document, later from the previous document and the control transaction (successor.ts). Every header of the epoch
+// contains its hash, so replicas with different documents cannot decide a block together.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -26,14 +26,14 @@ import { refuse, type WireRefusal } from '../wire/refusal.ts';
 export interface EpochDocument {
   readonly chainId: Hash;
   readonly epoch: Epoch;
-  /** The block that it starts from, the last one of the epoch before: the genesis block for epoch 0. */
+  /** The last block of the previous epoch, or the genesis block for epoch 0. */
   readonly start: { readonly height: Height; readonly hash: Hash };
   readonly protocol: Protocol;
-  /** `members[i].id` is i: a replica's number is good for one epoch. */
+  /** `members[i].id` is i. A replica's id is valid for one epoch only. */
   readonly members: readonly Member[];
   readonly parameters: Parameters;
   readonly policy: Policy;
-  /** [EPO-1] What every header of the epoch names as its member set hash. */
+  /** [EPO-1] The member set hash in every header of the epoch. */
   readonly hash: Hash;
 }
 
@@ -41,10 +41,10 @@ const tag = domainTag('synod-v1:epoch');
 const VERSION = 1;
 const DOCUMENT_FIELDS = 9;
 const MEMBER_FIELDS = 4;
-/** More than the largest: 128 members with names, two keys and an address of 480 characters each. */
+/** Exceeds the largest document: 128 members, each with a name, two keys and an address of 480 characters. */
 export const EPOCH_DOCUMENT_BYTES_MAX = 96 << 10;
 
-/** [EPO-1] Epoch 0. Its header hash is that of the members' keys alone: all else is in the chain id. */
+/** [EPO-1] Returns the document of epoch 0. Its hash covers only the members' keys, because the chain id covers the rest. */
 export function genesisEpoch(sha256: Sha256, genesis: Genesis): EpochDocument {
   const hash = memberSetHash(sha256, asEpoch(0), genesis.members);
   return {
@@ -59,13 +59,13 @@ export function genesisEpoch(sha256: Sha256, genesis: Genesis): EpochDocument {
   };
 }
 
-/** [EPO-1] [WIRE-32] An epoch above 0, with its hash. */
+/** [EPO-1] [WIRE-32] Returns the document of an epoch above 0, with its hash. */
 export function epochDocument(sha256: Sha256, fields: Omit<EpochDocument, 'hash'>): EpochDocument {
   assert(fields.epoch > 0, 'the document of epoch 0 is the genesis document');
   return { ...fields, hash: asHash(sha256(concat(tag, encodeFields(fields)))) };
 }
 
-/** The bytes that are hashed, kept in the replicated state and shown to people who ask. Of an epoch above 0. */
+/** Returns the bytes that are hashed, kept in the replicated state and served on request. Only for epochs above 0. */
 export const encodeEpoch = (document: EpochDocument): Bytes => encodeFields(document);
 
 function encodeFields({
@@ -90,13 +90,10 @@ function encodeFields({
   ]);
 }
 
-/** Parameters that every document names. */
+/** The number of parameters that every document contains. */
 const FIRST_PARAMETERS = parameterNames.indexOf('leaseMs');
 
-/**
- * [WIRE-32] The lease and what is behind it came after the others: the last of them that are at their defaults are not written, and documents from
- * before them stay what they were.
- */
+/** [WIRE-32] `leaseMs` and the parameters after it were added later. Trailing defaults among them are omitted, so that older documents keep their encoding. */
 function parameterValues(parameters: Parameters): number[] {
   const isDefault = (name: keyof Parameters) => parameters[name] === parameterDefaults[name];
   let count = parameterNames.length;
@@ -104,7 +101,7 @@ function parameterValues(parameters: Parameters): number[] {
   return parameterNames.slice(0, count).map((name) => parameters[name]);
 }
 
-/** The document in these bytes. Well formed, nothing more: what makes it an epoch of a chain is the link that leads to it (verify/epoch-chain.ts). */
+/** Decodes a document and checks only its form. Only an epoch proof shows that it belongs to a chain (verify/epoch-chain.ts). */
 export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireRefusal {
   const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 32 + 5 * MEMBERS_MAX };
   const decoded = decodeMsgpack(bytes, limits);
@@ -124,7 +121,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   if (isLonger) problem.note('field-out-of-range', 'parameters');
   const policy = fields.uint('policy', MEMBERS_MAX);
   if (problem.found !== undefined) return refuse(problem.found.code, 'epoch', problem.found.field);
-  // The cast: one value for each name.
+  // The cast is safe: every name has a value.
   const parameters = Object.fromEntries(
     parameterNames.map((name, i) => [name, values[i] ?? parameterDefaults[name]]),
   ) as unknown as Parameters;
@@ -155,7 +152,7 @@ function readMember(fields: Fields, index: number): Member {
   };
 }
 
-/** How many operators' signatures end this epoch, and how many operators there are. */
+/** Returns how many operators must sign to end this epoch, and how many operators there are. */
 export function signaturesNeeded({
   policy,
   protocol,
@@ -168,7 +165,7 @@ export function signaturesNeeded({
   return { need, operators: members.filter(({ operatorKey }) => operatorKey !== undefined).length };
 }
 
-/** The chain as the replicas of this epoch run it: what its core and its limits are made from. */
+/** Returns the genesis document with this epoch's settings. The epoch's core and limits are built from the result. */
 export const genesisOf = (genesis: Genesis, { members, parameters, protocol, policy }: EpochDocument): Genesis => ({
   ...genesis,
   members,

@@ -1,6 +1,5 @@
-// The one function that says whether a control transaction ends an epoch, and what comes next: at admission, before a vote, and in a verifier
-// that holds nothing but the genesis document. Pure, without state of its own and without a signature check (control.ts has made those): the
-// same answer everywhere.
+// Decides whether a control transaction ends an epoch, and computes the next epoch. Admission, voting and offline verifiers all use this
+// pure, stateless code, so they get the same answer. control.ts checks the signatures.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { unreachable } from '../base/assert.ts';
@@ -12,7 +11,7 @@ import { MEMBERS_MAX } from '../wire/fields.ts';
 import { type Change, type Control, recoveryIn } from './control.ts';
 import { type EpochDocument, epochDocument, signaturesNeeded } from './document.ts';
 
-/** Stable; docs/wire.md says what each means. */
+/** Stable codes, explained in docs/wire.md. */
 export type ControlCode =
   | 'control-chain'
   | 'control-epoch'
@@ -36,21 +35,21 @@ export type ControlCode =
 
 export interface ControlRefusal {
   readonly refused: ControlCode;
-  /** Which part of it, such as `changes.2.name`. */
+  /** The refused field, such as `changes.2.name`. */
   readonly field: string;
-  /** For people: of the two numbers that were compared, or the rule of a parameter. */
+  /** A human-readable detail, such as the two compared numbers or a parameter's rule. */
   readonly problem: string;
 }
 
-/** What a new member, or a new key, may be behind: votes for checkpoints are kept for that many intervals (engine/checkpoints.ts). */
+/** How many checkpoint intervals a new member or key may lag. Checkpoint votes are kept for that many (engine/checkpoints.ts). */
 export const JOIN_INTERVALS_MAX = 16;
 
-/** The next epoch but for the place at which it starts. */
+/** The next epoch, without its starting block. */
 export type Successor = Pick<EpochDocument, 'protocol' | 'members' | 'parameters' | 'policy'>;
 
 /**
- * [EPO-7] The next epoch, if this control transaction may stand in the block at `height` of this epoch; else why not. If `height` is null, the
- * rules about heights are left out: what is refused then is refused at every height.
+ * [EPO-7] Returns the next epoch if this control transaction is valid at `height`, otherwise a refusal. If `height` is null, the rules
+ * about heights are skipped, so a refusal applies to every height.
  */
 export function judgeControl(
   epoch: EpochDocument,
@@ -61,8 +60,8 @@ export function judgeControl(
 }
 
 /**
- * [REC-21] The next epoch, if this recovery may end this epoch at its base; else why not. A quorum of the operators has signed it, whatever the policy says.
- * Any number of members may leave or change their keys, and a new key may be held by a replica that has nothing yet.
+ * [REC-21] Returns the next epoch if this recovery may end the epoch at its base, otherwise a refusal. A quorum of operators must sign,
+ * regardless of the policy. Any number of members may leave or change keys, and a new key's replica may still be empty.
  */
 export function judgeRecovery(epoch: EpochDocument, control: Control): Successor | ControlRefusal {
   const recovery = recoveryIn(control.body);
@@ -82,12 +81,12 @@ export function judgeRecovery(epoch: EpochDocument, control: Control): Successor
   return successorOf(epoch, control, null);
 }
 
-/** The part of `judgeControl` that is cheap: null if the control transaction is for this epoch, and names operators who may end it. */
+/** The cheap part of `judgeControl`. Returns null if the transaction is for this epoch and names operators who may end it. */
 export function judgeAuthority(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
   return outOfPlace(epoch, control, height) ?? unauthorised(epoch, control, height);
 }
 
-/** [EPO-1] The epoch that starts from this block. The control transaction in it has been judged: anything else is a bug of the caller. */
+/** [EPO-1] Returns the epoch that starts from this block. The caller must have validated the block's control transaction. */
 export function nextEpoch(
   sha256: Sha256,
   epoch: EpochDocument,
@@ -108,7 +107,7 @@ export function nextEpoch(
 
 const refuse = (refused: ControlCode, field: string, problem: string): ControlRefusal => ({ refused, field, problem });
 
-/** [EPO-2] It is good for one epoch, named by number and by hash, and up to one height. */
+/** [EPO-2] A control transaction is valid for one epoch, named by number and hash, and up to a given height. */
 function outOfPlace(epoch: EpochDocument, { body }: Control, height: Height | null): ControlRefusal | null {
   if (!equalBytes(body.chainId, epoch.chainId)) return refuse('control-chain', 'chainId', 'of another chain');
   if (body.epoch !== epoch.epoch)
@@ -120,10 +119,10 @@ function outOfPlace(epoch: EpochDocument, { body }: Control, height: Height | nu
   return null;
 }
 
-/** [EPO-3] The operators that the policy wants; or one member's own, for its own replica key and address. */
+/** [EPO-3] Requires as many operators as the policy demands. A member's own operator is enough to change its replica key or address. */
 function unauthorised(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
   const { body } = control;
-  // [REC-21] It names the block at which the epoch ends, so it stands in none.
+  // [REC-21] A recovery names the epoch's last block, so no block may hold it.
   if (recoveryIn(body) !== null)
     return refuse('control-recovery', 'changes.0', 'a recovery is not ordered: every member is told by its operator');
   const signers = signersOf(epoch, control);
@@ -154,7 +153,7 @@ function signersOf(epoch: EpochDocument, { signatures }: Control): Member[] | Co
   return signers;
 }
 
-/** The member that alone is concerned, where its own operator suffices. */
+/** Returns a member's name if the changes affect only its replica key or address. Otherwise null. */
 function ownerOf(changes: readonly Change[]): string | null {
   let owner: string | null = null;
   for (const change of changes) {
@@ -241,7 +240,7 @@ function replace(draft: Draft, name: string, at: string, by: (member: Member) =>
   return null;
 }
 
-/** [EPO-5] What a genesis document must keep to, and that somebody can end the epoch again. */
+/** [EPO-5] Applies the rules for a genesis document, and checks that operators will be able to end the new epoch. */
 function illFormed(draft: Draft): ControlRefusal | null {
   const { members, parameters, policy, protocol } = draft;
   const least = membersMin(protocol);
@@ -274,7 +273,7 @@ function illFormed(draft: Draft): ControlRefusal | null {
   return null;
 }
 
-/** [EPO-6] No more members leave or change keys than may fail; [EPO-4] every replica key that is new has signed, and is close. */
+/** [EPO-6] At most f members may leave or change keys. [EPO-4] Every new replica key must have signed, at a height close to the head. */
 function discontinuous(
   epoch: EpochDocument,
   draft: Draft,

@@ -1,5 +1,5 @@
-// What a flight recorder writes down of a core, and how it is read back: the inputs of each step, and a short digest of the Ready that came of
-// them. Pure; files, segments and checksums are daemon/recorder/'s. docs/adr/0007-flight-recorder.md says why it is cut like this.
+// Encodes and decodes the flight recorder's data: the inputs of each step, and a short digest of the resulting Ready. This code is pure;
+// daemon/recorder/ handles files, segments and checksums. docs/adr/0007-flight-recorder.md explains the split.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader } from '../base/layout.ts';
@@ -30,22 +30,22 @@ export interface RecordingRefusal {
   readonly problem: string;
 }
 
-/** What came in numbers and with bytes of its own; `other`: small and rare, as a snapshot would have it, so that a new kind of input is recorded as well. */
+/** Frequent inputs are stored as their wire bytes. Small, rare ones (`other`) use the snapshot encoding, which also covers new input types. */
 const TAG = { other: 0, message: 1, own: 2, bundle: 3 } as const;
 
 /**
- * From so many bytes on a payload is not copied but stands behind the step, which has its length in its place. Measured at full load: copying them
- * from buffer to buffer was nearly all that a recorder cost.
+ * A payload of at least this size is not copied: it follows the step, which stores only its length. Measured at full load, copying payloads
+ * was nearly the whole cost of the recorder.
  */
 const LARGE_BYTES = 4096;
-/** Of a step that is read: the queues of a loop hold some ten thousand inputs, of six values each. */
+/** The most values in a decoded step. A loop's queues hold tens of thousands of inputs, with six values each. */
 const VALUES_MAX = 1 << 20;
-/** Of inputs without bytes of their own, together. */
+/** The most bytes of all `other` inputs in a step. */
 const OTHER_BYTES_MAX = 8 << 20;
 
 /**
- * [FLR-2] As they came: messages and bundles by the very bytes that were signed. To be written one behind the other: the length of the step as 4
- * bytes, the step, and its large payloads, which are those of the inputs and not copies.
+ * [FLR-2] Returns buffers to write in order: the step with a 4-byte length prefix, then its large payloads, which are not copied. Messages
+ * and bundles are stored as the exact bytes that were signed.
  */
 export function encodeStep({ now, inputs }: RecordedStep): readonly Bytes[] {
   const large: Bytes[] = [];
@@ -62,7 +62,7 @@ export function encodeStep({ now, inputs }: RecordedStep): readonly Bytes[] {
 
 const LENGTH_TO_COME = new Uint8Array(4);
 
-/** One for all steps: what it gives is a copy. */
+/** Shared by all steps, which is safe because `done` returns a copy. */
 const scribe = new GrowingScribe();
 
 function writePayload(payload: Bytes, scribe: GrowingScribe, large: Bytes[]): void {
@@ -93,7 +93,7 @@ function writeInput(input: Input, scribe: GrowingScribe, large: Bytes[]): void {
   }
 }
 
-/** Bytes from a file that anyone may have written: never throws. No signature is checked: the core that was recorded had them checked. */
+/** Decodes untrusted bytes, and never throws. Checks no signatures, because they were checked before the recording. */
 export function decodeStep(bytes: Bytes, context: WireContext): RecordedStep | RecordingRefusal {
   const refuse = (problem: string): RecordingRefusal => ({ refused: 'recording-malformed', problem });
   const end = bytes.length < 4 ? 0 : 4 + new LayoutReader(bytes).u32();
@@ -115,7 +115,7 @@ export function decodeStep(bytes: Bytes, context: WireContext): RecordedStep | R
   return { now: asMillis(now), inputs };
 }
 
-/** The large payloads behind a step, and how many bytes of them have been taken; and of the inputs without bytes of their own. */
+/** The read position in the large payloads after a step, and the size of the `other` inputs so far. */
 interface Behind {
   readonly bytes: Bytes;
   at: number;
@@ -157,13 +157,13 @@ function inputIn([tag, ...fields]: readonly WireValue[], behind: Behind, context
   }
 }
 
-/** Of one of the other types, as far as can be told: a type that the core does not know makes it throw, and the replay says so. */
+/** Decodes an `other` input, with few checks. An unknown type makes the core throw, and the replay reports that. */
 function otherIn(bytes: Bytes, context: WireContext): Input | undefined {
   const decoded = decodeSnapshot(bytes, context);
   if ('refused' in decoded || typeof decoded.value !== 'object' || decoded.value === null) return undefined;
   const { value } = decoded;
   if (!('type' in value) || typeof value.type !== 'string' || Object.hasOwn(TAG, value.type)) return undefined;
-  // The cast: written by this software as one of these, or by a liar, whom a replay cannot help.
+  // The cast: this software wrote an Input here. If the file is forged, its replay is useless anyway.
   return value as Input;
 }
 
@@ -183,7 +183,7 @@ function messageIn(number: WireValue | undefined, payload: Bytes, context: WireC
   const kind = typeof number === 'number' ? kindOf(number) : undefined;
   if (kind === undefined || !isReplicaKind(kind)) return undefined;
   const message = decodePayload(kind, payload, context);
-  // The cast: of a replica's kind, so a replica's message.
+  // The cast is safe: a replica kind decodes to a replica message.
   return isRefusal(message) ? undefined : (message as ReplicaMessage);
 }
 
@@ -206,14 +206,14 @@ const isPledge = (message: ReplicaMessage): message is ReplicaPledge => message.
 // ---- the digest of a Ready ------------------------------------------------------------------------------------------
 
 /**
- * [FLR-2] 32 bits of all that a step wants done, as a number. Not against forgery: it says whether a core that is run again does the same. Made
- * to cost next to nothing, so a block counts by its hash, which commits to the rest of it, and a signed message by its payload.
+ * [FLR-2] Returns a 32-bit digest of a step's outputs. The digest shows whether a replay behaves the same, and does not resist forgery. To
+ * keep it cheap, a block is represented by its hash, and a signed message by its payload.
  */
 export function digestOf(ready: AnyReady): number {
   return hashOf(ready) >>> 0;
 }
 
-/** Of any protocol: what stands in its fields is walked, whatever it is. */
+/** A Ready of any protocol. The digest walks its fields regardless of their types. */
 export type AnyReady = { readonly [Field in keyof Ready]: unknown };
 
 const SEED = 0x2f0b_4c47;
@@ -262,7 +262,7 @@ function hashList(list: readonly unknown[]): number {
   return hash;
 }
 
-/** Names of fields and codes: a small set. */
+/** Caches the hashes of field names and codes, which are few. */
 const strings = new Map<string, number>();
 const STRINGS_MAX = 4096;
 
@@ -275,13 +275,13 @@ function hashString(text: string): number {
   return hash;
 }
 
-/** A sum, for the order in which fields were written is nothing that matters. */
+/** Sums the hashes of the fields, so that their order does not matter. */
 function hashObject(value: object): number {
   // The cast: any object can be read by its own keys.
   const fields = value as Readonly<Record<string, unknown>>;
   if ('headerBytes' in fields && 'bundles' in fields) return mix(3, hashOf(fields.hash)); // a block
   if ('digest' in fields && 'leaves' in fields) return mix(mix(4, hashOf(fields.digest)), hashOf(fields.signature));
-  // The bytes of a block: the header has the hash of the body.
+  // A stored block: the header contains the hash of the body.
   if ('header' in fields && 'body' in fields) return mix(5, hashOf(fields.header));
   const isSigned = 'payload' in fields && 'message' in fields;
   let hash = SEED;

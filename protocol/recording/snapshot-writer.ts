@@ -1,4 +1,4 @@
-// The writing half of snapshots; what they are is told in snapshot.ts.
+// Writes snapshots. snapshot.ts describes the format.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { Frontier } from '../../crypto/merkle.ts';
@@ -10,16 +10,16 @@ import { kindNumbers } from '../wire/codec.ts';
 import { GrowingScribe } from '../wire/cursor.ts';
 import type { ReplicaMessage, Signed } from '../wire/replica-messages.ts';
 
-/** Of the form of a snapshot; what stands in it is a matter of the software that wrote it. */
+/** The version of the format. The content depends on the software that wrote the snapshot. */
 export const SNAPSHOT_VERSION = 3;
-/** What a composite value is; the first element of its array. */
+/** The type of a composite value, stored as the first element of its array. */
 export const SORT = {
   array: 0,
   object: 1,
   map: 2,
   set: 3,
   undefined: 4,
-  /** A number that is no integer from 0 to 2^53 - 1: the 8 bytes of its double, big-endian. */
+  /** Any number other than an integer from 0 to 2^53 - 1, stored as an 8-byte big-endian double. */
   double: 5,
   bundle: 6,
   block: 7,
@@ -28,40 +28,40 @@ export const SORT = {
   frontier: 10,
 } as const;
 
-/** @throws InvariantViolation where something in the value cannot be written: a bug, found by the first snapshot of it. */
+/** @throws InvariantViolation if a part of the value cannot be encoded. That is a bug, and the first snapshot reveals it. */
 export function encodeSnapshot(value: unknown): Bytes {
   return new SnapshotWriter().write(value);
 }
 
-/** What to do with objects of the same keys in the same order: found once for each such order. */
+/** How to encode objects with the same keys in the same order. Computed once for each order. */
 interface Shape {
   readonly sort: 'bundle' | 'block' | 'signed' | 'object';
-  /** As they stand in the object, and sorted. */
+  /** The keys in the object's order, and sorted. */
   readonly found: readonly string[];
   readonly keys: readonly string[];
-  /** Its place in the list of shapes; of a special one none. */
+  /** The index in the list of shapes. Unused for special shapes. */
   readonly at: number;
 }
 
 /**
- * Writes MessagePack without building it first: at a full pool the arrays of a value for each bundle were most of the work (measured, Node 20.20:
- * 16,000 bundles in 35 ms and not in 300). What is referred to stands behind what refers to it.
+ * Writes MessagePack directly. With a full pool, building arrays for each bundle was most of the work. Measured on Node 20.20: 16,000
+ * bundles take 35 ms instead of 300. Referenced items come after their references.
  */
 class SnapshotWriter {
   readonly #out = new GrowingScribe();
   readonly #shapes: (readonly string[])[] = [];
   readonly #bundles: SignedBundle[] = [];
   readonly #blocks: Block[] = [];
-  /** Some dozens: looked through faster than a name for them is made. */
+  /** There are only a few dozen shapes, so a linear search is faster than building a map key. */
   readonly #known: Shape[] = [];
-  /** By the first 30 bits of their digests. */
+  /** Bundle indexes, by the first 30 bits of the digest. */
   readonly #bundlesOf = new Map<number, number[]>();
   readonly #blockAt = new Map<string, number>();
 
   write(root: unknown): Bytes {
     const out = this.#out.array(5).uint(SNAPSHOT_VERSION);
     this.#value(root);
-    // Blocks first: they may refer to bundles that nothing else does.
+    // Encode blocks first, because they may add bundles to the list.
     const blocks = new GrowingScribe().array(this.#blocks.length);
     for (const { headerBytes, bundles } of this.#blocks) {
       blocks.array(2).bin(headerBytes).array(bundles.length);
@@ -132,7 +132,7 @@ class SnapshotWriter {
         out
           .array(2)
           .uint(SORT.bundle)
-          .uint(this.#bundle(value as SignedBundle)); // of this shape
+          .uint(this.#bundle(value as SignedBundle)); // the shape shows the type
         return;
       case 'block':
         out
@@ -169,7 +169,7 @@ class SnapshotWriter {
     return shape;
   }
 
-  /** By what it is and not by which object: who shares one with whom is nothing that matters. */
+  /** Returns the bundle's index. Compares by content, because object identity must not affect a snapshot. */
   #bundle(bundle: SignedBundle): number {
     const { digest, signature } = bundle;
     const start = (digest[0]! << 22) | (digest[1]! << 14) | (digest[2]! << 6) | (digest[3]! >> 2);

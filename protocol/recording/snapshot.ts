@@ -1,12 +1,12 @@
-// Everything a core knows, as bytes, and back: what each segment of a flight recording begins with (docs/adr/0007-flight-recorder.md).
+// Converts a core's state to bytes and back. Each flight recorder segment begins with a snapshot (docs/adr/0007-flight-recorder.md).
 //
-// A walk over plain values: null, booleans, numbers, strings, bytes, arrays, maps, sets and objects without a class. Whatever stands in them
-// is in the snapshot, so that a field that is added later is in it too; a function, or an object of a class that keeps its fields private, is a
-// bug and throws. Such classes give and take their fields as plain values (`dump`, `load`). [FLR-1] The same state gives the same bytes:
-// keys are sorted, the order of maps and sets is part of the state, and who shares an object with whom is not.
+// The encoder walks plain values: null, booleans, numbers, strings, bytes, arrays, maps, sets and objects without a class. So new fields
+// are included automatically. A function or class instance is a bug and throws. Classes with private fields convert them to and from plain
+// values (`dump`, `load`). [FLR-1] The same state gives the same bytes. Keys are sorted, the order of maps and sets is part of the state,
+// and object identity is not.
 //
-// Blocks, bundles and signed messages are written as the bytes they came in, each bundle once. That is for size alone: an object that has
-// other fields than they have is walked like any other.
+// Blocks, bundles and signed messages are written as their wire bytes, each bundle once. This only saves space: an object with different
+// fields is walked like any other.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { Frontier } from '../../crypto/merkle.ts';
@@ -30,15 +30,15 @@ import { SNAPSHOT_VERSION, SORT } from './snapshot-writer.ts';
 
 export { encodeSnapshot } from './snapshot-writer.ts';
 
-/** Arrays inside arrays: the state of a core needs about half of it. */
+/** The deepest nesting of arrays. A core's state needs about half of it. */
 const DEPTH_MAX = 64;
 /**
- * What a file may make of its bytes in memory. The value of a state takes six bytes and more on average (the smallest bundles in a full pool); short
- * ones may have less.
+ * Limits the memory that decoding a file can take. A value averages at least six bytes (the smallest bundles in a full pool). Short
+ * snapshots may average less.
  */
 const VALUE_BYTES_MIN = 4;
 const VALUES_FREE = 65_536;
-/** Of all blocks together: they may share their bundles, so few bytes can ask for many. A core has some hundred blocks. */
+/** Limits for all blocks together. Blocks may share bundles, so a small file can expand greatly. A core has a few hundred blocks. */
 const BODY_BYTES_MAX = 256 << 20;
 const TRANSACTIONS_MAX = 1 << 22;
 
@@ -47,7 +47,7 @@ export interface SnapshotRefusal {
   readonly problem: string;
 }
 
-/** Bytes from a file that anyone may have written: never throws. What is in it has the form of a snapshot; what it means is for the caller to check. */
+/** Decodes untrusted bytes, and never throws. Checks only the format; the caller must check the content. */
 export function decodeSnapshot(bytes: Bytes, context: WireContext): { readonly value: unknown } | SnapshotRefusal {
   const valuesMax = bytes.length / VALUE_BYTES_MIN + VALUES_FREE;
   const limits = { bytesMax: bytes.length, depthMax: DEPTH_MAX, valuesMax };
@@ -63,7 +63,7 @@ export function decodeSnapshot(bytes: Bytes, context: WireContext): { readonly v
 
 const malformed = (problem: string): SnapshotRefusal => ({ refused: 'snapshot-malformed', problem });
 
-/** Thrown inside this file alone. */
+/** Never escapes from this file. */
 class Malformed extends Error {}
 
 class SnapshotReader {
@@ -176,13 +176,13 @@ class SnapshotReader {
 function messageIn(number: number, payload: Bytes, context: WireContext): ReplicaMessage {
   const kind = kindOf(number);
   if (kind === undefined || !isReplicaKind(kind)) throw new Malformed('a message of no known kind');
-  // The cast: of a replica's kind, so a replica's message.
+  // The cast is safe: a replica kind decodes to a replica message.
   return sound(decodePayload(kind, payload, context)) as ReplicaMessage;
 }
 
 function sound<T extends object>(value: T): Exclude<T, { readonly refused: string }> {
   if (isRefusal(value)) throw new Malformed(value.refused);
-  return value as Exclude<T, { readonly refused: string }>; // not a refusal, as just looked at
+  return value as Exclude<T, { readonly refused: string }>; // not a refusal, as just checked
 }
 
 function keysIn(value: WireValue): readonly string[] {

@@ -1,5 +1,5 @@
-// The whole state of a replica to bytes and back (snapshot.ts). [FLR-1] Field by field, whatever fields it has: only those are named here that never
-// change. What a protocol keeps beside the state that it shares with others is one more field, and its own to give and take.
+// Converts a replica's whole state to bytes and back (snapshot.ts). [FLR-1] Every field is included, except the constant ones listed here.
+// A protocol's own state is one more field, which the protocol dumps and loads.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -11,7 +11,7 @@ import type { Pool } from '../engine/pool.ts';
 import type { WireContext } from '../wire/codec.ts';
 import { decodeSnapshot, encodeSnapshot, type SnapshotRefusal } from './snapshot.ts';
 
-/** What every state has that is snapshot here. */
+/** The fields that every state needs for a snapshot. */
 export interface SnapshotHost extends WireContext {
   readonly pool: Pool;
   readonly ledger: Ledger;
@@ -19,22 +19,22 @@ export interface SnapshotHost extends WireContext {
   readonly known: ReadonlyMap<Hex, { readonly block: Block }>;
 }
 
-/** A class that keeps its fields to itself gives and takes them; of any other one its fields are there to see. */
+/** A class with private fields implements `dump` and `load`. Otherwise its fields are copied directly. */
 export interface Part {
   dump?(): unknown;
   load?(fields: unknown): void;
 }
 
-/** What is of the protocol alone, and when the core wants to be called. */
+/** The protocol's own state, and the core's next wake-up time. */
 export interface Beside {
   readonly own?: Part | undefined;
   readonly wakeAt: Millis;
 }
 
-/** Given by the genesis document and the replica's own place in it. */
+/** These fields follow from the genesis document and the replica's id. */
 const CONSTANT = ['genesis', 'parameters', 'epoch', 'self', 'quorums', 'sha256'];
 
-/** [FLR-1] Null where it would be larger than that: known beforehand where the pool or the sessions make it so. */
+/** [FLR-1] Returns null if the snapshot would exceed `bytesMax`. Skips the encoding if the pool and the sessions already exceed it. */
 export function snapshotOf(s: SnapshotHost, { own, wakeAt }: Beside, bytesMax: number): Bytes | null {
   if (s.pool.bytes + s.ledger.sessionCount * SESSION_BYTES > bytesMax) return null;
   const bytes = encodeSnapshot({ ...stateFields(s), ...(own === undefined ? {} : { own: fieldsOf(own) }), wakeAt });
@@ -66,7 +66,7 @@ function loadFields(holder: object, fields: object): void {
   }
 }
 
-/** An object of a class of ours, or a plain object that holds one, such as PBFT's view; undefined: a plain value. */
+/** Returns a Part for an instance of our classes, or a plain object that holds one, such as PBFT's view. Undefined for a plain value. */
 function partIn(value: unknown): Part | undefined {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   if (value instanceof Map || value instanceof Set || value instanceof Uint8Array) return undefined;
@@ -84,7 +84,7 @@ function partIn(value: unknown): Part | undefined {
   };
 }
 
-/** Replaces all that `s` holds; what it is good for then is a matter of where the bytes came from. Returns when the core wants to be called. */
+/** Replaces all state in `s`, and returns the core's next wake-up time. The new state is only as trustworthy as the bytes. */
 export function loadSnapshot(s: SnapshotHost, bytes: Bytes, own?: Part): Millis | SnapshotRefusal {
   const decoded = decodeSnapshot(bytes, s);
   if ('refused' in decoded) return decoded;
@@ -92,19 +92,19 @@ export function loadSnapshot(s: SnapshotHost, bytes: Bytes, own?: Part): Millis 
   const ofOwn = own === undefined ? [] : [fieldsOf(own)];
   const odd = [
     ...oddNames(value, [...Object.keys(stateFields(s)), 'wakeAt', ...ofOwn.map(() => 'own')]),
-    // What the protocol keeps to itself must be of the same software as well.
+    // The fields of the protocol's own state must match too.
     ...ofOwn.flatMap((fields) => oddNames(isObject(value) ? value.own : null, namesIn(fields))),
   ];
   if (odd.length > 0) return { refused: 'snapshot-other-software', problem: `fields ${odd.join(', ')}` };
-  // The cast: of these very fields, as just looked at; their types are those of the software that wrote them.
+  // The cast: the field names were just checked. Their types depend on the software that wrote them.
   const { wakeAt, own: ownFields, ...fields } = value as { readonly wakeAt: Millis } & Record<string, unknown>;
   try {
     loadFields(s, fields);
     if (own !== undefined) load(own, ownFields);
-    // The one thing in it that a walk goes along until it ends: by its hashes it does.
+    // The core follows parent hashes through `known`. Correct hashes guarantee that this walk ends.
     for (const [hash, { block }] of s.known) assert(hash === hexOf(block.hash), 'a block is known by its hash');
   } catch (error) {
-    // Of a form that this software never wrote. Bytes from a file are not a reason to stop.
+    // This software never writes such a snapshot, but a bad file must not crash the process.
     return { refused: 'snapshot-malformed', problem: String(error) };
   }
   return wakeAt;

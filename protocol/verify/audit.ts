@@ -1,18 +1,18 @@
-// Who is guilty, and how it is proved. Every signed statement at hand goes into one pool: commits out of certificates, view-changes, new-views,
-// evidence. Two statements of one key that conflict (conflict.ts) are a proof against it. So is one vote for a block that stands on the end of its
-// epoch. Nothing else is: nobody is named for what others have signed.
+// Finds guilty members and proves their guilt. The audit collects all signed statements: votes from certificates, view-changes, new-views
+// and evidence. Two conflicting statements of one key (conflict.ts) are a proof. So is one vote for a block that extends the end of its
+// epoch. Nothing else counts, so no member is accused for what others signed.
 //
-// Two certified blocks at one height need more than f culprits. Decided in one view: whoever stands in both certificates has voted for two
-// chains in it (PBFT-PP-9), and two quorums share more than f (base/quorum.ts). Decided in different views: whoever signed the earlier commit
-// held its prepared certificate and had to show it in each later view-change; the first new-view after it that leads elsewhere is made of
-// a quorum of view-changes, and more than f of their senders signed the commit and hide it, or show a certificate of the same view for
-// another chain (ADR 1; Sheng et al., BFT Protocol Forensics, CCS 2021). So that case needs these new-views.
+// Two certified blocks at one height need more than f culprits. If both were decided in one view, every signer of both certificates voted
+// for two chains (PBFT-PP-9). Two quorums share more than f members (base/quorum.ts). If the views differ, every signer of the earlier
+// commit had to show its prepared certificate in each later view-change. The first new-view that leads to another chain holds a quorum of
+// view-changes. More than f of their senders signed the commit and hide it, or show a certificate of the same view for another chain. So
+// this case needs those new-views (ADR 1; Sheng et al., BFT Protocol Forensics, CCS 2021).
 //
-// Old keys can go on in an epoch after its end. Each key in such a certificate has voted for a descendant of the block that ended the epoch, and the
-// headers between the two show it, whatever the views (EVD-6).
+// Old keys can continue an epoch after its end. Each key in such a certificate voted for a descendant of the epoch's last block. The
+// headers between the two blocks prove this, regardless of the views (EVD-6).
 //
-// A replica's number is good for one epoch, so statements are put together by the key that signed them. An offence is of one epoch, and so is a fork: no
-// block but the first of an epoch stands on another epoch's, so where two chains part, both branches are certified by the members of one.
+// A replica's id is valid for one epoch, so statements are grouped by key. Every offence and every fork belongs to one epoch. Only an
+// epoch's first block extends another epoch, so the same members certify both branches of a fork.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -49,17 +49,17 @@ import {
 } from './evidence.ts';
 import type { VerifyRefusal } from './verify-certificate.ts';
 
-/** One of the certified chains that fork, from the first block on in which they differ. */
+/** One certified branch of a fork, starting at the first block that differs. */
 export interface Branch {
-  /** Names of the files that hold it. */
+  /** The names of the files that hold the branch. */
   readonly sources: readonly string[];
-  /** Of its block at the height of the fork. */
+  /** The hash of the branch's block at the height of the fork. */
   readonly hash: Hash;
-  /** Commit certificates of its blocks at and above that height, verified, rising; the first of them proves the block. Never empty. */
+  /** Verified commit certificates from that height on, in ascending order. Never empty: the first one proves the block. */
   readonly certificates: readonly Certificate[];
-  /** Headers of its blocks from that height on, rising, each naming the one before as its parent. Empty: they are not at hand. */
+  /** Consecutive headers from that height on, in ascending order. Empty if unavailable. */
   readonly headers: readonly Bytes[];
-  /** What proves its epochs. Default: the audit's own. */
+  /** The branch's epoch chain. Defaults to the audit's own. */
   readonly epochs?: EpochChain | undefined;
 }
 
@@ -69,27 +69,27 @@ export interface Fork {
   readonly branches: readonly Branch[];
 }
 
-/** Blocks that stand on a block with a control transaction, and are of the same epoch. Anybody may have certified them. */
+/** Blocks that extend a block with a control transaction, within the same epoch. Anybody may have certified them. */
 export interface Continuation {
-  /** The block that ended the epoch, if its control transaction may do so: that is checked here. */
+  /** The block that ended the epoch. The audit checks its control transaction. */
   readonly end: Pick<EpochProof, 'headerBytes' | 'control'>;
-  /** From the block directly above it on, rising, each naming the one before as its parent. */
+  /** Consecutive headers from the block after `end` on, in ascending order. */
   readonly headers: readonly Bytes[];
 }
 
 export interface Culprit {
-  /** Whose member it was, under this key; who is guilty in two epochs is named for each. */
+  /** The epoch of the offence. A member that is guilty in two epochs is listed twice. */
   readonly epoch: Epoch;
   readonly member: Member;
-  /** What proves that epoch; undefined: the genesis document does. */
+  /** The chain that proves the epoch. Undefined if the genesis document is enough. */
   readonly epochs: EpochChain | undefined;
-  /** At most `PROOFS_PER_MEMBER_MAX`, each one enough. */
+  /** At most `PROOFS_PER_MEMBER_MAX` proofs. Each is sufficient alone. */
   readonly proofs: readonly { readonly conflict: Conflict; readonly piece: Bytes }[];
 }
 
 /**
- * What would name more culprits of a fork in this epoch: the new-views that opened the views from..to, of which `given` are at hand already; or the
- * blocks from..to, on the branches that are known by a certificate alone.
+ * Data that would identify more culprits of a fork. `new-views`: those that opened the views from..to, of which `given` are already
+ * available. `blocks`: the blocks from..to on the branches that are known only by a certificate.
  */
 export type Need =
   | {
@@ -102,20 +102,21 @@ export type Need =
   | { readonly what: 'blocks'; readonly epoch: Epoch; readonly from: Height; readonly to: Height };
 
 export interface AuditReport {
-  /** Of the fork; without one, the last that is known. */
+  /** The epoch of the fork or, without a fork, the last known epoch. */
   readonly epoch: Epoch;
-  /** Of that epoch, as its number of members. */
+  /** `f` and `n` refer to that epoch. */
   readonly f: number;
   readonly n: number;
   readonly fork: Fork | null;
-  /** By rising epoch and member. */
+  /** Sorted by epoch, then by member. */
   readonly culprits: readonly Culprit[];
   /**
-   * clean: nothing is proved against anybody. guilty: culprits are named, of a fork at least f+1 of its epoch. too-few: there is a fork, and fewer
-   * than f+1 can be named with what was given.
+   * clean: no guilt is proved.
+   * guilty: culprits were found; for a fork, at least f+1 in its epoch.
+   * too-few: there is a fork, but the input identifies fewer than f+1 culprits.
    */
   readonly verdict: 'clean' | 'guilty' | 'too-few';
-  /** Empty unless there are too few. */
+  /** Empty unless the verdict is `too-few`. */
   readonly needs: readonly Need[];
 }
 
@@ -130,7 +131,7 @@ type Stated<Pledge extends PbftPledge = PbftPledge> = Signed<Pledge> & {
 };
 
 interface Guilt extends Pick<Culprit, 'epoch' | 'member' | 'epochs'> {
-  /** One for each name. */
+  /** One proof for each offence name. */
   readonly proofs: Map<string, Culprit['proofs'][number]>;
 }
 
@@ -150,16 +151,16 @@ export class Audit {
     this.#context = context;
   }
 
-  /** A certificate that was verified by the members of its epoch as these epochs have it: each signature in it is a vote. */
+  /** Adds each signature of a certificate as a vote. The certificate must have been verified against `epochs`. */
   certificate({ phase, epoch, view, height, hash, signatures }: Certificate, epochs = this.#context.epochs): void {
-    if (phase === 'decided') return; // one trusted replica's word accuses nobody
+    if (phase === 'decided') return; // a crash-fault proof is not a vote
     const message: Vote = { kind: phase, epoch, view, height, hash };
     const payload = encodePayload(message);
     for (const { replica, signature } of signatures)
       this.#add({ sender: replica, message, payload, signature }, epochs);
   }
 
-  /** A frame that was verified, with all that it carries. What binds nobody is passed over. */
+  /** Adds a verified message and the statements inside it. Ignores messages that are not pledges. */
   statement(signed: Verified<ReplicaMessage>, epochs = this.#context.epochs): void {
     const pledge = asPledge(signed);
     if (pledge === null) return;
@@ -175,7 +176,7 @@ export class Audit {
     }
   }
 
-  /** A piece of evidence that was verified. The certificates inside of its statements were not. */
+  /** Adds a verified piece of evidence. The certificates inside its statements have not been verified. */
   evidence(
     piece: Bytes,
     { first, second, conflict }: Pick<ProvenEvidence, 'first' | 'second' | 'conflict'>,
@@ -183,12 +184,12 @@ export class Audit {
   ): void {
     this.#add(first, epochs);
     if (second !== null) this.#add(second, epochs);
-    // The headers that show it are in the piece alone.
+    // Only the piece holds the headers that prove the offence.
     const name = nameOfShown(conflict);
     if (name !== null) this.#keep(this.#stated(first, epochs), name, { conflict, piece });
   }
 
-  /** [EVD-6] Each key that has voted for one of these blocks is guilty. Ignored if the block under them has not ended its epoch. */
+  /** [EVD-6] Adds blocks whose voters are all guilty. Ignores them if the block below them did not end its epoch. */
   continuation(continuation: Continuation, epochs = this.#context.epochs): void {
     const { crypto } = this.#context;
     const { headerBytes, control } = continuation.end;
@@ -200,7 +201,7 @@ export class Audit {
     this.#continuations.push({ ...continuation, epoch: document.epoch });
   }
 
-  /** [EVD-5] Who is guilty by all that was given until now. */
+  /** [EVD-5] Reports the culprits, based on all input so far. */
   report(fork: Fork | null): AuditReport {
     const branches = fork?.branches ?? [];
     for (const { certificates, epochs } of branches)
@@ -254,7 +255,7 @@ export class Audit {
       }
   }
 
-  /** Votes of one key and view for blocks of two branches, at whatever heights: the headers show that they part. */
+  /** Finds votes of one key in one view for two branches, at any heights. The headers prove that the branches diverge. */
   #matchSplits({ branches }: Fork): void {
     const { sha256 } = this.#context.crypto;
     const places = new Map<string, { readonly branch: number; readonly index: number }>();
@@ -271,7 +272,7 @@ export class Audit {
           if (placeName(a.vote.message) === placeName(b.vote.message)) continue; // proved already
           const [low, high] = a.index <= b.index ? [a, b] : [b, a];
           if (high.index - low.index > LINKS_MAX) continue;
-          const links = branches[high.branch]!.headers.slice(low.index + 1, high.index + 1); // it was found there
+          const links = branches[high.branch]!.headers.slice(low.index + 1, high.index + 1); // the index came from `branches`
           this.#prove(splitName(low.vote.message), low.vote, high.vote, links);
         }
     }
@@ -288,7 +289,7 @@ export class Audit {
         if (count === undefined || vote.message.epoch !== epoch || this.#isProved(name, vote)) continue;
         const { control } = end;
         const piece = evidenceAfterEnd(this.#signersOf(vote), vote, { control, headers: chain.slice(0, count) });
-        // It does not hold only if the vote is from another history, with other members in this epoch.
+        // The proof fails only if the vote is from another history, with other members in this epoch.
         this.#proveBy(piece, name, vote);
       }
     }
@@ -297,7 +298,7 @@ export class Audit {
   /** One proof for each name is enough. */
   #prove(name: string, a: Stated, b: Stated, links: readonly Bytes[] = []): void {
     if (this.#isProved(name, a)) return;
-    // Where an epoch has two ends, a key may have another number in each of the epochs that follow: it is one key.
+    // If an epoch has two ends, the same key may have a different id in each successor.
     const other = { ...b, sender: a.sender };
     const refused = this.#proveBy(evidenceOf(this.#signersOf(a), a, other, links), name, a);
     assert(refused === null, () => `what conflicts is evidence: ${JSON.stringify(refused)}`);
@@ -314,7 +315,7 @@ export class Audit {
     return known !== undefined && (known.size >= PROOFS_PER_MEMBER_MAX || known.has(name));
   }
 
-  /** Null: the piece holds and is kept. */
+  /** Verifies and keeps the evidence. Returns null on success. */
   #proveBy(evidence: EvidencePiece, name: string, stated: Stated): VerifyRefusal | null {
     const { genesis, crypto } = this.#context;
     const piece = encodeEvidence(evidence);
@@ -331,7 +332,7 @@ export class Audit {
     if (guilt.proofs.size < PROOFS_PER_MEMBER_MAX && !guilt.proofs.has(name)) guilt.proofs.set(name, proof);
   }
 
-  /** Of two branches that were decided in one view enough are named: their first certificates lie within LINKS_MAX (WIRE-23). */
+  /** Two branches decided in one view yield enough culprits, because their first certificates lie within LINKS_MAX (WIRE-23). */
   #needs(fork: Fork): Need[] {
     const { branches } = fork;
     const epoch = epochOf(fork);
@@ -340,7 +341,7 @@ export class Audit {
       for (const b of branches.slice(index + 1)) {
         const [one, other] = [a.certificates[0]!, b.certificates[0]!]; // never empty
         const [low, high] = inOrder(one.view, other.view);
-        // First of all: with them one vote may be enough, whatever the views (EVD-6).
+        // Ask for blocks first: with them one vote may be enough, regardless of the views (EVD-6).
         if ((a.headers.length === 0 || b.headers.length === 0) && one.height !== other.height) {
           const [from, to] = inOrder(one.height, other.height);
           needs.set(`blocks ${from} ${to}`, { what: 'blocks', epoch, from: asHeight(from), to: asHeight(to) });
@@ -358,7 +359,7 @@ export class Audit {
   }
 }
 
-/** Both branches are certified in it, for no other epoch's block can stand in the place. */
+/** Returns the epoch that certified both branches. No block of another epoch can be at the height of the fork. */
 const epochOf = ({ branches }: Fork): Epoch =>
   asEpoch(Math.min(...branches.map(({ certificates }) => certificates[0]!.epoch))); // never empty
 
@@ -369,7 +370,7 @@ const guiltName = ({ key, message }: Stated): string => `${message.epoch} ${key}
 /** One proof for a view is enough. */
 const splitName = ({ view }: { readonly view: View | null }): string => `split ${view}`;
 
-/** Of an offence that headers show. Null: the statements alone show it. */
+/** Returns the name of an offence whose proof needs headers. Null if the statements are enough. */
 function nameOfShown(conflict: Conflict): string | null {
   if (conflict.offence === 'two-chains') return splitName(conflict);
   return conflict.offence === 'vote-after-end' ? afterEndName(conflict) : null;

@@ -1,5 +1,5 @@
-// What a checkpoint vote signs: the text of a C2SP checkpoint (c2sp.org/tlog-checkpoint), so that a quorum of such votes is a signed
-// note that the verifiers of transparency logs read as it is (blueprint, section 5.6; docs/wire.md, "Checkpoint notes").
+// A checkpoint vote signs the text of a C2SP checkpoint (c2sp.org/tlog-checkpoint). So a quorum of votes forms a signed note that
+// transparency log verifiers can read directly (docs/wire.md, "Checkpoint notes").
 
 import { ascii, type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import {
@@ -18,7 +18,7 @@ import { asEpoch, asHash, asHeight, type Hash, type Member } from '../base/types
 import type { CheckpointCertificate, CheckpointPlace } from '../wire/replica-messages.ts';
 import type { SignerSet } from './verify-certificate.ts';
 
-/** The first line: names the log. */
+/** Returns the first line, which names the log. */
 export function checkpointOrigin(chainId: Hash): string {
   return `synod/${toHex(chainId)}`;
 }
@@ -39,17 +39,17 @@ export function checkpointSigningText(chainId: Hash, place: CheckpointPlace): st
   });
 }
 
-/** The text's bytes; all of it is ASCII. */
+/** Returns the text as ASCII bytes. */
 export function checkpointSigningBytes(chainId: Hash, place: CheckpointPlace): Bytes {
   return ascii(checkpointSigningText(chainId, place));
 }
 
-/** Under which name a member signs notes of this chain. */
+/** Returns the name under which a member signs this chain's notes. */
 export function noteKeyName(chainId: Hash, member: Member): string {
   return `${checkpointOrigin(chainId)}/${member.name}`;
 }
 
-/** The member's key as note verifiers are configured with it. */
+/** Returns the member's key in the format that note verifiers expect. */
 export function memberVerifierKey(sha256: Sha256, chainId: Hash, member: Member): string {
   return noteVerifierKey(sha256, noteKeyName(chainId, member), member.publicKey);
 }
@@ -79,8 +79,8 @@ export type NoteProblem =
   | 'note-below-quorum';
 
 /**
- * [WIRE-16] The stable checkpoint that a note proves. Lines of keys that are not this chain's are passed over, as the format wants;
- * a line that claims a member's key and does not verify makes the whole note worthless.
+ * [WIRE-16] Returns the stable checkpoint that a note proves. Ignores lines from unknown keys, as the format requires. Refuses the whole
+ * note if a line claims a member's key and does not verify.
  */
 export function importCheckpointNote(
   note: string,
@@ -101,12 +101,12 @@ export function importCheckpointNote(
     signatures.push({ replica: member.id, signature: line.signature });
   }
   if (signatures.length < quorum) return { refused: 'note-below-quorum' };
-  // [EPO-30] As in verifyCheckpoint: of another epoch, or of one that has ended.
+  // [EPO-30] As in verifyCheckpoint, refuse a checkpoint of another epoch or of an ended epoch.
   if (place.epoch !== epoch || place.height < span.start || span.end !== null) return { refused: 'checkpoint-epoch' };
   return { ...place, signatures };
 }
 
-/** The place in a checkpoint's text, if the text is exactly the one that the place makes. */
+/** Parses a checkpoint's text. Accepts only the canonical form. */
 function parseCheckpointPlace(text: string, chainId: Hash): CheckpointPlace | { readonly refused: NoteProblem } {
   const parsed = parseCheckpointText(text);
   if ('refused' in parsed) return { refused: 'checkpoint-malformed' };

@@ -1,5 +1,5 @@
-// The offences: things that an honest replica never signs. Mostly these are pairs: two statements of one key that bind it to different things at one place. The places are
-// the guard's (keys/marks.ts). One vote is enough if its block stands on the end of its epoch. wire/evidence.ts makes such a proof portable.
+// Offences are statements that an honest replica never signs. Most are pairs: two different statements of one key at one place, as the vote
+// guard defines places. One vote is enough if its block extends the end of its epoch. evidence.ts makes such a proof portable.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { isLater, type VotePlace } from '../base/certificate.ts';
@@ -20,9 +20,9 @@ export type Offence =
 export interface Conflict {
   readonly offence: Offence;
   readonly epoch: Epoch;
-  /** Of the votes, the view-changes or the new-views; of a denied commit, the commit's. Null for checkpoints: their places have no view. */
+  /** The view of the statements, or of the denied commit. Null for checkpoints, which have no view. */
   readonly view: View | null;
-  /** Of votes for two chains, the lower one's. Null for view-changes and new-views. */
+  /** For votes on two chains, the lower height. Null for view-changes and new-views. */
   readonly height: Height | null;
 }
 
@@ -37,7 +37,7 @@ const offences = {
   'new-view': 'two-new-views',
 } as const satisfies Record<PbftPledge['kind'], Offence>;
 
-/** Where a pledge binds its signer. Two pledges of one key with one name and different payloads are a proof of guilt. */
+/** Returns the name of a pledge's place. Two pledges of one key with the same name and different payloads prove guilt. */
 export function placeName(pledge: PbftPledge): string {
   const { kind, epoch, view, height } = placeOf(pledge);
   return `${kind} ${epoch} ${view ?? '-'} ${height ?? '-'}`;
@@ -51,8 +51,8 @@ function placeOf(pledge: PbftPledge): Omit<Conflict, 'offence'> & { readonly kin
 }
 
 /**
- * [EVD-3] What two pledges of one key prove against it, in either order; null: nothing. A proposal is looked at as the prepare that its
- * signature is (PBFT-PP-5).
+ * [EVD-3] Returns the offence that two pledges of one key prove, in either order, or null. A proposal counts as a prepare, because it has
+ * the same signature (PBFT-PP-5).
  */
 export function conflictOf(a: Said, b: Said): Conflict | null {
   const [one, other] = [a.message, b.message];
@@ -67,14 +67,14 @@ export function conflictOf(a: Said, b: Said): Conflict | null {
   return { offence: offences[one.kind], epoch, view, height };
 }
 
-/** A block as far as its place in a chain goes. */
+/** A block's position in a chain. */
 export interface Link {
   readonly height: Height;
   readonly hash: Hash;
   readonly parent: Hash;
 }
 
-/** Two votes of one view, the lower one first; null: they are no such thing. */
+/** Returns the two votes, the lower one first. Null unless both statements are votes of the same view. */
 export function votesOfOneView(a: Said, b: Said): readonly [Vote, Vote] | null {
   const [one, other] = [a.message, b.message];
   if ((one.kind !== 'prepare' && one.kind !== 'commit') || (other.kind !== 'prepare' && other.kind !== 'commit'))
@@ -84,8 +84,8 @@ export function votesOfOneView(a: Said, b: Said): readonly [Vote, Vote] | null {
 }
 
 /**
- * [EVD-3] [PBFT-PP-9] Votes of one view for two chains, whatever their phases. `links` are the blocks above the lower vote's height up to the
- * higher vote's block, rising: they show that this one does not stand on the lower vote's block.
+ * [EVD-3] [PBFT-PP-9] Detects votes of one view for two chains, in any phases. `links` are the blocks above the lower vote's height,
+ * ascending to the higher vote's block. These blocks show that the higher block does not extend the lower one.
  */
 export function splitOf(a: Said, b: Said, links: readonly Link[]): Conflict | null {
   const votes = votesOfOneView(a, b);
@@ -98,7 +98,7 @@ export function splitOf(a: Said, b: Said, links: readonly Link[]): Conflict | nu
   return { offence: 'two-chains', epoch, view, height };
 }
 
-/** The hash of the block under these links, or that of `top` if there are none. Null: they are no chain that ends with `top`. */
+/** Returns the hash of the block below `links`, or of `top` if there are none. Null unless they form a chain that ends at `top`. */
 function parentUnder(links: readonly Link[], top: Pick<Vote, 'height' | 'hash'>): Hash | null {
   let below = top.hash;
   for (const [index, link] of [...links].reverse().entries()) {
@@ -109,8 +109,8 @@ function parentUnder(links: readonly Link[], top: Pick<Vote, 'height' | 'hash'>)
 }
 
 /**
- * [EVD-6] [EPO-9] A vote for a block that stands on the end of its epoch. `links` are the block that ended the epoch and the blocks above it, up to the
- * vote's block, rising. The caller has checked that the first of them does end the epoch of the vote.
+ * [EVD-6] [EPO-9] Detects a vote for a block that extends the end of its epoch. `links` ascend from the epoch's last block to the vote's
+ * block. The caller has checked that the first block ends the vote's epoch.
  */
 export function afterEndOf({ message }: Said, links: readonly Link[]): Conflict | null {
   if (message.kind !== 'prepare' && message.kind !== 'commit') return null;
@@ -120,9 +120,9 @@ export function afterEndOf({ message }: Said, links: readonly Link[]): Conflict 
 }
 
 /**
- * [ACC-3] Whoever commits holds the prepared certificate of that place for ever (PBFT-C-1), votes in no view below one it has asked for, and shows
- * in every view-change the highest prepared certificate it ever held (PBFT-VC-2). So a view-change for a later view that shows none, an
- * earlier one, or another block at the very place, denies the commit.
+ * [ACC-3] True if a view-change for a later view shows no prepared certificate, an earlier one, or another block at the commit's place. An
+ * honest replica that commits keeps the prepared certificate (PBFT-C-1), and never votes below a view that it has requested. Each of its
+ * view-changes shows the highest prepared certificate that it ever held (PBFT-VC-2).
  */
 export function denies(
   { epoch, view, prepared }: Pick<ViewChange, 'epoch' | 'view' | 'prepared'>,

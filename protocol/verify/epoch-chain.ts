@@ -1,6 +1,5 @@
-// The chain of epochs: a proof, from the genesis document to the members of any later epoch. A link is the last block of an epoch as its
-// members have certified it, with the control transaction that it holds; whoever knows the epoch computes the next one from it. Whoever
-// knows the genesis document so comes to know every epoch, believing nobody.
+// The epoch chain proves the members of any epoch from the genesis document. Each epoch proof holds an epoch's certified last block and its
+// control transaction, which determine the next epoch. So a verifier learns every epoch without trusting the source.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
@@ -32,8 +31,8 @@ import {
 } from './verify-certificate.ts';
 
 /**
- * [WIRE-34] The last block of an epoch: its header, the commit certificate of exactly this block (where its members are trusted, the word of one,
- * CFT-PR-1), and the one transaction in it. [REC-22] If a recovery has ended the epoch, the certificate may be a prepared one, and the transaction is in no block.
+ * [WIRE-34] An epoch's last block: its header, its own commit certificate, and its only transaction. In crash-fault mode the certificate
+ * has one signature (CFT-PR-1). [REC-22] After a recovery, the certificate may be a prepared one, and the transaction is in no block.
  */
 export interface EpochProof {
   readonly headerBytes: Bytes;
@@ -45,7 +44,7 @@ export function encodeEpochProof({ headerBytes, certificate, control }: EpochPro
   return encodeMsgpack([headerBytes, certificateValue(certificate), control]);
 }
 
-/** [WIRE-34] Well formed, nothing more. Bytes from outside: never throws, and keeps none of them. */
+/** [WIRE-34] Decodes untrusted bytes and checks only their form. Never throws, and keeps no view into the input. */
 export function decodeEpochProof(bytes: Bytes): EpochProof | WireRefusal {
   const limits = { bytesMax: EPOCH_PROOF_BYTES_MAX, depthMax: 4, valuesMax: 3 + CERTIFICATE_VALUES_MAX };
   const decoded = decodeMsgpack(bytes, limits);
@@ -59,17 +58,14 @@ export function decodeEpochProof(bytes: Bytes): EpochProof | WireRefusal {
   return { headerBytes, certificate, control };
 }
 
-/** [EPO-8] The control transaction of a block that ends its epoch: alone in its bundle, and that alone in the block. */
+/** [EPO-8] Returns the control transaction if it is the only transaction of the only bundle. Otherwise null. */
 export function controlIn(bundles: readonly Pick<SignedBundle, 'transactions'>[]): Bytes | null {
   const transaction = bundles.length === 1 ? bundles[0]!.transactions[0] : undefined;
   if (transaction === undefined || bundles[0]!.transactions.length !== 1) return null;
   return isControl(transaction) ? transaction : null;
 }
 
-/**
- * [EPO-16] Whose signatures count in an epoch that goes on: no end of it is known here. Verifiers of what others have kept ask an EpochChain, which
- * knows the ends.
- */
+/** [EPO-16] Returns the signers of a running epoch, with no known end. To verify data that others have stored, use an EpochChain, which knows the ends. */
 export function signersOf(document: EpochDocument, crypto: Crypto, seen?: Seen | undefined): SignerSet {
   const { chainId, epoch, members, protocol, hash, start } = document;
   const { quorum } = quorumsOf(document);
@@ -77,10 +73,10 @@ export function signersOf(document: EpochDocument, crypto: Crypto, seen?: Seen |
   return { crypto, chainId, epoch, span, members, protocol, quorum, memberSetHash: hash, seen };
 }
 
-/** The span of an epoch as it is known now: its end is put in when it comes to be known, for everybody who holds the span. */
+/** A shared, mutable span. When the epoch's end becomes known, every holder of the span sees it. */
 type GrowingSpan = { -readonly [Field in keyof Span]: Span[Field] };
 
-/** [EPO-11] Every epoch that is known so far, each proved by the one before. Grows by one verified link at a time. */
+/** [EPO-11] All known epochs, each proved by the previous one. Grows by one verified epoch proof at a time. */
 export class EpochChain {
   readonly #crypto: Crypto;
   readonly #seen: Seen | undefined;
@@ -104,12 +100,12 @@ export class EpochChain {
     return this.#documents.at(-1)!; // epoch 0 is always there
   }
 
-  /** The links that lead to it, in order, as bytes: whoever has the genesis document checks them. */
+  /** The encoded epoch proofs, in order. The genesis document is enough to verify them. */
   get links(): readonly Bytes[] {
     return this.#links;
   }
 
-  /** Of every epoch that is known, from 0 on. */
+  /** The documents of all known epochs, from 0 on. */
   get documents(): readonly EpochDocument[] {
     return this.#documents;
   }
@@ -119,40 +115,37 @@ export class EpochChain {
   }
 
   /**
-   * [CFT-PR-1] What one must believe for a proof of this epoch, which is known: where the members of any epoch up to it are trusted, who its own
-   * members are hangs on their word.
+   * [CFT-PR-1] Returns the trust that a proof from this known epoch requires. If any epoch up to this one ran in crash-fault mode, the
+   * member list depends on the honesty of that epoch's members.
    */
   trustUpTo(epoch: Epoch): Trust {
     const known = this.#documents.slice(0, epoch + 1);
     return known.every(({ protocol }) => isByzantine(protocol)) ? 'byzantine' : 'crash-fault';
   }
 
-  /** [REC-23] The hashes of the recoveries that lead to this epoch: what is proved in it rests on the word of their operators, too. */
+  /** [REC-23] Returns the hashes of the recoveries that lead to this epoch. Proofs from the epoch also depend on their operators' honesty. */
   recoveriesUpTo(epoch: Epoch): readonly Hash[] {
     return this.#spans.slice(0, epoch).flatMap(({ end }) => end?.recovery ?? []);
   }
 
-  /** The last epoch that a recovery has started, which no block proves; 0: there is none. */
+  /** The last epoch that a recovery started, or 0 if there is none. No block proves such an epoch. */
   get lastRecovered(): Epoch {
     return asEpoch(this.#spans.findLastIndex(({ end }) => end?.recovery !== undefined) + 1);
   }
 
-  /** [REC-24] The epoch that follows this one, if a recovery has ended this one at this block; else null. */
+  /** [REC-24] Returns the next epoch if a recovery ended this one at this block. Otherwise null. */
   recoveredAt(epoch: Epoch, { height, hash }: Pick<EpochEnd, 'height' | 'hash'>): EpochDocument | null {
     const end = this.endOf(epoch);
     const isThere = end?.recovery !== undefined && end.height === height && equalBytes(end.hash, hash);
     return isThere ? this.#documents[epoch + 1]! : null; // an end has its successor
   }
 
-  /** The block that ended this epoch. Undefined: no end is known here. */
+  /** Returns the block that ended this epoch. Undefined if no end is known. */
   endOf(epoch: Epoch): EpochEnd | undefined {
     return this.#spans[epoch]?.end ?? undefined;
   }
 
-  /**
-   * [EPO-29] Undefined: that epoch is not known here. The span of the set stays up to date: an end that comes to be known later counts for sets that were
-   * made before.
-   */
+  /** [EPO-29] Returns undefined if the epoch is unknown. The set's span stays current: an end that becomes known later also applies to it. */
   signersOf(epoch: Epoch): SignerSet | undefined {
     const document = this.#documents[epoch];
     const span = this.#spans[epoch];
@@ -160,14 +153,14 @@ export class EpochChain {
     return { ...signersOf(document, this.#crypto, this.#seen), span };
   }
 
-  /** [EPO-30] True: the known ends show that this block is not in the chain. False says nothing: below an end only a place can tell. */
+  /** [EPO-30] True if the known ends show that this block is not in the chain. False proves nothing: a block below an end needs a Place. */
   rulesOut({ epoch, height, hash }: Pick<BlockHeader, 'epoch' | 'height'> & { readonly hash: Hash }): boolean {
     const end = this.endOf(epoch);
     if (end === undefined || height < end.height) return false;
     return height > end.height || !equalBytes(hash, end.hash);
   }
 
-  /** [EPO-11] The epoch that this link proves. One that is known already is checked all the same, and changes nothing. */
+  /** [EPO-11] Verifies an epoch proof and returns the proved epoch. A proof of a known epoch is still checked, but changes nothing. */
   add(bytes: Bytes): EpochDocument | VerifyRefusal {
     const link = decodeEpochProof(bytes);
     if ('refused' in link) return link;
@@ -187,7 +180,7 @@ export class EpochChain {
     return known;
   }
 
-  /** Whether it says what is known already: of the same block. Whether it proves that is not looked at. */
+  /** True if the epoch proof names a block that is already known as an epoch's end. Does not verify the proof. */
   knows(bytes: Bytes): boolean {
     const link = decodeEpochProof(bytes);
     if ('refused' in link) return false;
@@ -197,8 +190,8 @@ export class EpochChain {
   }
 
   /**
-   * The epoch that this process itself has seen decided: what decided it has checked all that a link proves. False: an earlier one is missing here, or
-   * another one is known in its place.
+   * Appends an epoch that this process saw decided, so the core has already checked it. Returns false if an earlier epoch is missing, or if
+   * a different epoch has this number.
    */
   append(next: EpochDocument, link: EpochProof): boolean {
     const known = this.#documents[next.epoch];
@@ -211,7 +204,7 @@ export class EpochChain {
   #push(next: EpochDocument, link: Bytes, { logRoot }: BlockHeader, recovery?: Hash | undefined): void {
     this.#documents.push(next);
     this.#links.push(link);
-    this.#spans[next.epoch - 1]!.end = { ...next.start, logRoot, recovery }; // links come without a gap
+    this.#spans[next.epoch - 1]!.end = { ...next.start, logRoot, recovery }; // epochs are added without gaps
     this.#spans.push({ start: next.start.height, end: null });
   }
 
@@ -236,21 +229,21 @@ export class EpochChain {
     if (recovery === null) return epochAfter(this.#crypto, epoch, { header, hash, control });
     if (!equalBytes(recovery.header, headerBytes)) return refuseVerify('epoch-control', 'epoch-link', 'header');
     const next = epochRecovered(this.#crypto, epoch, recovery.control, { height: header.height, hash });
-    // Last: what no quorum of the operators has signed is not even to be asked about.
+    // Check acceptance last, so that users are never asked about a recovery that no quorum of operators signed.
     const { digest } = recovery.control;
     if ('refused' in next || this.#accepted.some((accepted) => equalBytes(accepted, digest))) return next;
     return refuseVerify('recovery-unknown', 'epoch-link', 'control');
   }
 }
 
-/** Null: the control transaction is an ordinary one, or none. `header` is that of the block that it names. */
+/** Returns a recovery and the header of the block that it names. Null for any other transaction. */
 function recoveryOf(sha256: Sha256, transaction: Bytes): { readonly control: Control; readonly header: Bytes } | null {
   const control = decodeControl(sha256, transaction);
   const recovery = 'refused' in control ? null : recoveryIn(control.body);
   return recovery === null || 'refused' in control ? null : { control, header: recovery.header };
 }
 
-/** [REC-22] The epoch that a recovery starts from the block that it names. The certificate of that block is the caller's to check. */
+/** [REC-22] Returns the epoch that a recovery starts from its block. The caller checks the block's certificate. */
 function epochRecovered(
   crypto: Crypto,
   epoch: EpochDocument,
@@ -264,7 +257,7 @@ function epochRecovered(
   return nextEpoch(crypto.sha256, epoch, successor, base);
 }
 
-/** [EPO-8] The epoch that starts from this block of `epoch`, if the block ends it with this control transaction. Its certificate and its marks are the caller's to check. */
+/** [EPO-8] Returns the next epoch if this block ends `epoch` with this control transaction. The caller checks the certificate and marks. */
 export function epochAfter(
   crypto: Crypto,
   epoch: EpochDocument,
@@ -274,13 +267,13 @@ export function epochAfter(
     control: transaction,
   }: { readonly header: BlockHeader; readonly hash: Hash; readonly control: Bytes },
 ): EpochDocument | VerifyRefusal {
-  // It is all that the block holds: a tree of one leaf is that leaf.
+  // The transaction is alone in the block, so the root equals its leaf hash.
   if (header.transactionCount !== 1 || !equalBytes(leafHash(crypto.sha256, transaction), header.transactionRoot))
     return refuseVerify('epoch-control', 'epoch-link', 'control');
   const start = { height: header.height, hash };
   const control: Control | WireRefusal = decodeControl(crypto.sha256, transaction);
   if ('refused' in control) return control;
-  // Honest members have checked all this before they voted; a verifier does not rest on that.
+  // Honest members checked all this before they voted, but a verifier does not rely on that.
   const successor = judgeControl(epoch, control, start.height);
   if ('refused' in successor) return refuseVerify('epoch-control', 'epoch-link', `control.${successor.field}`);
   const flaw = controlFlaw(crypto, epoch.chainId, control);

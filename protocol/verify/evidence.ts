@@ -1,5 +1,5 @@
-// Evidence: what one key has signed and an honest replica never signs, in one piece that anybody with the genesis document checks offline
-// (docs/wire.md, "Evidence"). It is two statements, or one vote and the end of the epoch that its block stands on.
+// A piece of evidence holds statements of one key that an honest replica never signs. The genesis document is enough to check it offline
+// (docs/wire.md, "Evidence"). A piece has two statements, or one vote and the epoch end that the vote's block extends.
 
 import { type Bytes, compareBytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
@@ -23,10 +23,10 @@ import { type EpochChain, type EpochProof, epochAfter } from './epoch-chain.ts';
 import { refuseVerify, type VerifyRefusal, verifyMarks } from './verify-certificate.ts';
 import { signingBytes } from './verify-message.ts';
 
-/** What binds a replica. A proposal stands as the prepare that its signature is. */
+/** The kinds that bind a replica. A proposal is represented as the prepare with the same signature. */
 export type StatementKind = PbftPledge['kind'];
 
-/** As the replica signed it: the payload of a frame of this kind, and the frame's signature. */
+/** A frame's payload and signature, exactly as the replica signed them. */
 export interface Statement {
   readonly kind: StatementKind;
   readonly payload: Bytes;
@@ -37,20 +37,20 @@ export interface Statement {
 export interface EvidencePiece {
   readonly chainId: Hash;
   readonly epoch: Epoch;
-  /** The key that signed it: 32 bytes. */
+  /** The signer's key: 32 bytes. */
   readonly key: Bytes;
-  /** Two statements rise by the number of the kind, then by payload: one pair has one encoding. */
+  /** The statements are sorted by kind number, then by payload, so that a pair has only one encoding. */
   readonly first: Statement;
-  /** Or the control transaction of the block that ended the epoch, if `first` is a vote for a block above that one. */
+  /** The second statement. If `first` is a vote after the end of its epoch, the control transaction that ended the epoch. */
   readonly second: Statement | Bytes;
   /**
-   * Rising. Of votes for two chains: the headers above the lower vote's height up to the higher vote's block. Of a vote after the end of its epoch: the
-   * headers from the block that ended it up to the vote's. Else none.
+   * Headers in ascending order. For votes on two chains: from above the lower vote's height up to the higher vote's block. For a vote after
+   * the end of its epoch: from the epoch's last block up to the vote's block. Otherwise empty.
    */
   readonly links: readonly Bytes[];
 }
 
-/** A piece that holds: this member signed what is in it. */
+/** Verified evidence: this member signed these statements. */
 export interface ProvenEvidence {
   readonly culprit: Member;
   readonly conflict: Conflict;
@@ -62,7 +62,7 @@ export interface ProvenEvidence {
 export interface EvidenceContext {
   readonly genesis: Genesis;
   readonly crypto: Crypto;
-  /** The epochs that are known beside the first. */
+  /** The known epochs after the first. */
   readonly epochs?: EpochChain | undefined;
 }
 
@@ -88,7 +88,7 @@ export function encodeEvidence({ chainId, epoch, key, first, second, links }: Ev
 
 const fieldsOf = ({ kind, payload, signature }: Statement) => [kindNumbers[kind], payload, signature];
 
-/** [EVD-1] Well formed, nothing more: see verifyEvidence. */
+/** [EVD-1] Checks only the form. See verifyEvidence. */
 export function decodeEvidence(bytes: Bytes): EvidencePiece | WireRefusal {
   const decoded = decodeMsgpack(bytes, {
     bytesMax: EVIDENCE_BYTES_MAX,
@@ -120,7 +120,7 @@ function readStatement(fields: Fields, name: string): Statement {
   };
 }
 
-/** What a core has reported, as a piece. Both are signed by the same member; that they conflict is for verifyEvidence to say. */
+/** Builds a piece from two messages of one member that a core reported. verifyEvidence checks whether they conflict. */
 export function evidenceOf(
   { chainId, members }: Pick<Genesis, 'chainId' | 'members'>,
   a: Signed<ReplicaMessage>,
@@ -137,7 +137,7 @@ export function evidenceOf(
   return { chainId, epoch: one.message.epoch, key: member.publicKey, first, second, links };
 }
 
-/** [EVD-6] A vote for a block above the one that ended its epoch, as a piece. `headers` lead from the end of the epoch up to the vote's block, rising. */
+/** [EVD-6] Builds a piece from a vote after the end of its epoch. `headers` ascend from the epoch's last block to the vote's block. */
 export function evidenceAfterEnd(
   { chainId, members }: Pick<Genesis, 'chainId' | 'members'>,
   vote: Signed<PbftPledge>,
@@ -149,7 +149,7 @@ export function evidenceAfterEnd(
   return { chainId, epoch, key: member.publicKey, first: statementOf(vote), second: control, links: headers };
 }
 
-/** [PBFT-PP-5] The pledge that a message is; null: it binds nobody. The signature of a proposal is its primary's prepare. */
+/** [PBFT-PP-5] Returns the message as a pledge, or null if it is not binding. A proposal becomes its primary's prepare. */
 export function asPledge(signed: Signed<ReplicaMessage>): Signed<PbftPledge> | null {
   const { sender, message, payload, signature } = signed;
   if (message.kind === 'pre-prepare') {
@@ -179,7 +179,7 @@ function compareStatements(a: Statement, b: Statement): number {
   return kindNumbers[a.kind] - kindNumbers[b.kind] || compareBytes(a.payload, b.payload);
 }
 
-/** Up to the first that is no header: then they are too few. */
+/** Stops at the first malformed header, so the result is then shorter than the input. */
 function linksOf(sha256: Sha256, headers: readonly Bytes[]): Link[] {
   const links: Link[] = [];
   for (const bytes of headers) {
@@ -191,15 +191,15 @@ function linksOf(sha256: Sha256, headers: readonly Bytes[]): Link[] {
 }
 
 /**
- * [EVD-2] Who is proved guilty of what by these bytes, or why they prove nothing. Needs the genesis document alone; never throws on any
- * bytes. The dear checks come last.
+ * [EVD-2] Returns the culprit and the offence that these bytes prove, or a refusal. Needs only the genesis document, and never throws. The
+ * expensive checks come last.
  */
 export function verifyEvidence(bytes: Bytes, context: EvidenceContext): ProvenEvidence | VerifyRefusal {
   const piece = decodeEvidence(bytes);
   return isRefusal(piece) ? piece : verifyPiece(piece, context);
 }
 
-/** Undefined: the epoch is not known. The members of epochs above 0 are not in the genesis document. */
+/** Returns undefined if the epoch is unknown. The genesis document defines only epoch 0. */
 export function documentOf({ genesis, crypto, epochs }: EvidenceContext, epoch: Epoch): EpochDocument | undefined {
   return epochs?.at(epoch) ?? (epoch === asEpoch(0) ? genesisEpoch(crypto.sha256, genesis) : undefined);
 }
@@ -216,7 +216,7 @@ function verifyPiece(piece: EvidencePiece, context: EvidenceContext): ProvenEvid
     : verifyPair(piece, { other: piece.second, culprit, document, crypto });
 }
 
-/** Whom a piece accuses, and the epoch that it is about. */
+/** The accused member, and the epoch of the offence. */
 interface Accused {
   readonly culprit: Member;
   readonly document: EpochDocument;
@@ -232,7 +232,7 @@ function verifyPair(
   if (isRefusal(first)) return first;
   const second = openStatement(other, 'second', accused);
   if (isRefusal(second)) return second;
-  // Links show one thing only; a pair that needs none has none, so that it has one encoding.
+  // Headers prove only `two-chains`. Other pairs must have none, so that each pair has one encoding.
   const links = linksOf(accused.crypto.sha256, piece.links);
   const conflict = (piece.links.length === 0 ? conflictOf(first, second) : null) ?? splitOf(first, second, links);
   if (conflict === null || links.length < piece.links.length) return refuseVerify('evidence-no-conflict', 'evidence');
@@ -262,7 +262,7 @@ function verifyAfterEnd(
   return isRefusal(next) ? next : { culprit, conflict, first: vote, second: null };
 }
 
-/** The statement as it was signed, its signature not yet checked. */
+/** Decodes a statement without checking its signature. */
 function openStatement(
   { kind, payload, signature }: Statement,
   name: 'first' | 'second',
@@ -271,7 +271,7 @@ function openStatement(
   const { epoch, parameters } = document;
   const message = decodeReplicaPayload(kind, payload, { sha256: crypto.sha256, parameters });
   if (isRefusal(message)) return { ...message, kind: 'evidence', field: `${name}.payload.${message.field}` };
-  // The cast: the kind is a pledge's, so the decoder gave one.
+  // The cast is safe: a pledge kind decodes to a pledge.
   const pledge = message as PbftPledge;
   if (pledge.epoch !== epoch) return refuseVerify('evidence-epoch', 'evidence', `${name}.payload.epoch`);
   return { sender: culprit.id, message: pledge, payload, signature };

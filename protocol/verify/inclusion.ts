@@ -1,5 +1,5 @@
-// One leaf's inclusion proof out of a range proof (RFC 9162 section 2.1.3.1 out of crypto/tree.ts' rangeProof): the siblings inside
-// the range are computed from its leaves, those outside are in the range proof.
+// Derives one leaf's inclusion proof (RFC 9162, section 2.1.3.1) from a range proof. Siblings inside the range are computed from its
+// leaves, and the others come from the range proof.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { half, parents } from '../../crypto/merkle.ts';
@@ -13,11 +13,11 @@ export interface RangeLeaf {
   readonly size: number;
   /** The range's proof, which verifyRange has accepted for these leaves. */
   readonly proof: readonly Bytes[];
-  /** Of the leaf, in the tree. */
+  /** The leaf's index in the tree. */
   readonly index: number;
 }
 
-/** The siblings of the leaf, from the leaf up. Throws on a range that verifyRange has not accepted: that is a bug. */
+/** Returns the leaf's siblings, from the leaf up. May throw if verifyRange has not accepted the range, which is a bug. */
 export function inclusionFromRange({ sha256, leaves, start, size, proof, index }: RangeLeaf): Bytes[] {
   if (index < start || index >= start + leaves.length || start + leaves.length > size)
     throw new RangeError('inclusionFromRange: index');
@@ -36,7 +36,7 @@ export function inclusionFromRange({ sha256, leaves, start, size, proof, index }
     if (hi % 2 === 1 && hi < width) nodes.push(taken(proof[nextRight++]));
     const first = lo - (lo % 2);
     const sibling = nodes[(at % 2 === 1 ? at - 1 : at + 1) - first];
-    // None: the last node of an odd level, lifted as it is.
+    // The last node of an odd level has no sibling, and moves up unchanged.
     if (sibling !== undefined) path.push(sibling);
     level = parents(sha256, nodes);
     lo = half(lo);

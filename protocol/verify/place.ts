@@ -13,13 +13,13 @@ import { LOG_LEAF_BYTES, type Place, parentInLogLeaf, type Sha256 } from '../cha
 export interface EpochEnd {
   readonly height: Height;
   readonly hash: Hash;
-  /** Of its header: over one leaf for each block from height 1 to `height`. */
+  /** The root in the block's header, over one leaf for each block from height 1 to `height`. */
   readonly logRoot: Hash;
-  /** [REC-22] The hash of the recovery that ended the epoch here. Absent: its members ended it. */
+  /** [REC-22] The hash of the recovery that ended the epoch here. Absent if the members ended it. */
   readonly recovery?: Hash | undefined;
 }
 
-/** [EPO-28] Whether the block is the one that ended the epoch, or its ancestor. Bytes from outside: never throws. */
+/** [EPO-28] True if the block is proven to be the epoch's last block or its ancestor. Never throws on untrusted input. */
 export function isPlaced(
   sha256: Sha256,
   { height, hash }: { readonly height: Height; readonly hash: Hash },

@@ -17,27 +17,27 @@ import { type EpochEnd, isPlaced } from './place.ts';
 export interface Span {
   /** The height of the block that the epoch starts from. */
   readonly start: Height;
-  /** The block that ended the epoch. Null: no end is known, as in every core, which runs the epoch at hand. */
+  /** The block that ended the epoch. Null if no end is known, which is always so in a core. */
   readonly end: EpochEnd | null;
 }
 
-/** Of epoch 0, as long as no end of it is known. */
+/** The span of epoch 0 while its end is unknown. */
 export const firstSpan: Span = { start: asHeight(0), end: null };
 
-/** Whose signatures count, where, and how many of them make a quorum. */
+/** The members whose signatures count, the heights at which they count, and the quorum size. */
 export interface SignerSet {
   readonly crypto: Crypto;
   readonly chainId: Hash;
-  /** The epoch whose members these are; a certificate of another epoch is for another set. */
+  /** The epoch of these members. A certificate of another epoch needs another set. */
   readonly epoch: Epoch;
   readonly span: Span;
   /** `members[i].id` is i. */
   readonly members: readonly Member[];
   /** From base/quorum.ts, never computed anywhere else. */
   readonly quorum: number;
-  /** Which proofs hold here (CFT-PR-1). Default: pbft. */
+  /** Determines which proofs are valid (CFT-PR-1). Default: pbft. */
   readonly protocol?: Protocol | undefined;
-  /** What the headers of the epoch name: its document's hash (EPO-1). Absent for epoch 0, where the members' keys give it. */
+  /** The hash of the epoch document, as in every header (EPO-1). If absent (epoch 0), it is computed from the members' keys. */
   readonly memberSetHash?: Hash | undefined;
   readonly seen?: Seen | undefined;
 }
@@ -88,7 +88,7 @@ export function refuseVerify(refused: VerifyCode, kind: VerifyRefusal['kind'], f
   return { refused, kind, field };
 }
 
-/** [WIRE-17] [EPO-28] Null: the certificate holds, and proves its block. Below a known end of the epoch it needs the block's place for that. */
+/** [WIRE-17] [EPO-28] Returns null if the certificate proves its block. A block below a known end of the epoch also needs `place`. */
 export function verifyCertificate(
   certificate: Certificate,
   signers: SignerSet,
@@ -98,8 +98,8 @@ export function verifyCertificate(
 }
 
 /**
- * [CFT-PR-1] Whether a certificate of this phase can show that its block is decided. [REC-22] The block at which a recovery ended the epoch may have been
- * prepared and no more.
+ * [CFT-PR-1] True if a certificate of this phase can show that its block is decided. [REC-22] A prepared certificate is enough for the
+ * block at which a recovery ended the epoch.
  */
 export function canDecide(
   { phase, height }: Certificate,
@@ -109,10 +109,10 @@ export function canDecide(
   return phase === 'prepare' && span.end?.recovery !== undefined && height === span.end.height;
 }
 
-/** A block, as far as its place in the chain goes. */
+/** A block's position in the chain. */
 type Placed = Pick<Certificate, 'height' | 'hash'>;
 
-/** [EPO-29] Null: signatures of this epoch may count for this block. */
+/** [EPO-29] Returns null if signatures of this epoch may count for this block. */
 function verifySpan({ height, hash }: Placed, { span: { start, end } }: Pick<SignerSet, 'span'>): VerifyRefusal | null {
   if (height <= start || (end !== null && height > end.height))
     return refuseVerify('certificate-span', 'certificate', 'height');
@@ -120,7 +120,7 @@ function verifySpan({ height, hash }: Placed, { span: { start, end } }: Pick<Sig
   return isRival ? refuseVerify('epoch-fork', 'certificate', 'hash') : null;
 }
 
-/** [EPO-28] Null: no end of the epoch is known, or this block is proven to be the end or its ancestor. */
+/** [EPO-28] Returns null if no end of the epoch is known, or if this block is proven to be the end or its ancestor. */
 export function verifyPlace(
   block: Placed,
   place: Place | null,
@@ -132,15 +132,15 @@ export function verifyPlace(
 }
 
 /**
- * [WIRE-17] Null: distinct, strictly rising, known replicas; exactly a quorum of them; every signature valid. If the epoch has ended, that alone
- * proves no block: the caller checks a place as well.
+ * [WIRE-17] Returns null if there is exactly a quorum of valid signatures, from known replicas in strictly ascending order. If the epoch
+ * has ended, this alone proves no block, so the caller must also use verifyPlace.
  */
 export function verifyVotes(certificate: Certificate, signers: SignerSet): VerifyRefusal | null {
   const { epoch, view, height, hash } = certificate;
   if (!areCounts(epoch, view, height) || hash.length !== 32)
     return refuseVerify('certificate-malformed', 'certificate');
   if (epoch !== signers.epoch) return refuseVerify('certificate-epoch', 'certificate', 'epoch');
-  // [CFT-PR-1] A vote means nothing where members are trusted, and nobody's word is enough where they are not.
+  // [CFT-PR-1] Crash-fault mode accepts only `decided` statements, and Byzantine mode accepts only votes.
   const isWord = certificate.phase === 'decided';
   if (isWord === isByzantine(signers.protocol)) return refuseVerify('certificate-phase', 'certificate', 'phase');
   if (isWord && view !== 0) return refuseVerify('certificate-malformed', 'certificate', 'view');
@@ -151,8 +151,8 @@ export function verifyVotes(certificate: Certificate, signers: SignerSet): Verif
 }
 
 /**
- * [WIRE-17] [EPO-30] Null: valid. The same for a stable checkpoint. The members of an epoch sign the block that it starts from, too. No header holds a state
- * digest, so no place can prove one: if the end of the epoch is known, the signatures prove nothing.
+ * [WIRE-17] [EPO-30] Returns null if a stable checkpoint is valid. An epoch's members also sign the block that it starts from. Checkpoints
+ * of ended epochs are refused: no header holds a state digest, so no Place can prove one.
  */
 export function verifyCheckpoint(checkpoint: CheckpointCertificate, signers: SignerSet): VerifyRefusal | null {
   const { epoch, height, hash, logRoot, memberSetHash, stateDigest } = checkpoint;
@@ -165,10 +165,10 @@ export function verifyCheckpoint(checkpoint: CheckpointCertificate, signers: Sig
   return verifySignatures(checkpoint.signatures, checkpointSigningBytes(signers.chainId, checkpoint), needed);
 }
 
-/** What all headers that these signers may decide have in common. */
+/** The fields that all headers of one epoch share. */
 export type HeaderMarks = Pick<BlockHeader, 'chainId' | 'epoch' | 'memberSetHash'>;
 
-/** May cost a hash of the member list: once for a chain or a message, not for each header. */
+/** May hash the member list, so call it once per chain or message, not for each header. */
 export function headerMarks({
   crypto,
   chainId,
@@ -179,7 +179,7 @@ export function headerMarks({
   return { chainId, epoch, memberSetHash: given.memberSetHash ?? memberSetHash(crypto.sha256, epoch, members) };
 }
 
-/** [WIRE-27] Null: the header is of this chain, and of the epoch and the member set whose signatures count. */
+/** [WIRE-27] Returns null if the header has the expected chain, epoch and member set. */
 export function verifyMarks(
   header: BlockHeader,
   marks: HeaderMarks,
@@ -193,7 +193,7 @@ export function verifyMarks(
   return null;
 }
 
-/** The decoders give nothing else; a ledger may come here with values of its own making. */
+/** Decoders produce only such numbers, but an application may pass values that it built itself. */
 function areCounts(...numbers: readonly number[]): boolean {
   return numbers.every((number) => Number.isSafeInteger(number) && number >= 0);
 }
@@ -211,7 +211,7 @@ function verifySignatures(
     last = replica;
   }
   if (signatures.length < quorum) return refuseVerify('certificate-below-quorum', 'certificate', 'signatures');
-  // [PBFT-B-1] Whoever shows it to others must find room for it.
+  // [PBFT-B-1] Refuse extra signatures, because the certificate must fit into the messages that relay it.
   if (signatures.length > quorum) return refuseVerify('certificate-above-quorum', 'certificate', 'signatures');
   for (const { replica, signature } of signatures) {
     if (!verifyOnce(crypto, seen, members[replica]!.publicKey, message, signature))

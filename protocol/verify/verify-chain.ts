@@ -1,6 +1,6 @@
-// What a follower runs: blocks in, proven blocks out. One certificate covers its block and, through the parent hashes, every block
-// below it (BLK-7), so blocks without one wait here until one comes (docs/wire.md, "Following"). If the end of the epoch is known, a
-// certificate is not enough, and blocks wait for a place or for the end itself (EPO-28).
+// Verifies a stream of blocks for a follower. A certificate covers its block and, through the parent hashes, every block below it (BLK-7).
+// So uncertified blocks wait here for the next certificate (docs/wire.md, "Following"). If the end of the epoch is known, a certificate is
+// not enough: blocks wait for a Place (place.ts) or for the end itself (EPO-28).
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -28,11 +28,11 @@ import {
   verifyVotes,
 } from './verify-certificate.ts';
 
-/** What is believed already: the genesis block, or the head of an earlier run. */
+/** A block that is already trusted: the genesis block, or the head of an earlier run. */
 export interface TrustedHead {
   readonly height: Height;
   readonly hash: Hash;
-  /** The epoch of the block. Absent: unknown to the caller. */
+  /** The epoch of the block. Absent if the caller does not know it. */
   readonly epoch?: Epoch | undefined;
 }
 
@@ -41,15 +41,15 @@ export interface ProvenBlock {
   readonly header: BlockHeader;
   readonly headerBytes: Bytes;
   readonly hash: Hash;
-  /** Null where only the header was given. */
+  /** Null if only the header was given. */
   readonly bundles: readonly SignedBundle[] | null;
-  /** Its own; null where a later block's covers it. */
+  /** The block's own certificate. Null if a later block's certificate covers it. */
   readonly certificate: Certificate | null;
-  /** Its place in an epoch that has ended, if it came with one. Checked if the end was known here. */
+  /** The proof that the block belongs to an ended epoch, if one was sent. Checked only if the end was known. */
   readonly place: Place | null;
 }
 
-/** A block before its body was looked into. */
+/** A block whose body has not been checked yet. */
 type Head = Omit<ProvenBlock, 'bundles'>;
 
 /** `unplaced`: proven by a certificate of an epoch that has ended, for callers with `placesLater`. */
@@ -57,28 +57,25 @@ type Standing = 'proven' | 'unplaced' | 'waits';
 
 export interface ChainOptions extends SignerSet {
   readonly parameters: Parameters;
-  /** Null: nothing yet. Then the first block may have any height, and its certificate is the anchor. */
+  /** If null, the first block may have any height, and its certificate is the trust anchor. */
   readonly trusted: TrustedHead | null;
   /** Blocks that may wait for a proof: 64 (LINKS_MAX) for a follower (WIRE-23). */
   readonly pendingMax: number;
-  /**
-   * The epochs that are known; those that the blocks themselves prove are added to it. Absent: the one epoch of these signers is all that is
-   * followed.
-   */
+  /** The known epochs. The verifier adds those that the blocks prove. If absent, it follows only the epoch of these signers. */
   readonly epochs?: EpochChain | undefined;
   /**
-   * [WIRE-41] True: a certificate alone yields blocks of an epoch that has ended, and `unplaced` says whether a place for them is still to come. Only for
-   * callers that report nothing before they have seen the last block.
+   * [WIRE-41] If true, a certificate alone yields blocks of an ended epoch, and `unplaced` shows whether their Place is still missing. Only
+   * for callers that report nothing before they have seen the last block.
    */
   readonly placesLater?: boolean | undefined;
-  /** True: blocks that extend the end of their epoch are taken, too. Only for audits, which look for whoever signed them. */
+  /** If true, blocks that extend the end of their epoch are accepted too. Only for audits, which look for their signers. */
   readonly goesPastEnd?: boolean | undefined;
 }
 
-/** Feeds in order; after a refusal it has changed nothing, so the same blocks may come again from another replica. */
+/** Takes blocks in order. A refusal changes nothing, so the same blocks may be fetched again from another replica. */
 export class ChainVerifier {
   readonly #options: ChainOptions;
-  /** Of the epoch of the next block. */
+  /** The signers of the next block's epoch. */
   #signers: SignerSet & Pick<ChainOptions, 'parameters'>;
   #marks: HeaderMarks;
   #head: TrustedHead | null;
@@ -94,33 +91,33 @@ export class ChainVerifier {
     this.#head = options.trusted;
   }
 
-  /** The last proven block; null before the first where nothing was trusted. */
+  /** The last proven block. Null if no block is proven or trusted yet. */
   get head(): TrustedHead | null {
     return this.#head;
   }
 
-  /** Blocks taken in and not proven yet. */
+  /** The number of received blocks that are not yet proven. */
   get pending(): number {
     return this.#pending.length;
   }
 
-  /** Blocks are certified, and lack the proof that they belong to their epoch, which has ended. */
+  /** True if certified blocks still lack the proof that they belong to their ended epoch. */
   get lacksPlace(): boolean {
     return this.#pending.some(({ certificate }) => certificate !== null);
   }
 
-  /** With `placesLater`: the last blocks that were yielded are of an epoch that has ended, and nothing has shown yet that they belong to it. */
+  /** With `placesLater`: true if the last returned blocks are not yet proven to belong to their ended epoch. */
   get unplaced(): boolean {
     return this.#unplaced;
   }
 
-  /** Forgets what is not proven: the next block must follow the head again. */
+  /** Drops the unproven blocks. The next block must follow the head again. */
   dropPending(): void {
     this.#pending = [];
     this.#uncertified = 0;
   }
 
-  /** [WIRE-23] The blocks that this one proves, rising, itself last; none if their proof is still to come. */
+  /** [WIRE-23] Returns the newly proven blocks in ascending order, ending with this one. Empty if their proof is still to come. */
   feed(block: FollowedBlock | CertifiedBlock): readonly ProvenBlock[] | VerifyRefusal {
     const headerBytes = 'block' in block ? block.block.headerBytes : block.headerBytes;
     const header = decodeHeader(headerBytes);
@@ -149,14 +146,14 @@ export class ChainVerifier {
     return out;
   }
 
-  /** Null: the block follows the one before it, and its certificate is for this block. */
+  /** Returns null if the block follows the previous one and matches its certificate. */
   #misfit({ header, hash, certificate }: Head): VerifyRefusal | null {
     const foreign = this.#forked ?? verifyMarks(header, this.#marks, 'chain');
     if (foreign !== null) return foreign;
     const last = this.#pending.at(-1);
     const tip = last === undefined ? this.#head : { height: last.header.height, hash: last.hash };
     if (tip !== null && header.height !== tip.height + 1) return refuseVerify('chain-broken', 'chain', 'header.height');
-    // If the epoch has ended, a place will show which of the two is wrong, the block or what was believed before.
+    // If the epoch has ended, a Place will show whether this block or the trusted head is wrong.
     const canTell = last === undefined && this.#signers.span.end !== null && !this.#options.placesLater;
     if (tip !== null && !equalBytes(header.parent, tip.hash) && !canTell)
       return refuseVerify('chain-broken', 'chain', 'header.parent');
@@ -170,7 +167,7 @@ export class ChainVerifier {
     return null;
   }
 
-  /** [EPO-30] The end of its epoch has come to be known, and the head is not in the chain that leads there. */
+  /** [EPO-30] A refusal if the end of the head's epoch has become known, and rules the head out. */
   get #forked(): VerifyRefusal | null {
     const { epoch, height, hash } = this.#head ?? {};
     if (epoch === undefined || height === undefined || hash === undefined) return null;
@@ -178,7 +175,7 @@ export class ChainVerifier {
     return isForked ? refuseVerify('history-fork', 'chain', 'header.parent') : null;
   }
 
-  /** [EPO-28] What this block proves, of itself and of all that wait. */
+  /** [EPO-28] Returns the proof status of this block and of all pending blocks. */
   #standingOf({ header, hash, certificate, place }: Head): Standing | VerifyRefusal {
     const { pendingMax, placesLater } = this.#options;
     const misplaced = verifyPlace({ height: header.height, hash }, place, this.#signers);
@@ -195,7 +192,7 @@ export class ChainVerifier {
     return isContinued ? 'proven' : refuseVerify('history-fork', 'chain', 'header.parent');
   }
 
-  /** [EPO-11] A block with a control transaction is a link of the chain of epochs: the members that it names take over. Null: the epoch goes on. */
+  /** [EPO-11] If the block ends its epoch, records the epoch proof and returns the next epoch. Null if the epoch continues. */
   #endEpoch({ header, headerBytes, hash, bundles, certificate }: ProvenBlock): EpochDocument | VerifyRefusal | null {
     const { epochs, goesPastEnd } = this.#options;
     if (goesPastEnd === true) return null;
@@ -203,19 +200,19 @@ export class ChainVerifier {
     const isEnd = header.height === end?.height;
     const control = bundles === null ? null : controlIn(bundles);
     if (control === null && !isEnd) return null;
-    // [EPO-9] Nothing extends the block that ends an epoch, so its certificate is its own.
+    // [EPO-9] No block of an epoch extends its last block, so that block needs its own certificate.
     if (certificate === null) return refuseVerify('chain-uncertified', 'chain', 'certificate');
     if (epochs !== undefined)
       return control === null || isEnd
         ? (epochs.at(asEpoch(header.epoch + 1)) ?? null)
         : epochs.add(encodeEpochProof({ headerBytes, certificate, control }));
-    // The one epoch that is followed is over.
+    // The only followed epoch has ended.
     const { height, logRoot } = header;
     this.#signers = { ...this.#signers, span: { start, end: { height, hash, logRoot } } };
     return null;
   }
 
-  /** Where the blocks have no bodies, or none is believed yet, the epoch of the next one has come to be known otherwise. */
+  /** Enters an epoch that was learned from another source. Needed if the blocks have no bodies, or if no block is trusted yet. */
   #enterEpochOf({ epoch }: BlockHeader): void {
     if (epoch === this.#signers.epoch || this.#pending.length > 0) return;
     const document = this.#options.epochs?.at(epoch);
@@ -232,7 +229,7 @@ export class ChainVerifier {
     this.#marks = headerMarks(signers);
   }
 
-  /** With the body looked into, which the header commits to. */
+  /** Decodes the body and checks it against the header. */
   #open(block: FollowedBlock | CertifiedBlock, head: Head): ProvenBlock | VerifyRefusal {
     if ('block' in block) return { ...head, bundles: block.block.bundles };
     if (block.bundles === null) return { ...head, headerBytes: own(head.headerBytes), bundles: null };

@@ -1,5 +1,5 @@
-// What stands between a peer's frame and the core: the sender is a member, the signature is its own, and every certificate inside
-// holds (WIRE-18 to WIRE-22). What depends on the state of the protocol is the core's to judge.
+// Checks a peer's frame before the core sees it: the sender's membership, its signature, and every certificate inside (WIRE-18 to WIRE-22).
+// The core makes the checks that depend on protocol state.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { type Certificate, type ProofPhase, voteSigningBytes } from '../base/certificate.ts';
@@ -43,20 +43,20 @@ import {
 } from './verify-certificate.ts';
 
 export interface VerifyContext extends SignerSet, Omit<WireContext, 'sha256'> {
-  /** Of the epoch at hand. */
+  /** The document of the current epoch. */
   readonly document: EpochDocument;
-  /** Whether this bundle, with this signature, was verified before: a pooled one need not be again. */
+  /** True if this bundle was already verified with this signature. Pooled bundles need no second check. */
   readonly bundleVerified?: ((bundle: SignedBundle) => boolean) | undefined;
 }
 
-/** Enough to decode and attribute a frame. */
+/** Enough to decode a frame and identify its sender. */
 export type OpenContext = Omit<VerifyContext, 'document'>;
 
-/** [WIRE-18] What the signature of a message covers. */
+/** [WIRE-18] Returns the bytes that a message's signature covers. */
 export function signingBytes(chainId: Hash, message: Message, payload: Bytes): Bytes {
   switch (message.kind) {
     case 'pre-prepare': {
-      // The proposal is its primary's own prepare (PBFT): it goes into certificates as it is.
+      // A proposal is also its primary's prepare (PBFT), so its signature goes into certificates unchanged.
       const { header, hash } = message.block;
       const { epoch, height } = header;
       return voteSigningBytes(chainId, { phase: 'prepare', epoch, view: message.view, height, hash });
@@ -77,14 +77,14 @@ export function signingBytes(chainId: Hash, message: Message, payload: Bytes): B
 
 const ownedPayloadBytesMax = 16_384;
 
-/** Decoded and attributed, not verified: enough for a core to say whether it wants it at all. */
+/** Decodes a frame and identifies its sender, without verifying it. This is enough for a core to decide whether it wants the message. */
 export function openFrame(frame: Frame, context: OpenContext): Signed<ReplicaMessage> | VerifyRefusal {
   const { kind, sender, signature } = frame;
   if (!isReplicaKind(kind)) return refuseVerify('kind-not-allowed', kind);
   if (!isKindOf(context.protocol, kind)) return refuseVerify('kind-not-allowed', kind);
   const member = memberOf(sender, context.members);
   if (member === undefined) return refuseVerify('sender-unknown', kind, 'sender');
-  // Votes are kept for long, and a small frame is often a slice of a large piece of what the socket gave (WIRE-5).
+  // Copy small payloads: votes are kept for long, and a small frame is often a slice of a large socket buffer (WIRE-5).
   const payload = frame.payload.length <= ownedPayloadBytesMax ? own(frame.payload) : frame.payload;
   const message = decodeReplicaPayload(kind, payload, wireContext(context));
   if (isRefusal(message)) return message;
@@ -92,9 +92,8 @@ export function openFrame(frame: Frame, context: OpenContext): Signed<ReplicaMes
 }
 
 /**
- * [EPO-13] The epoch of a frame that was refused under the members and the limits of the epoch at hand: of another one they are others, and who is in it
- * is no liar. Null: what a bundle may hold depends on the epoch, and this kind does not name it. Undefined: malformed in every epoch, or such that no
- * epoch excuses it.
+ * [EPO-13] Returns the epoch of a frame that the current epoch's members or limits rule out. A sender in another epoch may be honest. Null
+ * for a `forward`, whose limits depend on an epoch that it does not name. Undefined if no epoch could excuse the frame.
  */
 export function epochOfFrame({ kind, payload, sender }: Frame, context: VerifyContext): Epoch | null | undefined {
   if (!isReplicaKind(kind)) return undefined;
@@ -105,7 +104,7 @@ export function epochOfFrame({ kind, payload, sender }: Frame, context: VerifyCo
   return epochIn(message) ?? (isForward ? null : undefined);
 }
 
-/** The epoch that a message names, by itself or in what it holds; null: none. */
+/** Returns the epoch that a message or its content names. Null if there is none. */
 export function epochIn(message: ReplicaMessage): Epoch | null {
   if ('epoch' in message) return message.epoch;
   if (message.kind === 'blocks') return message.blocks[0]?.block.header.epoch ?? null;
@@ -113,7 +112,7 @@ export function epochIn(message: ReplicaMessage): Epoch | null {
   return message.kind === 'checkpoint-proof' ? message.checkpoint.epoch : null;
 }
 
-/** [WIRE-19] Everything that can be checked without the state of the protocol. The dear checks come last. */
+/** [WIRE-19] Checks everything that needs no protocol state. The expensive checks come last. */
 export function verifyMessage(
   signed: Signed<ReplicaMessage>,
   context: VerifyContext,
@@ -134,7 +133,7 @@ export function verifyFrame(frame: Frame, context: VerifyContext): Verified<Repl
   return isRefusal(signed) ? signed : verifyMessage(signed, context);
 }
 
-/** [WIRE-20] What a client sent: signed by the key it came under; a submit's key is the bundle's client. */
+/** [WIRE-20] Checks that a client's frame is signed by its sender. The sender of a submit must be the bundle's client. */
 export function verifyClientFrame(frame: Frame, context: VerifyContext): ClientMessage | VerifyRefusal {
   const { kind, payload, sender, signature } = frame;
   if (!isClientKind(kind)) return refuseVerify('kind-not-allowed', kind);
@@ -146,13 +145,13 @@ export function verifyClientFrame(frame: Frame, context: VerifyContext): ClientM
   }
   if (!context.crypto.verify(sender, frameSigningBytes(context.chainId, kind, payload), signature))
     return refuseVerify('signature-invalid', kind, 'signature');
-  // The cast: the kind is a client's, so the decoder gave one of theirs.
+  // The cast is safe: a client kind decodes to a client message.
   return message as ClientMessage;
 }
 
 /**
- * [EPO-4] Whether the client signed this bundle for this chain, and every signature of a control transaction in it is valid. Also true if that
- * transaction cannot end this epoch at all: the ledger refuses it, and nobody is blamed for it (EPO-13).
+ * [EPO-4] True if the client signed this bundle for this chain, and all signatures of its control transaction are valid. A control
+ * transaction that cannot end this epoch also passes: the ledger refuses it, and nobody is blamed (EPO-13).
  */
 export function verifyBundle(
   bundle: SignedBundle,
@@ -204,7 +203,7 @@ function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRe
   }
 }
 
-/** [WIRE-20] [CFT-W-2] Each is its client's; where members are trusted, one of them has checked that when it took the bundle in. */
+/** [WIRE-20] [CFT-W-2] Checks the clients' signatures. Crash-fault mode skips this, because the admitting member has checked them. */
 function verifyBundles(
   bundles: readonly SignedBundle[],
   kind: 'forward' | 'pre-prepare' | 'block-data',
@@ -216,7 +215,7 @@ function verifyBundles(
   return null;
 }
 
-/** A certificate of this phase that holds; null certificates are allowed where the message allows them. */
+/** Checks a certificate and its phase. Accepts null, which the decoder allows only in optional fields. */
 function verifyOf(phase: ProofPhase, certificate: Certificate | null, context: VerifyContext): VerifyRefusal | null {
   if (certificate === null) return null;
   if (certificate.phase !== phase) return refuseVerify('certificate-phase', 'certificate', 'phase');
@@ -224,8 +223,8 @@ function verifyOf(phase: ProofPhase, certificate: Certificate | null, context: V
 }
 
 /**
- * [WIRE-21] One chain, rising by one, every block under a commit certificate of itself or of a later one. The bundles need no
- * check of their own: a quorum has voted for them.
+ * [WIRE-21] Checks that the blocks are consecutive, and that each is covered by its own or a later commit certificate. The bundles need no
+ * check, because a quorum has voted for them.
  */
 function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): VerifyRefusal | null {
   const marks = headerMarks(context);
@@ -274,7 +273,7 @@ export function verifyCheckpointProof(
 ): VerifyRefusal | null {
   const header = decodeHeader(headerBytes);
   if (header === undefined) return refuseVerify('checkpoint-header', kind, 'headerBytes');
-  // The block that the epoch starts from is of the epoch before.
+  // An epoch's starting block belongs to the previous epoch.
   const isOfEpoch =
     header.height === context.span.start
       ? equalBytes(context.document.start.hash, checkpoint.hash)
@@ -295,7 +294,7 @@ function verifyViewChange({ commit, prepared, epoch, kind }: ViewChange, context
   return problem && { ...problem, kind };
 }
 
-/** [WIRE-22] A quorum of view-changes for exactly this view, by distinct members, each signed and sound inside. */
+/** [WIRE-22] Requires a quorum of valid, signed view-changes for exactly this view, from distinct members. */
 function verifyNewView({ epoch, view, viewChanges, kind }: NewView, context: VerifyContext): VerifyRefusal | null {
   const senders = new Set<ReplicaId>();
   for (const { sender, message } of viewChanges) {
@@ -323,7 +322,7 @@ function verifySignedViewChange(
   return verifyViewChange(message, context);
 }
 
-/** [WIRE-29] Every certificate that is there holds and has its phase; the view-change is of a member, signed and sound inside. */
+/** [WIRE-29] Checks each certificate and its phase. The view-change must be valid and signed by a member. */
 function verifyStanding(
   { epoch, commit, prepared, stable, asked, kind }: Standing,
   context: VerifyContext,
@@ -340,12 +339,12 @@ function verifyStanding(
   return problem && { ...problem, kind, field: `asked.${problem.field}` };
 }
 
-/** The decoder takes the digest function alone. */
+/** The decoder needs only the hash function of `crypto`. */
 function wireContext({ crypto, parameters, knownBundle }: OpenContext): WireContext {
   return { sha256: crypto.sha256, parameters, knownBundle };
 }
 
-/** A list of 128 at most, and most keys differ in the first byte. */
+/** A linear search is enough: there are at most 128 members, and most keys differ in the first byte. */
 function memberOf(key: Bytes, members: readonly Member[]): ReplicaId | undefined {
   return members.find(({ publicKey }) => equalBytes(publicKey, key))?.id;
 }

@@ -1,5 +1,5 @@
-// Receipts: proof that transactions stand in the decided log, checked offline from the genesis document alone (docs/wire.md,
-// "Receipts"). A bundle's receipt is what a replica answers; a transaction's is a JSON file that stands for itself.
+// A receipt proves that transactions are in the decided log. The genesis document is enough to check it offline (docs/wire.md, "Receipts").
+// Replicas send bundle receipts. A transaction receipt is a self-contained JSON file.
 
 import { z } from 'zod';
 import { fromBase64, toBase64 } from '../../crypto/base64.ts';
@@ -45,25 +45,25 @@ export interface ReceiptContext {
   readonly crypto: Crypto;
   readonly seen?: Seen | undefined;
   /**
-   * The epochs that are known, with their ends; what a receipt proves may lie in any of them. Absent: the first epoch alone, and no end of it. Only for
-   * callers that cannot know more.
+   * The known epochs and their ends. A receipt may come from any of them. If absent, only the first epoch is known, without an end. Omit
+   * this only if the caller cannot know more.
    */
   readonly epochs?: EpochChain | undefined;
 }
 
-/** Where proven transactions stand. */
+/** The position of proven transactions. */
 export interface ProvenRange {
   readonly header: BlockHeader;
   readonly hash: Hash;
   readonly height: Height;
   readonly time: WallTime;
-  /** Index in the block of the first of them. */
+  /** The first transaction's index in the block. */
   readonly firstTransaction: number;
 }
 
 /**
- * [WIRE-24] Proves these transactions, in this order, whole: give those of the bundle one sent. The receipt's digest is a name to find
- * it by and is not proven; the transactions are.
+ * [WIRE-24] Verifies that the receipt proves exactly these transactions, in order. Pass those of the submitted bundle. The receipt's digest
+ * is only a lookup key, and is not proven.
  */
 export function verifyReceipt(
   receipt: BundleReceipt,
@@ -78,7 +78,7 @@ export function verifyReceipt(
   return problem ?? { header, hash, height: header.height, time: header.time, firstTransaction };
 }
 
-/** Null: these transactions, in this order, stand in the block of this header where the receipt says. */
+/** Returns null if the header's block holds these transactions, in order, at the receipt's position. */
 function verifyTransactions(
   { transactionCount, firstTransaction: start, proof, links }: BundleReceipt,
   header: BlockHeader,
@@ -93,7 +93,7 @@ function verifyTransactions(
   return endFlaw(transactions, header, links);
 }
 
-/** [EPO-8] [EPO-9] Null, unless these transactions of the block end its epoch: then the block holds nothing else, and nothing extends it. */
+/** [EPO-8] [EPO-9] Refuses a control transaction unless it is alone in its block and no header extends that block. */
 function endFlaw(
   transactions: readonly Bytes[],
   { transactionCount }: BlockHeader,
@@ -108,13 +108,13 @@ export interface DecidedHeader {
   readonly headerBytes: Bytes;
   readonly links: readonly Bytes[];
   readonly certificate: Certificate;
-  /** Of the block, or of the one that the certificate is for. */
+  /** The Place of this block or of the certified block. */
   readonly place?: Place | null | undefined;
 }
 
 /**
- * [WIRE-25] [EPO-28] The header, if a quorum of its epoch's members has decided it or a block above it; and, if the end of that epoch is known, if it is proven
- * to be the end or below it.
+ * [WIRE-25] [EPO-28] Returns the header if a quorum of its epoch decided the block or a descendant. If the epoch's end is known, the block
+ * must also be proven to be the end or its ancestor.
  */
 export function verifyDecided(
   { headerBytes, links, certificate, place = null }: DecidedHeader,
@@ -122,7 +122,7 @@ export function verifyDecided(
 ): { readonly header: BlockHeader; readonly hash: Hash } | VerifyRefusal {
   const header = decodeHeader(headerBytes);
   if (header === undefined) return refuseVerify('receipt-malformed', 'receipt', 'header');
-  // Whatever links a block to its certificate is of its own epoch: the last block of an epoch has one itself.
+  // All headers up to the certificate belong to one epoch, because an epoch's last block has its own certificate.
   const signers = epochs?.signersOf(header.epoch) ?? genesisSigners({ genesis, crypto, seen });
   const marks = headerMarks(signers);
   const foreign = verifyMarks(header, marks, 'receipt');
@@ -150,7 +150,7 @@ export function verifyDecided(
   return problem === null ? { header, hash } : { ...problem, kind: 'receipt' };
 }
 
-/** [CFT-PR-1] What one must believe of the members for what this epoch decides. */
+/** [CFT-PR-1] Returns the trust in the members that this epoch's decisions require. */
 function trustOf({ genesis, epochs }: ReceiptContext, epoch: Epoch): Trust {
   return epochs === undefined ? proofOf(genesis).trust : epochs.trustUpTo(epoch);
 }
@@ -162,15 +162,15 @@ export function genesisSigners({ genesis, crypto, seen }: ReceiptContext): Signe
   return { crypto, chainId, members, protocol, epoch: asEpoch(0), span: firstSpan, quorum, seen };
 }
 
-/** A transaction's receipt as it is kept in a file: all of it text. */
+/** A transaction's receipt in its JSON file format. */
 export interface TransactionReceipt {
   readonly synod: 'transaction-receipt';
   readonly version: 2;
-  /** Hex, like everything binary here but the transaction. */
+  /** Hex, like all binary fields here except the transaction. */
   readonly chainId: string;
   /**
-   * What one must believe of the members for this to prove anything (CFT-PR-1). Absent: that at most f of n are faulty, in whatever way,
-   * and a quorum has signed. 'crash-fault': that none of them lies; one of them says that a majority has decided.
+   * The assumption behind the proof (CFT-PR-1). If absent, at most f of n members are Byzantine, and a quorum has signed. If 'crash-fault',
+   * no member lies, and one member states that a majority has decided.
    */
   readonly trust?: 'crash-fault' | undefined;
   readonly header: string;
@@ -180,32 +180,32 @@ export interface TransactionReceipt {
     readonly view: number;
     readonly height: number;
     readonly hash: string;
-    /** [REC-22] Absent: the phase follows from the epoch. */
+    /** [REC-22] If absent, the phase follows from the epoch. */
     readonly phase?: 'prepare' | undefined;
     readonly signatures: readonly { readonly replica: number; readonly signature: string }[];
   };
-  /** Of the transaction in its block. */
+  /** The transaction's index in its block. */
   readonly index: number;
   /** RFC 6962 inclusion proof under the header's transaction root, from the leaf up. */
   readonly proof: readonly string[];
   /** Base64. */
   readonly transaction: string;
-  /** The links of the chain of epochs, from the genesis document to the block's epoch; absent for epoch 0. With a prepared certificate one more. */
+  /** The epoch proofs from the genesis document to the block's epoch, plus one for a prepared certificate. Absent if none is needed. */
   readonly epochs?: readonly string[] | undefined;
-  /** [REC-23] The hashes of the recoveries among those links: the proof rests on the word of operators, too. Absent: there is none. */
+  /** [REC-23] The hashes of the recoveries among those proofs, if any. The receipt then also depends on the operators' honesty. */
   readonly recoveries?: readonly string[] | undefined;
   /**
-   * [WIRE-40] Proof that the block, or the one that the certificate is for, belongs to its epoch, which has ended since. Absent: the receipt was made before that,
-   * or the block is the end itself.
+   * [WIRE-40] Proof that the block, or the certified block, belongs to its ended epoch. Absent if the receipt was made before the end, or
+   * if the block is the end itself.
    */
   readonly place?: { readonly nextLeaf: string; readonly path: readonly string[] } | undefined;
 }
 
-/** The epoch that must be known for this certificate: its own, or [REC-22] the one that a recovery has started from its block. */
+/** Returns the epoch that must be known for this certificate: its own, or [REC-22] the one that a recovery started from its block. */
 const epochNeeded = ({ epoch, phase }: { readonly epoch: number; readonly phase?: string | undefined }): Epoch =>
   asEpoch(phase === 'prepare' ? epoch + 1 : epoch);
 
-/** [WIRE-26] As it stands in a receipt's file. */
+/** [WIRE-26] Returns the certificate in the format of a receipt file. */
 export const certificateForm = ({
   epoch,
   phase,
@@ -222,7 +222,7 @@ export const certificateForm = ({
   signatures: signatures.map(({ replica, signature }) => ({ replica, signature: toHex(signature) })),
 });
 
-/** The certificate in a receipt's file, of an epoch with this protocol. */
+/** Returns the certificate of a receipt file, given the protocol of its epoch. */
 export function certificateOf({ certificate }: TransactionReceipt, protocol: OfProtocol): Certificate {
   const { epoch, phase, view, height, hash, signatures } = certificate;
   return {
@@ -238,16 +238,13 @@ export function certificateOf({ certificate }: TransactionReceipt, protocol: OfP
   };
 }
 
-/** [WIRE-40] As it stands in a receipt's file. */
+/** [WIRE-40] Returns the Place in the format of a receipt file. */
 export const placeForm = ({ nextLeaf, path }: Place): NonNullable<TransactionReceipt['place']> => ({
   nextLeaf: toHex(nextLeaf),
   path: path.map(toHex),
 });
 
-/**
- * Cuts one transaction's receipt out of a bundle's. `receipt` has been verified: of all that is in it, only the transactions are held against it again. `index`
- * counts inside the bundle.
- */
+/** Derives one transaction's receipt from a verified bundle receipt. Checks only the transactions again. `index` is relative to the bundle. */
 export function transactionReceipt(
   receipt: BundleReceipt,
   context: ReceiptContext,
@@ -335,7 +332,7 @@ const receiptSchema = z.strictObject({
 /** More than the largest receipt. */
 export const RECEIPT_CHARS_MAX = 1 << 20;
 
-/** A receipt in this JSON, its form alone checked. */
+/** Parses a JSON receipt and checks only its form. */
 export function parseReceipt(text: string): TransactionReceipt | VerifyRefusal {
   if (text.length > RECEIPT_CHARS_MAX) return refuseVerify('receipt-malformed', 'receipt', '(size)');
   let json: unknown;
@@ -349,11 +346,11 @@ export function parseReceipt(text: string): TransactionReceipt | VerifyRefusal {
   return refuseVerify('receipt-malformed', 'receipt', parsed.error.issues[0]?.path.join('.') ?? '');
 }
 
-/** What a transaction's receipt proves. */
+/** The facts that a transaction's receipt proves. */
 export interface ProvenTransaction {
   readonly height: Height;
   readonly time: WallTime;
-  /** Of the transaction in its block. */
+  /** The transaction's index in its block. */
   readonly index: number;
   readonly transaction: Bytes;
   readonly blockHash: Hash;
@@ -362,18 +359,18 @@ export interface ProvenTransaction {
   readonly recoveries: readonly Hash[];
 }
 
-/** [WIRE-26] From the file's text and the genesis alone. */
+/** [WIRE-26] Verifies a receipt file. Needs only its text and the genesis document. */
 export function verifyTransactionReceipt(text: string, context: ReceiptContext): ProvenTransaction | VerifyRefusal {
   const receipt = parseReceipt(text);
   if ('refused' in receipt) return receipt;
   const transaction = fromBase64(receipt.transaction);
   if (transaction === undefined) return refuseVerify('receipt-malformed', 'receipt', 'transaction');
-  // Not proven by the chain below, but a receipt that names another chain than it proves is not to be passed on.
+  // The proof below does not cover this field, but a receipt that names the wrong chain must not be passed on.
   if (receipt.chainId !== toHex(context.genesis.chainId)) return refuseVerify('chain-mismatch', 'receipt', 'chainId');
   const epoch = asEpoch(receipt.certificate.epoch);
   const foreign = learnEpochs(receipt, context.epochs);
   if (foreign !== null) return foreign;
-  // [CFT-PR-1] A receipt says itself what it is worth, and never claims more or less than its chain gives.
+  // [CFT-PR-1] A receipt must state exactly the trust that its chain requires.
   const trust = trustOf(context, epoch);
   if ((receipt.trust ?? 'byzantine') !== trust) return refuseVerify('receipt-trust', 'receipt', 'trust');
   const recoveries = context.epochs?.recoveriesUpTo(epochNeeded(receipt.certificate)) ?? [];
@@ -413,7 +410,10 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
   };
 }
 
-/** [WIRE-40] Null: the receipt has the links that lead to the epoch that it needs, in order, and no other; or none at all, for those who know the epoch otherwise. */
+/**
+ * [WIRE-40] Returns null if the receipt has exactly the epoch proofs that it needs, in order. A receipt may also have none, for verifiers
+ * that already know the epoch.
+ */
 function learnEpochs(
   { epochs: links, certificate }: TransactionReceipt,
   epochs: EpochChain | undefined,

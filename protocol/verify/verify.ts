@@ -1,6 +1,5 @@
-// What ledgers, clients, auditors and the daemon run before they believe anything: certificates, messages, chains, receipts
-// (blueprint, section 10). Portable, pure, and without a word to say about the state of the protocol. Each refusal is a value with a
-// stable code; the codes and the rules behind them stand in docs/wire.md.
+// Verification of certificates, messages, chains and receipts, for ledgers, clients, auditors and the daemon. The code is portable, pure
+// and independent of protocol state. Each refusal is a value with a stable code. docs/wire.md lists the codes and their rules.
 
 export { mainMembers, type Trust } from '../base/modes.ts';
 export { type Seen, SeenSignatures, verifyOnce } from '../base/seen.ts';

@@ -2,7 +2,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 
-/** A plain view of the same memory: what is decoded holds no Buffers, whoever received the bytes. */
+/** Returns a plain Uint8Array view of the same memory, so that decoded values never hold Buffers. */
 export function plain(bytes: Bytes): Bytes {
   if (bytes.constructor === Uint8Array) return bytes;
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -12,7 +12,7 @@ export function isSameMemory(a: Bytes, b: Bytes): boolean {
   return a.buffer === b.buffer && a.byteOffset === b.byteOffset && a.length === b.length;
 }
 
-/** [WIRE-5] A copy: what is kept after its frame owns its memory, or a hash of 32 bytes would pin a frame of a megabyte. */
+/** [WIRE-5] Returns a copy. A value that outlives its frame needs one, or a 32-byte hash would keep a megabyte in memory. */
 export function own(bytes: Bytes): Bytes {
   return new Uint8Array(bytes);
 }

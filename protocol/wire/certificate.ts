@@ -16,9 +16,9 @@ const phases: readonly ProofPhase[] = ['prepare', 'commit', 'decided'];
 export const CERTIFICATE_FIELDS = 6;
 export const PLACE_FIELDS = 6;
 export const CHECKPOINT_FIELDS = 7;
-/** Values that a certificate is made of, at most: itself, its fields, and three for each signature. */
+/** The most values in a certificate: the array, its fields, and three for each signature. */
 export const CERTIFICATE_VALUES_MAX = 1 + CHECKPOINT_FIELDS + 3 * MEMBERS_MAX;
-/** Bytes of a certificate of either sort with this many signatures, at most. */
+/** Returns the largest size of a vote or checkpoint certificate with this many signatures. */
 export function certificateBytesMax(signatures: number): number {
   return 1 + 4 * 9 + 4 * 34 + 3 + signatures * (1 + 1 + 2 + 64);
 }
@@ -66,7 +66,7 @@ function signaturesValue(signatures: readonly SignatureOf[]): WireValue {
   return signatures.map(({ replica, signature }) => [replica, signature]);
 }
 
-/** [WIRE-11] Strictly rising replicas, so that nobody is counted twice and one set has one encoding. */
+/** [WIRE-11] Requires strictly ascending ids, so that no replica counts twice and a set has only one encoding. */
 function readSignatures(fields: Fields): SignatureOf[] {
   let last = -1;
   return fields.tuples('signatures', { min: 1, max: MEMBERS_MAX }, 2, (item) => {
@@ -77,7 +77,7 @@ function readSignatures(fields: Fields): SignatureOf[] {
   });
 }
 
-/** As the value above. Written by hand: one is made for every height. */
+/** Encodes the same value as `certificateValue`. Written by hand, because it runs for every height. */
 export function encodeCertificate({ epoch, phase, view, height, hash, signatures }: Certificate): Bytes {
   let size = 2 + uintBytes(epoch) + uintBytes(view) + uintBytes(height) + binBytes(hash.length);
   size += arrayBytes(signatures.length);

@@ -1,5 +1,5 @@
-// What a client and a replica say to each other: the ledger's side of the wire (docs/wire.md, "The client door").
-// Nothing a replica says here is believed for its own sake: blocks, heads and receipts carry certificates.
+// The messages between a client and a replica's gateway (docs/wire.md). A client need not trust the replica, because blocks, heads and
+// receipts carry certificates.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate } from '../base/certificate.ts';
@@ -15,16 +15,15 @@ export interface Submit {
 }
 
 /**
- * Blocks from a height on, for ever or up to `to`. The replica sends at most `credit` blocks until more is granted: that is the
- * back-pressure. One stream for a connection; a new follow replaces the old one.
+ * Requests a stream of blocks, endless or up to `to`. For back-pressure, the replica sends at most `credit` blocks until more are granted.
+ * A connection has one stream, so a new follow replaces the old one.
  */
 export interface Follow {
   readonly kind: 'follow';
-  /** First height wanted, 1 or more; 0: the oldest that the replica has. */
+  /** The first height, or 0 for the oldest block that the replica has. */
   readonly from: Height;
-  /** Last height wanted; 0: go on for ever. */
+  /** The last height, or 0 for an endless stream. */
   readonly to: Height;
-  /** Without bodies. */
   readonly headersOnly: boolean;
   /** Blocks that may be sent before the next grant, 1 to 4096. */
   readonly credit: number;
@@ -40,18 +39,18 @@ export interface QueryHead {
   readonly kind: 'query-head';
 }
 
-/** Asks whether a bundle is decided; answered by `receipts`, empty where it is not known. */
+/** Asks whether a bundle is decided. Answered by `receipts`, which is empty if the bundle is unknown. */
 export interface QueryBundle {
   readonly kind: 'query-bundle';
-  /** Drawn at random by the client, 1 or more: an answer that names it was made after the question. */
+  /** A random number from the client, 1 or more. An answer that repeats it was made after the request. */
   readonly question: number;
   readonly digest: Hash;
 }
 
-/** Asks for the links that prove the epochs from this one on; answered by `epochs`. */
+/** Asks for the epoch proofs from this epoch on; answered by `epochs`. */
 export interface QueryEpochs {
   readonly kind: 'query-epochs';
-  /** 1 or more: the link that proves this epoch comes first. */
+  /** 1 or more. The proof of this epoch comes first. */
   readonly from: Epoch;
 }
 
@@ -77,7 +76,7 @@ export type ClientMessage =
   | QueryCheckpoint
   | QueryState;
 
-/** What a turn of the replica's loop had to say about bundles, under one signature. 1 to 1024 of them. */
+/** The admission results of one turn of the replica's loop: 1 to 1024, under one signature. */
 export interface Admissions {
   readonly kind: 'admissions';
   readonly admissions: readonly BundleAdmission[];
@@ -90,11 +89,11 @@ export interface BundleAdmission {
   readonly height: Height;
 }
 
-/** Where a bundle stands, with everything a stranger needs to believe it. */
+/** A bundle's position, with everything that a third party needs to verify it. */
 export interface BundleReceipt {
   readonly digest: Hash;
   readonly headerBytes: Bytes;
-  /** Headers above it, rising, up to and including the one that the certificate is for; empty where it is the block's own. */
+  /** The following headers, up to and including the certified one. Empty if the block has its own certificate. */
   readonly links: readonly Bytes[];
   readonly certificate: Certificate;
   /** Index in the block of the bundle's first transaction. */
@@ -102,43 +101,43 @@ export interface BundleReceipt {
   readonly transactionCount: number;
   /** RFC 6962 range proof for these transactions under the block's transaction root (crypto/merkle.ts). */
   readonly proof: readonly Bytes[];
-  /** Proof that the block lies below the end of its epoch. Null or absent: the replica knows no such end, or the block is the end itself. */
+  /** Proof that the block lies below the end of its epoch. Null or absent if the replica knows no end, or if the block is the end itself. */
   readonly place?: Place | null | undefined;
 }
 
-/** What a query was, and which of its blocks the replica looked into: an answer without a receipt says that the bundle is in none of them. */
+/** The query, and the blocks that the replica searched. An answer without a receipt means that none of them holds the bundle. */
 export interface QueryAnswer {
   readonly question: number;
   readonly digest: Hash;
-  /** The lowest and the highest block; an honest replica's `height` is decided, and `lowest` above it means that it has none. */
+  /** The searched range. An honest replica's `height` is decided. If `lowest` is greater, the replica has no blocks. */
   readonly lowest: Height;
   readonly height: Height;
 }
 
 export interface Receipts {
   readonly kind: 'receipts';
-  /** The query that this answers, with one receipt or none; null: what was submitted is decided, with one receipt or more. */
+  /** The answered query, with at most one receipt. Null if the message pushes one or more receipts for submitted bundles. */
   readonly answer: QueryAnswer | null;
   readonly receipts: readonly BundleReceipt[];
 }
 
-/** A block of a stream; a body-less one where headersOnly was asked for. */
+/** A block of a stream. Has no body if `headersOnly` was requested. */
 export interface FollowedBlock {
   readonly headerBytes: Bytes;
   /** (payload, signature) of each bundle; null for headers only. */
   readonly bundles: readonly { readonly payload: Bytes; readonly signature: Bytes }[] | null;
   readonly certificate: Certificate | null;
-  /** As in a receipt. It also proves the blocks below it. */
+  /** As in a receipt. Also proves the earlier blocks. */
   readonly place?: Place | null | undefined;
 }
 
-/** Consecutive blocks of the stream; where a certificate is null a later block's covers it. */
+/** Consecutive blocks of the stream. If a block has no certificate, a later block's certificate covers it. */
 export interface FollowBlocks {
   readonly kind: 'follow-blocks';
   readonly blocks: readonly FollowedBlock[];
 }
 
-/** The stream cannot go on: why, and what the replica still has. */
+/** Ends the stream, with the reason and the lowest height that the replica still has. */
 export interface FollowEnd {
   readonly kind: 'follow-end';
   readonly code: 'reached' | 'pruned' | 'draining';
@@ -153,28 +152,28 @@ export interface Head {
   readonly primary: ReplicaId;
   readonly height: Height;
   readonly lowest: Height;
-  /** [REC-11] The replica votes for nothing, since its memory of its own votes is lost. */
+  /** [REC-11] True if the replica does not vote, because it has lost the record of its votes. */
   readonly quarantined: boolean;
-  /** Null at height 0 and, shortly, where the head is covered by no certificate of its own. */
+  /** Null at height 0, and briefly while the head has no certificate of its own. */
   readonly certificate: Certificate | null;
 }
 
-/** Links of consecutive epochs (protocol/verify/epoch-chain.ts), as bytes: each proves itself to whoever knows the epoch before. */
+/** Encoded proofs of consecutive epochs (protocol/verify/epoch-chain.ts). The previous epoch is enough to verify each one. */
 export interface Epochs {
   readonly kind: 'epochs';
-  /** The first link is the one that proves this epoch, as it was asked. */
+  /** The requested epoch, whose proof comes first. */
   readonly from: Epoch;
-  /** None: the replica knows no later epoch. At most 64, and 256 KiB together. */
+  /** At most 64 proofs and 256 KiB in total. Empty if the replica knows no later epoch. */
   readonly links: readonly Bytes[];
 }
 
-/** The newest checkpoint that a quorum has signed, and the header of the block at its height; null: none yet. */
+/** The newest stable checkpoint and the header of its block. `proof` is null if there is none yet. */
 export interface CheckpointHere {
   readonly kind: 'checkpoint-here';
   readonly proof: Omit<CheckpointProof, 'kind'> | null;
 }
 
-/** A chunk of the state at that height, with its place under the digest that the checkpoint names; null: it is not kept any more. */
+/** A state chunk, with its inclusion proof under the checkpoint's digest. `found` is null if the chunk is no longer stored. */
 export interface StateHere {
   readonly kind: 'state-here';
   readonly height: Height;
@@ -193,8 +192,8 @@ export type GatewayMessage =
   | StateHere;
 
 /**
- * [WIRE-18] Believed for what it holds, whoever sent it; or a mere hint whose loss or invention costs nothing but time. Nobody signs it: over a frame of
- * blocks a signature takes longer than everything else that is done to send it.
+ * [WIRE-18] True if the message needs no signature: it carries its own proof, or is a hint whose loss or forgery costs only time. Signing a
+ * frame of blocks would take longer than all other work to send it.
  */
 export function provesItself(message: GatewayMessage): boolean {
   if (message.kind === 'receipts') return message.receipts.length > 0;

@@ -1,4 +1,4 @@
-// The payloads of the client door (client-messages.ts), field by field as in docs/wire.md, "The client door".
+// The payloads of the client API (client-messages.ts), field by field as in docs/wire.md.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeMsgpack, encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
@@ -44,10 +44,10 @@ import { BLOCKS_MAX, LINKS_MAX, PROOF_HASHES_MAX, STATE_CHUNK_BYTES_MAX } from '
 export const CREDIT_MAX = 4096;
 export const RECEIPTS_MAX = 1024;
 export const ADMISSIONS_MAX = 1024;
-/** Links of one `epochs`, and their bytes together. */
+/** The most epoch proofs in one `epochs` message, and their total size. */
 export const EPOCH_PROOFS_MAX = 64;
 export const EPOCH_PROOFS_BYTES_MAX = 256 << 10;
-/** What an `epochs` payload has beside its links. */
+/** The size of an `epochs` payload without its proofs. */
 const EPOCHS_OVERHEAD_BYTES_MAX = 512;
 /** Hashes of a range proof: two for each level. */
 export const RANGE_PROOF_HASHES_MAX = 106;
@@ -132,7 +132,7 @@ const placeValue = (place: MaybePlace): WireValue => (place ? [place.nextLeaf, p
 
 const encodePlace = (place: MaybePlace): Bytes => encodeMsgpack(placeValue(place));
 
-/** What one block adds to a `follow-blocks` payload: for filling a frame without exceeding PAYLOAD_BYTES_MAX. */
+/** Returns the bytes that one block adds to a `follow-blocks` payload, so that callers can stay within PAYLOAD_BYTES_MAX. */
 export function followedBlockBytes({ bundles, certificate, place }: FollowedBlock): number {
   const body = bundles === null ? 1 : bodyBytes(bundles);
   const proof = (certificate === null ? 1 : encodeCertificate(certificate).length) + encodePlace(place).length;
@@ -199,12 +199,12 @@ function limitsOf(kind: Exclude<GatewayKind, 'submit'>): ScanLimits {
       return { bytesMax: 16_384, depthMax: 4, valuesMax: 7 + CERTIFICATE_VALUES_MAX };
     case 'receipts':
     case 'follow-blocks':
-      // Whatever fits into a frame: a signature of a certificate is three values in 68 bytes, a bundle three in 70.
+      // Only the frame size limits these. A certificate's signature is three values in 68 bytes, and a bundle is three in 70.
       return { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 6, valuesMax: 2 + Math.floor(PAYLOAD_BYTES_MAX / 20) };
   }
 }
 
-/** [WIRE-12] As for replicas: every field of a kind, in its bounds, and nothing else. `submit` has a decoder of its own. */
+/** [WIRE-12] Requires exactly the fields of the kind, each within its bounds. `submit` has its own decoder. */
 export function decodeGatewayPayload(
   kind: Exclude<GatewayKind, 'submit'>,
   payload: Bytes,
@@ -288,7 +288,7 @@ function readAdmission(f: Fields): BundleAdmission {
   return { digest: f.hash('digest'), code: f.word('code', admissionCodes), height: f.height('height') };
 }
 
-/** Whose answer has no receipt must say of what: so an answer names its question, and what is pushed is never empty. */
+/** An empty message must show which query it answers. So an answer names its query, and a pushed message is never empty. */
 function readReceipts(f: Fields): Receipts {
   const answer = f.optional('answer', 4, readAnswer);
   const bounds = answer === null ? { max: RECEIPTS_MAX, min: 1 } : { max: 1 };
@@ -325,7 +325,7 @@ function readPlace(f: Fields): Place {
   };
 }
 
-/** Bodies stay views into the frame: the verifier looks into them next, and they are most of it. */
+/** Bodies are not copied, because they are most of the frame and the verifier decodes them next. */
 function readFollowed(f: Fields, { blockBundlesMax }: Parameters): FollowedBlock[] {
   return f.tuples('blocks', { max: BLOCKS_MAX }, 4, (item) => ({
     headerBytes: item.owned('headerBytes', HEADER_BYTES),
@@ -347,7 +347,7 @@ function readFoundChunk(f: Fields): NonNullable<StateHere['found']> {
   };
 }
 
-/** [WIRE-35] What is in the links is for whoever knows the epoch before the first of them. */
+/** [WIRE-35] Leaves the proofs encoded. Verifying them needs the epoch before the first one. */
 function readEpochs(f: Fields): Epochs {
   return {
     kind: 'epochs',

@@ -1,4 +1,4 @@
-// The wire, in one place to import from: frames, payloads, stored forms. What the bytes mean is docs/wire.md's.
+// The single import for the wire format: frames, payloads and stored forms. docs/wire.md defines the bytes.
 //
 //   send:     encodeFrame({ kind, payload: encodePayload(message), sender, signature })
 //   receive:  decodeFrame(bytes), then decodeMessage(frame, context) or, with signatures and certificates, verify/verify.ts

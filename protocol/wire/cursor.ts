@@ -1,13 +1,13 @@
 // Reads and writes the MessagePack subset directly, for the hot paths: the frame, the bundle, the body of a block.
 // Accepts exactly what the scan of base/msgpack.ts accepts (WIRE-6; a property test compares the two).
 //
-// Measured (Node 20.20, 2 cores; docs/wire.md, "Figures"): see the figures there before touching it.
+// Before changing this file, read the measurements in docs/wire.md, "Figures" (Node 20.20, 2 cores).
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';
 import { assert } from '../base/assert.ts';
 
-/** After a failure every further read fails too; the caller looks once, at the end. */
+/** After a failure every later read fails too, so the caller checks once, at the end. */
 export class Cursor {
   readonly #bytes: Bytes;
   #at = 0;
@@ -17,7 +17,7 @@ export class Cursor {
     this.#bytes = bytes;
   }
 
-  /** A canonical integer; -1 where there is none. */
+  /** Reads a canonical integer. Returns -1 on failure. */
   uint(): number {
     const tag = this.#bytes[this.#at];
     if (tag !== undefined && tag < 0x80) {
@@ -38,7 +38,7 @@ export class Cursor {
     }
   }
 
-  /** The count of a canonical array header, never more than the bytes that are left; -1 where there is none. */
+  /** Reads a canonical array header and returns its count, which never exceeds the remaining bytes. Returns -1 on failure. */
   array(): number {
     const tag = this.#bytes[this.#at];
     let count = -1;
@@ -50,7 +50,7 @@ export class Cursor {
     return count < 0 || count > this.#bytes.length - this.#at ? this.#fail() : count;
   }
 
-  /** A canonical bin, as a view; undefined where there is none. */
+  /** Reads a canonical bin, as a view. Returns undefined on failure. */
   bin(): Bytes | undefined {
     const tag = this.#bytes[this.#at];
     let length = -1;
@@ -66,12 +66,12 @@ export class Cursor {
     return this.#bytes.subarray(start, this.#at);
   }
 
-  /** Everything was read, nothing failed and nothing is left. */
+  /** True if all bytes were read without a failure. */
   done(): boolean {
     return !this.#failed && this.#at === this.#bytes.length;
   }
 
-  /** The number of `width` bytes after the tag; -1 where it is cut off, below `least` or beyond 2^53 - 1. */
+  /** Reads a number of `width` bytes after the tag. Returns -1 if it is truncated, below `least` or above 2^53 - 1. */
   #number(width: number, least: number): number {
     const start = this.#at + 1;
     const end = start + width;
@@ -85,13 +85,13 @@ export class Cursor {
 
   #fail(): -1 {
     this.#failed = true;
-    // No byte is left to read, so that no later read succeeds by chance.
+    // Skip to the end, so that no later read succeeds by chance.
     this.#at = this.#bytes.length;
     return -1;
   }
 }
 
-/** Bytes of an integer in its one form. */
+/** Bytes of an integer in its canonical form. */
 export function uintBytes(value: number): number {
   return value < 0x80 ? 1 : value < 0x100 ? 2 : value < 0x1_0000 ? 3 : value < 0x1_0000_0000 ? 5 : 9;
 }
@@ -140,7 +140,7 @@ export class Scribe {
     return this.binHeader(bytes.length).raw(bytes);
   }
 
-  /** What stands before the bytes of a bin that are written next. */
+  /** Writes the header of a bin. The caller writes its bytes next. */
   binHeader(length: number): this {
     if (length < 0x100) this.head(0xc4, 1, length);
     else if (length < 0x1_0000) this.head(0xc5, 2, length);
@@ -148,7 +148,7 @@ export class Scribe {
     return this;
   }
 
-  /** Bytes that are encoded already. */
+  /** Writes bytes that are already encoded. */
   raw(bytes: Bytes): this {
     this.room(bytes.length);
     this.out.set(bytes, this.at);
@@ -161,7 +161,7 @@ export class Scribe {
     return this.out;
   }
 
-  /** One byte of MessagePack that says all by itself. */
+  /** Writes a single MessagePack tag byte. */
   tag(tag: number): this {
     this.room(1);
     this.out[this.at] = tag;
@@ -180,20 +180,20 @@ export class Scribe {
     this.at += width;
   }
 
-  /** What is written next takes so many bytes. */
+  /** Called before each write, so that a subclass can make room. */
   protected room(_bytes: number): void {}
 }
 
 const GROWING_BYTES = 4096;
 const GROWING_BYTES_KEPT = 1 << 18;
 
-/** The same into memory that grows, where a size is not known before it is written. */
+/** A Scribe whose buffer grows, for output of unknown size. */
 export class GrowingScribe extends Scribe {
   constructor() {
     super(GROWING_BYTES);
   }
 
-  /** Begins anew, in the same memory unless that has grown large. */
+  /** Resets the writer. Reuses the buffer unless it has grown large. */
   again(): this {
     if (this.out.length > GROWING_BYTES_KEPT) this.out = new Uint8Array(GROWING_BYTES);
     this.at = 0;

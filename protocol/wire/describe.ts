@@ -1,10 +1,9 @@
-// Messages in a few words, for traces that people read: the simulator's, and those of `synod replay`.
+// Short descriptions of messages, for the traces of the simulator and of `synod replay`.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Block } from '../chain/block.ts';
 import type { ReplicaMessage } from './replica-messages.ts';
 
-/** What a message is about, in a few words. */
 export function describeMessage(message: ReplicaMessage): string {
   const parts: string[] = [message.kind];
   if ('view' in message) parts.push(`view ${message.view}`);
@@ -38,7 +37,7 @@ export function describeMessage(message: ReplicaMessage): string {
   return parts.join(' ');
 }
 
-/** What is to be agreed upon for a slot. */
+/** Returns the value that the message proposes for a slot, or null. */
 function valueIn(message: ReplicaMessage): Block | null {
   if (message.kind === 'accept' || message.kind === 'fast-accept') return message.value;
   return message.kind === 'append-entries' ? (message.entry?.value ?? null) : null;
@@ -47,5 +46,5 @@ function valueIn(message: ReplicaMessage): Block | null {
 const placeOf = (at: { readonly view: number; readonly height: number } | null): string =>
   at === null ? 'nothing' : `${at.height} in ${at.view}`;
 
-/** The first eight characters of its hex: enough to tell what stands in one trace apart. */
+/** Returns the first eight hex digits, which are enough to distinguish the hashes in one trace. */
 export const short = (hash: Bytes): string => toHex(hash.subarray(0, 4));

@@ -22,19 +22,19 @@ import type { Fields } from './fields.ts';
 import type { Kind } from './kinds.ts';
 import { isRefusal, refuse, type StoredKind, type WireCode, type WireRefusal } from './refusal.ts';
 
-/** Bytes of these bundles as a body; what `encodeBody` gives has exactly as many. */
+/** Returns the exact length of `encodeBody(bundles)`. */
 export function bodyBytes(bundles: readonly BundleBytes[]): number {
   let size = arrayBytes(bundles.length);
   for (const { payload } of bundles) size += bundleItemBytes(payload.length);
   return size;
 }
 
-/** What one bundle adds to a body or to a `forward`, but for the list's header: for filling a frame without exceeding it. */
+/** Returns the bytes that one bundle adds to a body or a `forward`, without the list header. Used to keep frames within their limit. */
 export function bundleItemBytes(payloadBytes: number): number {
   return 1 + binBytes(payloadBytes) + binBytes(64);
 }
 
-/** What a block takes inside a payload. */
+/** Returns a block's size inside a payload. */
 export function blockBytesOnWire(block: Block): number {
   return 1 + binBytes(HEADER_BYTES) + bodyBytes(block.bundles);
 }
@@ -44,8 +44,8 @@ export function encodeBody(bundles: readonly BundleBytes[]): Bytes {
 }
 
 /**
- * The body of bundles that were decoded: the very bytes that they are views into, where those lie there as a body, as they do in a frame of a stream;
- * else encoded. What was verified is written as it came, uncopied.
+ * Returns the body of decoded bundles. If they are views into an encoded body, as in a stream's frame, returns those verified bytes without
+ * a copy. Otherwise encodes the bundles.
  */
 export function bodyOf(bundles: readonly BundleBytes[]): Bytes {
   return bodyAround(bundles) ?? encodeBody(bundles);
@@ -75,7 +75,7 @@ export function writeBlock(scribe: Scribe, block: Block): Scribe {
   return writeBody(scribe.array(2).bin(block.headerBytes), block.bundles);
 }
 
-/** The bundles of a stored body. The limits of `context` hold; the header that commits to them is not looked at. */
+/** Returns the bundles of a stored body. Applies the limits of `context`, but does not check the body against its header. */
 export function decodeBody(bytes: Bytes, context: WireContext): readonly SignedBundle[] | WireRefusal {
   const items = splitBody(plain(bytes), context.parameters.blockBundlesMax);
   if (isRefusal(items)) return items;
@@ -88,7 +88,7 @@ export function decodeBody(bytes: Bytes, context: WireContext): readonly SignedB
   return bundles;
 }
 
-/** What `decided` and `accepted` entries of the log hold, checked like a block from a peer: a disk is not trusted either. */
+/** Decodes the block of a `decided` or `accepted` log entry. Checks it like a peer's block, because the disk is not trusted either. */
 export function decodeStoredBlock({ header, body }: BlockBytes, context: WireContext): Block | WireRefusal {
   const items = splitBody(plain(body), context.parameters.blockBundlesMax);
   return isRefusal(items) ? items : blockOf(header, items, context, 'block');
@@ -115,7 +115,7 @@ export function splitBody(body: Bytes, bundlesMax: number): readonly BundleBytes
   return cursor.done() ? items : refuse('payload-malformed', 'body');
 }
 
-/** The two fields of a block inside a payload, not yet looked into. */
+/** The two fields of a block inside a payload, not yet decoded. */
 export interface BlockParts {
   readonly header: Bytes;
   readonly bundles: readonly BundleBytes[];
@@ -137,9 +137,9 @@ export function readBundleItem(item: Fields): BundleBytes {
 }
 
 /**
- * [WIRE-10] The block of these parts, if the header commits to exactly this body: counts, sizes, body hash and transaction root.
- * That is well-formedness, whatever the state; the chain, the views and the signatures are for others. Of a value the root is taken as said (CFT-V-4). What lies in the body are
- * views into the bytes at hand, the header is a copy.
+ * [WIRE-10] Returns the block if the header commits to exactly this body: counts, sizes, body hash and transaction root. Other code checks
+ * the chain, the views and the signatures. The root of a crash-fault value is trusted (CFT-V-4). The bundles are views into the input, and
+ * the header is a copy.
  */
 export function blockOf(
   headerPart: Bytes,
@@ -154,7 +154,7 @@ export function blockOf(
   const wrong = refusedSizes(header, items, parameters);
   if (wrong !== undefined) return refuse(wrong.code, kind, wrong.field);
 
-  // The body hash first: whoever makes up a body pays for no leaf hashes of ours.
+  // Check the body hash first, so that a forged body costs no leaf hashes.
   const digests = items.map((item) => ({ digest: asHash(sha256(item.payload)), signature: item.signature }));
   if (!equalBytes(bodyHash(sha256, digests), header.bodyHash)) return refuse('block-body-mismatch', kind, 'bodyHash');
 
@@ -175,17 +175,17 @@ export function blockOf(
   return { header, headerBytes, hash: blockHash(sha256, headerBytes), bundles };
 }
 
-/** [CFT-V-4] What trusted members alone say, each in a frame of its own name: the root is what its proposer has made of the same body. */
+/** [CFT-V-4] Only trusted members send these kinds, in frames under their own key. The proposer computed the root from the same body. */
 const valueKinds: ReadonlySet<Kind | StoredKind> = new Set(['accept', 'fast-accept', 'append-entries'] as const);
 
-/** By a frontier: nothing of the tree is kept. */
+/** Uses a frontier, so that the tree is not kept in memory. */
 function transactionRoot(sha256: Sha256, bundles: readonly SignedBundle[]): Bytes {
   const tree = Frontier.empty(sha256);
   for (const bundle of bundles) for (const leaf of bundle.leaves) tree.append(leaf);
   return tree.root();
 }
 
-/** What the header and the limits say against these sizes, before anything is hashed. */
+/** Checks the sizes against the header and the limits, before anything is hashed. */
 function refusedSizes(
   header: BlockHeader,
   items: readonly BundleBytes[],

@@ -1,4 +1,4 @@
-// Bundles on the wire: [client, session, sequence, validUntil, [transaction, ...]], signed as they are (encode-bundle.ts).
+// Bundles on the wire: [client, session, sequence, validUntil, [transaction, ...]]. The signature covers exactly this encoding.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { HASH_BYTES, leafHash } from '../../crypto/merkle.ts';
@@ -11,25 +11,25 @@ import { own, plain } from './bytes.ts';
 import { arrayBytes, binBytes, Cursor, Scribe, uintBytes } from './cursor.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
 
-/** What decoding needs to know of the chain. */
+/** The facts about the chain that decoding needs. */
 export interface WireContext {
   readonly sha256: Sha256;
-  /** Of the epoch that the bytes claim to belong to: the limits. */
+  /** The limits of the epoch that the bytes claim to belong to. */
   readonly parameters: Parameters;
   /**
-   * A bundle of this digest that was decoded before, such as a pooled one: its transactions and leaf hashes are used again. The
-   * digest is computed from the bytes at hand first, so it is the same payload; the signature need not be the same.
+   * Looks up an already decoded bundle, such as a pooled one, to reuse its transactions and leaf hashes. The digest is computed from the
+   * received bytes, so the payload is the same. The signature may differ.
    */
   readonly knownBundle?: ((digest: Hash) => SignedBundle | undefined) | undefined;
 }
 
-/** A bundle as it lies in a body or a frame. */
+/** An encoded bundle in a body or a frame. */
 export interface BundleBytes {
   readonly payload: Bytes;
   readonly signature: Bytes;
 }
 
-/** Throws on what `decodeBundle` would refuse whatever the parameters: a client's own bug. */
+/** Throws if `decodeBundle` would refuse the bundle under all parameters, which is a bug in the client. */
 export function encodeBundlePayload({ client, session, sequence, validUntil, transactions }: Bundle): Bytes {
   assert(client.length === 32, 'a public key of 32 bytes');
   assert(sequence >= 1, 'a session counts from 1');
@@ -46,14 +46,14 @@ export function encodeBundlePayload({ client, session, sequence, validUntil, tra
   return scribe.done();
 }
 
-/** [WIRE-9] A bundle that owns its memory; its client's signature has not been checked. For pools, and for one bundle alone. */
+/** [WIRE-9] Returns a bundle that owns its memory, for pools and single bundles. Does not check the client's signature. */
 export function decodeBundle({ payload, signature }: BundleBytes, context: WireContext): SignedBundle | WireRefusal {
   if (signature.length !== 64) return refuse('payload-malformed', 'bundle', 'signature');
   if (payload.length > context.parameters.bundleBytesMax) return refuse('bundle-too-large', 'bundle');
   return bundleOf({ payload: own(payload), signature: own(signature) }, asHash(context.sha256(payload)), context);
 }
 
-/** The bundle of these bytes, as views into them. `digest` is that of the payload. */
+/** Decodes a bundle as views into `bytes`. `digest` is the hash of the payload. */
 export function bundleOf(bytes: BundleBytes, digest: Hash, context: WireContext): SignedBundle | WireRefusal {
   const known = context.knownBundle?.(digest);
   if (known !== undefined)
@@ -64,7 +64,7 @@ export function bundleOf(bytes: BundleBytes, digest: Hash, context: WireContext)
   const { client, session, sequence, validUntil, transactions } = bundle;
   const { sha256 } = context;
   let leaves: Bytes | null = null;
-  // Field by field: measured, a spread of the bundle made the codec's own share of a block of 500 bundles six times as large.
+  // Copy each field: a spread made the codec's own work on a block of 500 bundles six times as large (measured).
   return {
     client,
     session,
@@ -74,8 +74,8 @@ export function bundleOf(bytes: BundleBytes, digest: Hash, context: WireContext)
     payload,
     digest,
     signature: bytes.signature,
-    // When a block has it: a bundle that is refused costs no hash of each of its transactions. Kept in one piece: bundles live for long, and an object
-    // for each hash is most of what a collector would have to walk through.
+    // Computed lazily, so that a refused bundle costs no leaf hashes. Stored in one buffer: bundles live long, and one object per hash
+    // would be most of the garbage collector's work.
     get leaves() {
       leaves ??= leafHashes(sha256, transactions);
       return hashesIn(leaves);

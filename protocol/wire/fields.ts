@@ -1,7 +1,7 @@
 // The typed reader over decoded MessagePack: arrays of fields by position, each with its bounds (WIRE-8).
 //
-// A read that fails answers a harmless value and notes the first problem; whoever reads a whole message asks once, at the end. So a
-// decoder reads like the table in docs/wire.md, and no bytes make it throw.
+// A failed read returns a harmless value and records the first problem. The caller checks once, at the end of the message. So a decoder
+// looks like the table in docs/wire.md, and never throws.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { WireValue } from '../base/msgpack.ts';
@@ -23,7 +23,7 @@ import type { WireCode } from './refusal.ts';
 /** The largest member list (chain/genesis.ts). */
 export const MEMBERS_MAX = 128;
 
-/** The first thing that was wrong, shared by all readers of one message. */
+/** The first error, shared by all readers of one message. */
 export class Problem {
   found: { readonly code: WireCode; readonly field: string } | undefined;
 
@@ -77,7 +77,7 @@ export class Fields {
     return asEpoch(this.uint(name, Number.MAX_SAFE_INTEGER, min));
   }
 
-  /** An index below the largest member list; that it names a member of this chain is verify.ts' business. */
+  /** Reads an index below MEMBERS_MAX. verify/verify.ts checks that it names a member of this chain. */
   replica(name: string): ReplicaId {
     return asReplicaId(this.uint(name, MEMBERS_MAX - 1));
   }
@@ -87,7 +87,7 @@ export class Fields {
     return typeof value === 'boolean' ? value : this.#wrong('payload-malformed', name, false);
   }
 
-  /** A view into the payload: copy what is kept. */
+  /** Returns a view into the payload. Copy it to keep it. */
   bytes(name: string, min: number, max: number): Bytes {
     const value = this.#next();
     if (!(value instanceof Uint8Array)) return this.#wrong('payload-malformed', name, zeros);
@@ -103,7 +103,7 @@ export class Fields {
     return asHash(this.owned(name, 32));
   }
 
-  /** A text that this pattern, anchored at both ends, allows: it bounds its length too. */
+  /** Reads a string that matches `pattern`. The pattern must be anchored at both ends and must limit the length. */
   text(name: string, pattern: RegExp): string {
     const value = this.#next();
     if (typeof value !== 'string') return this.#wrong('payload-malformed', name, '');
@@ -115,7 +115,7 @@ export class Fields {
     return this.#values[this.#at] instanceof Uint8Array;
   }
 
-  /** Null for nil, else what `read` makes of the one value. */
+  /** Returns null for nil. Otherwise calls `read` for the next value. */
   nullable<T>(read: (fields: Fields) => T): T | null {
     return this.#values[this.#at] === null ? this.#null() : read(this);
   }
@@ -133,7 +133,7 @@ export class Fields {
     return Fields.of(this.#next(), count, this.#name(name), this.#problem);
   }
 
-  /** Null for nil, else what `read` makes of these `count` fields. */
+  /** Returns null for nil. Otherwise calls `read` for a nested array of `count` fields. */
   optional<T>(name: string, count: number, read: (fields: Fields) => T): T | null {
     return this.#values[this.#at] === null ? this.#null() : read(this.tuple(name, count));
   }

@@ -1,4 +1,4 @@
-// The frame: [version, kind, payload, sender, signature], one per WebSocket message (docs/wire.md, "Frame"; blueprint, section 9).
+// The frame: [version, kind, payload, sender, signature], one per WebSocket message (docs/wire.md, "Frame").
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -14,22 +14,22 @@ export const FRAME_VERSION = 1;
 
 export interface Frame {
   readonly kind: Kind;
-  /** The exact bytes that were signed, directly or through what they hold. */
+  /** The exact bytes that were signed, directly or through their content. */
   readonly payload: Bytes;
-  /** Ed25519 public key, 32 bytes. Nothing is believed of it before the signature is checked. */
+  /** Ed25519 public key, 32 bytes. Untrusted until the signature is checked. */
   readonly sender: Bytes;
   /** 64 bytes; what it covers depends on the kind (verify.ts, signingBytes). */
   readonly signature: Bytes;
 }
 
-/** What a frame adds to its payload, at most: array, version, kind, three bin headers, key and signature. */
+/** The most bytes that a frame adds to its payload: array, version, kind, three bin headers, key and signature. */
 export const FRAME_OVERHEAD_BYTES = 1 + 1 + 2 + 5 + binBytes(32) + binBytes(64);
 /** The largest payload that fits into any frame. */
 export const PAYLOAD_BYTES_MAX = FRAME_BYTES_MAX - FRAME_OVERHEAD_BYTES;
 
 const frameTag = domainTag('synod-v1:frame');
 
-/** What a frame's sender signs, but for the kinds that have a layout of their own: pre-prepare, votes, checkpoint, submit. */
+/** Returns the bytes that a frame's sender signs. Pre-prepare, votes, checkpoint and submit have their own layouts instead. */
 export function frameSigningBytes(chainId: Hash, kind: Kind, payload: Bytes): Bytes {
   return new LayoutWriter(16 + 32 + 1 + payload.length)
     .bytes(frameTag, 16)
@@ -42,16 +42,16 @@ export function frameSigningBytes(chainId: Hash, kind: Kind, payload: Bytes): By
 /** A payload that is not written yet. */
 export interface UnwrittenPayload {
   readonly bytes: number;
-  /** Exactly so many bytes. */
+  /** Writes exactly `bytes` bytes. */
   write(scribe: Scribe): void;
 }
 
-/** Throws on a frame that no one would accept: senders split their answers (PAYLOAD_BYTES_MAX), so that is a bug. */
+/** Throws on an invalid frame. That is a bug, because senders split their answers at PAYLOAD_BYTES_MAX. */
 export function encodeFrame({ payload, ...rest }: Frame): Bytes {
   return writeFrame({ ...rest, payload: { bytes: payload.length, write: (scribe) => scribe.raw(payload) } });
 }
 
-/** The same where the payload is large and nobody signs it: it is written where it lies in the frame, and not copied there. */
+/** Like `encodeFrame`, for a large unsigned payload. Writes the payload directly into the frame, to avoid a copy. */
 export function writeFrame(frame: Omit<Frame, 'payload'> & { readonly payload: UnwrittenPayload }): Bytes {
   const { kind, payload, sender, signature } = frame;
   assert(sender.length === 32 && signature.length === 64, 'a key and a signature');
@@ -66,23 +66,23 @@ export function writeFrame(frame: Omit<Frame, 'payload'> & { readonly payload: U
   return scribe.bin(sender).bin(signature).done();
 }
 
-/** The kind that these bytes say they are of, at a glance; nothing else in them has been looked at. */
+/** Returns the kind that a frame claims, without checking the rest. */
 export function kindInFrame(bytes: Bytes): Kind | undefined {
   if (bytes.length < 4 || bytes[0] !== FIVE || bytes[1] !== FRAME_VERSION) return undefined;
   return kindOf(bytes[2] === UINT8 ? bytes[3]! : bytes[2]!);
 }
 
-/** The header of an array of five, and that of a number from 128 on. */
+/** The MessagePack tags for an array of five and for an integer from 128 to 255. */
 const FIVE = 0x95;
 const UINT8 = 0xcc;
 
-/** [WIRE-7] The frame in these bytes, all of them, as views; nothing in the payload has been looked at. */
+/** [WIRE-7] Decodes a frame that fills `bytes` exactly. Returns views, and does not check the payload. */
 export function decodeFrame(bytes: Bytes): Frame | WireRefusal {
   if (bytes.length > FRAME_BYTES_MAX) return refuse('frame-too-large', null);
   const cursor = new Cursor(plain(bytes));
   if (cursor.array() !== 5) return refuse('frame-malformed', null);
   const version = cursor.uint();
-  // Before everything else, so that the frame of a later version is told from garbage.
+  // Check the version first, to distinguish a newer frame from garbage.
   if (version !== FRAME_VERSION) return refuse(version < 0 ? 'frame-malformed' : 'frame-version', null, 'version');
   const number = cursor.uint();
   const kind = kindOf(number);

@@ -1,5 +1,5 @@
-// The handshake: both sides prove their key over fresh nonces, and the connection is bound to the chain, to both epochs, to both keys
-// and to who called whom (docs/wire.md, "Handshake"; adversary A10, A27). Pure: the daemon and the client run it over their sockets.
+// The handshake: both sides prove their keys over fresh nonces. The connection is bound to the chain, both epochs, both keys and its
+// direction (docs/wire.md, "Handshake"; adversary A10, A27). The code is pure; the daemon and the client supply the sockets.
 //
 //   initiator                     responder
 //   hello  ------------------------->
@@ -7,8 +7,8 @@
 //   auth   ------------------------->             signs the transcript as direction 1
 //          <-------------------------  auth       signs the transcript as direction 2
 //
-// Every one of these is a signed frame. The transcript names both keys and both hellos, so an auth made for one peer convinces no
-// other (no relay), and the direction keeps it from being sent back to its maker (no reflection).
+// Each message is a signed frame. The transcript covers both keys and both hellos, so an auth is valid for only one peer (no relay). The
+// direction prevents an auth from being sent back to its signer (no reflection).
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -26,10 +26,10 @@ export type PeerRole = 'replica' | 'client';
 
 export interface Hello {
   readonly kind: 'hello';
-  /** Version of what is said after the handshake. */
+  /** The version of the messages after the handshake. */
   readonly protocol: number;
   readonly chainId: Hash;
-  /** The epoch the sender is in. A difference is no reason to part: the one behind has to catch up. */
+  /** The sender's epoch. A difference does not close the connection, because the lagging side must catch up. */
   readonly epoch: Epoch;
   readonly role: PeerRole;
   /** 32 random bytes, never used before. */
@@ -38,16 +38,16 @@ export interface Hello {
 
 export interface Auth {
   readonly kind: 'auth';
-  /** What `transcript` gives for the sender's direction. */
+  /** The result of `transcript` for the sender's direction. */
   readonly transcript: Hash;
 }
 
-/** After the handshake: the sender of the frame is another key of the same end (rekey.ts). */
+/** Announces after the handshake that this end now uses the frame's sender key (rekey.ts). */
 export interface Rekey {
   readonly kind: 'rekey';
-  /** The one from which on the sender has the key. */
+  /** The first epoch in which the sender uses the key. */
   readonly epoch: Epoch;
-  /** What `rekeyTranscript` gives for the sender's direction. */
+  /** The result of `rekeyTranscript` for the sender's direction. */
   readonly transcript: Hash;
 }
 
@@ -108,7 +108,7 @@ function readHello(value: Parameters<typeof Fields.of>[0], problem: Problem): He
   };
 }
 
-/** Direction 1: the initiator speaks; 2: the responder. */
+/** 1 if the initiator sends, 2 if the responder sends. */
 export type Direction = 1 | 2;
 
 export interface Transcript {
@@ -120,7 +120,7 @@ export interface Transcript {
   readonly responderHello: Bytes;
 }
 
-/** [WIRE-13] What an auth of this direction says. 177 bytes go into the hash. */
+/** [WIRE-13] Returns the hash that an auth of this direction carries. The hash covers 177 bytes. */
 export function transcript(sha256: Crypto['sha256'], direction: Direction, t: Transcript): Hash {
   return asHash(
     sha256(
@@ -142,11 +142,11 @@ export interface HandshakeOptions {
   readonly chainId: Hash;
   readonly epoch: Epoch;
   /**
-   * Of the current epoch: who may come as a replica. Null, for an initiator that has nobody's present key: whoever answers. It asks for links
-   * alone, which prove themselves (WIRE-35).
+   * The current members, who may connect as replicas. Null accepts any responder, for an initiator that knows no current key. Such an
+   * initiator requests only epoch proofs, which it can verify (WIRE-35).
    */
   readonly members: readonly Member[] | null;
-  /** Whether a key was a member's in an earlier epoch: it is refused all the same, and told why. Default: none was. */
+  /** True if a key belonged to a member in an earlier epoch. Such a key is refused with its own code. Default: false. */
   readonly isRetired?: (key: Bytes) => boolean;
   /** Whether this side opened the connection. */
   readonly side: 'initiator' | 'responder';
@@ -155,30 +155,30 @@ export interface HandshakeOptions {
   readonly key: Bytes;
   /** 32 bytes fresh from the system's random source. */
   readonly nonce: Bytes;
-  /** [NET-1] The TLS exporter of the connection, 32 bytes. Absent or null: the handshake is not bound to one. */
+  /** [NET-1] The TLS exporter of the connection, 32 bytes. If absent or null, the handshake is not bound to TLS. */
   readonly binding?: Bytes | null;
-  /** The key that must answer, for whoever calls one replica in particular; null: any that the rules allow. */
+  /** The key that must answer, when dialling a specific replica. Null accepts any key that the rules allow. */
   readonly expected: Bytes | null;
 }
 
-/** Who is at the other end. */
+/** The other end of the connection. */
 export interface Peer {
   readonly role: PeerRole;
   readonly key: Bytes;
-  /** Its place in the member list; null for a client. */
+  /** The index in the member list. Null for a client. */
   readonly replica: ReplicaId | null;
   readonly epoch: Epoch;
-  /** What both ends call this connection, and no other is called: the transcript of the initiator's auth. */
+  /** The connection's unique id, equal at both ends: the transcript of the initiator's auth. */
   readonly session: Hash;
 }
 
 export type HandshakeStep =
-  /** Sign and send these, in order; then, with `peer`, the connection stands. */
+  /** Sign and send these messages in order. If `peer` is set, the connection is then established. */
   | { readonly send: readonly HandshakeMessage[]; readonly peer: Peer | null }
-  /** End the connection. Nothing more can be said on it. */
+  /** Close the connection without sending anything more. */
   | { readonly refused: HandshakeCode };
 
-/** One side of one handshake. `start` once, `receive` for each frame until there is a peer or a refusal. */
+/** One side of a handshake. Call `start` once, then `receive` for each frame until it returns a peer or a refusal. */
 export class Handshake {
   readonly #options: HandshakeOptions;
   readonly #hello: Hello;
@@ -191,14 +191,14 @@ export class Handshake {
     this.#hello = { kind: 'hello', protocol: PROTOCOL_VERSION, chainId, epoch, role, nonce };
   }
 
-  /** What to send unasked: the initiator's hello. A responder says nothing to a silent caller. */
+  /** Returns the initiator's hello. A responder sends nothing until it receives a hello. */
   start(): readonly HandshakeMessage[] {
     if (this.#state !== 'new') return [];
     this.#state = 'hello';
     return this.#options.side === 'initiator' ? [this.#hello] : [];
   }
 
-  /** [WIRE-14] One frame, in its turn; any other order, and any frame after the end, is refused. */
+  /** [WIRE-14] Handles the next frame. Refuses a frame that is out of order or arrives after the end. */
   receive(frame: Frame): HandshakeStep {
     const step = this.#step(frame);
     if ('refused' in step) this.#state = 'done';
@@ -226,7 +226,7 @@ export class Handshake {
     if (!equalBytes(chainId, this.#options.chainId)) return 'handshake-chain';
     if (equalBytes(sender, key)) return 'handshake-self';
     if (expected !== null && !equalBytes(sender, expected)) return 'handshake-unexpected-peer';
-    // Clients call replicas, and nobody calls a client.
+    // Clients dial replicas, and nobody dials a client.
     if (side === 'initiator' && role !== 'replica') return 'handshake-not-a-replica';
     if (role !== 'replica' || members === null || memberWith(members, sender) !== undefined) return undefined;
     return isRetired?.(sender) === true ? 'handshake-key-retired' : 'handshake-not-a-member';
@@ -241,7 +241,7 @@ export class Handshake {
   #helloCame({ role, epoch }: Hello, { payload, sender }: Frame): HandshakeStep {
     const member = memberWith(this.#options.members ?? [], sender);
     const replica = role === 'replica' && member !== undefined ? member.id : null;
-    // Copies: the frame's memory is not ours to keep.
+    // Copy the bytes, because they outlive the frame.
     this.#theirs = { peer: { role, key: new Uint8Array(sender), replica, epoch }, payload: new Uint8Array(payload) };
     this.#state = 'auth';
     return { send: [this.#options.side === 'initiator' ? this.#auth() : this.#hello], peer: null };
@@ -259,7 +259,7 @@ export class Handshake {
 
   #transcript(direction: Direction): Hash {
     const { crypto, chainId, key, side, binding = null } = this.#options;
-    // Both are known wherever this is called: after their hello.
+    // This runs only after the peer's hello, so both values are known.
     const theirKey = this.#theirs!.peer.key;
     const theirHello = this.#theirs!.payload;
     const ourHello = encodeHandshakePayload(this.#hello);

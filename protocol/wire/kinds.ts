@@ -4,7 +4,6 @@ import { isByzantine, type Protocol } from '../base/modes.ts';
 import type { ClientMessage, GatewayMessage } from './client-messages.ts';
 import type { ReplicaMessage } from './replica-messages.ts';
 
-/** Both sides say hello, with a fresh nonce each; see handshake.ts. */
 export const kindNumbers = {
   status: 1,
   forward: 2,
@@ -76,12 +75,12 @@ export function kindOf(number: number): Kind | undefined {
   return kindByNumber.get(number);
 }
 
-/** What only replicas say to replicas. */
+/** True for the kinds that only replicas send to each other. */
 export function isReplicaKind(kind: Kind): kind is ReplicaKind {
   return kindNumbers[kind] < 64;
 }
 
-/** The kinds that are a protocol's own, by their number's upper half. */
+/** The upper four bits of the numbers of each protocol's own kinds. */
 const familyOf: Record<Protocol, number> = {
   pbft: 1,
   'basic-paxos': 2,
@@ -91,22 +90,22 @@ const familyOf: Record<Protocol, number> = {
   raft: 3,
 };
 
-/** From here on they are of every protocol in which members are trusted. */
+/** All crash-fault protocols share the replica kinds from this number on. */
 const CRASH_FAULT = 56;
 
-/** [CFT-W-1] Whether replicas of this protocol say this to each other: what is shared (below 16), and their own. */
+/** [CFT-W-1] True if this protocol uses the kind: a shared one (below 16), or one of its own. */
 export function isKindOf(protocol: Protocol | undefined, kind: ReplicaKind): boolean {
   if (kindNumbers[kind] >= CRASH_FAULT) return !isByzantine(protocol ?? 'pbft');
   const family = kindNumbers[kind] >> 4;
   return family === 0 || family === familyOf[protocol ?? 'pbft'];
 }
 
-/** What a client says to a replica. */
+/** True for the kinds that a client sends to a replica. */
 export function isClientKind(kind: Kind): kind is ClientMessage['kind'] {
   return kindNumbers[kind] >= 64 && kindNumbers[kind] < 96;
 }
 
-/** What a replica says to a client. */
+/** True for the kinds that a replica sends to a client. */
 export function isGatewayKind(kind: Kind): kind is GatewayMessage['kind'] {
   return kindNumbers[kind] >= 96 && kindNumbers[kind] < 128;
 }

@@ -10,18 +10,18 @@ import { blockBytesOnWire, writeBlock } from './encode-block.ts';
 import type { Fields } from './fields.ts';
 import type { Accept, AcceptedPlace, FastAccept, PaxosMessage, SharedMessage, WorkingSet } from './replica-messages.ts';
 
-/** Slots above the decided ones that a promise may tell of. */
+/** The most undecided slots that a promise may report. */
 export const PROMISED_SLOTS_MAX = HORIZON_MAX;
-/** Slots in one accepted. */
+/** The most slots in one `accepted` message. */
 export const ACCEPTED_SLOTS_MAX = WINDOW_MAX;
 
 type OwnMessage = Exclude<PaxosMessage, SharedMessage>;
 type OwnKind = OwnMessage['kind'];
 
-/** Members of a working set: those of the largest chain. */
+/** The most members in a working set, equal to the largest member list. */
 const WORKING_MAX = 128;
 
-/** Of all but the accepts: a promise is the largest, with three values and 53 bytes a slot. */
+/** Limits for all kinds except the accepts. A promise is the largest, with three values and 53 bytes per slot. */
 export const paxosLimits: ScanLimits = {
   bytesMax: 16_384,
   depthMax: 3,
@@ -114,7 +114,7 @@ export function readPaxos(
   }
 }
 
-/** One place twice, or places that fall, are out of bounds like a place that nobody has. */
+/** Refuses repeated, descending or too large member ids as out of range. */
 function readWorking(f: Fields): WorkingSet {
   const ballot = f.view('ballot', 1);
   const floor = f.height('floor');

@@ -1,4 +1,4 @@
-// Every message to bytes and back: the dispatch over the two halves of the wire and the handshake.
+// Encodes and decodes any message, by dispatching to the replica, client or handshake codec.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientMessage, GatewayMessage } from './client-messages.ts';
@@ -14,7 +14,7 @@ import { decodeReplicaPayload, encodeReplicaPayload } from './replica-payloads.t
 /** Everything that can be the payload of a frame. */
 export type Message = ReplicaMessage | ClientMessage | GatewayMessage | HandshakeMessage;
 
-/** The bytes that are signed and sent. Throws where a sender made a message that no one would accept. */
+/** Returns the bytes to sign and send. Throws if the message is invalid. */
 export function encodePayload(message: Message): Bytes {
   switch (message.kind) {
     case 'hello':
@@ -43,7 +43,7 @@ export function encodePayload(message: Message): Bytes {
   }
 }
 
-/** The message in a payload. A submit's is its bundle, which is nothing without the frame's signature: see decodeMessage. */
+/** Decodes a payload. A submit's bundle also needs the frame's signature, so use decodeMessage for that kind. */
 export function decodePayload(
   kind: Exclude<Kind, 'submit'>,
   payload: Bytes,
@@ -55,7 +55,7 @@ export function decodePayload(
     : decodeGatewayPayload(kind, payload, context);
 }
 
-/** The message of a frame, whatever its kind. Well formed, nothing more: no signature has been checked. */
+/** Decodes the message in a frame of any kind. Checks only the form, and no signatures. */
 export function decodeMessage({ kind, payload, signature }: Frame, context: WireContext): Message | WireRefusal {
   return kind === 'submit' ? decodeSubmit({ payload, signature }, context) : decodePayload(kind, payload, context);
 }

@@ -1,4 +1,4 @@
-// Refusals of bytes: a stable code, and the kind and the field as data (WIRE-4). Sentences are made from them at the edge.
+// A decoding refusal holds a stable code, the kind and the field (WIRE-4). User-facing code turns these into sentences.
 
 import type { MsgpackRefusal } from '../base/msgpack.ts';
 import type { Kind } from './kinds.ts';
@@ -15,15 +15,15 @@ export type WireCode =
 
 export interface WireRefusal {
   readonly refused: WireCode;
-  /** Of the frame or the stored thing; null where not even that could be read. */
+  /** The kind of the frame or stored value. Null if it could not be read. */
   readonly kind: Kind | StoredKind | null;
-  /** Path of the field, such as `block.bundles.signature`; empty where no field is to blame. */
+  /** The path of the field, such as `block.bundles.signature`. Empty if no single field is wrong. */
   readonly field: string;
-  /** Which rule of the MessagePack subset the bytes break; null where it is none of them. */
+  /** The rule of the MessagePack subset that the bytes break, or null. */
   readonly msgpack: MsgpackRefusal | null;
 }
 
-/** What is encoded for the store and never travels in a frame of its own. */
+/** The kinds of values that are encoded for storage and have no frame of their own. */
 export type StoredKind = 'bundle' | 'body' | 'block' | 'certificate' | CheckpointKind | 'evidence' | EpochKind;
 type EpochKind = 'epoch' | 'control' | 'epoch-link';
 type CheckpointKind = 'checkpoint-place' | 'checkpoint-certificate';
@@ -37,7 +37,7 @@ export function refuse(
   return { refused, kind, field, msgpack };
 }
 
-/** No value of this wire has a `refused` field, so this tells a refusal from any of them. */
+/** True for a refusal. No other wire value has a `refused` field. */
 export function isRefusal<T extends object>(value: T): value is Extract<T, { readonly refused: string }> {
   return 'refused' in value;
 }

@@ -1,6 +1,6 @@
-// What both ends of a connection know of it after the handshake, and how it outlives a key of theirs (docs/wire.md, "Another key"; adversary A27). An end
-// that has another key from some epoch on proves it on the connection, with a statement that is good for this connection alone, for these two keys in
-// this order, and once. Whether the key is anybody's is not said by that: the epochs say whose it is (EPO-23).
+// Tracks a connection's keys after the handshake, so that it survives a key change (docs/wire.md, "Another key"; adversary A27). An end
+// proves its new key with a statement that is valid once, for this connection and this pair of old and new key. The statement does not
+// prove membership: the epoch documents determine the key's owner (EPO-23).
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -10,21 +10,21 @@ import { type Frame, frameSigningBytes } from './frame.ts';
 import { decodeHandshakePayload, type HandshakeOptions, type Peer, type Rekey, sessionTag } from './handshake.ts';
 import { isRefusal, type WireRefusal } from './refusal.ts';
 
-/** Direction 3: the initiator of the handshake has another key; 4: the responder. */
+/** 3 if the initiator of the handshake changes its key, 4 if the responder does. */
 export type RekeyDirection = 3 | 4;
 
 export interface RekeyTranscript {
   readonly chainId: Hash;
-  /** The one from which on the sender has the key. */
+  /** The first epoch in which the sender uses the new key. */
   readonly epoch: Epoch;
-  /** Under which the receiver knows the sender on this connection. */
+  /** The key by which the receiver knows the sender on this connection. */
   readonly oldKey: Bytes;
   readonly newKey: Bytes;
-  /** Of the connection: the transcript of the initiator's auth. */
+  /** The connection's id: the transcript of the initiator's auth. */
   readonly session: Hash;
 }
 
-/** [WIRE-38] What a rekey of this direction says. 153 bytes go into the hash. */
+/** [WIRE-38] Returns the hash that a rekey of this direction carries. The hash covers 153 bytes. */
 export function rekeyTranscript(sha256: Crypto['sha256'], direction: RekeyDirection, t: RekeyTranscript): Hash {
   return asHash(
     sha256(
@@ -56,7 +56,7 @@ export interface SessionEnd {
   readonly epoch: Epoch;
 }
 
-/** This side of the handshake, as it was. */
+/** This side's options at the time of the handshake. */
 export type SessionOptions = Pick<HandshakeOptions, 'crypto' | 'chainId' | 'side' | 'key' | 'epoch'>;
 
 export class ConnectionKeys {
@@ -72,12 +72,12 @@ export class ConnectionKeys {
     this.#peer = { key, epoch };
   }
 
-  /** What the other end has proved last. */
+  /** The key and epoch that the other end proved last. */
   get peer(): SessionEnd {
     return this.#peer;
   }
 
-  /** What to say before anything under another key: sign it with that one. Null: the other end knows this key already. */
+  /** Returns the rekey to sign with the new key, and to send before any other use of that key. Null if the key is unchanged. */
   renew({ key, epoch }: SessionEnd): Rekey | null {
     if (equalBytes(key, this.#own.key)) return null;
     const oldKey = this.#own.key;
@@ -89,7 +89,7 @@ export class ConnectionKeys {
     };
   }
 
-  /** [EPO-23] [WIRE-38] The other end has another key, and what it says from here on is under that. A refusal changes nothing. */
+  /** [EPO-23] [WIRE-38] Accepts the other end's new key, which applies to all its later frames. A refusal changes nothing. */
   receive({ kind, payload, sender, signature }: Frame): { readonly refused: RekeyCode } | null {
     const { crypto, chainId } = this.#options;
     if (kind !== 'rekey') return { refused: 'rekey-kind' };
@@ -98,13 +98,13 @@ export class ConnectionKeys {
     if (message.kind !== 'rekey') return { refused: 'rekey-kind' };
     const { epoch, transcript } = message;
     if (equalBytes(sender, this.#peer.key) || equalBytes(sender, this.#own.key)) return { refused: 'rekey-key' };
-    // Epochs rise, so that nothing is said twice, not even where a key comes back.
+    // Epochs must increase, so that no rekey can be replayed, even if an old key returns.
     if (epoch <= this.#peer.epoch) return { refused: 'rekey-epoch' };
     const expected = this.#transcript(this.#direction('peer'), { epoch, oldKey: this.#peer.key, newKey: sender });
     if (!equalBytes(transcript, expected)) return { refused: 'rekey-transcript' };
     if (!crypto.verify(sender, frameSigningBytes(chainId, kind, payload), signature))
       return { refused: 'rekey-signature' };
-    this.#peer = { key: new Uint8Array(sender), epoch }; // the frame's memory is not ours to keep
+    this.#peer = { key: new Uint8Array(sender), epoch }; // a copy, because the key outlives the frame
     return null;
   }
 

@@ -1,5 +1,5 @@
-// Every message between replicas, as values. The bytes are the codec's business (codec.ts), their layout is docs/wire.md's.
-// Names are the papers'. The first group is shared by every protocol on this log; the second is PBFT's.
+// The types of all messages between replicas. codec.ts encodes them, and docs/wire.md defines the layout. The names follow the papers. All
+// protocols share the first group.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate, SignatureOf } from '../base/certificate.ts';
@@ -9,7 +9,7 @@ import type { SignedBundle } from '../chain/bundle.ts';
 
 // ---- shared: pool, heads, catch-up, checkpoints ---------------------------------------------------------------------
 
-/** Sent at every heartbeat and on connecting: heads are compared all the time (PBFT-CU-1). Binds nobody to anything. */
+/** Sent at every heartbeat and on connecting, so that replicas constantly compare heads (PBFT-CU-1). Not binding. */
 export interface Status {
   readonly kind: 'status';
   readonly epoch: Epoch;
@@ -23,7 +23,7 @@ export interface Status {
   readonly stable: Height;
   /** The lowest height whose block the sender still serves. */
   readonly lowest: Height;
-  /** [BLK-9] What the sender's wall clock shows. */
+  /** [BLK-9] The sender's wall time. */
   readonly time: WallTime;
   /** [WHY-8] False while the sender signs no votes: in quarantine (REC-1). */
   readonly voting: boolean;
@@ -31,7 +31,7 @@ export interface Status {
   readonly diskLow: boolean;
 }
 
-/** Bundles handed on to whoever may propose them. Each carries its client's signature, so the carrier is not trusted. */
+/** Bundles forwarded to a possible proposer. Each carries its client's signature, so the sender need not be trusted. */
 export interface Forward {
   readonly kind: 'forward';
   readonly bundles: readonly SignedBundle[];
@@ -44,15 +44,15 @@ export interface FetchBlocks {
   readonly to: Height;
 }
 
-/** A decided block; where `certificate` is null a later block of the same answer carries one that covers it (BLK-7). */
+/** A decided block. If `certificate` is null, a later certificate in the same answer covers the block (BLK-7). */
 export interface CertifiedBlock {
   readonly block: Block;
   readonly certificate: Certificate | null;
 }
 
 /**
- * Consecutive decided blocks, rising. The last one carries a certificate, or `tail` proves it: where the blocks up to the next
- * certificate do not fit into one frame, their headers do. Empty: the sender has none of them.
+ * Consecutive decided blocks in ascending order. Empty if the sender has none. The last block has a certificate, unless the blocks up to
+ * the next certificate exceed one frame. In that case `tail` proves it with their headers.
  */
 export interface Blocks {
   readonly kind: 'blocks';
@@ -78,7 +78,7 @@ export interface BlockData {
   readonly block: Block;
 }
 
-/** What a checkpoint is about: the signed bytes are its text as a C2SP checkpoint note (checkpoint.ts). */
+/** The content of a checkpoint. Replicas sign its text as a C2SP checkpoint note (verify/checkpoint-note.ts). */
 export interface CheckpointPlace {
   readonly epoch: Epoch;
   readonly height: Height;
@@ -89,7 +89,7 @@ export interface CheckpointPlace {
   readonly stateDigest: Hash;
 }
 
-/** A quorum of signatures over one checkpoint place: stable. By strictly rising replica. */
+/** A stable checkpoint: a quorum of signatures over one place, by strictly ascending replica id. */
 export interface CheckpointCertificate extends CheckpointPlace {
   readonly signatures: readonly SignatureOf[];
 }
@@ -98,7 +98,7 @@ export interface CheckpointVote extends CheckpointPlace {
   readonly kind: 'checkpoint';
 }
 
-/** Asks for the sender's last stable checkpoint; answered by `checkpoint-proof`. */
+/** Asks for the receiver's last stable checkpoint; answered by `checkpoint-proof`. */
 export interface FetchCheckpoint {
   readonly kind: 'fetch-checkpoint';
 }
@@ -177,46 +177,46 @@ export interface NewView {
   readonly viewChanges: readonly Signed<ViewChange>[];
 }
 
-/** Asks what the receiver can prove, and what it holds of the sender's own words; answered by `standing` (REC-2). */
+/** Asks for the receiver's certificates, and for its copy of the sender's latest view-change; answered by `standing` (REC-2). */
 export interface FetchStanding {
   readonly kind: 'fetch-standing';
   readonly epoch: Epoch;
-  /** 32 bytes, fresh: an answer to an older question says nothing about now. */
+  /** 32 fresh bytes, because an answer to an older request may be stale. */
   readonly nonce: Bytes;
 }
 
 export interface Standing {
   readonly kind: 'standing';
   readonly epoch: Epoch;
-  /** That of the question. */
+  /** The nonce of the request. */
   readonly nonce: Bytes;
-  /** The highest commit certificate, the latest prepared certificate, the last stable checkpoint; null where there is none. */
+  /** The highest commit certificate, the latest prepared certificate and the last stable checkpoint. Each is null if there is none. */
   readonly commit: Certificate | null;
   readonly prepared: Certificate | null;
   readonly stable: CheckpointCertificate | null;
-  /** The latest view-change of the asker that is held here, as it was signed; null: none. */
+  /** The requester's latest signed view-change that the sender holds, or null. */
   readonly asked: Signed<ViewChange> | null;
 }
 
 export type PbftMessage = SharedMessage | PrePrepare | Vote | ViewChange | NewView | FetchStanding | Standing;
 
-/** What binds a PBFT replica: leaves only after the records that remember it are durable. */
+/** The messages that bind a PBFT replica. Each is sent only after its records are durable. */
 export type PbftPledge = Vote | CheckpointVote | ViewChange | NewView;
 
 // ---- Paxos (Lamport, Paxos Made Simple, 2001, section 2.2) ------------------------------------------------------------
 
-/** Phase 1a: "promise me to accept nothing below `ballot`". One for all slots above what the sender has decided. */
+/** Phase 1a: "promise me to accept nothing below `ballot`". Covers all slots above the sender's decided height. */
 export interface PaxosPrepare {
   readonly kind: 'paxos-prepare';
   readonly epoch: Epoch;
-  /** Of its owner alone: ballot b belongs to member b mod n. Above 0. */
+  /** Above 0. Ballot b belongs to member b mod n, and only that member may use it. */
   readonly ballot: View;
 }
 
 /** A value that an acceptor has accepted, by the hash of its unchained header (crash/value.ts). */
 export interface AcceptedPlace {
   readonly slot: Height;
-  /** In Fast Paxos the round: twice the ballot, and one more where it was accepted in the classic round. */
+  /** In Fast Paxos, the round: twice the ballot, plus one if the value was accepted in the classic round. */
   readonly ballot: View;
   readonly hash: Hash;
 }
@@ -230,7 +230,7 @@ export interface PaxosPromise {
   readonly decided: Height;
   /** By strictly rising slot, at most 256. */
   readonly accepted: readonly AcceptedPlace[];
-  /** Cheap Paxos: the latest working set that the acceptor knows of; null: none yet. */
+  /** Cheap Paxos: the latest working set that the acceptor knows. Null if there is none yet. */
   readonly working: WorkingSet | null;
 }
 
@@ -242,7 +242,7 @@ export interface Accept {
   readonly value: Block;
 }
 
-/** Phase 2b: said to every learner. */
+/** Phase 2b: sent to every learner. */
 export interface Accepted {
   readonly kind: 'accepted';
   readonly epoch: Epoch;
@@ -251,21 +251,21 @@ export interface Accepted {
   readonly places: readonly { readonly slot: Height; readonly hash: Hash }[];
 }
 
-/** Cheap Paxos: the mains that choose together, in this ballot and above `floor`; each of them holds everything up to it. */
+/** Cheap Paxos: the mains that decide together in this ballot, above `floor`. Each holds all blocks up to `floor`. */
 export interface WorkingSet {
   readonly ballot: View;
   readonly floor: Height;
-  /** By strictly rising place, at least one. */
+  /** At least one id, in strictly ascending order. */
   readonly members: readonly ReplicaId[];
 }
 
-/** Of the owner of the ballot: "note this working set", CHP-3. */
+/** From the ballot's owner: "record this working set" (CHP-3). */
 export interface Configure extends WorkingSet {
   readonly kind: 'configure';
   readonly epoch: Epoch;
 }
 
-/** "I have noted the working set of this ballot." */
+/** "I have recorded the working set of this ballot." */
 export interface Configured {
   readonly kind: 'configured';
   readonly epoch: Epoch;
@@ -280,7 +280,7 @@ export interface OpenRound {
   readonly from: Height;
 }
 
-/** A proposer's value, straight to the acceptors, in an open ballot. */
+/** A proposer's value, sent directly to the acceptors in an open ballot. */
 export interface FastAccept {
   readonly kind: 'fast-accept';
   readonly epoch: Epoch;
@@ -288,7 +288,7 @@ export interface FastAccept {
   readonly value: Block;
 }
 
-/** Phase 2b of the fast round of a ballot: said to every learner. */
+/** Phase 2b of a ballot's fast round: sent to every learner. */
 export interface FastAccepted {
   readonly kind: 'fast-accepted';
   readonly epoch: Epoch;
@@ -297,14 +297,14 @@ export interface FastAccepted {
   readonly places: readonly { readonly slot: Height; readonly hash: Hash }[];
 }
 
-/** "I have promised this higher ballot": what a proposer that was passed needs to know, section 2.3. Binds nobody. */
+/** "I have promised this higher ballot": tells a proposer that its ballot is outdated (section 2.3). Not binding. */
 export interface Reject {
   readonly kind: 'reject';
   readonly epoch: Epoch;
   readonly ballot: View;
 }
 
-/** Of the owner of the ballot, which leads no more: "run for leader now", CFT-H-2. */
+/** From the ballot's owner, which has stopped leading: "start an election now" (CFT-H-2). */
 export interface TakeOver {
   readonly kind: 'take-over';
   readonly epoch: Epoch;
@@ -324,7 +324,7 @@ export type PaxosMessage =
   | OpenRound
   | FastAccept
   | FastAccepted;
-/** What binds a Paxos replica. */
+/** The messages that bind a Paxos replica. */
 export type PaxosPledge = PaxosPromise | Accepted | Configured | FastAccepted | CheckpointVote;
 
 // ---- Raft (Ongaro and Ousterhout, 2014, figure 2) -----------------------------------------------------------------------
@@ -336,11 +336,11 @@ export interface RequestVote {
   /** The candidate's log: RAFT-E-3. */
   readonly decided: Height;
   readonly last: Height;
-  /** 0: every entry is decided. */
+  /** 0 if every entry is decided. */
   readonly lastTerm: View;
 }
 
-/** A vote that is granted; one that is not is a `raft-reject`, or nothing. */
+/** A granted vote. To deny a vote, a replica sends `raft-reject` or nothing. */
 export interface RaftVote {
   readonly kind: 'vote';
   readonly epoch: Epoch;
@@ -348,19 +348,19 @@ export interface RaftVote {
   readonly candidate: ReplicaId;
 }
 
-/** Entries after (`prev`, `prevTerm`), one or none in a message, and how far the leader has decided. */
+/** At most one entry after (`prev`, `prevTerm`), and the leader's decided height. */
 export interface AppendEntries {
   readonly kind: 'append-entries';
   readonly epoch: Epoch;
   readonly term: View;
   readonly prev: Height;
-  /** 0: not known any more; then only who has decided `prev` can take what follows. */
+  /** 0 if no longer known. Then only a follower that has decided `prev` can accept the entry. */
   readonly prevTerm: View;
   readonly decided: Height;
   readonly entry: { readonly term: View; readonly value: Block } | null;
 }
 
-/** The sender's log is the leader's up to `match`, durably. */
+/** The sender's durable log matches the leader's up to `match`. */
 export interface Appended {
   readonly kind: 'appended';
   readonly epoch: Epoch;
@@ -368,7 +368,7 @@ export interface Appended {
   readonly match: Height;
 }
 
-/** "My term is higher", or "my log does not hold what comes before": then `last` is where it ends. Binds nobody. */
+/** "My term is higher", or "my log lacks the previous entry and ends at `last`". Not binding. */
 export interface RaftReject {
   readonly kind: 'raft-reject';
   readonly epoch: Epoch;
@@ -376,7 +376,7 @@ export interface RaftReject {
   readonly last: Height;
 }
 
-/** Of the leader of the term, which leads no more: "run for leader now" (Ongaro's dissertation, section 3.10), CFT-H-2. */
+/** From the term's leader, which has stopped leading: "start an election now" (Ongaro's dissertation, section 3.10; CFT-H-2). */
 export interface TimeoutNow {
   readonly kind: 'timeout-now';
   readonly epoch: Epoch;
@@ -384,21 +384,24 @@ export interface TimeoutNow {
 }
 
 export type RaftMessage = SharedMessage | RequestVote | RaftVote | AppendEntries | Appended | RaftReject | TimeoutNow;
-/** What binds a Raft replica. */
+/** The messages that bind a Raft replica. */
 export type RaftPledge = RaftVote | Appended | CheckpointVote;
 
-// ---- reads, where members are trusted (crash/reads.ts) -------------------------------------------------------------------
+// ---- reads in crash-fault mode (crash/reads.ts) -------------------------------------------------------------------------
 
-/** Of the ballot's owner, to all: "have you promised nothing above?" Of anyone else, to its owner: "what is the read point?" */
+/** From the ballot's owner to all: "have you promised a higher ballot?" From another replica to the owner: "what is the read point?" */
 export interface ReadQuery {
   readonly kind: 'read-query';
   readonly epoch: Epoch;
   readonly ballot: View;
-  /** Of the sender; named in the answer. */
+  /** The sender's round number, which the answer repeats. */
   readonly round: number;
 }
 
-/** To the owner: "nothing, and what may be decided with my help stands at or below `height`". Of the owner: the read point. Binds nobody but by a lease. */
+/**
+ * To the owner: "I have promised no higher ballot, and I have helped to decide nothing above `height`". From the owner: the read point.
+ * Binding only through a lease.
+ */
 export interface ReadReply {
   readonly kind: 'read-reply';
   readonly epoch: Epoch;
@@ -409,13 +412,13 @@ export interface ReadReply {
 
 export type ReadMessage = ReadQuery | ReadReply;
 
-/** Whatever replicas say to replicas, and what of it binds them: what the daemon, the guard and the simulator carry. */
+/** All messages between replicas, and the binding ones among them. The daemon, the guard and the simulator use these types. */
 export type ReplicaMessage = PbftMessage | PaxosMessage | RaftMessage | ReadMessage;
 export type ReplicaPledge = PbftPledge | PaxosPledge | RaftPledge;
 
 // ---- signed and verified ----------------------------------------------------------------------------------------------
 
-/** A message with the bytes that were signed: a signature is checked over these, never over an encoding made again. */
+/** A message with its signed bytes. Signatures are checked over these bytes, never over a re-encoding. */
 export interface Signed<M> {
   readonly sender: ReplicaId;
   readonly message: M;
@@ -432,9 +435,9 @@ declare const verified: unique symbol;
 export type Verified<M> = M extends { readonly kind: infer Kind }
   ? Signed<M> & { readonly kind: Kind; readonly [verified]: true }
   : never;
-/** The cast that verify/verify.ts and the replica's own outbox use; nobody else. */
+/** Marks a message as verified. Only for messages that verify/verify.ts has checked, and for a replica's own. */
 export function asVerified<M extends ReplicaMessage>(signed: Signed<M>): Verified<M> {
   const { kind } = signed.message;
-  // No copy if none is needed: the simulator knows a message by its identity.
+  // Avoid a copy if possible, because the simulator recognises a message by object identity.
   return ('kind' in signed && signed.kind === kind ? signed : { ...signed, kind }) as Verified<M>;
 }

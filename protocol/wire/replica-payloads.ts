@@ -1,4 +1,4 @@
-// The payloads of what replicas say to each other, field by field as in docs/wire.md, "Between replicas".
+// The payloads of messages between replicas, field by field as in docs/wire.md, "Between replicas".
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { ACCEPTED_MAX } from '../base/bounds.ts';
@@ -50,7 +50,7 @@ export const BLOCKS_MAX = 4096;
 export const PROOF_HASHES_MAX = 53;
 /** Bytes of a chunk of the replicated state. */
 export const STATE_CHUNK_BYTES_MAX = 786_432;
-/** Fields of an embedded view-change: [sender, payload, signature]. */
+/** Bytes of a view-change's payload. */
 const VIEW_CHANGE_BYTES_MAX = 65_536;
 
 export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
@@ -131,7 +131,7 @@ export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
   }
 }
 
-/** What one block adds to a `blocks` payload: for filling a frame without exceeding PAYLOAD_BYTES_MAX (which leaves room for the list's header). */
+/** Returns the bytes that one block adds to a `blocks` payload. Used to stay within PAYLOAD_BYTES_MAX, with room for the list header. */
 export function certifiedBlockBytes({ block, certificate }: CertifiedBlock): number {
   return 1 + blockBytesOnWire(block) + (certificate === null ? 1 : encodeCertificate(certificate).length);
 }
@@ -147,7 +147,7 @@ function encodeBlocks({ blocks, tail }: Blocks): Bytes {
   return scribe.raw(end).done();
 }
 
-/** Enough for the largest honest message of a kind; what a scan may walk over before it gives up. */
+/** Returns the scan limits for a kind, which are enough for its largest honest message. */
 function limitsOf(kind: ReplicaKind, { blockBundlesMax, blockBytesMax }: Parameters): ScanLimits {
   // Bundles in a block or a forward: the pair, the payload and the signature.
   const body = 1 + 3 * blockBundlesMax;
@@ -172,7 +172,7 @@ function limitsOf(kind: ReplicaKind, { blockBundlesMax, blockBytesMax }: Paramet
     case 'pre-prepare':
       return { bytesMax: bodyBytesMax + 280, depthMax: 4, valuesMax: 4 + body };
     case 'blocks':
-      // Whatever fits into a frame: a bundle takes 70 bytes and three values, an empty block 264 and five.
+      // Only the frame size limits these. A bundle takes 70 bytes and three values, and an empty block 264 and five.
       return { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 6, valuesMax: 2 + Math.floor(PAYLOAD_BYTES_MAX / 20) };
     case 'checkpoint-proof':
       return { bytesMax: 16_384, depthMax: 4, valuesMax: 2 + CERTIFICATE_VALUES_MAX };
@@ -190,11 +190,11 @@ function limitsOf(kind: ReplicaKind, { blockBundlesMax, blockBytesMax }: Paramet
     case 'append-entries':
       return { bytesMax: bodyBytesMax + 320, depthMax: 5, valuesMax: 10 + body };
     default:
-      return paxosLimits; // Raft's others are smaller
+      return paxosLimits; // Raft's other messages are smaller
   }
 }
 
-/** [WIRE-12] Every field of a kind is there, in its bounds, and nothing else. */
+/** [WIRE-12] Requires exactly the fields of the kind, each within its bounds. */
 export function decodeReplicaPayload(
   kind: ReplicaKind,
   payload: Bytes,
@@ -208,12 +208,12 @@ export function decodeReplicaPayload(
   if ('refused' in decoded) return refuse('payload-malformed', kind, '', decoded.refused);
   const problem = new Problem();
   const message = read(kind, decoded.value, problem, context);
-  // The first problem met counts: a body that hangs on a bad field is not looked into.
+  // Report the first problem. A body that follows a bad field is not decoded.
   if (problem.found !== undefined) return refuse(problem.found.code, kind, problem.found.field);
   return message;
 }
 
-/** Most of what comes, read directly. Undefined: something is wrong with it, and the long way says what. */
+/** The fast path for votes, the most frequent messages. Returns undefined on any error, which the general decoder then identifies. */
 function soundVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
   const cursor = new Cursor(plain(payload));
   const fields = cursor.array();
@@ -342,7 +342,7 @@ function readStatus(f: Fields): ReplicaMessage {
   };
 }
 
-/** [REQ-1] Larger ones are refused before the rest of them is decoded: a member could send 300,000 transactions of one byte in a frame. */
+/** [REQ-1] Stops decoding as soon as there are too many transactions. A member could send 300,000 one-byte transactions in a frame. */
 function readForward(f: Fields, context: WireContext): ReplicaMessage | WireRefusal {
   const items = readBundleItems(f, FORWARD_BUNDLES_MAX);
   if (f.problem.found !== undefined) return { kind: 'forward', bundles: [] };

@@ -1,11 +1,11 @@
-// What a frame's signature covers of its payload. Ed25519 hashes what it signs twice, and SHA-512 has no help from the processor: over bundles of
-// half a megabyte that would be most of what a signature costs. They are hashed anyway, once, so their hashes are signed.
+// The part of a payload that a frame's signature covers. Ed25519 hashes its input twice, and SHA-512 has no hardware support. For half a
+// megabyte of bundles, that would dominate the cost of signing. Bundles are hashed once anyway, so their hashes are signed instead.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutWriter } from '../base/layout.ts';
 import type { Message } from './payload.ts';
 
-/** [WIRE-18] The payload itself; where it holds bundles, a layout of all that it holds, in which digests and hashes stand for what they are of. */
+/** [WIRE-18] Returns the payload itself. If it holds bundles, returns a layout of its content, with hashes in place of bundles and blocks. */
 export function signedPart(message: Message, payload: Bytes): Bytes {
   switch (message.kind) {
     case 'forward': {
