@@ -149,8 +149,8 @@ t.test('a plan says what comes of a change before anybody signs', async (t) => {
     ['control-unauthorised'],
   );
   const words = planInWords(growing).join('\n');
-  t.match(words, /then {3}pbft, 7 members, quorum 5, bears 2 faulty/);
-  t.match(words, /beware: the 4 that stay are no quorum of 7: nothing is ordered until 1 of the new ones take part/);
+  t.match(words, /then {3}pbft, 7 members, quorum 5, tolerates 2 faulty/);
+  t.match(words, /beware: the 4 that stay are not a quorum of 7: nothing is ordered until 1 of the new ones take part/);
   t.match(words, /beware: 4 of the next members answer, 2 could not be asked, and a quorum is 5/);
   t.match(words, /f has not signed yet that it is there/);
   t.match(words, /refused as it is: signatures: 1 of 3 \(4 operators\) \[control-unauthorised\]/);
@@ -192,17 +192,17 @@ t.test('a plan says how a newcomer comes nearer, by what it and the members said
   });
   t.match(catchUp({ a: 5_000, e: 1_000 }, { a: 5_050, e: 1_050 }), {
     ...{ distance: 4_000, gain: 0, seconds: null },
-    words: ['e is 4000 blocks behind, 1024 may be; it does not gain; so it will not be close'],
+    words: ['e is 4000 blocks behind, 1024 may be; it does not gain; so it will not catch up'],
   });
   t.match(catchUp({ a: 5_000, e: 1_000 }, { a: 5_050, e: 1_030 }, 1), {
     ...{ distance: 4_020, gain: -20, seconds: null },
-    words: ['e is 4020 blocks behind, 1024 may be; it falls back by 20 a second; so it will not be close'],
+    words: ['e is 4020 blocks behind, 1024 may be; it falls back by 20 a second; so it will not catch up'],
   });
   t.match(catchUp({ a: 5_000, e: 5_001 }, { a: 5_000, e: 5_001 }), { distance: 0, gain: 0, seconds: 0 });
   for (const second of [null, { a: 5_000, e: null }, { a: null, e: 2_000 }])
     t.match(catchUp({ a: 5_000, e: 1_000 }, second), {
       ...{ distance: 4_000, gain: null, seconds: null },
-      words: [/it did not answer twice, so what it gains is not known; when it is close is not known$/],
+      words: [/it did not answer twice, so its speed is unknown; its catch-up time is unknown$/],
     });
   const unknown = { distance: null, gain: null, seconds: null };
   for (const nobody of [null, { a: 5_000 }])
@@ -257,7 +257,7 @@ t.test('a plan says how many operators a change needs, then and now, and what is
     const dead = plan('abcd', from, changes);
     t.equal(dead.after, null);
     t.match(dead.words, /beware: more signatures than there would be operators: nobody could ever change the network/);
-    t.match(dead.words, /refused as it is: changes: [45] wants [45] signatures of [34] operators \[control-policy\]/);
+    t.match(dead.words, /refused as it is: changes: [45] needs [45] signatures of [34] operators \[control-policy\]/);
   }
 });
 
@@ -523,7 +523,7 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
   t.match(fork, { code: 3, stderr: /\[epoch-fork\]/ }, 'whoever knows the next epoch refuses another one');
   const bytes = readFileSync(at('proven.chain'));
   for (const [head, problem] of [
-    [Buffer.from([2, 0, 0, 1]), /a record of no known sort/],
+    [Buffer.from([2, 0, 0, 1]), /a record of an unknown type/],
     [Buffer.from([1, 255, 255, 255]), /a record of 16777215 bytes/],
     [Buffer.from([0, 16, 0, 1]), /a record of 1048577 bytes/],
   ] as const) {
@@ -605,9 +605,9 @@ t.test('from a plan to a change that is signed by all who must: no cluster, no n
   const done = await synod('control', 'show', at('all.json'), ...genesis, '--height', '9');
   t.equal(done.code, 0);
   t.match(done.stdout, /east was 2 blocks behind when it signed; 1024 may be\n/);
-  t.match(done.stdout, /it may stand in the next block as it is\n$/);
+  t.match(done.stdout, /it can be ordered in the next block as it is\n$/);
   const far = await synod('control', 'show', at('all.json'), ...genesis, '--height', '2000');
-  t.match(far.stdout, /1993 blocks behind; 1024 may be \[control-join-far\]/, 'refused with the distance');
+  t.match(far.stdout, /1993 blocks behind; limit: 1024 \[control-join-far\]/, 'refused with the distance');
 
   const refused: [string[], string, number][] = [
     [['member', 'remove', 'node-0', ...genesis, '--out', at('x.json')], 'control-member-count', 3],
@@ -673,7 +673,7 @@ t.test('a change that was not taken is not reported as if it were', async (t) =>
     const lost = await submit(ours, door);
     t.match(lost, { code: 1, stdout: '' });
     t.match(lost.stderr, /another change ended epoch 0, at height 3: parameter window = 5 \[control-overtaken\]\n/);
-    t.match(lost.stderr, /make it anew for epoch 1, /);
+    t.match(lost.stderr, /create it again for epoch 1, /);
   }
   t.ok(isTaken);
   for (const name of [theirs, again]) {

@@ -129,7 +129,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] nobody is lost who was away', async 
   const far = await change('node-1', operators, [...add, ...address], [...key, '--at', '1000']);
   const shown = await synod('control', 'show', far, ...GENESIS, '--epochs', 'net.epochs', '--height', String(height));
   t.equal(shown.code, 3);
-  t.match(shown.stdout + shown.stderr, /[0-9]+ blocks behind; 64 may be \[control-join-far\]/);
+  t.match(shown.stdout + shown.stderr, /[0-9]+ blocks behind; limit: 64 \[control-join-far\]/);
   const near = await change('node-1', operators, [...add, ...address], [...key, '--at', String(height)]);
   await submit('node-1', near);
   await inEpoch(4, [...four, 'node-4']);

@@ -284,7 +284,7 @@ t.test('FLR-1: what cannot be written is a bug, and never left out', async (t) =
     }
   }
   for (const value of [() => 1, Symbol('a'), 1n, new Private(), new Date(0), [{ a: new Map([[1, () => 1]]) }]])
-    t.throws(() => encodeSnapshot(value), { name: 'InvariantViolation', message: /a snapshot has no place for/ });
+    t.throws(() => encodeSnapshot(value), { name: 'InvariantViolation', message: /a snapshot cannot hold/ });
   const context = { sha256: native.sha256, parameters: new Solo().genesis.parameters };
   const value = {
     numbers: [0, 1, 2 ** 53 - 1, -1, 0.5, Number.POSITIVE_INFINITY, Number.NaN, -0],

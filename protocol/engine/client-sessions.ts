@@ -222,7 +222,7 @@ function rowOf(s: ClientSession): Bytes {
   return layout.u64(s.lastSequence).u64(s.expires).u64(s.height).u32(s.firstTransaction).u32(s.transactionCount).done();
 }
 
-/** Returns where the row of this name lies in a chunk. If there is none, the empty range where it would lie. */
+/** Returns the byte range of this name's row in a chunk. If there is no such row, returns the empty range at its insertion point. */
 function findRow(chunk: Bytes, name: Bytes): { readonly start: number; readonly end: number } {
   let [low, high] = [0, chunk.length / SESSION_BYTES];
   while (low < high) {

@@ -247,7 +247,7 @@ export class Ledger {
     if (!bundles.some(({ transactions }) => transactions.some(isControl))) return null;
     const transaction = controlIn(bundles);
     if (transaction === null)
-      return { refused: 'control-not-alone', field: 'transactions', problem: 'it stands with other transactions' };
+      return { refused: 'control-not-alone', field: 'transactions', problem: 'it must be the only transaction' };
     const control = decodeControl(this.#sha256, transaction);
     if ('refused' in control) return { refused: 'control-malformed', field: control.field, problem: control.refused };
     return judgeControl(this.document, control, height);

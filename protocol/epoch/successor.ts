@@ -67,7 +67,7 @@ export function judgeRecovery(epoch: EpochDocument, control: Control): Successor
   const recovery = recoveryIn(control.body);
   const base = recovery === null ? undefined : decodeHeader(recovery.header);
   if (base === undefined || !isByzantine(epoch.protocol))
-    return refuse('control-recovery', 'changes.0', 'no recovery of an epoch in Byzantine mode');
+    return refuse('control-recovery', 'changes.0', 'not a recovery of an epoch in Byzantine mode');
   const isOfEpoch = base.epoch === epoch.epoch && equalBytes(base.memberSetHash, epoch.hash);
   if (!isOfEpoch || !equalBytes(base.chainId, epoch.chainId) || base.height <= epoch.start.height)
     return refuse('control-recovery', 'changes.0.header', `not a block of epoch ${epoch.epoch}`);
@@ -115,7 +115,7 @@ function outOfPlace(epoch: EpochDocument, { body }: Control, height: Height | nu
   if (!equalBytes(body.epochHash, epoch.hash))
     return refuse('control-epoch', 'epochHash', `not the epoch ${epoch.epoch} of this chain`);
   if (height !== null && body.validUntil < height)
-    return refuse('control-expired', 'validUntil', `good up to height ${body.validUntil}, and this is ${height}`);
+    return refuse('control-expired', 'validUntil', `valid up to height ${body.validUntil}, and this is ${height}`);
   return null;
 }
 
@@ -124,7 +124,7 @@ function unauthorised(epoch: EpochDocument, control: Control, height: Height | n
   const { body } = control;
   // [REC-21] A recovery names the epoch's last block, so no block may hold it.
   if (recoveryIn(body) !== null)
-    return refuse('control-recovery', 'changes.0', 'a recovery is not ordered: every member is told by its operator');
+    return refuse('control-recovery', 'changes.0', 'a recovery is not ordered: each operator applies it locally');
   const signers = signersOf(epoch, control);
   if ('refused' in signers) return signers;
   const { need, operators } = signaturesNeeded(epoch);
@@ -135,7 +135,7 @@ function unauthorised(epoch: EpochDocument, control: Control, height: Height | n
   // Otherwise one operator could end epoch after epoch.
   const from = epoch.start.height + epoch.parameters.checkpointInterval;
   if (height !== null && height < from)
-    return refuse('control-too-soon', 'signatures', `alone from height ${from} on, or with ${need} signatures`);
+    return refuse('control-too-soon', 'signatures', `needs ${need} signatures before height ${from}`);
   return null;
 }
 
@@ -147,7 +147,7 @@ function signersOf(epoch: EpochDocument, { signatures }: Control): Member[] | Co
       (each) => each.operatorKey !== undefined && equalBytes(each.operatorKey, operatorKey),
     );
     if (member === undefined)
-      return refuse('control-signer-unknown', `signatures.${index}`, `${toHex(operatorKey)} is no operator's key`);
+      return refuse('control-signer-unknown', `signatures.${index}`, `${toHex(operatorKey)} is not an operator key`);
     signers.push(member);
   }
   return signers;
@@ -222,12 +222,12 @@ function apply(draft: Draft, change: Change, at: string): ControlRefusal | null 
         return refuse(
           'control-protocol-unknown',
           `${at}.protocol`,
-          `${change.protocol} is none that this chain can run`,
+          `${change.protocol} is not a protocol that this chain runs`,
         );
       draft.protocol = change.protocol;
       return null;
     case 'recover':
-      return refuse('control-recovery', at, 'a recovery is the first of its changes');
+      return refuse('control-recovery', at, 'a recovery must be the first change');
     default:
       return unreachable(change);
   }
@@ -235,7 +235,7 @@ function apply(draft: Draft, change: Change, at: string): ControlRefusal | null 
 
 function replace(draft: Draft, name: string, at: string, by: (member: Member) => Member[]): ControlRefusal | null {
   if (!draft.members.some((member) => member.name === name))
-    return refuse('control-name-unknown', `${at}.name`, `${name} is no member`);
+    return refuse('control-name-unknown', `${at}.name`, `${name} is not a member`);
   draft.members = draft.members.flatMap((member) => (member.name === name ? by(member) : [member]));
   return null;
 }
@@ -265,7 +265,7 @@ function illFormed(draft: Draft): ControlRefusal | null {
     return refuse(
       'control-policy',
       'changes',
-      `${policy.signatures} wants ${need} signatures of ${operators} operators`,
+      `${policy.signatures} needs ${need} signatures of ${operators} operators`,
     );
   const bytes = 1024 + 128 * need;
   if (parameters.transactionBytesMax < bytes)
@@ -285,18 +285,18 @@ function discontinuous(
   const leaving = epoch.members.filter((member) => !stays(member)).length;
   const { f } = quorumsOf(epoch);
   if (leaving > f && !isRecovery)
-    return refuse('control-too-many-leave', 'changes', `${leaving} members leave or change keys; ${f} may at once`);
+    return refuse('control-too-many-leave', 'changes', `${leaving} members leave or change keys; at most ${f} may`);
   const old = new Set(epoch.members.map(({ publicKey }) => toHex(publicKey)));
   const fresh = new Set(draft.members.map(({ publicKey }) => toHex(publicKey)).filter((key) => !old.has(key)));
   for (const [index, { publicKey }] of joins.entries())
     if (!fresh.has(toHex(publicKey)))
-      return refuse('control-join-unneeded', `joins.${index}`, `${toHex(publicKey)} is not new in it`);
+      return refuse('control-join-unneeded', `joins.${index}`, `${toHex(publicKey)} is not a new key`);
   const farthest = JOIN_INTERVALS_MAX * epoch.parameters.checkpointInterval;
   for (const key of fresh) {
     const join = joins.find(({ publicKey }) => toHex(publicKey) === key);
-    if (join === undefined) return refuse('control-join-missing', 'joins', `${key} has not signed for it`);
+    if (join === undefined) return refuse('control-join-missing', 'joins', `${key} has not signed the change`);
     if (height !== null && height - join.height > farthest)
-      return refuse('control-join-far', 'joins', `${key} is ${height - join.height} blocks behind; ${farthest} may be`);
+      return refuse('control-join-far', 'joins', `${key} is ${height - join.height} blocks behind; limit: ${farthest}`);
   }
   return !isRecovery && same(epoch, draft) ? refuse('control-nothing', 'changes', 'they change nothing') : null;
 }

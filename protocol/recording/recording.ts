@@ -101,17 +101,17 @@ export function decodeStep(bytes: Bytes, context: WireContext): RecordedStep | R
   const step = bytes.subarray(Math.min(4, end), end);
   const decoded = decodeMsgpack(step, { bytesMax: step.length, depthMax: 2, valuesMax: VALUES_MAX });
   if ('refused' in decoded) return refuse(decoded.refused);
-  if (!isList(decoded.value)) return refuse('a step is a list');
+  if (!isList(decoded.value)) return refuse('a step is not a list');
   const [now, ...items] = decoded.value;
-  if (typeof now !== 'number') return refuse('a step has its time');
+  if (typeof now !== 'number') return refuse('a step has no time');
   const inputs: Input[] = [];
   const behind = { bytes, at: end, otherBytes: 0 };
   for (const item of items) {
     const input = isList(item) ? inputIn(item, behind, context) : undefined;
-    if (input === undefined) return refuse(`input ${inputs.length + 1} is none that this version knows`);
+    if (input === undefined) return refuse(`input ${inputs.length + 1} is unknown to this version`);
     inputs.push(input);
   }
-  if (behind.at !== bytes.length) return refuse("bytes that are nobody's");
+  if (behind.at !== bytes.length) return refuse('extra bytes after a step');
   return { now: asMillis(now), inputs };
 }
 

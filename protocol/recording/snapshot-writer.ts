@@ -99,7 +99,7 @@ class SnapshotWriter {
         else this.#composite(value);
         return;
       default:
-        throw new InvariantViolation(`a snapshot has no place for a ${typeof value}`);
+        throw new InvariantViolation(`a snapshot cannot hold a ${typeof value}`);
     }
   }
 
@@ -156,7 +156,7 @@ class SnapshotWriter {
   #shape(value: object): Shape {
     const prototype: unknown = Object.getPrototypeOf(value);
     if (prototype !== Object.prototype && prototype !== null)
-      throw new InvariantViolation(`a snapshot has no place for a ${value.constructor.name}`);
+      throw new InvariantViolation(`a snapshot cannot hold a ${value.constructor.name}`);
     const found = Object.keys(value);
     for (const shape of this.#known) if (isSame(shape.found, found)) return shape;
     const keys = [...found].sort();

@@ -99,7 +99,7 @@ class SnapshotReader {
       case SORT.object:
         return this.#object(rest);
       case SORT.map:
-        if (rest.length % 2 !== 0) throw new Malformed('a map with a key too many');
+        if (rest.length % 2 !== 0) throw new Malformed('a map key without a value');
         return new Map(
           Array.from({ length: rest.length / 2 }, (_, i) => [this.#value(rest[2 * i]!), this.#value(rest[2 * i + 1]!)]),
         );
@@ -123,11 +123,11 @@ class SnapshotReader {
           size: uint(rest[0]),
           hashes: list(rest[1]).map((hash) => bin(hash, 32)),
         });
-        if (frontier === undefined) throw new Malformed('a frontier that is none');
+        if (frontier === undefined) throw new Malformed('an invalid frontier');
         return frontier;
       }
       default:
-        throw new Malformed('a value of no known sort');
+        throw new Malformed('a value of an unknown type');
     }
   }
 
@@ -175,7 +175,7 @@ class SnapshotReader {
 /** @throws Malformed */
 function messageIn(number: number, payload: Bytes, context: WireContext): ReplicaMessage {
   const kind = kindOf(number);
-  if (kind === undefined || !isReplicaKind(kind)) throw new Malformed('a message of no known kind');
+  if (kind === undefined || !isReplicaKind(kind)) throw new Malformed('a message of an unknown kind');
   // The cast is safe: a replica kind decodes to a replica message.
   return sound(decodePayload(kind, payload, context)) as ReplicaMessage;
 }
@@ -187,7 +187,7 @@ function sound<T extends object>(value: T): Exclude<T, { readonly refused: strin
 
 function keysIn(value: WireValue): readonly string[] {
   return list(value).map((key) => {
-    if (typeof key !== 'string' || key === '__proto__') throw new Malformed('a key that is none');
+    if (typeof key !== 'string' || key === '__proto__') throw new Malformed('an invalid key');
     return key;
   });
 }
@@ -212,6 +212,6 @@ function uint(value: WireValue | undefined): number {
 
 function at<T>(items: readonly T[], index: WireValue | undefined): T {
   const item = items[uint(index)];
-  if (item === undefined) throw new Malformed('a place that is not there');
+  if (item === undefined) throw new Malformed('an index out of range');
   return item;
 }

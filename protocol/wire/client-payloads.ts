@@ -1,4 +1,4 @@
-// The payloads of the client API (client-messages.ts), field by field as in docs/wire.md.
+// The payloads of the client API (client-messages.ts), field by field as in docs/wire.md, "The client API".
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeMsgpack, encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';

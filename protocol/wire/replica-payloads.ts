@@ -1,4 +1,4 @@
-// The payloads of messages between replicas, field by field as in docs/wire.md, "Between replicas".
+// The payloads of messages between replicas, field by field as in docs/wire.md, "Kinds".
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { ACCEPTED_MAX } from '../base/bounds.ts';
