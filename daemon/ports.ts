@@ -13,6 +13,7 @@ import type { Proven } from '../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
+import type { SeriesName } from './series.ts';
 
 export type { Lane };
 
@@ -79,9 +80,9 @@ export interface ReplicaEvents {
 
 /** Figures that the parts report; telemetry/metrics.ts turns them into Prometheus series. All times in milliseconds. */
 export interface Meter {
-  count(name: string, labels?: Readonly<Record<string, string>>, by?: number): void;
-  gauge(name: string, value: number, labels?: Readonly<Record<string, string>>): void;
-  observe(name: string, value: number, labels?: Readonly<Record<string, string>>): void;
+  count(name: SeriesName<'counter'>, labels?: Readonly<Record<string, string>>, by?: number): void;
+  gauge(name: SeriesName<'gauge'>, value: number, labels?: Readonly<Record<string, string>>): void;
+  observe(name: SeriesName<'histogram'>, value: number, labels?: Readonly<Record<string, string>>): void;
 }
 
 export interface Logger {

@@ -20,6 +20,7 @@ import type {
 import { asVerified } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { Logger, Meter, PeerTransport } from '../ports.ts';
+import type { SeriesName } from '../series.ts';
 
 export interface SpeakerParts {
   readonly genesis: Genesis;
@@ -133,7 +134,7 @@ export class Speaker implements Voice {
     if (!this.#stopped) this.#persister.stored(file);
   }
 
-  async #timed(name: string, work: Promise<unknown>): Promise<void> {
+  async #timed(name: SeriesName<'histogram'>, work: Promise<unknown>): Promise<void> {
     const started = performance.now();
     await work;
     this.#parts.meter.observe(name, performance.now() - started);

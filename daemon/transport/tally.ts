@@ -2,6 +2,7 @@
 // more than sending the frame.
 
 import type { Lane, Meter } from '../ports.ts';
+import type { SeriesName } from '../series.ts';
 
 /** The subject of a metric: a peer lane, or the clients. */
 export type Channel = Lane | 'client';
@@ -11,14 +12,17 @@ const seriesMax = 512;
 
 export class Tally {
   readonly #meter: Meter;
-  readonly #counts = new Map<string, { readonly name: string; readonly labels: Record<string, string>; by: number }>();
+  readonly #counts = new Map<
+    string,
+    { readonly name: SeriesName<'counter'>; readonly labels: Record<string, string>; by: number }
+  >();
   readonly frames = { vote: new Flow(), bulk: new Flow(), client: new Flow() };
 
   constructor(meter: Meter) {
     this.#meter = meter;
   }
 
-  count(name: string, labels: Readonly<Record<string, string>> = {}, by = 1): void {
+  count(name: SeriesName<'counter'>, labels: Readonly<Record<string, string>> = {}, by = 1): void {
     const key = `${name} ${Object.values(labels).join(' ')}`;
     const known = this.#counts.get(key);
     if (known !== undefined) known.by += by;
@@ -26,7 +30,7 @@ export class Tally {
     else this.#meter.count('synod_transport_other_total', {}, by);
   }
 
-  gauge(name: string, value: number, labels: Readonly<Record<string, string>> = {}): void {
+  gauge(name: SeriesName<'gauge'>, value: number, labels: Readonly<Record<string, string>> = {}): void {
     this.#meter.gauge(name, value, labels);
   }
 
@@ -52,7 +56,7 @@ export class Flow {
   dropped = 0;
   throttled = 0;
 
-  take(): readonly (readonly [string, number])[] {
+  take() {
     const out = [
       ['frames_in', this.framesIn],
       ['bytes_in', this.bytesIn],
