@@ -1,24 +1,28 @@
-// Figures of the transport, added up in plain numbers and handed to the meter at every sweep: a labelled counter per frame would
-// cost more than sending the frame.
+// Accumulates the transport's metrics in plain numbers, and passes them to the meter at every sweep. Updating a labelled counter would cost
+// more than sending the frame.
 
 import type { Lane, Meter } from '../ports.ts';
+import type { SeriesName } from '../series.ts';
 
-/** What a figure is about: a lane of the peers, or the clients. */
+/** The subject of a metric: a peer lane, or the clients. */
 export type Channel = Lane | 'client';
 
-/** Distinct series that the transport makes at most; further ones are counted as `other`. Codes come from a closed set, so this never acts. */
+/** Series above this limit are counted as `other`. Codes come from a closed set, so the limit is only a precaution. */
 const seriesMax = 512;
 
 export class Tally {
   readonly #meter: Meter;
-  readonly #counts = new Map<string, { readonly name: string; readonly labels: Record<string, string>; by: number }>();
+  readonly #counts = new Map<
+    string,
+    { readonly name: SeriesName<'counter'>; readonly labels: Record<string, string>; by: number }
+  >();
   readonly frames = { vote: new Flow(), bulk: new Flow(), client: new Flow() };
 
   constructor(meter: Meter) {
     this.#meter = meter;
   }
 
-  count(name: string, labels: Readonly<Record<string, string>> = {}, by = 1): void {
+  count(name: SeriesName<'counter'>, labels: Readonly<Record<string, string>> = {}, by = 1): void {
     const key = `${name} ${Object.values(labels).join(' ')}`;
     const known = this.#counts.get(key);
     if (known !== undefined) known.by += by;
@@ -26,11 +30,11 @@ export class Tally {
     else this.#meter.count('synod_transport_other_total', {}, by);
   }
 
-  gauge(name: string, value: number, labels: Readonly<Record<string, string>> = {}): void {
+  gauge(name: SeriesName<'gauge'>, value: number, labels: Readonly<Record<string, string>> = {}): void {
     this.#meter.gauge(name, value, labels);
   }
 
-  /** Hands everything over. */
+  /** Passes all counts to the meter. */
   flush(): void {
     for (const entry of this.#counts.values()) {
       if (entry.by > 0) this.#meter.count(entry.name, entry.labels, entry.by);
@@ -52,7 +56,7 @@ export class Flow {
   dropped = 0;
   throttled = 0;
 
-  take(): readonly (readonly [string, number])[] {
+  take() {
     const out = [
       ['frames_in', this.framesIn],
       ['bytes_in', this.bytesIn],

@@ -1,6 +1,5 @@
-// The one function that says whether a control transaction ends an epoch, and what comes next: at admission, before a vote, and in a verifier
-// that holds nothing but the genesis document. Pure, without state of its own and without a signature check (control.ts has made those): the
-// same answer everywhere.
+// Decides whether a control transaction ends an epoch, and computes the next epoch. Admission, voting and offline verifiers all use this
+// pure, stateless code, so they get the same answer. control.ts checks the signatures.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { unreachable } from '../base/assert.ts';
@@ -12,7 +11,7 @@ import { MEMBERS_MAX } from '../wire/fields.ts';
 import { type Change, type Control, recoveryIn } from './control.ts';
 import { type EpochDocument, epochDocument, signaturesNeeded } from './document.ts';
 
-/** Stable; docs/wire.md says what each means. */
+/** Stable codes, explained in docs/wire.md. */
 export type ControlCode =
   | 'control-chain'
   | 'control-epoch'
@@ -36,21 +35,21 @@ export type ControlCode =
 
 export interface ControlRefusal {
   readonly refused: ControlCode;
-  /** Which part of it, such as `changes.2.name`. */
+  /** The refused field, such as `changes.2.name`. */
   readonly field: string;
-  /** For people: of the two numbers that were compared, or the rule of a parameter. */
+  /** A human-readable detail, such as the two compared numbers or a parameter's rule. */
   readonly problem: string;
 }
 
-/** What a new member, or a new key, may be behind: votes for checkpoints are kept for that many intervals (engine/checkpoints.ts). */
+/** How many checkpoint intervals a new member or key may lag. Checkpoint votes are kept for that many (engine/checkpoints.ts). */
 export const JOIN_INTERVALS_MAX = 16;
 
-/** The next epoch but for the place at which it starts. */
+/** The next epoch, without its starting block. */
 export type Successor = Pick<EpochDocument, 'protocol' | 'members' | 'parameters' | 'policy'>;
 
 /**
- * [EPO-7] The next epoch, if this control transaction may stand in the block at `height` of this epoch; else why not. If `height` is null, the
- * rules about heights are left out: what is refused then is refused at every height.
+ * [EPO-7] Returns the next epoch if this control transaction is valid at `height`, otherwise a refusal. If `height` is null, the rules
+ * about heights are skipped, so a refusal applies to every height.
  */
 export function judgeControl(
   epoch: EpochDocument,
@@ -61,14 +60,14 @@ export function judgeControl(
 }
 
 /**
- * [REC-21] The next epoch, if this recovery may end this epoch at its base; else why not. A quorum of the operators has signed it, whatever the policy says.
- * Any number of members may leave or change their keys, and a new key may be held by a replica that has nothing yet.
+ * [REC-21] Returns the next epoch if this recovery may end the epoch at its base, otherwise a refusal. A quorum of operators must sign,
+ * regardless of the policy. Any number of members may leave or change keys, and a new key's replica may still be empty.
  */
 export function judgeRecovery(epoch: EpochDocument, control: Control): Successor | ControlRefusal {
   const recovery = recoveryIn(control.body);
   const base = recovery === null ? undefined : decodeHeader(recovery.header);
   if (base === undefined || !isByzantine(epoch.protocol))
-    return refuse('control-recovery', 'changes.0', 'no recovery of an epoch in Byzantine mode');
+    return refuse('control-recovery', 'changes.0', 'not a recovery of an epoch in Byzantine mode');
   const isOfEpoch = base.epoch === epoch.epoch && equalBytes(base.memberSetHash, epoch.hash);
   if (!isOfEpoch || !equalBytes(base.chainId, epoch.chainId) || base.height <= epoch.start.height)
     return refuse('control-recovery', 'changes.0.header', `not a block of epoch ${epoch.epoch}`);
@@ -82,12 +81,12 @@ export function judgeRecovery(epoch: EpochDocument, control: Control): Successor
   return successorOf(epoch, control, null);
 }
 
-/** The part of `judgeControl` that is cheap: null if the control transaction is for this epoch, and names operators who may end it. */
+/** The cheap part of `judgeControl`. Returns null if the transaction is for this epoch and names operators who may end it. */
 export function judgeAuthority(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
   return outOfPlace(epoch, control, height) ?? unauthorised(epoch, control, height);
 }
 
-/** [EPO-1] The epoch that starts from this block. The control transaction in it has been judged: anything else is a bug of the caller. */
+/** [EPO-1] Returns the epoch that starts from this block. The caller must have validated the block's control transaction. */
 export function nextEpoch(
   sha256: Sha256,
   epoch: EpochDocument,
@@ -108,7 +107,7 @@ export function nextEpoch(
 
 const refuse = (refused: ControlCode, field: string, problem: string): ControlRefusal => ({ refused, field, problem });
 
-/** [EPO-2] It is good for one epoch, named by number and by hash, and up to one height. */
+/** [EPO-2] A control transaction is valid for one epoch, named by number and hash, and up to a given height. */
 function outOfPlace(epoch: EpochDocument, { body }: Control, height: Height | null): ControlRefusal | null {
   if (!equalBytes(body.chainId, epoch.chainId)) return refuse('control-chain', 'chainId', 'of another chain');
   if (body.epoch !== epoch.epoch)
@@ -116,16 +115,16 @@ function outOfPlace(epoch: EpochDocument, { body }: Control, height: Height | nu
   if (!equalBytes(body.epochHash, epoch.hash))
     return refuse('control-epoch', 'epochHash', `not the epoch ${epoch.epoch} of this chain`);
   if (height !== null && body.validUntil < height)
-    return refuse('control-expired', 'validUntil', `good up to height ${body.validUntil}, and this is ${height}`);
+    return refuse('control-expired', 'validUntil', `valid up to height ${body.validUntil}, and this is ${height}`);
   return null;
 }
 
-/** [EPO-3] The operators that the policy wants; or one member's own, for its own replica key and address. */
+/** [EPO-3] Requires as many operators as the policy demands. A member's own operator is enough to change its replica key or address. */
 function unauthorised(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
   const { body } = control;
-  // [REC-21] It names the block at which the epoch ends, so it stands in none.
+  // [REC-21] A recovery names the epoch's last block, so no block may hold it.
   if (recoveryIn(body) !== null)
-    return refuse('control-recovery', 'changes.0', 'a recovery is not ordered: every member is told by its operator');
+    return refuse('control-recovery', 'changes.0', 'a recovery is not ordered: each operator applies it locally');
   const signers = signersOf(epoch, control);
   if ('refused' in signers) return signers;
   const { need, operators } = signaturesNeeded(epoch);
@@ -136,7 +135,7 @@ function unauthorised(epoch: EpochDocument, control: Control, height: Height | n
   // Otherwise one operator could end epoch after epoch.
   const from = epoch.start.height + epoch.parameters.checkpointInterval;
   if (height !== null && height < from)
-    return refuse('control-too-soon', 'signatures', `alone from height ${from} on, or with ${need} signatures`);
+    return refuse('control-too-soon', 'signatures', `needs ${need} signatures before height ${from}`);
   return null;
 }
 
@@ -148,13 +147,13 @@ function signersOf(epoch: EpochDocument, { signatures }: Control): Member[] | Co
       (each) => each.operatorKey !== undefined && equalBytes(each.operatorKey, operatorKey),
     );
     if (member === undefined)
-      return refuse('control-signer-unknown', `signatures.${index}`, `${toHex(operatorKey)} is no operator's key`);
+      return refuse('control-signer-unknown', `signatures.${index}`, `${toHex(operatorKey)} is not an operator key`);
     signers.push(member);
   }
   return signers;
 }
 
-/** The member that alone is concerned, where its own operator suffices. */
+/** Returns a member's name if the changes affect only its replica key or address. Otherwise null. */
 function ownerOf(changes: readonly Change[]): string | null {
   let owner: string | null = null;
   for (const change of changes) {
@@ -223,12 +222,12 @@ function apply(draft: Draft, change: Change, at: string): ControlRefusal | null 
         return refuse(
           'control-protocol-unknown',
           `${at}.protocol`,
-          `${change.protocol} is none that this chain can run`,
+          `${change.protocol} is not a protocol that this chain runs`,
         );
       draft.protocol = change.protocol;
       return null;
     case 'recover':
-      return refuse('control-recovery', at, 'a recovery is the first of its changes');
+      return refuse('control-recovery', at, 'a recovery must be the first change');
     default:
       return unreachable(change);
   }
@@ -236,12 +235,12 @@ function apply(draft: Draft, change: Change, at: string): ControlRefusal | null 
 
 function replace(draft: Draft, name: string, at: string, by: (member: Member) => Member[]): ControlRefusal | null {
   if (!draft.members.some((member) => member.name === name))
-    return refuse('control-name-unknown', `${at}.name`, `${name} is no member`);
+    return refuse('control-name-unknown', `${at}.name`, `${name} is not a member`);
   draft.members = draft.members.flatMap((member) => (member.name === name ? by(member) : [member]));
   return null;
 }
 
-/** [EPO-5] What a genesis document must keep to, and that somebody can end the epoch again. */
+/** [EPO-5] Applies the rules for a genesis document, and checks that operators will be able to end the new epoch. */
 function illFormed(draft: Draft): ControlRefusal | null {
   const { members, parameters, policy, protocol } = draft;
   const least = membersMin(protocol);
@@ -266,7 +265,7 @@ function illFormed(draft: Draft): ControlRefusal | null {
     return refuse(
       'control-policy',
       'changes',
-      `${policy.signatures} wants ${need} signatures of ${operators} operators`,
+      `${policy.signatures} needs ${need} signatures of ${operators} operators`,
     );
   const bytes = 1024 + 128 * need;
   if (parameters.transactionBytesMax < bytes)
@@ -274,7 +273,7 @@ function illFormed(draft: Draft): ControlRefusal | null {
   return null;
 }
 
-/** [EPO-6] No more members leave or change keys than may fail; [EPO-4] every replica key that is new has signed, and is close. */
+/** [EPO-6] At most f members may leave or change keys. [EPO-4] Every new replica key must have signed, at a height close to the head. */
 function discontinuous(
   epoch: EpochDocument,
   draft: Draft,
@@ -286,18 +285,18 @@ function discontinuous(
   const leaving = epoch.members.filter((member) => !stays(member)).length;
   const { f } = quorumsOf(epoch);
   if (leaving > f && !isRecovery)
-    return refuse('control-too-many-leave', 'changes', `${leaving} members leave or change keys; ${f} may at once`);
+    return refuse('control-too-many-leave', 'changes', `${leaving} members leave or change keys; at most ${f} may`);
   const old = new Set(epoch.members.map(({ publicKey }) => toHex(publicKey)));
   const fresh = new Set(draft.members.map(({ publicKey }) => toHex(publicKey)).filter((key) => !old.has(key)));
   for (const [index, { publicKey }] of joins.entries())
     if (!fresh.has(toHex(publicKey)))
-      return refuse('control-join-unneeded', `joins.${index}`, `${toHex(publicKey)} is not new in it`);
+      return refuse('control-join-unneeded', `joins.${index}`, `${toHex(publicKey)} is not a new key`);
   const farthest = JOIN_INTERVALS_MAX * epoch.parameters.checkpointInterval;
   for (const key of fresh) {
     const join = joins.find(({ publicKey }) => toHex(publicKey) === key);
-    if (join === undefined) return refuse('control-join-missing', 'joins', `${key} has not signed for it`);
+    if (join === undefined) return refuse('control-join-missing', 'joins', `${key} has not signed the change`);
     if (height !== null && height - join.height > farthest)
-      return refuse('control-join-far', 'joins', `${key} is ${height - join.height} blocks behind; ${farthest} may be`);
+      return refuse('control-join-far', 'joins', `${key} is ${height - join.height} blocks behind; limit: ${farthest}`);
   }
   return !isRecovery && same(epoch, draft) ? refuse('control-nothing', 'changes', 'they change nothing') : null;
 }
