@@ -1,0 +1,80 @@
+// The contract between synod and a ledger: order, sieve, execute.
+// synod orders opaque bytes, and the application judges the decided blocks. An invalid transaction has no effect, on every replica alike.
+
+type Eventually<Value> = Value | Promise<Value>;
+
+/**
+ * A deterministic state machine: every answer depends on the blocks so far, and on nothing else.
+ * The default export of an application's module is a class that implements this, with a constructor that takes no arguments.
+ * synod calls one method at a time, and waits for its result.
+ */
+export interface Application {
+  /** Opens the durable state, and returns its position. A new state has height 0. */
+  open(chain: ChainFacts): Eventually<Position>;
+  /**
+   * Executes the block above the current position, and stores its effects and its height atomically.
+   * An invalid transaction must have no effect, and must not throw. If this method throws, synod restarts the application.
+   */
+  execute(block: OrderedBlock): Eventually<Executed>;
+  /** Judges a submitted transaction without any state. This only saves work: `execute` may still get transactions that `admit` refuses. */
+  admit?(transaction: Uint8Array): Eventually<'sound' | Refusal>;
+  /** Answers `GET /v1/query/PATH` from the current state. `path` has no leading slash. */
+  query?(path: string, data: Uint8Array): Eventually<Answer | Refusal>;
+  /** With snapshots, a new member starts from a certified state instead of the first block. */
+  readonly snapshots?: Snapshots;
+}
+
+export interface ChainFacts {
+  /** 32 bytes. Make it a part of everything that users sign. */
+  readonly chainId: Uint8Array;
+  readonly name: string;
+  /** An existing directory that only this copy of the application uses. */
+  readonly directory: string;
+}
+
+export interface Position {
+  readonly height: number;
+  /** The application hash: 32 bytes that commit to the whole state. */
+  readonly hash: Uint8Array;
+}
+
+export interface OrderedBlock {
+  readonly height: number;
+  readonly hash: Uint8Array;
+  /** Milliseconds since 1970, as the replicas have agreed. Use this instead of a clock. */
+  readonly time: number;
+  /** In order, without synod's own control and filler transactions. May be empty. */
+  readonly transactions: readonly Uint8Array[];
+}
+
+export interface Executed extends Position {
+  /** One for each transaction of the block. */
+  readonly results?: readonly Result[];
+}
+
+export type Result = 'applied' | Refusal;
+
+export interface Refusal {
+  /** A short, stable code, such as `insufficient-funds`. */
+  readonly refused: string;
+}
+
+export interface Answer {
+  /** Null if the state has no such value. */
+  readonly value: Uint8Array | null;
+  /** Proves the value against the application hash. */
+  readonly proof?: Uint8Array;
+}
+
+export interface Snapshot extends Position {
+  /** The number of chunks. Each has 1 MiB at most. */
+  readonly chunks: number;
+}
+
+export interface Snapshots {
+  /** Copies the current state. The copy must stay readable until the second next call, or until the process ends. */
+  take(): Eventually<Snapshot>;
+  chunk(snapshot: Snapshot, index: number): Eventually<Uint8Array>;
+  /** Fills a new, empty state. The chunks are untrusted: compute the returned hash from their content. synod compares it with the certified hash. */
+  restore(snapshot: Snapshot, chunks: AsyncIterable<Uint8Array>): Eventually<Position>;
+}
