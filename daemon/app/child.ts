@@ -1,0 +1,127 @@
+// The process of an application: loads the module, answers the daemon's calls, and checks the form of each result.
+
+import { PassThrough } from 'node:stream';
+import { pathToFileURL } from 'node:url';
+import { Worker } from 'node:worker_threads';
+import type { Application, Position, Refusal, Snapshots } from '../../client/application.ts';
+import { type Call, CHUNK_BYTES_MAX, type Return, unpack } from './calls.ts';
+
+type CallOf<Method> = Extract<Call, { method: Method }>;
+
+let app: Application;
+let position: Position;
+let restoring: { readonly chunks: PassThrough; readonly done: Promise<Position> } | undefined;
+
+function demand(condition: unknown, rule: string): asserts condition {
+  if (!condition) throw new Error(rule);
+}
+
+function checked(found: Position, height = found?.height): Position {
+  demand(found?.hash instanceof Uint8Array && found.hash.length === 32, 'return a position with a hash of 32 bytes');
+  demand(Number.isSafeInteger(height) && height >= 0, 'return a position with a whole height');
+  demand(found.height === height, `return the height ${height}, not ${found.height}`);
+  return { height, hash: new Uint8Array(found.hash) };
+}
+
+const isSmall = (bytes: unknown): boolean => bytes instanceof Uint8Array && bytes.length <= CHUNK_BYTES_MAX;
+const codeOf = ({ refused }: Refusal): string => String(refused).slice(0, 64);
+
+function snapshots(): Snapshots {
+  demand(app.snapshots, 'the application has no snapshots');
+  return app.snapshots;
+}
+
+async function open({ module, chain }: CallOf<'open'>) {
+  const { default: Ledger } = await import(pathToFileURL(module).href);
+  demand(typeof Ledger === 'function', 'make the class of the application the default export');
+  app = new Ledger();
+  position = checked(await app.open(chain));
+  return { position, has: { admit: !!app.admit, query: !!app.query, snapshots: !!app.snapshots } };
+}
+
+async function execute({ height, hash, time, packed }: CallOf<'execute'>) {
+  demand(height === position.height + 1, `block ${height} does not follow ${position.height}`);
+  const transactions = unpack(packed);
+  const { length } = transactions;
+  const executed = await app.execute({ height, hash, time, transactions });
+  position = checked(executed, height);
+  const { results } = executed;
+  demand(results === undefined || results.length === length, 'return one result for each transaction');
+  return { ...position, codes: results && JSON.stringify(results.map((each) => (each === 'applied' ? 0 : codeOf(each)))) };
+}
+
+async function admit({ packed }: CallOf<'admit'>) {
+  for (const [index, transaction] of unpack(packed).entries()) {
+    const pending = app.admit?.(transaction) ?? 'sound';
+    const verdict = pending === 'sound' ? pending : await pending;
+    if (verdict !== 'sound') return { refused: codeOf(verdict), index };
+  }
+  return 'sound';
+}
+
+async function query({ path, data }: CallOf<'query'>) {
+  const found = app.query === undefined ? { refused: 'no-queries' } : await app.query(path, data);
+  if ('refused' in found) return { refused: codeOf(found) };
+  const { value, proof } = found;
+  demand((value === null || isSmall(value)) && (proof === undefined || isSmall(proof)), 'return 1 MiB of bytes at most');
+  return { ...position, value, proof };
+}
+
+async function restore({ snapshot, chunk }: CallOf<'restore'>) {
+  if (restoring === undefined) {
+    const chunks = new PassThrough({ objectMode: true, highWaterMark: 1 });
+    restoring = { chunks, done: Promise.resolve(snapshots().restore(snapshot, chunks)) };
+  }
+  const { chunks, done } = restoring;
+  if (chunk !== null) return void (await Promise.race([done, new Promise((taken) => chunks.write(chunk, taken))]));
+  chunks.end();
+  position = checked(await done, snapshot.height);
+  return position;
+}
+
+/** Strangers choose the input of `admit` and `query`, so an exception there must not end the process. */
+function threw(error: unknown) {
+  process.stderr.write(`${String(error)}\n`);
+  return { refused: 'app-threw' };
+}
+
+async function answer(call: Call): Promise<unknown> {
+  switch (call.method) {
+    case 'open': return open(call);
+    case 'execute': return execute(call);
+    case 'admit': return admit(call).catch(threw);
+    case 'query': return query(call).catch(threw);
+    case 'restore': return restore(call);
+    case 'take': {
+      const taken = await snapshots().take();
+      return { ...checked(taken, position.height), chunks: taken.chunks };
+    }
+    case 'chunk': {
+      const chunk = await snapshots().chunk(call.snapshot, call.index);
+      demand(isSmall(chunk), 'return a chunk of 1 MiB at most');
+      return chunk;
+    }
+  }
+}
+
+const send = (result: Return) => process.send?.(result);
+let last = Promise.resolve();
+let hasFailed = false;
+process.on('message', (call: Call) => {
+  last = last.then(async () => {
+    if (hasFailed) return;
+    const began = performance.now();
+    try {
+      send({ value: await answer(call), micros: 1_000 * (performance.now() - began) });
+    } catch (error) {
+      hasFailed = true;
+      send({ error: `${call.method}: ${error instanceof Error ? error.stack : String(error)}` });
+    }
+  });
+});
+process.on('disconnect', () => process.exit(0));
+// A signal to the whole process group is for the daemon, which ends this process after draining.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => undefined);
+// [APP-1] A looping application never sees the disconnect, so another thread watches the parent.
+const watch = `setInterval(() => process.ppid === ${process.ppid} || process.kill(process.pid, 'SIGKILL'), 200)`;
+new Worker(watch, { eval: true }).unref();
