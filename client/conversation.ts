@@ -6,7 +6,7 @@ import type { Crypto } from '../crypto/provider.ts';
 import type { ClientSigner } from '../keys/client-key.ts';
 import type { Hash } from '../protocol/base/types.ts';
 import type { EpochChain } from '../protocol/verify/verify.ts';
-import type { GatewayMessage, QueryCheckpoint, QueryEpochs, QueryState } from '../protocol/wire/client-messages.ts';
+import type { GatewayMessage, QueryApp, QueryCheckpoint, QueryEpochs, QueryState } from '../protocol/wire/client-messages.ts';
 import {
   decodeFrame,
   decodePayload,
@@ -59,7 +59,7 @@ export class Conversation {
   }
 
   /** Signs and sends a query, and restarts the timeout. */
-  ask(question: QueryEpochs | QueryCheckpoint | QueryState): void {
+  ask(question: QueryApp | QueryEpochs | QueryCheckpoint | QueryState): void {
     this.#restartTimer();
     this.#send(question);
   }
@@ -113,7 +113,7 @@ export class Conversation {
     if (kind !== 'head') this.#events.message(message as GatewayMessage);
   }
 
-  #send(message: HandshakeMessage | QueryEpochs | QueryCheckpoint | QueryState): void {
+  #send(message: HandshakeMessage | QueryApp | QueryEpochs | QueryCheckpoint | QueryState): void {
     const { signer } = this.#request;
     const payload = encodePayload(message);
     const signature = signer.signStatement(message.kind, payload);

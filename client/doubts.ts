@@ -10,7 +10,7 @@ import type { Doubt, DoubtCode, InFlight } from './in-flight.ts';
 import type { ReplicaConnection } from './replica-connection.ts';
 import { randomQuestion } from './runtime.ts';
 
-const codes: readonly DoubtCode[] = ['bundle-invalid', 'expired', 'sequence-passed', 'outcome-unknown'];
+const codes: readonly DoubtCode[] = ['bundle-invalid', 'app-refused', 'expired', 'sequence-passed', 'outcome-unknown'];
 
 export interface DoubtsWorld {
   readonly chain: ChainView;
@@ -129,6 +129,7 @@ export class Doubts {
 function verdictOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryAnswer): DoubtCode | null {
   // No honest replica calls a bundle of this client invalid, so this verdict needs no blocks.
   if (doubt.code === 'bundle-invalid') return 'bundle-invalid';
+  if (doubt.code === 'app-refused') return 'app-refused';
   const over = height >= bundle.lastHeight;
   // If the session had passed the sequence, the block that advanced it is at or below `doubt.height`. A replica that is behind may mean an
   // earlier session with the same number, which was forgotten since.

@@ -26,6 +26,10 @@ export type ClientErrorCode =
   | 'sequence-passed'
   // submit: the transaction may be in the log, but no replica has a receipt
   | 'outcome-unknown'
+  // submit: not ordered so far, but a replica that is faulty or runs no application may still order it
+  | 'app-refused'
+  // certifiedQuery, verifyState
+  | 'state-uncertified'
   // complete
   | 'receipt-invalid'
   // follow, complete
@@ -57,6 +61,8 @@ const sentences: Record<ClientErrorCode, string> = {
   'sequence-passed': 'another bundle has used this sequence number of the session',
   'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle',
   'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed',
+  'app-refused': 'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction',
+  'state-uncertified': 'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
   'receipt-invalid': 'the receipt does not name a block that the nodes could prove',
   pruned: 'no reachable replica has the block any more',
   'history-fork':

@@ -314,6 +314,7 @@ export class Pipeline {
         if (height >= bundle.lastHeight) this.#doubt(link, bundle, { code, height });
         return;
       case 'sequence-passed':
+      case 'app-refused':
       case 'bundle-invalid':
         this.#doubt(link, bundle, { code, height });
         return;
@@ -395,7 +396,7 @@ export class Pipeline {
 
   #reject(bundle: InFlight, code: DoubtCode): void {
     const { session, sequence, validUntil } = bundle;
-    const never = code === 'expired' || code === 'bundle-invalid';
+    const never = code === 'expired' || code === 'bundle-invalid' || code === 'app-refused';
     const later = !never
       ? []
       : [...this.#flight.values()].filter((other) => other.session === session && other.sequence > sequence);
@@ -408,7 +409,8 @@ export class Pipeline {
       const ended = new ClientError('session-ended', { session, sequence, because: code });
       for (const other of later) {
         this.#settle(other);
-        for (const waiter of other.batch.waiters) waiter.failed(ended);
+        // [APP-4] A faulty primary may still order a bundle that the application refuses, and then the later ones too.
+        for (const waiter of other.batch.waiters) waiter.failed(code === 'app-refused' ? error : ended);
       }
       this.queue.fail(ended);
       if (this.#session.id === session) this.#begin();

@@ -74,7 +74,7 @@ export type ClientMessage =
   | QueryBundle
   | QueryEpochs
   | QueryCheckpoint
-  | QueryState;
+  | QueryState | QueryApp;
 
 /** The admission results of one turn of the replica's loop: 1 to 1024, under one signature. */
 export interface Admissions {
@@ -84,7 +84,7 @@ export interface Admissions {
 
 export interface BundleAdmission {
   readonly digest: Hash;
-  readonly code: AdmissionCode | 'busy' | 'bundle-invalid';
+  readonly code: AdmissionCode | 'busy' | 'bundle-invalid' | 'app-refused';
   /** The replica's height when it answered. */
   readonly height: Height;
 }
@@ -181,6 +181,32 @@ export interface StateHere {
   readonly found: Pick<StateChunk, 'bytes' | 'proof'> | null;
 }
 
+/** Asks for the statement at a height, for a snapshot at that height or above, or for a part of the snapshot at that height. */
+export interface QueryApp {
+  readonly kind: 'query-app';
+  readonly what: 'statement' | 'snapshot' | 'part';
+  readonly height: Height;
+  readonly part: number;
+}
+
+/** A chunk of a snapshot may not fit into a frame, so it travels in two parts. */
+export const APP_PART_BYTES = 1 << 19;
+
+/** Answers `query-app`. Null if the node has no such thing. */
+export interface AppHere {
+  readonly kind: 'app-here';
+  readonly found: Bytes | null;
+}
+
+/** The signed content of a statement about the application's state. */
+export interface AppStatement {
+  readonly kind: 'app-statement';
+  readonly epoch: Epoch;
+  readonly height: Height;
+  readonly blockHash: Hash;
+  readonly hash: Hash;
+}
+
 export type GatewayMessage =
   | Admissions
   | Receipts
@@ -189,7 +215,7 @@ export type GatewayMessage =
   | Head
   | Epochs
   | CheckpointHere
-  | StateHere;
+  | StateHere | AppHere | AppStatement;
 
 /**
  * [WIRE-18] True if the message needs no signature: it carries its own proof, or is a hint whose loss or forgery costs only time. Signing a
