@@ -1,4 +1,4 @@
-// Whole clusters in virtual time for tests that drive them by hand: what they begin with, what they ask of it, and how long it may take.
+// Setup, queries and time bounds for tests that drive a simulated cluster by hand.
 
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asHeight, type Millis } from '../../protocol/base/types.ts';
@@ -12,25 +12,25 @@ export const text = (value: string) => Buffer.from(value);
 
 export type Options = ConstructorParameters<typeof Cluster>[0];
 
-/** A cluster that has begun, and its client. */
+/** Returns a started cluster and its client. */
 export function begin(options: Options = {}): { cluster: Cluster; client: SimClient } {
   const cluster = new Cluster({ seed: 7, ...options });
   cluster.run(20);
   return { cluster, client: clientOf(cluster, 'alice', options) };
 }
 
-/** With a signature of the kind that the cluster's replicas give: a real one costs as much as fifty stand-ins. */
+/** Returns a client that signs as the cluster's replicas do. A real signature costs as much as fifty fake ones. */
 export function clientOf({ genesis }: Cluster, name: string, { realSignatures = false }: Options = {}): SimClient {
   return new SimClient(genesis, name, 1, (realSignatures ? keyPair : standInKey)(name));
 }
 
 // ---- bounds ---------------------------------------------------------------------------------------------------------------
 
-/** The times of docs/adversary.md, in milliseconds, from the chain's parameters and the links at hand. */
+/** The times of docs/adversary.md, in milliseconds, from the chain's parameters and the network delays. */
 export interface Bounds {
   /** T: the base view timeout. */
   readonly T: number;
-  /** Delta: from the moment at which a replica decides to say something until another one has it; the synced write before it included. */
+  /** The time from the decision to send a message until its arrival, including the synced write. */
   readonly delta: number;
   readonly heartbeat: number;
   /** VC(f): the worst wait behind f faulty primaries in a row, once the first of them was given up. */
@@ -43,18 +43,18 @@ export function boundsOf({ genesis, faults }: Pick<Cluster, 'genesis' | 'faults'
   return { T, delta, heartbeat, VC: (f) => (2 ** (f + 1) - 1) * T + 6 * delta * (f + 1) };
 }
 
-/** Until it holds; how long it took, in virtual milliseconds, or null where it took longer than `ms`. */
+/** Returns the virtual milliseconds until the condition holds; null if `ms` passes first. */
 export function msUntil(cluster: Cluster, condition: () => boolean, ms: number): number | null {
   const since = cluster.now;
   return cluster.until(condition, ms) ? cluster.now - since : null;
 }
 
-// ---- what there is ----------------------------------------------------------------------------------------------------------
+// ---- queries
 
 export const everywhere = (cluster: Cluster, bundle: SignedBundle, ids: readonly number[] = cluster.live()) =>
   ids.every((id) => cluster.has(id, bundle));
 
-/** A bundle more, at a replica; true when these have decided it in time. */
+/** Submits one bundle. True if the given replicas decide it in time. */
 export function orders(
   cluster: Cluster,
   client: SimClient,
@@ -72,14 +72,14 @@ export const culprits = (cluster: Cluster) => [...new Set(cluster.evidence.map((
 export const others = (cluster: Cluster, ...ids: readonly number[]) => cluster.live().filter((id) => !ids.includes(id));
 export const faultsOf = (n: number) => byzantineQuorums(n).f;
 
-// ---- what is done to it -----------------------------------------------------------------------------------------------------
+// ---- interventions
 
 export const silent =
   (...ids: readonly number[]): Tamper =>
   (from, _, message) =>
     ids.includes(from) ? null : message;
 
-/** Puts itself between a replica and its core. */
+/** Intercepts the steps of a replica's core. */
 export function between(
   cluster: Cluster,
   id: number,
@@ -90,7 +90,7 @@ export function between(
   core.step = (inputs, now) => change(step, inputs, now);
 }
 
-/** What the log's owner would say: the model disk forgets, and nobody tells the core. */
+/** Tells the core which blocks the log retains. The model disk does not report its pruning. */
 export function retained(cluster: Cluster, id: number): void {
   const node = cluster.nodes[id]!;
   between(cluster, id, (step, inputs, now) =>

@@ -1,4 +1,4 @@
-// A network in a directory of a test, as processes that come and go over several epochs, through the program and its HTTP doors alone.
+// A network of processes that join and leave over several epochs, driven only through the CLI and the HTTP API.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -88,7 +88,7 @@ export class EpochNet {
     }
   };
 
-  /** As members: one that is to be one still serves as an observer for a moment. */
+  /** Waits until these nodes are members in the epoch. A new member briefly remains an observer. */
   inEpoch = (epoch: number, names: readonly string[]): Promise<void> =>
     this.eventually(`epoch ${epoch} at ${names}`, async () => {
       const all = await Promise.all(names.map(this.status));
@@ -96,8 +96,8 @@ export class EpochNet {
     });
 
   /**
-   * A change of the epoch that this replica is in, by what it can prove: each operator signs a copy, the copies are combined, and the replica that comes
-   * with it signs last. Returns the file.
+   * Prepares a change of this replica's proven epoch, and returns the file. Each operator signs a copy, the copies are combined, and the
+   * joining replica signs last.
    */
   change = async (by: string, operators: readonly string[], args: readonly string[], joining?: readonly string[]) => {
     const known = await this.known(by);
@@ -112,18 +112,18 @@ export class EpochNet {
     return file;
   };
 
-  /** The options of who knows the epochs that this replica knows, and asks nobody. */
+  /** Returns the options that give an offline command the epochs that this replica knows. */
   known = async (by: string): Promise<string[]> => {
     const epochs = await fetch(`${this.door(by)}/v1/epochs`);
     writeFileSync(join(this.dir, 'net.epochs'), new Uint8Array(await epochs.arrayBuffer()));
     return [...GENESIS, '--epochs', 'net.epochs', '--height', '2'];
   };
 
-  /** Handed in at this replica; resolves when the next epoch has begun there. */
+  /** Submits the change to this replica. Resolves when the next epoch has begun there. */
   submit = (by: string, file: string): Promise<Run> =>
     this.ok('control', 'submit', file, ...GENESIS, '--http', this.door(by));
 
-  /** A host of its own, with a key and no part in the network, that observes. Returns where it listens. */
+  /** Starts an observer with its own key. Returns its address. */
   observer = async (name: string, more: object): Promise<string> => {
     mkdirSync(join(this.dir, 'net', name));
     await this.ok('keys', 'generate', `net/${name}/replica.key`, '--unsealed', '--sign-state', 'net/genesis.json');
@@ -142,7 +142,7 @@ export class EpochNet {
     return `ws://127.0.0.1:${port}`;
   };
 
-  /** As near as a node can be to one that decides meanwhile. */
+  /** Waits until a node has nearly caught up with another one that keeps deciding. */
   isClose = (name: string, to: string): Promise<void> =>
     this.eventually(`${name} is at the head`, async () => {
       const [there, here] = [await this.status(to), await this.status(name)];

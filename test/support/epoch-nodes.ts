@@ -1,5 +1,5 @@
-// Nodes that serve one history through its epochs over real sockets, each under whatever key a test gives it, and as far behind as it says. What they
-// serve is sound unless a test replaces it.
+// Nodes that serve one history of several epochs over real sockets. The test chooses each node's key and lag. Answers are valid unless the
+// test replaces them.
 
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
@@ -19,13 +19,13 @@ import { type EpochWorld, sha256 } from './epoch-world.ts';
 export class EpochNode {
   readonly world: EpochWorld;
   key: SimulationKey;
-  /** What it knows and serves; null: all of the history. */
+  /** The last epoch that the node serves; null: the whole history. */
   epoch: number | null = null;
-  /** Bytes for a `query-epochs`, in place of the sound answer; null: none at all. */
+  /** Replaces the answer to `query-epochs`. Null sends no answer. */
   answer: ((query: door.QueryEpochs) => door.Epochs | Bytes | null) | undefined;
   /** [EPO-28] False: as a node that does not know yet that an epoch has ended. */
   places = true;
-  /** A piece of the state, in place of the sound one. */
+  /** Replaces a chunk of the state. */
   changesChunk: (answer: door.StateHere) => door.StateHere | null = (same) => same;
   readonly heard: string[] = [];
   readonly submitted: Bytes[] = [];
@@ -59,13 +59,13 @@ export class EpochNode {
     return this;
   }
 
-  /** [EPO-23] Another key over the connections that it has; then, unless it is told not to, the links that say whose that is. */
+  /** [EPO-23] Proves another key on the open connections. By default, then sends the epoch proofs that name the key's owner. */
   prove(key: SimulationKey, tells: 'links' | 'nothing' = 'links'): void {
     this.key = key;
     for (const each of this.#doors) each.prove(tells === 'links');
   }
 
-  /** What proves nothing. */
+  /** Sends an invalid proof of a key. */
   forge(key: SimulationKey): void {
     this.key = key;
     const transcript = asHash(new Uint8Array(32));
@@ -77,7 +77,7 @@ export class EpochNode {
     for (const each of this.#doors) each.tellLinks();
   }
 
-  /** As at the end of an epoch: everybody connects anew. */
+  /** Drops all connections, as at the end of an epoch. */
   dropAll(): void {
     for (const socket of this.#server?.clients ?? []) socket.terminate();
     this.#doors.clear();
@@ -91,7 +91,7 @@ export class EpochNode {
     await new Promise<void>((resolve) => server.close(() => resolve()));
   }
 
-  /** Something was decided. */
+  /** Call this after a block is decided. */
   pump(): void {
     for (const each of this.#doors) each.pump();
   }
@@ -140,7 +140,7 @@ class Door {
 
   prove(tells: boolean): void {
     const { world, known, key } = this.#node;
-    // Without links it claims one that nobody knows.
+    // Without epoch proofs, the node claims an unknown epoch.
     const epoch = asEpoch(world.documents[known]!.epoch + (tells ? 0 : 1));
     const message = this.#session?.renew({ key: key.publicKey, epoch }) ?? null;
     if (message === null) return;

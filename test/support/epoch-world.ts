@@ -113,7 +113,7 @@ export const rekey = (name: string, to: string): Change => ({
   publicKey: replicaKey(to).publicKey,
 });
 
-/** One history, decided by whoever is a member at the time; every block with a certificate of its own. */
+/** One history, decided by the members of each epoch. Every block has its own certificate. */
 export class EpochWorld {
   readonly genesis: Genesis;
   readonly document: Uint8Array;
@@ -121,7 +121,7 @@ export class EpochWorld {
   readonly #client = simulationKey('client alice');
   /** Every epoch so far. */
   readonly documents: EpochDocument[] = [];
-  /** What nodes do with a bundle that is submitted to them (epoch-nodes.ts). */
+  /** Called when a bundle is submitted to a node (epoch-nodes.ts). */
   onBundle: ((bundle: SignedBundle) => void) | undefined;
   ledger: Ledger;
   #session = 0;
@@ -159,7 +159,7 @@ export class EpochWorld {
     return bundle;
   }
 
-  /** Decides a block of these bundles; where it ends the epoch, the next one begins. */
+  /** Decides a block of these bundles. If the block ends the epoch, the next epoch begins. */
   decide(...bundles: readonly SignedBundle[]): Block {
     const extension = this.ledger.build([], {
       bundles,
@@ -182,7 +182,7 @@ export class EpochWorld {
   state: CertifiedState | null = null;
   readonly #chunks = new Map<number, Bytes>();
 
-  /** At the head, as at the start of an epoch or at an interval. */
+  /** Takes a checkpoint at the head. */
   checkpoint(): CertifiedState {
     const { document, head, height } = this.ledger;
     const { stateDigest, logRoot, changed } = this.ledger.checkpoint();
@@ -206,7 +206,7 @@ export class EpochWorld {
     return this.state;
   }
 
-  /** As a node serves it. */
+  /** Returns a chunk of the state, as a node serves it. */
   chunk({ height, chunk }: Pick<StateHere, 'height' | 'chunk'>): StateHere {
     const { state } = this;
     if (state === null || state.certificate.height !== height)
@@ -229,7 +229,7 @@ export class EpochWorld {
     return this.epoch;
   }
 
-  /** [REC-24] Goes on behind the block at which a recovery has ended the epoch; forgets the blocks above it. */
+  /** [REC-24] Continues after the block at which a recovery ended the epoch; discards the blocks above it. */
   recover(next: EpochDocument): void {
     this.blocks.length = next.start.height;
     const ledger = new Ledger({ sha256, genesis: this.genesis });
@@ -242,7 +242,7 @@ export class EpochWorld {
     this.documents.push(next);
   }
 
-  /** By the first q members of the epoch at hand. */
+  /** Returns a certificate signed by the first q members of the epoch. */
   certify(block: Block, epoch: EpochDocument = this.epoch, view = 0): Certificate {
     return this.#signed('commit', block, epoch, view);
   }
@@ -264,7 +264,7 @@ export class EpochWorld {
     };
   }
 
-  /** [EPO-28] What proves that a block belongs to its epoch, by the links up to epoch `known`; null: nothing must, or can. */
+  /** [EPO-28] Returns a block's place, given the epoch proofs up to `known`. Null if none is needed or possible. */
   placeAt(height: number, known: number = this.epoch.epoch): Place | null {
     const end = this.documents[this.blocks[height - 1]!.epoch.epoch + 1];
     if (end === undefined || end.epoch > known || end.start.height === height) return null;
@@ -274,7 +274,7 @@ export class EpochWorld {
     );
   }
 
-  /** The links of every epoch that has ended, as bytes. */
+  /** The encoded proofs of all ended epochs. */
   get links(): Bytes[] {
     return this.blocks.flatMap(({ block, certificate }) => {
       const control = block.bundles[0]?.transactions[0];
@@ -289,7 +289,7 @@ const known = new Map<string, SimulationKey>();
 for (const name of [...'abcdefghijklmnop'].flatMap((letter) => [letter, `${letter}2`, `${letter}3`]))
   known.set(toHex(replicaKey(name).publicKey), replicaKey(name));
 
-/** The secret half of a replica's key: of the names a to p, with 2 and 3 behind them for those that come after. */
+/** Returns a replica's secret key. Knows the names a to p, with suffixes 2 and 3 for later keys. */
 export function signerOf(publicKey: Bytes): SimulationKey {
   const key = known.get(toHex(publicKey));
   if (key === undefined) throw new Error('a key of no name');

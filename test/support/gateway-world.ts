@@ -1,5 +1,5 @@
-// What the tests of the client doors stand in: a replica that decides what the test says, a client of bare frames, and both doors in front
-// of it over real sockets. No fixed sleeps: every wait is for an event, with a deadline.
+// Fixtures for the client API: a scripted replica, a client that sends raw frames, and the gateway and HTTP API on real sockets. No fixed
+// sleeps: every wait is for an event, with a deadline.
 
 import { randomBytes } from 'node:crypto';
 import { WebSocket } from 'ws';
@@ -51,7 +51,7 @@ import * as fixture from './wire-fixtures.ts';
 const { chainId, epoch, members, parameters, replicas, sha256, wire, text, keyOf, filled } = fixture;
 type TestKey = fixture.TestKey;
 
-// A busy machine is slow, not wrong.
+// Generous, so that a busy machine does not fail the tests.
 export const deadlineMs = 30_000;
 const genesis: Genesis = {
   chainId,
@@ -65,7 +65,7 @@ export const genesisDocument = text('{"synod":1,"name":"doors"}\n');
 export const doorKey = keyOf(filled(0x77));
 export const context = { genesis, crypto: native };
 
-/** Resolves with what `look` gives as soon as it is not undefined; looks again whenever `wake` is called, and at times. */
+/** Resolves with the first defined result of `look`. Checks on each `wake`, and periodically. */
 export class Waits {
   readonly #waits = new Set<() => void>();
 
@@ -76,7 +76,7 @@ export class Waits {
   until<T>(what: string, look: () => T | undefined): Promise<T> {
     return new Promise((resolve, reject) => {
       const deadline = performance.now() + deadlineMs;
-      // Not everything that is waited for tells when it happens.
+      // Poll, because some conditions have no event.
       const timer = setInterval(() => check(), 5);
       const done = () => {
         clearInterval(timer);
@@ -100,7 +100,7 @@ export class Waits {
   }
 }
 
-/** Holds whoever waits for it until it is opened. */
+/** Blocks its waiters until it is opened. */
 export class Gate {
   open: () => void = () => undefined;
   readonly opened = new Promise<void>((resolve) => {
@@ -121,7 +121,7 @@ export class FakeReplica implements ReplicaPort {
   readonly waits = new Waits();
   readonly submitted: SignedBundle[] = [];
   readonly blocks: Decided[] = [];
-  /** What submit answers, and the verdict; undefined: none comes. */
+  /** The result of submit, and the verdict; undefined: no verdict comes. */
   takes = true;
   verdict: (bundle: SignedBundle) => AdmissionCode | undefined = () => 'pooled';
   explanation: Explanation;
@@ -192,7 +192,7 @@ export class FakeReplica implements ReplicaPort {
     await this.#writes;
   }
 
-  /** A block for each list; only those in `certified` (by index) get a certificate of their own. Told first, durable later, as in the loop. */
+  /** Decides a block for each list; only the indexes in `certified` get a certificate. As in the loop, blocks are announced before they are durable. */
   decide(
     lists: readonly (readonly SignedBundle[])[],
     certified: (index: number) => boolean = () => true,
@@ -240,7 +240,7 @@ function recordsOf({ block, certificate }: Decided) {
 }
 
 let sequences = 0;
-/** A bundle like no other. */
+/** Returns a unique bundle. */
 export function bundleOf(
   label: number | string = 'b',
   options: { readonly count?: number; readonly bytes?: number; readonly key?: TestKey } = {},
@@ -322,7 +322,7 @@ export class GatewayClient {
     this.ws.send(bytes);
   }
 
-  /** The next message of this kind; others before it are passed over. */
+  /** Returns the next message of this kind, and skips others. */
   async next<K extends GatewayMessage['kind']>(kind: K): Promise<Extract<GatewayMessage, { kind: K }>> {
     const isIt = (message: GatewayMessage): message is Extract<GatewayMessage, { kind: K }> => message.kind === kind;
     return this.#waits.until(`a message ${kind}`, () => {
@@ -364,7 +364,7 @@ export class GatewayClient {
     const message = decodeMessage(frame, wire);
     if ('refused' in message || !isGatewayKind(kind)) throw new Error(`the door sent ${JSON.stringify(message)}`);
     if (!equalBytes(sender, replicas[1]!.publicKey)) throw new Error('another sender');
-    const said = message as GatewayMessage; // the kind was looked at
+    const said = message as GatewayMessage; // the kind was checked
     // [WIRE-18]
     if (provesItself(said)) {
       if (signature.some((byte) => byte !== 0)) throw new Error('signed for nobody');
@@ -385,7 +385,7 @@ export interface World {
   readonly http: HttpApi;
   readonly url: string;
   readonly errors: unknown[];
-  /** The door's end of each client connection, in order. */
+  /** The server's end of each client connection, in order. */
   readonly sockets: ClientSocket[];
   client(key?: TestKey): Promise<GatewayClient>;
 }
@@ -393,7 +393,7 @@ export interface World {
 interface WorldOptions {
   /** The clock of the gateway and its budget. */
   readonly now?: () => number;
-  /** What the gateway knows of them. */
+  /** The epochs that the gateway knows. */
   readonly epochs?: GatewayOptions['epochs'];
   readonly gateway?: Partial<GatewayLimits>;
   readonly http?: Partial<HttpLimits>;

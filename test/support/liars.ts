@@ -1,6 +1,6 @@
-// Replicas whose key is in the wrong hands. A liar is an honest core with one rule overridden from outside: what its core hears, what leaves
-// in its name, or what its clock shows. It has its own key and nobody else's. The same lies are told in the simulator and around the
-// real daemon (test/real-adversaries.test.ts); f liars in one hand, who see everything, are in sim/conspiracy.ts.
+// Byzantine replicas. A liar is an honest core whose input, output or clock is changed from outside. A liar has only its own key. The same
+// lies run in the simulator and around the real daemon (test/real-adversaries.test.ts). For f colluding liars that see everything, see
+// sim/conspiracy.ts.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
@@ -14,24 +14,24 @@ import { forged, Rivals, spoilt } from '../../sim/rivals.ts';
 import { heardInstead } from '../../sim/sealed.ts';
 import { nudged } from './mutants.ts';
 
-/** What a liar may do beside what its core does. */
+/** The actions that a liar has in addition to those of its core. */
 export interface LiarWorld {
   readonly self: ReplicaId;
   readonly n: number;
   readonly genesis: Genesis;
-  /** To its own proposals. */
+  /** Blocks that conflict with the liar's own proposals. */
   readonly rivals: Rivals;
-  /** In its own name, signed. */
+  /** Sends a message signed with the liar's key. */
   say(to: ReplicaId, message: ReplicaMessage): void;
   after(ms: number, run: () => void): void;
-  /** From 0 up to, and without, 1. */
+  /** Returns a number in [0, 1). */
   random(): number;
 }
 
 export interface Liar {
-  /** What leaves instead of what its core says; null: nothing. Default: what it says. */
+  /** Replaces an outgoing message; null drops it. Default: no change. */
   says?(to: ReplicaId, message: ReplicaMessage): ReplicaMessage | null;
-  /** What its core hears instead of an input; null: nothing. */
+  /** Replaces an input of the core; null drops it. */
   hears?(input: Input): Input | null;
   /** How far its clock is off, in milliseconds. */
   readonly clockOffMs?: number;
@@ -39,7 +39,7 @@ export interface Liar {
 
 export type Lie = (world: LiarWorld) => Liar;
 
-/** Of old messages, per kind. */
+/** The number of old messages kept for each kind. */
 const REMEMBERED_MAX = 64;
 
 // ---- what is forged ---------------------------------------------------------------------------------------------------
@@ -49,7 +49,7 @@ const altered = (signed: Signed<ViewChange>, change: Partial<ViewChange>): Signe
   return { ...signed, message, payload: encodePayload(message) };
 };
 
-/** [PBFT-NV-1] [PBFT-NV-2] What a faulty primary may make of the requests for its view, and the code by which everybody refuses it. */
+/** [PBFT-NV-1] [PBFT-NV-2] Ways to forge a new-view from the view-changes, each with its refusal code. */
 export const NEW_VIEW_FORGERIES: readonly {
   readonly name: string;
   readonly refused: string;
@@ -87,7 +87,7 @@ export const NEW_VIEW_FORGERIES: readonly {
 
 // ---- the lies ---------------------------------------------------------------------------------------------------------
 
-/** One block to the lower half, another one to the upper, and its votes to match (A1). */
+/** Sends one block to the lower half and another to the upper half, with matching votes (A1). */
 const equivocates: Lie = ({ self, n, rivals }) => ({
   says(to, message) {
     if (to < n / 2) return message;
@@ -109,13 +109,13 @@ const contradicts: Lie = ({ self, rivals, say, after }) => ({
 
 const silent: Lie = () => ({ says: () => null });
 
-/** Its proposals are kept from the f with the highest numbers (A6). */
+/** Withholds its proposals from the f replicas with the highest numbers (A6). */
 const selective: Lie = ({ n }) => {
   const { f } = byzantineQuorums(n);
   return { says: (to, message) => (message.kind === 'pre-prepare' && to >= n - f ? null : message) };
 };
 
-/** Whenever it may open a view, with one forgery after the other; and about what it holds it says that it holds nothing (A8). */
+/** Opens each of its views with the next forgery, and claims to hold no certificates (A8). */
 const forgesNewViews: Lie = () => {
   let turn = 0;
   return {
@@ -136,7 +136,7 @@ const wrongCheckpoints: Lie = ({ self }) => ({
 
 const TRANSFER_KINDS: readonly string[] = ['blocks', 'block-data', 'checkpoint-proof', 'state-chunk'];
 
-/** To those who are behind: forged blocks, blocks without proof, and state that is none (A16). */
+/** Sends forged blocks, unproven blocks and invalid state to replicas that catch up (A16). */
 const liesInTransfer: Lie = ({ random, self }) => ({
   says(_, message) {
     switch (message.kind) {
@@ -158,7 +158,7 @@ const withholdsTransfer: Lie = () => ({
   says: (_, message) => (TRANSFER_KINDS.includes(message.kind) ? null : message),
 });
 
-/** Never hears of the client whose bundle it heard of first (A5). */
+/** Ignores the client whose bundle it received first (A5). */
 const censors: Lie = () => {
   let victim: Uint8Array | null = null;
   const isLeftOut = ({ client }: { readonly client: Uint8Array }) => {
@@ -171,7 +171,7 @@ const censors: Lie = () => {
       if (input.type !== 'message' || input.signed.message.kind !== 'forward') return input;
       const { message } = input.signed;
       const bundles = message.bundles.filter((bundle) => !isLeftOut(bundle));
-      // Its own core's: nobody else hears it.
+      // Only the liar's own core receives this.
       return { ...input, signed: heardInstead(input.signed, { ...message, bundles }) };
     },
   };
@@ -214,7 +214,7 @@ export type LieName = keyof typeof LIES;
 
 // ---- telling them -----------------------------------------------------------------------------------------------------
 
-/** A liar, and what is put around its core and in front of its mouth. */
+/** Applies a lie to a core's inputs and outgoing messages. */
 export class LyingReplica {
   readonly #liar: Liar;
   readonly #rivals: Rivals;
@@ -225,7 +225,7 @@ export class LyingReplica {
     this.#liar = lie({ ...world, rivals: this.#rivals });
   }
 
-  /** Its ears and its clock, around a core, in place. */
+  /** Patches the core's inputs and clock in place. */
   deceive(core: Core): void {
     const { hears, clockOffMs = 0 } = this.#liar;
     const step = core.step.bind(core);
@@ -243,7 +243,7 @@ export class LyingReplica {
     };
   }
 
-  /** What leaves for this peer instead; null: nothing. */
+  /** Returns the message to send to this peer instead; null drops it. */
   says(to: ReplicaId, message: ReplicaMessage): ReplicaMessage | null {
     if (this.#liar.says === undefined) return message;
     if (message.kind === 'pre-prepare') {

@@ -1,5 +1,5 @@
-// A replica that lies, as a process: the daemon's own wiring (daemon/node.ts) around an honest core, and one rule overridden (test/support/liars.ts). What
-// it says instead is signed with its own key, which this file reads as any thief of the key would: its guard is not asked.
+// A lying replica as a process: the real daemon (daemon/node.ts) with one rule overridden (test/support/liars.ts). This file reads the
+// replica's key as a thief would, and signs the lies without the vote guard.
 //
 // node lying-replica.js LIE config.json --with-parent
 
@@ -37,7 +37,7 @@ const self = asReplicaId(genesis.members.findIndex(({ name }) => name === config
 const { secret } = await loadKey({ path: config.key, passphrase: passphraseSource(config.passphraseFile) });
 const { logger, flush } = createLogs({ ...config.log, member: config.member });
 
-/** What leaves, changed: a link that the liar's mouth is at the other end of. */
+/** A transport that passes outgoing messages through the liar. */
 class Mouth implements PeerTransport {
   readonly #inner: PeerTransport;
   readonly #others: readonly ReplicaId[];
@@ -49,7 +49,7 @@ class Mouth implements PeerTransport {
 
   send(to: ReplicaId, frame: Uint8Array, lane: Lane): void {
     const message = ownMessage(frame, genesis);
-    // What another one signed is carried as it is.
+    // Frames signed by other replicas pass unchanged.
     if (message === null) return this.#inner.send(to, frame, lane);
     const said = liar.says(to, message);
     if (said === message) this.#inner.send(to, frame, lane);

@@ -1,6 +1,6 @@
-// Small-scope mutation: a message with one field changed by as little as can be. Off by one, one bit, one entry more or less, a certificate
-// left out; also inside the headers and the signed view-changes that a message carries. It finds what random bytes do not, for nearly all of
-// these are well formed. The changes are made to the fields as they stand on the wire, so that no kind of message has code of its own here.
+// Small-scope mutation: minimal changes to one field of a message, including nested headers and view-changes. Examples: off by one, one
+// bit, one entry more or less, a missing certificate. Unlike random bytes, nearly all results are well formed. The changes apply to wire
+// fields, so no kind of message needs its own code.
 
 import { native } from '../../crypto/native.ts';
 import { decodeMsgpack, encodeMsgpack, type WireValue } from '../../protocol/base/msgpack.ts';
@@ -10,7 +10,7 @@ import { decodePayload, encodePayload, isRefusal, PAYLOAD_BYTES_MAX } from '../.
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 
 export interface Mutant {
-  /** Where, such as `2.0.hash`: places in the arrays of the wire, names in a header. */
+  /** A path such as `2.0.hash`: array indexes and header field names. */
   readonly field: string;
   readonly what: string;
   readonly payload: Uint8Array;
@@ -19,12 +19,12 @@ export interface Mutant {
 interface Change {
   readonly field: string;
   readonly what: string;
-  /** Makes it; only those that are wanted are. */
+  /** Builds the value on demand. */
   readonly value: () => WireValue;
 }
 
 const limits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 8, valuesMax: 100_000 };
-/** Of a list, the first ones; the others are like them. */
+/** Only the first entries of a list are mutated; the others are similar. */
 const ENTRIES_MAX = 3;
 
 /** Every small change of a payload. */
@@ -38,7 +38,7 @@ export function fieldsOf(payload: Uint8Array): Set<string> {
   return new Set([...changesOf(wireValueOf(payload), '')].map(({ field }) => field));
 }
 
-/** One small change, drawn; the message itself where that one is not well formed. */
+/** Returns the message with one random small change, or unchanged if the result is malformed. */
 export function nudged(
   message: ReplicaMessage,
   { parameters }: { parameters: Parameters },
@@ -110,7 +110,7 @@ function* changesOfList(list: readonly WireValue[], field: string): Generator<Ch
   }
   if (first !== undefined && second !== undefined)
     yield { field, what: 'its first two exchanged', value: () => [second, first, ...list.slice(2)] };
-  // A certificate, or the tail of a run of blocks: nothing instead.
+  // Replace a certificate, or the tail of a run of blocks, with nil.
   if (field !== '' && list.length > 1) yield { field, what: 'nothing', value: () => null };
   for (const [index, entry] of list.entries()) {
     if (index >= ENTRIES_MAX && field !== '' && list.length > 8) break;

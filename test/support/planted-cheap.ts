@@ -1,4 +1,4 @@
-// Bugs in Cheap Paxos, planted one at a time as in planted.ts: each lets somebody choose who does not know what was chosen before.
+// Bugs in Cheap Paxos, planted as in planted.ts. Each lets replicas choose a value without knowing the earlier choices.
 
 import type { Height, ReplicaId } from '../../protocol/base/types.ts';
 import { Acceptor } from '../../protocol/paxos/acceptor.ts';
@@ -9,7 +9,7 @@ import { SimReplica } from '../../sim/replica.ts';
 import { type PlantedBug, patched } from './planted.ts';
 
 const { configure } = Acceptor.prototype;
-// The methods are the class's own; TypeScript shows them to subclasses alone.
+// The cast exposes protected methods.
 const multi = MultiPaxos.prototype as unknown as {
   isPromised: object;
   chooses: (voters: readonly ReplicaId[], slot: Height, cast: Cast) => boolean;
@@ -27,7 +27,7 @@ const LOST: PlantedBug['by'] = [
   'reads-linearizable',
 ];
 
-/** Too rare a coincidence for lives from seeds: the one main that was left goes as the dropped one returns (cheap.test.ts). */
+/** Too rare for seeded runs: the last main fails just as the dropped one returns (cheap.test.ts). */
 export const answersWithNoMain = patched(cheap, { isPromised: multi.isPromised });
 
 export const PLANTED_CHEAP: readonly PlantedBug[] = [

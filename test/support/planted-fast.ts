@@ -8,7 +8,7 @@ import { highest } from '../../protocol/paxos/proposer.ts';
 import { SimReplica } from '../../sim/replica.ts';
 import { type PlantedBug, patched } from './planted.ts';
 
-// The methods are the class's own; TypeScript shows them to subclasses alone.
+// The cast exposes protected methods.
 const fast = FastPaxos as unknown as { readonly prototype: Record<string, unknown> };
 const { accept } = Acceptor.prototype;
 

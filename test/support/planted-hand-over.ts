@@ -1,4 +1,4 @@
-// Bugs in the hand-over of a lead, planted one at a time as in planted.ts.
+// Bugs in leadership transfer, planted one at a time as in planted.ts.
 
 import { asHeight } from '../../protocol/base/types.ts';
 import type { CrashCore } from '../../protocol/crash/core.ts';
@@ -9,7 +9,7 @@ import type { ReplicaMessage, ReplicaPledge, Verified } from '../../protocol/wir
 import { asVerified } from '../../protocol/wire/replica-messages.ts';
 import { type PlantedBug, Wrong } from './planted.ts';
 
-/** In the place of how leaders give their place away. The class shows it to its subclasses alone. */
+/** Patches the protected code for leadership transfer. */
 const patchedLead = (change: (found: Lead, core: CrashCore) => Lead) => (): (() => void) => {
   const takeOut = [Raft.prototype, MultiPaxos.prototype].map((prototype) => {
     const before = Object.getOwnPropertyDescriptor(prototype, 'lead')!;
@@ -27,14 +27,14 @@ const patchedLead = (change: (found: Lead, core: CrashCore) => Lead) => (): (() 
   };
 };
 
-/** Whoever is behind is told to run. */
+/** The leader tells a lagging successor to start an election. */
 export const waitsForNobody = patchedLead((found) => ({ ...found, holdsAll: () => true }));
 
-/** Its successor is told to run, and it goes on leading. */
+/** The leader tells its successor to start an election, but keeps leading. */
 export const goesOnLeading = patchedLead((found, core) => ({
   ...found,
   yieldTo: (replica) => {
-    // The state of a core is for its own kind; so is what it is told to say here.
+    // The cast exposes the core's protected state and output.
     const { s } = core as unknown as { readonly s: { epoch: never; out: { say(to: unknown, what: object): void } } };
     const view = core.explain().view as number;
     const n = core.explain().peers.length + 1;
@@ -45,7 +45,7 @@ export const goesOnLeading = patchedLead((found, core) => ({
   },
 }));
 
-/** Told to run, it takes everybody's vote, or promise, for granted: the leader has said so. */
+/** The successor assumes that it has every vote or promise, because the leader chose it. */
 class TakesItForGranted extends Wrong {
   #told = -1;
 
@@ -53,7 +53,7 @@ class TakesItForGranted extends Wrong {
     return inputs.flatMap((input) => [input, ...this.#grants(input)]);
   }
 
-  /** What the others would answer to its own vote, or promise, after it was told to run. */
+  /** Fakes the peers' answers to the successor's own vote or promise. */
   #grants(input: Parameters<Wrong['before']>[0][number]): ReturnType<Wrong['before']> {
     if (input.type === 'message') {
       const { message } = input.signed;
@@ -72,7 +72,7 @@ class TakesItForGranted extends Wrong {
   }
 }
 
-/** What others would say who have nothing to tell. */
+/** Returns the answer of a peer that has nothing to report. */
 function grantedBy({ message }: Verified<ReplicaPledge>): { number: number; answer: ReplicaMessage } | null {
   if (message.kind === 'vote') return { number: message.term, answer: message };
   if (message.kind !== 'promise') return null;

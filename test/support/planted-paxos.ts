@@ -24,7 +24,7 @@ class Amnesia extends SimReplica {
   }
 }
 
-/** The values are there, and which were accepted is forgotten. */
+/** Keeps the values, but forgets which were accepted. */
 class ForgetsValues extends SimReplica {
   override boot(): void {
     this.disk.accepted.clear();
@@ -32,12 +32,12 @@ class ForgetsValues extends SimReplica {
   }
 }
 
-/** In Multi-Paxos where it does not say. */
+/** The default protocol is Multi-Paxos. */
 export interface PlantedPaxosBug extends PlantedBug {
   readonly protocol?: Protocol;
 }
 
-/** Once for each protocol that has it. */
+/** Each bug is listed once for each protocol that it applies to. */
 const EVERYWHERE: readonly PlantedPaxosBug[] = (['basic-paxos', 'multi-paxos'] as const).flatMap((protocol) => [
   {
     protocol,
@@ -145,7 +145,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
     plant: patched(Proposer, {
       onPromise(promise, from, quorum) {
         const bounds = onPromise.call(this, promise, from, quorum);
-        // What must be proposed again is forgotten, and what comes next is proposed above it.
+        // Forget the values that must be proposed again, and propose new values above them.
         return bounds === null || bounds.slots.size === 0
           ? bounds
           : { ...bounds, decided: bounds.top, slots: new Map() };

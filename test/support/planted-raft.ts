@@ -1,4 +1,4 @@
-// Bugs in Raft, planted one at a time as in planted.ts: what the paper's own rules are there to keep out, and what implementations got wrong.
+// Bugs in Raft, planted as in planted.ts: violations of the paper's rules, and mistakes of real implementations.
 
 import { asHeight } from '../../protocol/base/types.ts';
 import { EntryLog } from '../../protocol/raft/log.ts';
@@ -9,7 +9,7 @@ import { type PlantedBug, patched, SpeaksTooSoon } from './planted.ts';
 const { heldBy } = Progress.prototype;
 const end = Object.getOwnPropertyDescriptor(EntryLog.prototype, 'end')!.get!;
 
-/** Puts a getter in the place of one. */
+/** Replaces the getter `end`. */
 const patchedEnd = (change: (found: EntryLog['end']) => EntryLog['end']) => (): (() => void) => {
   Object.defineProperty(EntryLog.prototype, 'end', {
     configurable: true,
@@ -31,7 +31,7 @@ class ForgetsItsVote extends SimReplica {
   }
 }
 
-/** Rules taken out, for the scenarios that they are there for. */
+/** Each of these patches removes a rule, for the scenario that needs that rule. */
 export const anyLogIsUpToDate = patchedEnd((found) => ({
   ...found,
   decided: asHeight(2 ** 40),

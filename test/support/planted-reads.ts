@@ -7,7 +7,7 @@ import { SimReplica } from '../../sim/replica.ts';
 import { patched } from './planted.ts';
 import type { PlantedPaxosBug } from './planted-paxos.ts';
 
-/** Whoever takes itself for the leader answers with its head, and asks nobody. */
+/** A replica that believes it leads answers with its head, without confirmation. */
 class Unconfirmed extends SimReplica {
   protected override makeCore(recovery: Recovery): Core {
     const core = super.makeCore(recovery);
@@ -26,7 +26,7 @@ class Unconfirmed extends SimReplica {
   }
 }
 
-/** Too rare a coincidence for lives from seeds: an acceptor restarts where its leader does not hear it, and a third one waits to lead (reads.test.ts). */
+/** Too rare for seeded runs: an acceptor restarts while cut off from its leader, and a third replica waits to lead (reads.test.ts). */
 export const PLANTED_LEASES = {
   'a restarted acceptor does not wait out what it may have granted': patched(Lease, { restarted: () => undefined }),
   'an acceptor promises to others while its grant lasts': patched(Lease, { binds: () => false }),

@@ -1,6 +1,5 @@
-// Bugs, planted one at a time, so that the simulator's checks are checked themselves. Each is an honest replica with one rule overridden from
-// outside: a subclass of the simulated replica, an input or a Ready changed on its way, or a collaborator of the core replaced. Nothing in the
-// product knows of them.
+// Bugs, planted one at a time, to test the simulator's checks. Each overrides one rule of an honest replica from outside: by a subclass, a
+// changed input or Ready, or a replaced collaborator. Production code has no hooks for these bugs.
 
 import { native } from '../../crypto/native.ts';
 import { decodeSignState, encodeSignState, firstState } from '../../keys/sign-state.ts';
@@ -31,19 +30,19 @@ import { type Outcome, type SimulationOptions, simulate } from '../../sim/run.ts
 export interface PlantedBug {
   readonly name: string;
   readonly Replica: typeof SimReplica;
-  /** Puts something in the place of a collaborator, for one life; gives back what takes it out again. */
+  /** Replaces a collaborator for one run. Returns a function that undoes this. */
   readonly plant?: () => () => void;
   /** Caught within this many seeds, from 1 on, or the suite fails. */
   readonly seedsMax: number;
-  /** The one of these that caught it when this was written: looked at first, and the others only where it does no longer. */
+  /** A seed known to catch the bug. The others are tried only if this one misses. */
   readonly seed?: number;
-  /** Whether the operators change the epoch in these lives. Default: they do not. */
+  /** True if the operators change the epoch in these runs. Default: false. */
   readonly changes?: boolean;
-  /** Any of these may be the one that notices it first. */
+  /** The checks that may catch the bug first. */
   readonly by: readonly CheckName[];
 }
 
-/** A life with the bug in every replica of it. */
+/** Simulates a run with the bug in every replica. */
 export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, 'Replica'>): Outcome {
   const takeOut = bug.plant?.();
   try {
@@ -53,16 +52,16 @@ export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, '
   }
 }
 
-/** The state of the core that is being stepped: catch-up is the one collaborator that is shown all of it, in each step. */
+/** Corrupts the state of the current core. Hooks into catch-up, the only collaborator that gets the whole state in each step. */
 let spoilNow: ((s: State) => void) | null = null;
 const { tick } = CatchUp.prototype;
 CatchUp.prototype.tick = function (host) {
-  // What a core gives to its catch-up is its whole state.
+  // The core passes its whole state as the host.
   spoilNow?.(host as State);
   tick.call(this, host);
 };
 
-/** A replica with something wrong in what goes into its core, in what its core knows, or in what comes out. */
+/** A replica with a bug in its core's input, state or output. */
 export class Wrong extends SimReplica {
   protected before(inputs: readonly Input[], _core: Core): readonly Input[] {
     return inputs;
@@ -87,7 +86,7 @@ export class Wrong extends SimReplica {
   }
 }
 
-/** Fields of the state are read-only to those who write its rules. */
+/** Overwrites read-only fields of the state. */
 const put = (s: State, fields: Partial<State>): State => Object.assign(s, fields);
 
 class QuorumOffByOne extends Wrong {
@@ -114,7 +113,7 @@ class NewViewOfFewRequests extends Wrong {
   }
 }
 
-/** Takes a write for durable as soon as it begins. */
+/** Treats a write as durable as soon as it begins. */
 class HastyPersister extends Persister {
   readonly #missing = new Set<StoredIn>();
 
@@ -145,7 +144,7 @@ export class SpeaksTooSoon extends SimReplica {
   protected override pledgeBytes(): undefined {}
 }
 
-/** The log gives up its journal up to a floor that the guard's file does not hold yet. */
+/** The log prunes its journal up to a floor that the guard's file does not hold yet. */
 class FloorTooEarly extends SimReplica {
   protected override persisterOf(parts: PersisterParts): Persister {
     const persister = super.persisterOf(parts);
@@ -159,7 +158,7 @@ class FloorTooEarly extends SimReplica {
   }
 }
 
-/** Its guard refuses a pledge now and then, which in no run of an honest core it has a reason for. */
+/** The guard sometimes refuses a pledge, which never happens to an honest core. */
 class CountsWhatIsRefused extends SimReplica {
   protected override persisterOf(parts: PersisterParts): Persister {
     const { guard } = this;
@@ -179,7 +178,7 @@ class CountsWhatIsRefused extends SimReplica {
   }
 }
 
-/** Pledges that come while a write is under way are promised at once, and said with what that write was for. */
+/** Pledges that arrive during a write are promised at once, and sent with the pledges of that write. */
 class JoinsTheWrite extends SimReplica {
   protected override persisterOf(parts: PersisterParts): Persister {
     const { log, guard, voice, back } = parts;
@@ -353,7 +352,7 @@ class ProposesTwice extends Wrong {
   }
 }
 
-/** Says that a write is done, and keeps the last two to itself. */
+/** Reports writes as done, but holds back the last two. */
 class LyingDisk extends SimReplica {
   override boot(): void {
     super.boot();
@@ -365,7 +364,7 @@ class LyingDisk extends SimReplica {
     };
   }
   override crash(how: Parameters<SimReplica['crash']>[0]): boolean {
-    // What it holds is gone; a new life has a new one.
+    // The held writes are lost; a restart installs a new wrapper.
     Reflect.deleteProperty(this.disk, 'write');
     return super.crash(how);
   }
@@ -381,7 +380,7 @@ class TimeRunsBack extends Wrong {
   }
 }
 
-/** Marks that are lost are none: what a replica without REC-1 does. */
+/** Treats lost marks as no marks, like a replica without REC-1. */
 class NoQuarantine extends SimReplica {
   override boot(): void {
     const state = decodeSignState(this.guard.file)!; // written here
@@ -390,7 +389,7 @@ class NoQuarantine extends SimReplica {
   }
 }
 
-/** A new epoch, a new beginning: as if the key could not have signed in it before its memory was lost. */
+/** Ends the quarantine at a new epoch, although the key may have signed there before the memory was lost. */
 class QuarantineOfOneEpoch extends SimReplica {
   protected override makeCore(recovery: Recovery): Core {
     const { epoch } = this.epoch;
@@ -413,7 +412,7 @@ class BoundFromNothing extends Wrong {
   }
 }
 
-/** As soon as the others have answered, and not when what they have proven is past. */
+/** Ends the quarantine as soon as the peers answer, before their proven height is passed. */
 class QuarantineTooShort extends Wrong {
   protected override spoil({ quarantine, prepared, quorums, ledger, view, out }: State): void {
     if (quarantine === null || quarantine.asked || prepared === null) return;
@@ -423,14 +422,14 @@ class QuarantineTooShort extends Wrong {
   }
 }
 
-/** Answers that say nothing, as far as whoever asked can see. */
+/** Makes the peers' answers look empty. */
 const silenced = (input: Input): Input => {
   if (input.type !== 'message' || input.signed.message.kind !== 'standing') return input;
   const message = { ...input.signed.message, commit: null, prepared: null, stable: null, asked: null };
   return { type: 'message', signed: asVerified({ ...input.signed, message }) };
 };
 
-/** The others are counted, and what they have proven is not. */
+/** Counts the peers' answers, but ignores their proofs. */
 class BoundOfNoProof extends Wrong {
   protected override before(inputs: readonly Input[]): readonly Input[] {
     return inputs.map(silenced);
@@ -481,7 +480,7 @@ const pick = Pool.prototype.pick;
 const { written } = VoteGuard.prototype;
 
 export const PLANTED: readonly PlantedBug[] = [
-  // These two live 900 simulated seconds more before they are caught: first, so that nothing waits for them at the end.
+  // These two run 900 simulated seconds longer before they are caught. They come first, so that they do not delay the end.
   {
     name: 'nothing is ever asked for',
     Replica: NeverAsks,
@@ -705,7 +704,7 @@ export const PLANTED: readonly PlantedBug[] = [
   },
 ];
 
-/** The seed that is known to catch the bug, or else the first one from 1 on; null: none of its budget does. */
+/** Returns the known seed if it catches the bug, or else the first that does. Null if none within the budget does. */
 export function caughtAt(
   bug: PlantedBug,
   ms: number,

@@ -1,4 +1,4 @@
-// `synod` as a process of its own, for tests: what it says on either stream, and its exit code.
+// Runs `synod` as a child process, and captures its output and exit code.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { modulePath } from '../../daemon/own-files.ts';
@@ -15,7 +15,7 @@ export interface Run {
 export interface RunOptions {
   readonly cwd?: string;
   readonly input?: string;
-  /** Beside those of the test; a passphrase comes from here alone. */
+  /** Added to the test's environment. A passphrase is never inherited. */
   readonly env?: Readonly<Record<string, string>>;
 }
 

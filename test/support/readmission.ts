@@ -1,5 +1,4 @@
-// Amnesia for clusters in virtual time: a replica's disk and guard are lost, it comes back in quarantine, and somebody outside remembers
-// every word that it ever signed.
+// Amnesia for simulated clusters: a replica loses its disk and guard, and returns in quarantine. A witness records all that it ever signed.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -10,7 +9,7 @@ import type { Cluster, Tamper } from '../../sim/cluster.ts';
 import { SimDisk } from '../../sim/disk.ts';
 import type { SimGuard } from '../../sim/guard.ts';
 
-/** Everything is lost; it starts again with nothing but its key. */
+/** Restarts the replica with nothing but its key. */
 export function wipe(cluster: Cluster, id: number): SimGuard {
   cluster.crash(id);
   const { disk, guard } = cluster.nodes[id]!;
@@ -20,7 +19,7 @@ export function wipe(cluster: Cluster, id: number): SimGuard {
   return guard;
 }
 
-/** What a snapshot of a whole disk holds: log and marks of one moment. */
+/** Returns a snapshot of the whole disk: log and marks at one moment. */
 export function snapshot(cluster: Cluster, id: number): { readonly disk: SimDisk; readonly file: SimGuard['file'] } {
   const { disk, guard } = cluster.nodes[id]!;
   return { disk: disk.copy(), file: guard.file };
@@ -36,11 +35,11 @@ export function rollBack(cluster: Cluster, id: number, to: ReturnType<typeof sna
   cluster.boot(id);
 }
 
-/** Remembers what each replica has ever signed, over all of its lives. */
+/** Records all that each replica signs, across restarts. */
 export class Witness {
-  /** Two different words of one key at one place, or a view-change that denies a commit (ACC-3). */
+  /** Two different statements of one key at one place, or a view-change that denies a commit (ACC-3). */
   readonly doubles: string[] = [];
-  /** All words of these replicas, in order, as they were said. */
+  /** Each replica's pledges, in the order of sending. */
   readonly said = new Map<number, ReplicaPledge[]>();
   readonly #places = new Map<string, string>();
 
@@ -65,7 +64,7 @@ export class Witness {
 export function witness(cluster: Cluster, lie: Tamper = (_from, _to, message) => message): Witness {
   const watching = new Witness();
   cluster.tamper = (from, to, message) => {
-    // A liar's own words are its business.
+    // Liars may contradict themselves.
     if (!cluster.byzantine.has(from)) watching.heard(from, message);
     return lie(from, to, message);
   };

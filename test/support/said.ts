@@ -1,4 +1,4 @@
-// All that replicas say over all of their lives, for tests: whether an honest one has signed two things that an honest one never signs both.
+// Records the messages of replicas across restarts, to check that no honest replica signs conflicting statements.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Block } from '../../protocol/chain/block.ts';
@@ -8,7 +8,7 @@ import { encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, ReplicaPledge, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
 import type { Cluster } from '../../sim/cluster.ts';
 
-/** Every pledge that a replica has ever sent, whoever it went to, over all of its lives: no two of them conflict. */
+/** Checks that no two pledges of a replica conflict, across all receivers and restarts. */
 export class EverythingSaid {
   readonly #places = new Map<string, Bytes>();
   readonly #commits = new Map<number, Vote[]>();
@@ -35,7 +35,7 @@ export class EverythingSaid {
           : message.kind === 'view-change' || message.kind === 'new-view'
             ? message
             : null;
-    // A new-view is shown by others too.
+    // Other replicas also forward a new-view.
     if (pledge === null || (pledge.kind === 'new-view' && pledge.view % this.n !== from)) return;
     const payload = encodePayload(pledge);
     const place = `${from} ${placeName(pledge)}`;
@@ -58,7 +58,7 @@ export class EverythingSaid {
     this.#blocks.set(toHex(block.hash), block);
   }
 
-  /** The later ones too: a view-change may come long after the commit. */
+  /** Runs at the end, because a view-change may come long after the commit that it denies. */
   #endDenials(): void {
     for (const [from, commits] of this.#commits)
       for (const commit of commits)
@@ -67,7 +67,7 @@ export class EverythingSaid {
             this.conflicts.push(`${from} ${placeName(commit)} / ${placeName(viewChange)}`);
   }
 
-  /** [PBFT-PP-9] All that a replica voted for in a view lies below the highest of it. */
+  /** [PBFT-PP-9] Checks that the blocks that a replica voted for in a view form one chain. */
   #endChains(): void {
     for (const [place, votes] of this.#votes) {
       const highest = [...votes.values()].sort((a, b) => b.height - a.height)[0]!;
@@ -78,7 +78,7 @@ export class EverythingSaid {
         if (height === lowest)
           for (const [voted, vote] of votes) if (!chain.has(voted)) this.conflicts.push(`${place}: ${vote.height}`);
         const block = this.#blocks.get(hash);
-        // Never seen, and nothing below it can be told.
+        // The block is unknown, so its ancestors cannot be checked.
         if (block === undefined) break;
         hash = toHex(block.header.parent);
       }
@@ -86,14 +86,14 @@ export class EverythingSaid {
     }
   }
 
-  /** What only shows when all was said. */
+  /** Runs the checks that need all messages. */
   end(): readonly string[] {
     this.#endDenials();
     this.#endChains();
     return this.conflicts;
   }
 
-  /** Views of replicas with votes in them. */
+  /** The number of (replica, view) pairs with votes. */
   chains = 0;
   readonly n: number;
   constructor(n: number) {
@@ -101,7 +101,7 @@ export class EverythingSaid {
   }
 }
 
-/** [ACC-4] Every vote of a cluster in which nobody lies, over all epochs, against the ends of these. */
+/** [ACC-4] Checks every vote of an honest cluster against the end of its epoch. */
 export class VotesAboveEnds {
   readonly #blocks = new Map<string, Block>();
   readonly #votes = new Map<string, Vote>();
@@ -120,7 +120,7 @@ export class VotesAboveEnds {
       this.#blocks.set(toHex(message.block.hash), message.block);
   }
 
-  /** How many blocks were voted for above the height at which their epoch ended; and those of them that stand on its end, which are none. */
+  /** Counts the blocks voted for above their epoch's end. `guilty` lists the votes that extend the end, and must be empty. */
   end(): { readonly inFlight: number; readonly guilty: readonly Vote[] } {
     const ends = new Map<number, number>();
     for (const { header } of this.#blocks.values()) {
@@ -146,7 +146,7 @@ export class VotesAboveEnds {
   }
 }
 
-/** Hears the honest ones from now on, and knows every block that a liar shows them. */
+/** Starts recording the messages of honest replicas, and the blocks that liars send them. */
 export function saidByHonest(cluster: Cluster, liars: readonly number[]): EverythingSaid {
   const said = new EverythingSaid(cluster.nodes.length);
   const { tamper } = cluster;

@@ -13,7 +13,7 @@ import { LIES, type LieName, lieIn } from './liars.ts';
 
 /** The commands of a scenario, and what they printed when it was written. */
 export interface Block {
-  /** With what stands in front of it: comments and empty lines. */
+  /** The comments and empty lines before the command. */
   readonly before: string;
   readonly command: string;
   readonly expected: string;
@@ -21,7 +21,7 @@ export interface Block {
 
 const SEPARATOR = '----';
 
-/** @throws where the text is no scenario, with the line */
+/** @throws if the text is not a scenario; the error names the line */
 export function parseScenario(text: string): { readonly blocks: readonly Block[]; readonly after: string } {
   const blocks: Block[] = [];
   let before: string[] = [];
@@ -100,7 +100,7 @@ export class Scenario {
   #lines: string[] = [];
   #seen = { evidence: 0, refusals: 0 };
 
-  /** What it prints; lines without the last line break. @throws where there is no such command */
+  /** Returns the command's output, without the last line break. @throws if the command is unknown */
   run(command: string): string {
     const words = wordsOf(command);
     this.#lines = [];
@@ -161,7 +161,7 @@ export class Scenario {
     ])
       if (words.maybe(key) !== null) parameters[key] = words.number(key);
     const cluster = new Cluster({ n: words.number('n', 4), seed: words.number('seed', 1), parameters });
-    // No chance in it: each message takes 5 ms, each write 2.
+    // No randomness: each message takes 5 ms, each write 2.
     cluster.faults = { delayMs: [5, 5], loss: 0, repeat: 0, writeMs: [2, 2], inOrder: true };
     cluster.tamper = (from, to, message) =>
       this.#drops.some((drop) => isDropped(drop, from, to, message)) ? null : message;
@@ -193,7 +193,7 @@ export class Scenario {
     for (const at of words.text('at', '0').split(',')) this.#of.submit(Number(at), bundle);
   }
 
-  /** So many milliseconds, with what the cores said of themselves meanwhile. */
+  /** Runs for `ms` milliseconds, and prints the cores' events. */
   #in(ms: string | undefined): void {
     const cluster = this.#of;
     const events = cluster.events.length;
@@ -238,7 +238,7 @@ export class Scenario {
     }
   }
 
-  /** What a replica has decided in its present life. */
+  /** Prints the blocks that a replica has decided since its last start. */
   #chain(words: Words): void {
     for (const { block } of this.#of.delivered[words.number('at', 0)] ?? []) {
       const { height, proposer } = block.header;

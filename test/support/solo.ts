@@ -1,4 +1,4 @@
-// A core by hand for the tests of rules: one replica whose peers say what the test says, in steps that the test counts.
+// One core, driven step by step, for the tests of rules.
 
 import { native } from '../../crypto/native.ts';
 import type { Certificate, VotePhase } from '../../protocol/base/certificate.ts';
@@ -48,22 +48,22 @@ export const heard = (sender: number, message: ReplicaMessage): Step => ({
   signed: said(sender, message),
 });
 
-/** One core. Its peers say what the test says; its own pledges come back at once unless the test holds them back. */
+/** The test supplies the peers' messages. The core's own pledges come back at once, unless the test holds them back. */
 export class Solo {
   readonly genesis;
   readonly self: number;
   readonly core: Pbft;
   readonly quorum: number;
-  /** What the chain looks like to the others: builds the blocks they propose. */
+  /** The peers' chain, which builds the blocks that they propose. */
   readonly ledger: Ledger;
   readonly chain: Extension[] = [];
   readonly client: SimClient;
   now = 1_700_000_000_000;
   /** Everything this replica ever pledged, in order. */
   readonly pledged: ReplicaPledge[] = [];
-  /** Whom it last asked, by what it asked. */
+  /** The receivers of the last request of each kind. */
   readonly asked = new Map<ReplicaMessage['kind'], Audience>();
-  /** What the core remembers of all it has been told to write. */
+  /** Holds the core's writes. */
   readonly disk = new SimDisk();
 
   constructor({
@@ -101,7 +101,7 @@ export class Solo {
     return this;
   }
 
-  /** One step; pledges are written down and not given back. */
+  /** Takes one step. Pledges are recorded, but not fed back. */
   step(...inputs: Step[]): Out {
     const out = this.core.step(inputs, asMillis(this.now));
     this.pledged.push(...out.pledges.map(({ pledge }) => pledge));
@@ -126,7 +126,7 @@ export class Solo {
     return this.all(heard(sender, message));
   }
 
-  /** Time passes in heartbeats; those who are alive say so. */
+  /** Advances time by heartbeats. The peers in `alive` send their status. */
   wait(ms: number, { alive = this.others, ahead = {} }: { alive?: number[]; ahead?: Partial<Status> } = {}): Out {
     let all = this.all();
     const end = this.now + ms;

@@ -1,8 +1,8 @@
-// Clients that order without a pause while a test does other things to the network, and what they were told, held against the chain at the end.
+// Clients that submit continuously while a test changes the network. At the end their receipts are compared with the chain.
 
 import type { Client, Receipt } from '../../client/index.ts';
 
-/** The word that their transactions begin with: others may order, too. */
+/** The prefix that separates these transactions from those of other clients. */
 const WORD = 'transaction ';
 const loopsMax = 8;
 const pauseMsMin = 30;
@@ -21,7 +21,7 @@ export class SteadyLoad {
     this.#ended = Promise.all(
       Array.from({ length: loopsMax }, (_, i) => this.#submit(clients[i % clients.length]!, i === 0)),
     );
-    // Where the test ends early, so does this.
+    // Avoids an unhandled rejection if the test ends early.
     this.#ended.catch(() => undefined);
   }
 
@@ -43,18 +43,18 @@ export class SteadyLoad {
     }
   }
 
-  /** The highest height that anybody was told. */
+  /** The highest height in any receipt. */
   get height(): number {
     return Math.max(...[...this.receipts.values()].map(({ height }) => height));
   }
 
-  /** Resolves when all that was sent is acknowledged. @throws what a client was refused with */
+  /** Resolves when all transactions are acknowledged. @throws if a client was refused */
   async end(): Promise<void> {
     this.#goesOn = false;
     await this.#ended;
   }
 
-  /** After the end. What is wrong with the chain up to the last receipt, by what this client follows: nothing is lost or doubled, everything stands where its receipt says. */
+  /** Call after `end`. Returns the faults up to the last receipt: transactions that are lost, duplicated, or not at their receipt's position. */
   async wrongs(reader: Client): Promise<string[]> {
     const wrongs: string[] = [];
     const found = new Map<string, number>();

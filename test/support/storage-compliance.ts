@@ -1,6 +1,5 @@
-// What every store below the replication log must do, and what the log must do over each: one suite, run over memory, RocksDB and
-// LevelDB by storage.test.ts. Also the made-up chain those tests write, and the process that they kill. Not a test file by itself:
-// tap runs *.test.js only.
+// The compliance suite for key-value stores and the log above them. storage.test.ts runs it over memory, RocksDB and LevelDB. This file
+// also has the synthetic chain that those tests write, and the process that they kill.
 
 import type { Test } from 'tap';
 import { ascii, type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -22,7 +21,7 @@ const zero = asHash(new Uint8Array(32));
 export type Record_<T extends LogRecord['type']> = Extract<LogRecord, { type: T }>;
 export type BlockRecord = Record_<'block'>;
 
-/** A block of the made-up chain: `salt` makes siblings of one height differ, in their bodies too where `bodySalt` does. */
+/** Returns a synthetic block. `salt` makes blocks of one height differ, and `bodySalt` their bodies. */
 export function block(
   height: number,
   parent: Hash,
@@ -89,7 +88,7 @@ export function options(more: Partial<LogOptions> = {}): LogOptions {
   return { sha256, chainId, floor: null, retainBlocks: 'all', ...more };
 }
 
-/** Lets the log's housekeeping beside the writes come to its end, then writes once more so that its result is used. */
+/** Waits for the log's background housekeeping, then writes once more so that its result is used. */
 export async function settle(log: LogStore, rounds = 1): Promise<LogPosition> {
   let position = log.position;
   for (let i = 0; i < rounds; i++) {
@@ -99,7 +98,7 @@ export async function settle(log: LogStore, rounds = 1): Promise<LogPosition> {
   return position;
 }
 
-/** A chain of so many blocks of so many bytes, a checkpoint at every tenth; the most bytes that the log had on disk meanwhile. */
+/** Writes a chain with a checkpoint at every tenth block. Returns the log's peak size on disk, in bytes. */
 export async function fill(log: LogStore, blocks: number, bytes: number): Promise<number> {
   let [parent, most] = [asHash(new Uint8Array(32)), 0];
   for (let height = 1; height <= blocks; height++) {
@@ -114,7 +113,7 @@ export async function fill(log: LogStore, blocks: number, bytes: number): Promis
   return most;
 }
 
-/** Old records go a few with each write, and what goes is looked up beside the writes: how many that takes is the machine's to say. */
+/** Writes until the condition holds. Each write prunes a few records found in the background, so the number of writes depends on the machine. */
 async function settleUntil(log: LogStore, isSo: () => boolean | Promise<boolean>): Promise<void> {
   const deadline = performance.now() + 30_000;
   while (!(await isSo())) {
@@ -134,8 +133,8 @@ export async function keysIn(kv: KeyValueStore, name: keyof typeof column): Prom
 }
 
 /**
- * What storage.test.ts runs in a process of its own, to kill it: block after block, one synced batch each; prints the position of a
- * batch (sequence and hash) when the log says that it is durable. A failed write ends it: the last line is then `failed`, code.
+ * Runs in a child process that storage.test.ts kills. Writes one synced batch for each block, and prints its position (sequence and hash)
+ * once durable. If a write fails, prints `failed` with the code, and ends.
  */
 export async function writeUntilKilled(path: string, bytes: number, store: StoreOptions): Promise<never> {
   const { log, recovered } = await openLogStore(await openStore(path, store), options());

@@ -23,7 +23,7 @@ import {
 
 const zero = asHash(new Uint8Array(32));
 
-/** What the log should know after a batch. Copied for every batch, so that a crash can go back. */
+/** The expected state of the log after a batch. Copied for every batch, so that a crash can go back. */
 interface Model {
   sequence: number;
   hardState: string | null;
@@ -227,7 +227,7 @@ function same(found: unknown, wanted: unknown, when: string): void {
   if (a !== b) throw new Error(`${when}\nfound  ${a}\nwanted ${b}`);
 }
 
-/** Everything a reader may still ask for is what was written. */
+/** Checks that all retained data reads back as written. */
 async function readBack(log: LogStore, model: Model, retain: number | 'all'): Promise<void> {
   const stable = Math.max(0, ...[...model.checkpoints].filter(([, isStable]) => isStable).map(([height]) => height));
   const mayGo = retain === 'all' ? model.lowest : Math.max(model.lowest, Math.min(model.head - retain, stable));
@@ -249,7 +249,7 @@ async function readBack(log: LogStore, model: Model, retain: number | 'all'): Pr
 }
 
 async function history(lives: readonly Life[], retainBlocks: number | 'all'): Promise<void> {
-  // What the disk does with the write at hand; a promise that never settles is a write under way when the process dies.
+  // The outcome of the current write. A promise that never settles models a write in progress at a crash.
   let fate: WriteFate | Promise<WriteFate> = 'durable';
   const disk = new MemoryDisk({ onWrite: () => fate });
   let past: Model[] = [empty()];
@@ -271,7 +271,7 @@ async function history(lives: readonly Life[], retainBlocks: number | 'all'): Pr
       if (last) fate = new Promise<WriteFate>(() => {});
       const writing = log.write(records);
       if (last) {
-        // Let it get as far as the disk, where it stays.
+        // Let the write reach the disk and hang there.
         await new Promise((resolve) => setImmediate(resolve));
         writing.catch(() => {});
         past.push(model);
@@ -295,7 +295,7 @@ async function history(lives: readonly Life[], retainBlocks: number | 'all'): Pr
   await log.close();
 }
 
-/** Ends the process, and says what the disk may hold now. */
+/** Crashes the process, and returns the states that the disk may hold now. */
 async function crash(disk: MemoryDisk, log: LogStore, past: Model[], end: Crash, floor: number): Promise<Model[]> {
   const durable = log.position.sequence;
   if (end === 'clean') {
@@ -305,7 +305,7 @@ async function crash(disk: MemoryDisk, log: LogStore, past: Model[], end: Crash,
   if (end === 'lying-disk') {
     disk.crash();
     const lost = disk.open();
-    // What is there is for the log to say; it must be one of the states it went through, at or above the floor.
+    // The log may recover any of its earlier states at or above the floor.
     const { recovered } = await openLogStore(lost, options());
     await lost.close();
     if (recovered.position.sequence < floor) throw new Error('a synced write was lost');
@@ -323,7 +323,7 @@ async function crash(disk: MemoryDisk, log: LogStore, past: Model[], end: Crash,
   return interrupted.slice(0, interrupted.length - lose);
 }
 
-/** Half of a batch: the log refuses the directory, unless the other half changed nothing. Then it is taken back by hand. */
+/** Checks that the log refuses a half-written batch, unless the missing half changed nothing. Then undoes the batch. */
 async function checkTorn(disk: MemoryDisk, past: readonly Model[]): Promise<void> {
   disk.crash('torn');
   const kv = disk.open();

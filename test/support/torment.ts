@@ -1,5 +1,4 @@
-// Faults that come and go while clients retry, for tests that drive a cluster themselves; whole lives are sim/run.ts. Everything comes from
-// the cluster's seed.
+// Seeded transient faults and retrying clients, for tests that drive a cluster themselves. For whole runs, see sim/run.ts.
 
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { SimClient } from '../../sim/clients.ts';
@@ -10,7 +9,7 @@ const text = (value: string) => Buffer.from(value);
 export interface Load {
   readonly clients: number;
   readonly everyMs: number;
-  /** Since the cluster began; who drives it may end it sooner. */
+  /** Measured from the cluster's start. The caller may lower it. */
   untilMs: number;
 }
 
@@ -37,7 +36,7 @@ export function load(cluster: Cluster, drive: Load): SignedBundle[] {
   return sent;
 }
 
-/** A random life: crashes and restarts, splits, loss; at most f down at once unless `blackouts`. */
+/** Injects random crashes, restarts, partitions and loss. At most f replicas are down at once, unless `blackouts` is set. */
 export function torment(cluster: Cluster, { untilMs, blackouts }: { untilMs: number; blackouts: boolean }): void {
   const n = cluster.nodes.length;
   const f = Math.floor((n - 1) / 3);

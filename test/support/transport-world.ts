@@ -1,5 +1,5 @@
-// Replicas' transports over real sockets for the tests, with all that each of them heard, and strangers who speak to them by hand. No fixed sleeps:
-// every wait is for an event, with a deadline.
+// Transports on real sockets that record all they receive, and strangers that send them raw frames. No fixed sleeps: every wait is for an
+// event, with a deadline.
 
 import { createHash, createPrivateKey, createPublicKey, type KeyObject, randomBytes, sign } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -53,7 +53,7 @@ export const signer =
 
 export const deadlineMs = 20_000;
 
-/** Everything a node heard, and a way to wait for it. */
+/** Records all that a node receives, and lets tests wait for it. */
 export class Node {
   readonly frames: { readonly from: ReplicaId; readonly bytes: Bytes; readonly key?: Bytes | undefined }[] = [];
   readonly events: string[] = [];
@@ -144,7 +144,7 @@ export class Node {
     return this.events.filter((each) => each === event).length;
   }
 
-  /** Resolves as soon as `holds` does; looks after every event. */
+  /** Resolves as soon as `holds` is true; checks after every event. */
   until(what: string, holds: () => boolean): Promise<void> {
     return new Promise((resolve, reject) => {
       if (holds()) {
@@ -171,7 +171,7 @@ export class Node {
     return this.transport.close();
   }
 
-  /** The next epoch, with time for whoever comes and goes. */
+  /** Enters the next epoch, with a grace period for members that join or leave. */
   enter(epoch: TransportEpoch): void {
     this.transport.enter(epoch);
     this.transport.meet();
@@ -223,7 +223,7 @@ export function frame(number: number, size = 200): Bytes {
 
 export const numberOf = (bytes: Bytes): number => new DataView(bytes.buffer, bytes.byteOffset).getUint32(0);
 
-/** Votes go back and forth between the two: the link works, now. */
+/** Checks the connection by sending votes in both directions. */
 export async function alive(a: Node, b: Node): Promise<void> {
   const mark = Math.floor(Math.random() * 2 ** 32);
   b.onFrame = (from, bytes) => b.transport.send(from, bytes, 'vote');
@@ -232,14 +232,14 @@ export async function alive(a: Node, b: Node): Promise<void> {
   b.onFrame = () => {};
 }
 
-// ---- whoever is not a node -------------------------------------------------------------------------------------------------
+// ---- strangers
 
 export interface Ended {
   readonly code: number;
   readonly reason: string;
 }
 
-/** Speaks WebSocket by hand: every frame it sends and every frame it got. */
+/** A raw WebSocket peer that records every frame sent and received. */
 export class Stranger {
   readonly ws: WebSocket;
   readonly got: Bytes[] = [];
@@ -307,7 +307,7 @@ export interface Claim {
   readonly role?: PeerRole;
   readonly chain?: Hash;
   readonly epoch?: number;
-  /** What stands in the frames as the sender, if not the key. */
+  /** The sender named in the frames. Default: the key. */
   readonly sender?: Bytes;
   readonly expected?: Bytes;
 }
@@ -327,7 +327,7 @@ export function handshakeOf(
   return new Handshake({ ...base, side, nonce: new Uint8Array(randomBytes(32)), expected });
 }
 
-/** An honest handshake as far as `claim` is: returns once it is over, either way. */
+/** Performs a handshake that is honest except for `claim`. Returns when it succeeds or fails. */
 export async function shake(stranger: Stranger, claim: Claim, known = members): Promise<Peer | undefined> {
   await stranger.open();
   const handshake = handshakeOf(claim, 'initiator', known);

@@ -1,5 +1,5 @@
-// A second core beside each of a simulated cluster, made from a snapshot of the first at moments that the seed draws, and fed with what the flight
-// recorder would have written down of its inputs. Whatever a snapshot forgets, the twin does something else sooner or later.
+// Runs a twin beside each simulated core. The twin is restored from a snapshot at random moments, and gets the inputs that the flight
+// recorder would store. If snapshots omit some state, the twin eventually diverges.
 
 import { concat, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -14,16 +14,16 @@ import { CheckFailure } from '../../sim/checks.ts';
 import { Dice } from '../../sim/random.ts';
 import { SimReplica } from '../../sim/replica.ts';
 
-/** What a run of twins has seen. */
+/** The coverage of a run with twins. */
 export interface TwinTally {
   snapshots: number;
   steps: number;
   largest: number;
-  /** By what they are: input types, and the kinds of messages. */
+  /** Counts by input type and message kind. */
   readonly inputs: Map<string, number>;
-  /** Fields of the state, by path, that were something else in one snapshot than in another. */
+  /** The paths of the state fields that differed between snapshots. */
   readonly moved: Set<string>;
-  /** What each was when it was first seen. */
+  /** The first value seen of each field. */
   readonly first: Map<string, string>;
 }
 
@@ -40,7 +40,7 @@ export const newTally = (): TwinTally => ({
   first: new Map(),
 });
 
-/** Replicas whose twins are made anew about every `every` steps. */
+/** Returns replicas whose twins are rebuilt about every `every` steps. */
 export function twinned(tally: TwinTally, { seed, every }: { readonly seed: number; readonly every: number }) {
   const dice = new Dice(seed);
   return class Twinned extends SimReplica {
@@ -88,7 +88,7 @@ const PARTS: ReadonlySet<string> = new Set(
   'ledger checkpoints catchUp view viewChanges pool pace stalls own'.split(' '),
 );
 
-/** Of all fields, and of those of the parts one by one: what is still as it was at first has not been tested. */
+/** Records which fields have changed, including nested ones. A field that never changes is untested. */
 function look({ moved, first }: TwinTally, snapshot: Uint8Array, context: WireContext): void {
   const decoded = decodeSnapshot(snapshot, context);
   if ('refused' in decoded) return differs(decoded.problem);

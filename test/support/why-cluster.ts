@@ -1,4 +1,4 @@
-// What `synod why` says of a whole cluster in virtual time, to be held against the faults that were injected.
+// Runs `synod why` on a simulated cluster, so that tests can compare the diagnosis with the injected faults.
 
 import { type Cause, diagnose } from '../../daemon/why/diagnosis.ts';
 import { type Asked, diagnoseNetwork, networkSpeech } from '../../daemon/why/network.ts';
@@ -20,7 +20,7 @@ export function begin(options: Options = {}, ids?: readonly number[]): { cluster
   return { cluster, client };
 }
 
-/** A bundle more at some replicas; whether all of these decide it in time. */
+/** Submits one bundle to some replicas. True if all of them decide it in time. */
 export function order(
   cluster: Cluster,
   client: SimClient,
@@ -57,7 +57,7 @@ export function network(cluster: Cluster) {
   };
 }
 
-/** What one says that is asked alone. */
+/** Returns a single replica's own diagnosis. */
 export function own(cluster: Cluster, id: number) {
   const { core, writingMs } = cluster.nodes[id]!;
   const explanation = core!.explain();

@@ -118,7 +118,7 @@ export const verifyContext: VerifyContext = { ...signers, parameters, document }
 
 export const text = (value: string): Uint8Array => new TextEncoder().encode(value);
 
-/** The value, or a failure of the test that called. */
+/** Returns the value, or throws if it is a refusal. */
 export function must<T extends object>(value: T): Exclude<T, { readonly refused: string }> {
   if ('refused' in value) throw new Error(`refused: ${JSON.stringify(value)}`);
   return value as Exclude<T, { readonly refused: string }>;
@@ -252,7 +252,7 @@ export function receipt(of: Block, index: number, above: readonly Block[] = []):
   };
 }
 
-/** What a replica of four says of itself when nothing is the matter. */
+/** Returns the explanation of a healthy replica in a network of four. */
 export function calm(self: ReplicaId, at: Millis = asMillis(1)): Explanation {
   return {
     at,

@@ -1,4 +1,4 @@
-// What each replica holds, read through its own door, block by block, every certificate checked by the SDK; and what must be true of it.
+// Reads each replica's chain through its own gateway, and checks it. The SDK verifies every certificate.
 
 import { type Client, connect, type FollowedBlock, openWebSocket, verifyReceiptFile } from '../../../client/index.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
@@ -9,18 +9,18 @@ import { type Acknowledged, readText, type Submitter, textOf } from './load.ts';
 import { settleMsMax, within } from './stage.ts';
 
 export interface ReadChain {
-  /** The first block's height; 0 where there is none. */
+  /** The first block's height; 0 if there is none. */
   from: number;
   /** One for each block: the header's bytes, and every bundle's payload and signature. */
   readonly digests: string[];
-  /** Where each transaction stands, by its text; the last one, where `twice` says that there are more. */
+  /** The position of each transaction, by its text. For duplicates (`twice`), the last position. */
   readonly places: Map<string, { readonly height: number; readonly index: number; readonly order: number }>;
   readonly twice: string[];
   /** Sequences that do not rise by one in a session. */
   readonly gaps: string[];
 }
 
-/** From the oldest block it has: asked for by its height, that block may be pruned by the next write, and a stream from one replica alone then waits for ever. */
+/** Reads from the oldest stored block. Names no height: the next write may prune that block, and the stream would wait forever. */
 export async function readChain(network: Network, name: string, to: number): Promise<ReadChain> {
   const client = await connectTo(network, name);
   const chain: ReadChain = { from: 0, digests: [], places: new Map(), twice: [], gaps: [] };
@@ -90,7 +90,7 @@ async function connectTo(network: Network, name: string): Promise<Client> {
   });
 }
 
-/** Texts, or rather the first few, for whom the chain is not what the submitters were told. */
+/** Returns the first few transactions for which the chain contradicts the answers to the submitters. */
 export function brokenPromises(chain: ReadChain, submitters: readonly Submitter[]): string[] {
   const broken: string[] = [];
   const known = new Set<string>();
@@ -115,7 +115,7 @@ function problemOf(chain: ReadChain, { text, height, index }: Acknowledged): str
   return null;
 }
 
-/** In one session the numbers rise, and none is left out before one that stands there. */
+/** Checks that the numbers in each session rise without gaps. */
 function outOfOrder(chain: ReadChain): string[] {
   const last = new Map<string, number>();
   const wrong: string[] = [];
@@ -138,7 +138,7 @@ export function differences(chains: readonly ReadChain[]): number[] {
     .map((at) => from + at);
 }
 
-/** Receipts as files, checked with the genesis alone; texts of those that do not prove their transaction. */
+/** Verifies receipt files with the genesis alone. Returns the transactions whose receipts fail. */
 export function unproven({ genesis }: Network, submitters: readonly Submitter[]): string[] {
   return submitters.flatMap(({ receipts }) =>
     receipts.flatMap((receipt) => {

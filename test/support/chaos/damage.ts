@@ -1,4 +1,4 @@
-// What a disk or an operator does to the files of a replica that is down.
+// Ways in which a disk or an operator damages the files of a stopped replica.
 
 import { cpSync, readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -22,7 +22,7 @@ function writeAheadLog(data: string): string {
   return largest(log(data), '.log');
 }
 
-/** How far the log must have come for what this replica has signed; it rises with its votes alone, not with what it fetched. */
+/** Returns the log position that this replica's signatures require. Only votes raise it, not fetched blocks. */
 export function signedFor(data: string): number {
   const slot = decodeFile(readFileSync(signState(data)));
   const state = slot === undefined ? undefined : decodeSignState(slot.content);

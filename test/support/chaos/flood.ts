@@ -1,5 +1,5 @@
-// A client that keeps to nothing: sound bundles of many tiny transactions as fast as sockets take them, each in a session of its own, at every door
-// at once, and frames that are larger than any may be. It hears no answer and no refusal.
+// A client that floods all gateways, and ignores answers and refusals. It sends valid bundles of many tiny transactions, each in its own
+// session, and also oversized frames.
 
 import { randomBytes } from 'node:crypto';
 import WebSocket from 'ws';
@@ -20,7 +20,7 @@ import { pause, settleMsMax, within } from './stage.ts';
 
 const bufferedBytesMax = 256 << 10;
 
-/** Submitters give each of theirs a name. */
+/** Tells flood transactions from those of submitters, which have names. */
 export const isOfFlood = (transaction: Bytes): boolean => transaction.length === 1;
 
 export class Flood {
@@ -70,7 +70,7 @@ export class Flood {
     }
   }
 
-  /** Closed already where the door was. */
+  /** If the gateway is down, the returned socket is already closed. */
   async #open({ name, url }: KnownReplica, key: SimClient['key']): Promise<WebSocket> {
     const { genesis } = this.#network;
     const { chainId, members } = genesis;

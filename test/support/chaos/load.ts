@@ -1,5 +1,5 @@
-// Clients that submit without end. Every transaction says whose it is and which: `client.session.number`, then padding; so each can
-// be looked for in the chain, and the order of a session checked.
+// Clients that submit continuously. Each transaction is `client.session.number` plus padding, so tests can find it in the chain and check
+// the order of its session.
 
 import { type Client, ClientError, type ClientOptions, connect, type Receipt } from '../../../client/index.ts';
 import type { Network } from '../../../daemon/cli/network.ts';
@@ -26,7 +26,7 @@ export class Submitter {
   readonly acknowledged: Acknowledged[] = [];
   /** A sample, for the proofs. */
   readonly receipts: Receipt[] = [];
-  /** Without an answer when their client left: they may stand in the chain, once. */
+  /** Unanswered when their client left. Each may be in the chain at most once. */
   readonly left = new Set<string>();
   readonly refusals: string[] = [];
   lastAt = performance.now();
@@ -57,12 +57,12 @@ export class Submitter {
     this.#work.catch((error: unknown) => this.refusals.push(`${this.name}: ${String(error)}`));
   }
 
-  /** Resolves when all that was submitted until now is acknowledged. */
+  /** The transactions that are not yet acknowledged. */
   get outstanding(): ReadonlySet<string> {
     return this.#outstanding;
   }
 
-  /** Submits no more, waits for the last answer, and goes. */
+  /** Stops submitting, waits for the last answer, and disconnects. */
   async finish(): Promise<void> {
     this.#stopping = true;
     await this.#work;
@@ -83,7 +83,7 @@ export class Submitter {
     this.#number = 0;
     const options: ClientOptions = {
       connectTimeoutMs: settleMsMax,
-      // Back soon: the test is about replicas, and what a client waits for is not their delay.
+      // Reconnect quickly, so that the test measures the delays of replicas and not of clients.
       reconnectMsMax: 500,
       ...(this.habit === 'stream' ? {} : { session: { id: this.#session, firstSequence: 1 } }),
     };
@@ -152,7 +152,7 @@ export class Submitter {
     this.#outstanding.delete(text);
     const { height, index } = receipt;
     this.acknowledged.push({ text, height, index });
-    // A reservoir: each has the same chance to be kept, however many there will be.
+    // Reservoir sampling: each receipt has the same chance to be kept.
     const place = Math.floor(this.#random() * this.acknowledged.length);
     if (this.receipts.length < receiptsKeptMax) this.receipts.push(receipt);
     else if (place < receiptsKeptMax) this.receipts[place] = receipt;
@@ -174,7 +174,7 @@ export const textOf = (transaction: Uint8Array): string => {
   return text.slice(0, text.indexOf('|'));
 };
 
-/** Session and number of a transaction, and whose. */
+/** Parses a transaction's client, session and number. */
 export function readText(text: string): { readonly stream: string; readonly number: number } {
   const at = text.lastIndexOf('.');
   return { stream: text.slice(0, at), number: Number(text.slice(at + 1)) };

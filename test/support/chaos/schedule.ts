@@ -1,5 +1,5 @@
-// A seeded series of faults against the replicas under load. After some of them the clients' progress is waited for, always with a
-// bound, and sometimes while the replica is still away; after the others the next fault comes at once.
+// A seeded series of faults against replicas under load. After some faults the schedule waits a bounded time for client progress, sometimes
+// while the replica is still down. After the others the next fault follows at once.
 
 import type { Submitter } from './load.ts';
 import { type ChaosStage, pause } from './stage.ts';
@@ -30,7 +30,7 @@ export class Schedule {
 
   async run(seconds: number): Promise<void> {
     const end = performance.now() + seconds * 1_000;
-    // The rare ones come for certain, however short the time is.
+    // The rare faults come first, so that even a short run has them.
     const first = [() => this.#killOne(true), () => this.#blackout(), () => this.#terminate(), () => this.#freeze()];
     while (performance.now() < end) {
       await (first.shift() ?? this.#any())();
@@ -85,7 +85,7 @@ export class Schedule {
 
   async #terminate(): Promise<void> {
     const name = this.#one();
-    // One that has not yet told the system what to do with the signal would be killed by it.
+    // The signal would kill a replica that has not yet installed its handler.
     await this.#stage.until(`${name} started`, () => this.#stage.said(name).some(({ msg }) => msg === 'started'));
     this.tally.terms += 1;
     const { code, signal, stderr } = await this.#stage.ended(name, 'SIGTERM');
@@ -108,7 +108,7 @@ export class Schedule {
     await Promise.all(up.map((name) => this.#stage.kill(name)));
   }
 
-  /** Everything that was submitted until now is acknowledged, or its client has left. */
+  /** Waits until each transaction submitted so far is acknowledged, or its client has left. */
   async #progress(when: string): Promise<void> {
     const startedAt = performance.now();
     const waiting = new Map(this.#submitters.map((submitter) => [submitter, new Set(submitter.outstanding)]));
@@ -127,7 +127,7 @@ export class Schedule {
     return this.#random() < share;
   }
 
-  /** Short ones are more frequent: most of what can go wrong does so early. */
+  /** Returns a random delay. Short delays are more frequent, because most bugs show early. */
   #upTo(ms: number): number {
     return this.#random() ** 2 * ms;
   }

@@ -1,4 +1,4 @@
-// What must be true of a network of processes when its faults are over, whatever they were.
+// Checks a network of processes after its faults have ended.
 
 import type { Test } from 'tap';
 import { brokenPromises, differences, type ReadChain, readChain, unproven } from './chains.ts';
@@ -11,7 +11,7 @@ export interface Settling {
   readonly submitters: readonly Submitter[];
 }
 
-/** Everything is acknowledged, nothing of it is lost or doubled, and the honest hold one chain: these, in the order of their names. */
+/** Checks that all is acknowledged, nothing is lost or duplicated, and honest replicas agree. Returns their chains, ordered by name. */
 export async function settle({ t, stage, submitters }: Settling): Promise<readonly ReadChain[]> {
   await stage.allUp();
   await Promise.all(submitters.map((submitter) => submitter.finish()));

@@ -1,5 +1,5 @@
-// A network of real replicas for the chaos test: processes, sockets, disks and keys, with the ways to hurt them. However the test
-// ends, no process of it stays: replicas end with their parent, and a frozen one is thawed by a process of its own.
+// A network of real replicas for the chaos test, with fault injection. No process outlives the test: replicas end with their parent, and a
+// separate process resumes a frozen replica.
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -29,9 +29,9 @@ export interface StageOptions {
   readonly parameters?: NonNullable<GenesisDocument['parameters']>;
   /** For every replica's config.json. */
   readonly config?: Readonly<Record<string, unknown>>;
-  /** By name, of replicas that lie: what, from test/support/liars.ts (test/support/lying-replica.ts runs them). Default: all are honest. */
+  /** The lie (liars.ts) of each lying replica, by name; lying-replica.ts runs them. Default: all are honest. */
   readonly lies?: Readonly<Record<string, LieName>>;
-  /** Replicas that run as they should and are faulty all the same, such as those whose key runs twice. */
+  /** Replicas that run correct code but count as faulty, for example because their key runs twice. */
   readonly faulty?: readonly string[];
 }
 
@@ -41,16 +41,16 @@ export class ChaosStage {
   readonly directory: string;
   readonly network: Network;
   readonly names: readonly string[];
-  /** Those that do not lie: what is asked, waited for and compared below is theirs. */
+  /** The methods below query, await and compare only these replicas. */
   readonly honest: readonly string[];
   /** The others. */
   readonly accusable: ReadonlySet<string>;
-  /** What no replica among honest ones may do: end by itself, report a fatal error, accuse another. */
+  /** Violations by honest replicas: an unexpected exit, a fatal error, or a false accusation. */
   readonly troubles: string[] = [];
-  /** How often each event of the core, and each warning, stood in a log. */
+  /** How often each core event and each warning was logged. */
   readonly counts = new Map<string, number>();
   readonly #cluster: LocalCluster;
-  /** Of replicas that are meant to end: by SIGTERM, or because they cannot start. */
+  /** Callbacks for expected exits: after SIGTERM, or a refused start. */
   readonly #awaited = new Map<string, (exit: ReplicaExit) => void>();
   readonly #quorum: number;
   /** The first so many replicas keep the log (CHP-1). */
@@ -113,7 +113,7 @@ export class ChaosStage {
     const { level, msg, type, code, kind } = entry;
     if (typeof type === 'string') this.#count(type);
     else if (level === 'warn') this.#count(`${msg}${code === undefined ? '' : ` ${code} ${kind}`}`);
-    // What an honest one says of a liar is as it should be.
+    // An honest replica may accuse a liar.
     if (typeof entry.peer === 'string' && this.accusable.has(entry.peer)) return;
     if ((level === 'error' || level === 'fatal') && !this.#awaited.has(name) && this.honest.includes(name))
       this.troubles.push(`${name}: ${msg} ${JSON.stringify(entry)}`);
@@ -132,12 +132,12 @@ export class ChaosStage {
     this.#cluster.start(name);
   }
 
-  /** What it has logged since it was started. */
+  /** Returns the replica's log entries since its start. */
   said(name: string): readonly LogEntry[] {
     return this.#lines.get(name) ?? [];
   }
 
-  /** The most memory that its process ever had resident, in MiB; null where the system does not say, or it does not run. */
+  /** Returns the replica's peak resident memory in MiB. Null if unknown, or if the replica is down. */
   peakMiB(name: string): number | null {
     const pid = this.#cluster.pidOf(name);
     return pid === undefined ? null : peakMiB(pid);
@@ -156,7 +156,7 @@ export class ChaosStage {
     return within(settleMsMax, ended, `${name} did not end`);
   }
 
-  /** SIGSTOP, then SIGCONT. A shell does it: should this process be killed meanwhile, the replica still goes on, and so can end. */
+  /** Sends SIGSTOP, then SIGCONT, from a shell. So even if this process is killed, the replica resumes and can exit. */
   async freeze(name: string, ms: number): Promise<void> {
     const pid = this.#cluster.pidOf(name);
     if (pid === undefined) return;
@@ -167,7 +167,7 @@ export class ChaosStage {
     await once(shell, 'exit');
   }
 
-  /** What a limit of the operating system does to a replica in the middle of its work. */
+  /** Applies an operating system limit to a running replica. */
   async limit(name: string, limit: string): Promise<void> {
     const shell = spawn('prlimit', ['--pid', String(this.#cluster.pidOf(name)), limit], { stdio: 'ignore' });
     await once(shell, 'exit');
@@ -182,15 +182,15 @@ export class ChaosStage {
     return Promise.all(this.honest.map((name) => this.status(name)));
   }
 
-  /** The name of the primary, by the word of whoever is in the highest view. */
+  /** Returns the primary's name, as reported by the replica in the highest view. */
   async primary(): Promise<string | undefined> {
     const known = (await this.statuses()).filter((status) => status !== null);
     return known.sort((a, b) => b.view - a.view)[0]?.primary.name;
   }
 
   /**
-   * Every replica answers, and a quorum is ready. Not all: one that alone asked for the next view, since it was started first or
-   * frozen, waits there until the others have a reason to follow; meanwhile it only learns what is decided.
+   * Waits until every replica answers and a quorum is ready. A replica that started first or was frozen may be alone in a view change.
+   * Until the others follow, that replica only learns decisions.
    */
   async allUp(): Promise<void> {
     await this.until('all replicas running', async () => {
@@ -200,7 +200,7 @@ export class ChaosStage {
     });
   }
 
-  /** Resolves to the height that all who keep a log have. */
+  /** Resolves to the common height of all replicas that keep a log. */
   async allEqual(): Promise<number> {
     let height = -1;
     await this.until('heights equal', async () => {
@@ -211,7 +211,7 @@ export class ChaosStage {
     return height;
   }
 
-  /** Throws, with all that helps to find out why, when the condition does not come true in time. */
+  /** Throws, with diagnostics, if the condition does not become true in time. */
   async until(what: string, condition: () => boolean | Promise<boolean>, msMax = settleMsMax): Promise<void> {
     const deadline = performance.now() + msMax;
     while (!(await condition())) {
@@ -253,7 +253,7 @@ export async function within<T>(ms: number, promise: Promise<T>, what: string): 
   }
 }
 
-/** The most memory that a process ever had resident, in MiB; null where the system does not say. */
+/** Returns a process's peak resident memory in MiB; null if unknown. */
 function peakMiB(pid: number): number | null {
   if (process.platform !== 'linux') return null;
   const line = /^VmHWM:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'));
