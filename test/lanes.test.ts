@@ -7,7 +7,7 @@ import { frame, Node, one, zero } from './support/transport-world.ts';
 
 t.setTimeout(0);
 
-/** Passes bytes on. After `forget` the connections of before swallow everything, their ends included, and new ones work. */
+/** Forwards bytes. After `forget`, existing connections drop everything, even a close; new ones work. */
 async function firewall(to: number) {
   const sockets = new Set<Socket>();
   let known = new Set<Socket>();
@@ -41,7 +41,7 @@ async function firewall(to: number) {
 t.test(
   'LIVE-2, A36: when a firewall has forgotten all connections, both lanes are back after the shorter silence',
   async (t) => {
-    // The bulk lane alone would believe in its connection for longer than this test may take.
+    // On its own, the bulk lane would not notice the dead connection before this test times out.
     const options = {
       pingIntervalMs: 100,
       vote: { ...defaultOptions.vote, silenceMsMax: 1000 },

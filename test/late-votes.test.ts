@@ -1,5 +1,5 @@
-// What a replica of PBFT holds of votes and certificates when they come late, twice, or for another block: the cases that a forgotten half of a
-// condition gets wrong. The rules themselves, each at its edge, are in rules.test.ts.
+// Tests PBFT votes and certificates that arrive late, twice, or for another block. These cases catch incomplete conditions. rules.test.ts
+// tests the limits of the rules themselves.
 
 import t from 'tap';
 import { equalBytes } from '../crypto/bytes.ts';
@@ -24,7 +24,7 @@ t.test(
   },
 );
 
-t.test('PBFT-C-1: what was committed in one view is committed again in the next', async (t) => {
+t.test('PBFT-C-1: a block committed in one view is committed again in the next', async (t) => {
   const solo = new Solo().connect();
   const block = solo.block();
   solo.all(heard(0, proposal(block)), heard(1, vote('prepare', block)));
@@ -47,7 +47,7 @@ t.test('PBFT-C-2, PBFT-PP-9: a commit certificate decides its own block, not the
   t.equal(solo.view, '1', 'and not in the next one');
 });
 
-t.test('PBFT-NV-1: the same new-view again begins nothing anew', async (t) => {
+t.test('PBFT-NV-1: a repeated new-view does not restart the view', async (t) => {
   const solo = new Solo().connect();
   const opening = solo.newView(1);
   solo.hear(1, opening);
@@ -68,7 +68,7 @@ t.test("PBFT-PP-1: a primary proposes nothing in the others' next view", async (
   t.strictSame([solo.view, sentKinds(second, 'pre-prepare')], ['1', []]);
 });
 
-t.test('PBFT-NV-2: of two certificates for one place the one of commits is the base, in any order', async (t) => {
+t.test('PBFT-NV-2: of two certificates for one place, the commit certificate is the base, in any order', async (t) => {
   const solo = new Solo();
   const block = solo.block();
   const prepared = solo.certificate('prepare', block);

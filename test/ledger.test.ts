@@ -20,7 +20,7 @@ import { SimClient } from '../sim/clients.ts';
 import { settingOf } from '../sim/setting.ts';
 import { fc } from './support/property.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
 
 const text = (value: string) => Buffer.from(value);
@@ -50,11 +50,11 @@ const refusal = (ledger: Ledger, chain: readonly Extension[], block: Block): str
   return 'refused' in extension ? extension.refused : 'accepted';
 };
 
-/** The block that a careless primary would build of these bundles: every field of its header is right, whatever the rules say. */
+/** Returns a block of these bundles with a correct header, even if the bundles break the rules. */
 function unchecked(ledger: Ledger, bundles: readonly SignedBundle[], at = time): Block {
   const { header: parent, hash } = ledger.head;
   const careless = newLedger();
-  // A ledger at the same head that knows no session, so that nothing is out of sequence, cannot be had: alter a valid block instead.
+  // We cannot build a ledger with the same head and no sessions, so alter a valid block instead.
   const valid = build(ledger, [], [fresh(parent.height + 1)], at).block;
   const leaves = bundles.flatMap((bundle) => bundle.leaves);
   const header = {
@@ -97,12 +97,12 @@ function rootOf(leaves: readonly Bytes[]): Bytes {
 }
 
 let names = 0;
-/** A bundle of a client nobody has heard of. */
+/** Returns a bundle from a new client. */
 function fresh(validUntil = 60): SignedBundle {
   return new SimClient(genesis, `fresh-${names++}`).bundle([text('x')], { validUntil });
 }
 
-/** Empty blocks do not exist: a stranger's bundle moves the height. */
+/** Empty blocks are invalid, so a new client's bundle advances the height. */
 function advanceTo(ledger: Ledger, height: number): void {
   while (ledger.height < height) {
     apply(ledger, [fresh(ledger.height + 1)]);
@@ -172,7 +172,7 @@ t.test('BLK-3: both roots are those of RFC 6962', async (t) => {
   }
 });
 
-// The compiler runs this test: the build fails if one clock can stand for the other.
+// The compiler runs this test: the build fails if the two clocks are interchangeable.
 // @ts-expect-error: the clock of the timers dates no block
 asMillis(0) satisfies Parameters<Ledger['build']>[1]['time'];
 // @ts-expect-error: the time of a block sets no timer
@@ -282,7 +282,7 @@ t.test('SES-1: the last sequence plus one, from 1', async (t) => {
   t.equal(ledger.build([], { bundles: [at(2)], time, proposer }), null, 'and no primary proposes it');
 });
 
-t.test('REQ-5: a primary leaves out what would make its block invalid, and nothing else', async (t) => {
+t.test('REQ-5: a primary omits only the bundles that would make its block invalid', async (t) => {
   const ledger = newLedger();
   const client = new SimClient(genesis, 'picky');
   const at = (sequence: number, validUntil = 30) => client.bundle([text(`s${sequence}`)], { sequence, validUntil });
@@ -296,7 +296,7 @@ t.test('REQ-5: a primary leaves out what would make its block invalid, and nothi
   t.equal(refusal(ledger, [], block), 'accepted');
 });
 
-t.test('SES-2: a bundle stands between valid-until minus the horizon and valid-until', async (t) => {
+t.test('SES-2: a bundle is valid from valid-until minus the horizon to valid-until', async (t) => {
   const ledger = newLedger();
   advanceTo(ledger, 9);
   const verdict = (validUntil: number) => refusal(ledger, [], unchecked(ledger, [fresh(validUntil)]));
@@ -306,7 +306,7 @@ t.test('SES-2: a bundle stands between valid-until minus the horizon and valid-u
   t.equal(verdict(75), 'block-bundle-out-of-date');
 });
 
-t.test('SES-3: a session is forgotten when none of its bundles can stand any more, and not before', async (t) => {
+t.test('SES-3: a session is forgotten when all its bundles have expired, and not before', async (t) => {
   const ledger = newLedger();
   const client = new SimClient(genesis, 'forgotten');
   const first = client.bundle([text('first')], { validUntil: 20 });
@@ -358,7 +358,7 @@ const moves = fc.array(
 );
 const keys = [0, 1, 2, 3].map((i) => new SimClient(genesis, `property-${i}`));
 
-/** The bundles of a block, in sequence on top of this chain. Signed by nobody: the ledger does not ask. */
+/** Returns bundles for the next block of this chain, in sequence. The ledger checks no signatures, so none are made. */
 function bundlesOf(ledger: Ledger, chain: readonly Extension[], block: readonly Move[]): SignedBundle[] {
   const height = asHeight(ledger.height + chain.length + 1);
   const taken = new Map<string, number>();
@@ -381,7 +381,7 @@ const copyOf = (block: Block): Block => {
   return decoded;
 };
 
-t.test('SES-4, BLK-2: build and extend agree; a chain of undecided blocks says what decided ones say', async (t) => {
+t.test('SES-4, BLK-2: build and extend agree; undecided and decided blocks give the same results', async (t) => {
   fc.assert(
     fc.property(moves, fc.nat(6), (blocks, depth) => {
       const [writer, reader] = [newLedger(), newLedger()];
@@ -467,7 +467,7 @@ t.test('SES-4: the digest does not remember in which order sessions came', async
   for (const one of [ledger, restored]) one.apply(extended(one, [], block));
   t.ok(equalBytes(restored.checkpoint().stateDigest, ledger.checkpoint().stateDigest));
 
-  // What is forgotten leaves its chunk, or who restores the state remembers it for ever.
+  // A forgotten session must leave its chunk, or a restored state would keep it forever.
   const cleared = newLedger();
   apply(cleared, [low!]);
   cleared.checkpoint();

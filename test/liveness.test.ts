@@ -1,4 +1,4 @@
-// How soon a chain goes on after trouble has healed, while one replica lies for ever. All bounds are in virtual time, and from the chain's parameters.
+// Tests how soon a chain resumes after an outage while one replica keeps lying. Bounds are in virtual time, from the chain's parameters.
 // Suite: long.
 
 import t from 'tap';
@@ -8,18 +8,18 @@ import { shirk } from '../sim/progress.ts';
 import { begin, boundsOf, everywhere, orders, others, started, text, views } from './support/cluster-world.ts';
 import { heard, Solo, T, viewChange, vote } from './support/solo.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
 
 const explain = (cluster: Cluster, id: number) => cluster.nodes[id]!.core!.explain();
 const timeouts = (cluster: Cluster, ids: readonly number[]) => ids.map((id) => explain(cluster, id).timeoutMs);
-/** They are in one view, and nothing holds them up. */
+/** The replicas are in one view, and nothing delays them. */
 const areTogether = (cluster: Cluster, ids: readonly number[]) =>
   new Set(views(cluster, ids)).size === 1 && ids.every((id) => explain(cluster, id).phase === 'idle');
 
 const LARGE: readonly string[] = ['new-view', 'pre-prepare', 'forward', 'blocks', 'block-data'];
 
-/** For so long nothing large arrives, so that every view fails. */
+/** Drops large messages for this long, so that every view fails. */
 function plague(cluster: Cluster, ms: number): void {
   cluster.tamper = (_, __, message) => (LARGE.includes(message.kind) ? null : message);
   cluster.run(ms);
@@ -27,7 +27,7 @@ function plague(cluster: Cluster, ms: number): void {
 }
 
 t.test(
-  'PBFT-VC-4 PBFT-VC-6, A35: minutes of trouble leave no long timeouts, and one liar holds little up',
+  'PBFT-VC-4 PBFT-VC-6, A35: minutes of trouble leave no long timeouts, and one liar causes little delay',
   async (t) => {
     for (const [troubleMs, liar] of [
       [20_000, 0],
@@ -61,7 +61,7 @@ t.test(
         timeouts(cluster, ids).every((ms) => ms <= 2 * T),
         'timeouts are short again',
       );
-      // Work comes every T/2, so a step without a block is a step that the liar took.
+      // Work arrives every T/2, so a step without a block is the liar's fault.
       let stoodMs = 0;
       const watchedMs = 240 * T;
       for (let ms = 0; ms < watchedMs; ms += T) {
@@ -117,7 +117,7 @@ t.test('PBFT-VC-6: an honest lone replica is followed within 64 T, whatever a li
     cluster.until(() => views(cluster, honest).every((view) => view === 1) && areTogether(cluster, honest), 10 * T),
     'the liar is followed once',
   );
-  // The primary of view 1 is not heard by one replica, which gives the view up alone.
+  // One replica receives nothing from the primary of view 1, and leaves the view alone.
   cluster.setWeather(1, 5, { ...fair, cut: true });
   t.ok(cluster.until(() => explain(cluster, 5).phase === 'view-change', 2 * T));
   cluster.setWeather(1, 5, fair);

@@ -1,4 +1,4 @@
-// The place of a block in an epoch that has ended: proofs out of a tree that is mostly forgotten, and the log that keeps what they need.
+// Tests proofs of a block's place in an ended epoch, built from a mostly pruned tree, and the log that stores the data for them.
 
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -39,7 +39,7 @@ const { sha256 } = native;
 
 const leaves = Array.from({ length: 3_000 }, (_, i) => leafHash(sha256, Uint8Array.of(i >> 8, i & 255)));
 
-/** What stays of a tree: frontiers from `base` on, each as the log keeps it, and the leaves behind the first of them. */
+/** The retained part of a tree: frontiers from `base` on, as the log stores them, and the leaves after the first one. */
 function keptFrom(base: number, counts = { frontiers: 0, leaves: 0 }): SparseTree {
   const frontier = Frontier.empty(sha256);
   const kept = [frontier.state()];
@@ -83,7 +83,7 @@ t.test('[LOG-15] the same proofs as from all leaves', async (t) => {
   );
 });
 
-t.test('[LOG-15] a proof reads little, and none is made of what is missing', async (t) => {
+t.test('[LOG-15] a proof needs few reads, and none is built if data is missing', async (t) => {
   const counts = { frontiers: 0, leaves: 0 };
   await sparseInclusionProof(keptFrom(0, counts), { index: 640, size: 2_950 });
   t.ok(counts.frontiers <= 12 && counts.leaves <= 3 * 64 + 12, JSON.stringify(counts));
@@ -96,7 +96,7 @@ t.test('[LOG-15] a proof reads little, and none is made of what is missing', asy
 
 const leafOf = ({ bytes }: BlockRecord): Bytes => leafHash(sha256, logLeafData(decodeHeader(bytes.header)!));
 
-/** A chain as a core has it written: with the frontiers of its log tree. */
+/** A chain as a core writes it, with the frontiers of its log tree. */
 class Written {
   readonly blocks = chain(400, { bytes: 10 });
   readonly #leaves = this.blocks.map(leafOf);
@@ -121,7 +121,7 @@ class Written {
       .flatMap((block) => [block, decided(block), ...(isFrontierKept(block.height) ? [this.tree(block.height)] : [])]);
   }
 
-  /** The heights from `from` to `end` whose place the log cannot prove, were `end` the end of an epoch. */
+  /** Returns the heights from `from` to `end` whose place the log cannot prove, if `end` ends an epoch. */
   async unproven(log: LogStore, from: number, end: number): Promise<readonly number[]> {
     const { height, hash } = this.blocks[end - 1]!;
     const epochEnd = { height, hash, logRoot: asHash(merkleRoot(sha256, this.#leaves.slice(0, end))) };
@@ -186,7 +186,7 @@ for (const [engine, fresh] of Object.entries(engines)) {
     kv = await reopen();
     ({ log } = await openLogStore(kv, { ...kept, floor }));
     t.same(await written.unproven(log, 280, 300), [], 'after a restart');
-    // The state of the peers is taken at 317, and goes on from there.
+    // The replica takes the peers' state at 317 and continues from there.
     await log.write([written.tree(317), reset(written.blocks[316]!)]);
     await log.write(written.records(318, 400));
     await settle(log, 8);

@@ -1,6 +1,6 @@
-// The loop around the core (daemon/replica/replica.ts) and its mouth (daemon/replica/persist-then-send.ts): what takes a turn, what is bounded, who is punished, when
-// the core is called, and that nothing is said before it is durable. The core is made up where its answers matter, the real one where its
-// judgement does; the log is the real one on a disk that waits for the test; guard and network write down what they are asked.
+// Tests daemon/replica/replica.ts and daemon/replica/persist-then-send.ts: turns, bounds, penalties, when the core is called, and that no
+// pledge is sent before it is durable. The core is a stub if its outputs matter, and real if its decisions do. The log is real, on a disk
+// that the test controls. The guard and the network record their calls.
 
 import t, { type Test } from 'tap';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
@@ -66,7 +66,7 @@ async function until(what: string, condition: () => boolean): Promise<void> {
 
 // ---- the parts around the loop ---------------------------------------------------------------------------------------------
 
-/** `prepare 0/3`: kind, view and height, as far as it has them. */
+/** Formats kind, view and height, if present: `prepare 0/3`. */
 function nameOf(message: ReplicaMessage): string {
   const { kind } = message;
   if (kind === 'pre-prepare') return `${kind} ${message.view}/${message.block.header.height}`;
@@ -91,7 +91,7 @@ class TestNetwork implements PeerTransport {
     this.sent.push({ to, message: signed.message });
     const { trace } = this.#stage;
     trace.push(`sent ${nameOf(signed.message)}`);
-    // As the transport does, which holds the frames of a turn together until it is over.
+    // Like the transport, which batches frames until the turn ends.
     process.nextTick(() => trace.push('flushed'));
   }
 
@@ -114,7 +114,7 @@ class TestNetwork implements PeerTransport {
   }
 }
 
-/** Promises and signs whatever it is told to, in its own time. */
+/** Promises and signs anything, possibly after a delay. */
 class TestGuard implements Guard {
   readonly batches: PledgeBatch[] = [];
   readonly floor = { sequence: 0, hash: new Uint8Array(32) };
@@ -208,7 +208,7 @@ class TestGuard implements Guard {
   async close(): Promise<void> {}
 }
 
-/** A core that does what the test says. */
+/** A core that the test scripts. */
 
 class TestCore implements Core {
   readonly steps: { readonly inputs: readonly Input[]; readonly now: Millis }[] = [];
@@ -243,7 +243,7 @@ class TestCore implements Core {
     throw new Error('not asked for');
   }
 
-  /** Senders of the messages that came, step by step; what the loop says of itself (STALL-1, STALL-5) is another matter. */
+  /** Senders of the received messages, per step. Omits the loop's own reports (STALL-1, STALL-5). */
   get heard(): (number | string)[][] {
     return this.steps.map(({ inputs }) =>
       inputs
@@ -265,7 +265,7 @@ class Stage {
   readonly self = 3;
   readonly solo: Solo;
   readonly keys: readonly SimulationKey[];
-  /** What happened, in order. */
+  /** The events, in order. */
   readonly trace: string[] = [];
   readonly evidence: Evidence[] = [];
   readonly network: TestNetwork;
@@ -331,7 +331,7 @@ class Stage {
     return this.#writes.length > 0;
   }
 
-  /** The writes that wait are done, as the disk's fate has it. */
+  /** Completes the pending writes, with the outcome that is set for the disk. */
   finish(fate: WriteFate = 'durable'): void {
     for (const write of this.#writes.splice(0)) write(fate);
   }
@@ -410,7 +410,7 @@ const stored = ({ header, headerBytes, hash, bundles }: Block): LogRecord => ({
   bytes: { header: headerBytes, body: encodeBody(bundles) },
 });
 
-t.test('REC-4: the end of a quarantine is durable before the core hears of it', async (t) => {
+t.test('REC-4: the end of a quarantine is durable before the core is told', async (t) => {
   const stage = await Stage.open(t);
   const { back, say } = stage.speaker(t);
   const prepared = stage.solo.certificate('prepare', stage.solo.block());
@@ -421,9 +421,9 @@ t.test('REC-4: the end of a quarantine is durable before the core hears of it', 
   t.strictSame(stage.trace, [`readmitted with ${encodeCertificate(prepared).length} bytes`]);
 });
 
-// ---- what comes in -----------------------------------------------------------------------------------------------------------
+// ---- input ----------------------------------------------------------------------------------------------------------
 
-t.test('nobody takes more than a share of the queue, and what is dropped is counted (A14)', async (t) => {
+t.test('no peer exceeds its share of the queue, and drops are counted (A14)', async (t) => {
   const stage = await Stage.open(t);
   const core = new TestCore();
   const looked = new Map<number, number>();
@@ -492,7 +492,7 @@ async function staged(t: Test) {
   return { stage, core, replica };
 }
 
-t.test('who breaks a rule is punished with its code, and nobody else (GEN-1)', async (t) => {
+t.test('only the peer that breaks a rule is punished, with the code of that rule (GEN-1)', async (t) => {
   const { stage, core, replica } = await staged(t);
   const commit = vote('commit', stage.solo.block());
   const stranger = encodeFrame({
@@ -532,7 +532,7 @@ t.test('who breaks a rule is punished with its code, and nobody else (GEN-1)', a
   await until('what the core refuses', () => stage.network.punished.length > faulty.length);
   t.strictSame(stage.network.punished.at(-1), { peer: 2, code: 'equivocation' }, 'its signer, not its carrier');
 
-  // What comes too late is nobody's fault, and not worth its check.
+  // A late message is not an offence, and is not worth checking.
   core.answer = () => ({});
   core.wants = () => false;
   const { checked } = stage;
@@ -543,7 +543,7 @@ t.test('who breaks a rule is punished with its code, and nobody else (GEN-1)', a
   t.equal(stage.checked, checked);
 });
 
-t.test('[EPO-13] [EPO-22] what is of another epoch is passed over, and kept for the next one', async (t) => {
+t.test('[EPO-13] [EPO-22] messages of another epoch are skipped, and kept for the next one', async (t) => {
   const { stage, core, replica } = await staged(t);
   const of = (number: number) => ({ ...vote('commit', stage.solo.block()), epoch: asEpoch(number) });
   const stranger = new Uint8Array(32).fill(4);
@@ -562,7 +562,7 @@ t.test('[EPO-13] [EPO-22] what is of another epoch is passed over, and kept for 
   await turns();
   t.strictSame(stage.network.punished, [], 'nobody is blamed');
   t.strictSame(core.heard.flat(), []);
-  // [PBFT-B-3] Answers to what a replica has asked in an epoch that the others have left.
+  // [PBFT-B-3] Answers to a replica's requests from an epoch that the others have left.
   const later = altered(stage.solo.block(), { epoch: asEpoch(1) });
   const certificate = { ...stage.solo.certificate('commit', later), epoch: asEpoch(1) };
   const { height, logRoot } = later.header;
@@ -588,7 +588,7 @@ t.test('[EPO-13] [EPO-22] what is of another epoch is passed over, and kept for 
   t.strictSame([stage.network.punished, core.heard.flat()], [[], []]);
   replica.frame(asReplicaId(1), carried(0));
   await until('of this epoch it is a stranger', () => stage.network.punished.length === 1);
-  // More than this epoch's limits allow, by a member that may be in another one; a block names its epoch.
+  // This exceeds the epoch's limits, but the sender may be in another epoch. A block names its epoch.
   const block = stage.solo.block();
   const { parameters } = stage.verify;
   Object.assign(stage.verify, { parameters: { ...parameters, blockBundlesMax: 0 } });
@@ -606,58 +606,55 @@ t.test('[EPO-13] [EPO-22] what is of another epoch is passed over, and kept for 
   t.equal(frames.filter(({ from }) => from === 2).length, LOOP_LIMITS.earlyFramesPerPeerMax, 'one share, and not more');
 });
 
-t.test(
-  '[EPO-23] what comes under a key for a later epoch is kept for that, whatever it is, and nobody is blamed',
-  async (t) => {
-    const { stage, core, replica } = await staged(t);
-    const next = simulationKey('the next one of replica 1');
-    const under = (message: ReplicaMessage, sender = next): Bytes => {
-      const payload = encodePayload(message);
-      const signature = sender.sign(signingBytes(stage.solo.genesis.chainId, message, payload));
-      return encodeFrame({ kind: message.kind, payload, sender: sender.publicKey, signature });
-    };
-    const block = stage.solo.block();
-    const { height } = block.header;
-    // What names its epoch, what does not, and what is none of a peer's frames.
-    const said = [
-      under({ ...vote('commit', block), epoch: asEpoch(1) }),
-      under({ ...status(), epoch: asEpoch(1) }),
-      under({ kind: 'forward', bundles: block.bundles }),
-      under({ kind: 'fetch-blocks', from: height, to: height }),
-      under({ kind: 'fetch-checkpoint' }),
-      under({ ...vote('commit', block), epoch: asEpoch(7) }),
-      new Uint8Array(50),
-    ];
-    const one = asReplicaId(1);
-    for (const bytes of said) replica.frame(one, bytes, next.publicKey);
-    await until('an empty queue', () => replica.queueDepths().frames === 0);
-    // To what this replica has asked in its own epoch.
-    replica.frame(one, under({ kind: 'block-data', block }), next.publicKey);
-    await until('the answer', () => core.heard.flat().length > 0);
-    t.strictSame(core.heard.flat(), [1], 'and nothing else');
-    t.strictSame(stage.network.sent, []);
-    t.strictSame(stage.network.punished, []);
-    // What it said under the key before, and has not been read yet, is of this epoch.
-    replica.frame(one, stage.frame(1, vote('commit', block)));
-    const waits = under({ kind: 'fetch-checkpoint' });
-    replica.frame(one, waits, next.publicKey);
-    const { frames } = replica.leave();
-    t.strictSame(
-      frames.map(({ from, key }) => [from, key]),
-      [...said.map(() => [1, next.publicKey]), [1, undefined], [1, next.publicKey]],
-    );
+t.test('[EPO-23] any frame under the key of a later epoch is kept for that epoch, and nobody is blamed', async (t) => {
+  const { stage, core, replica } = await staged(t);
+  const next = simulationKey('the next one of replica 1');
+  const under = (message: ReplicaMessage, sender = next): Bytes => {
+    const payload = encodePayload(message);
+    const signature = sender.sign(signingBytes(stage.solo.genesis.chainId, message, payload));
+    return encodeFrame({ kind: message.kind, payload, sender: sender.publicKey, signature });
+  };
+  const block = stage.solo.block();
+  const { height } = block.header;
+  // Frames with an epoch, frames without one, and data that is not a peer frame.
+  const said = [
+    under({ ...vote('commit', block), epoch: asEpoch(1) }),
+    under({ ...status(), epoch: asEpoch(1) }),
+    under({ kind: 'forward', bundles: block.bundles }),
+    under({ kind: 'fetch-blocks', from: height, to: height }),
+    under({ kind: 'fetch-checkpoint' }),
+    under({ ...vote('commit', block), epoch: asEpoch(7) }),
+    new Uint8Array(50),
+  ];
+  const one = asReplicaId(1);
+  for (const bytes of said) replica.frame(one, bytes, next.publicKey);
+  await until('an empty queue', () => replica.queueDepths().frames === 0);
+  // An answer to a request from this replica's own epoch.
+  replica.frame(one, under({ kind: 'block-data', block }), next.publicKey);
+  await until('the answer', () => core.heard.flat().length > 0);
+  t.strictSame(core.heard.flat(), [1], 'and nothing else');
+  t.strictSame(stage.network.sent, []);
+  t.strictSame(stage.network.punished, []);
+  // Unread frames that were sent under the previous key belong to this epoch.
+  replica.frame(one, stage.frame(1, vote('commit', block)));
+  const waits = under({ kind: 'fetch-checkpoint' });
+  replica.frame(one, waits, next.publicKey);
+  const { frames } = replica.leave();
+  t.strictSame(
+    frames.map(({ from, key }) => [from, key]),
+    [...said.map(() => [1, next.publicKey]), [1, undefined], [1, next.publicKey]],
+  );
 
-    // Answers are looked at as ever, and one share is all that there is.
-    const other = await Stage.open(t);
-    const second = other.replica(t, new TestCore());
-    second.frame(one, under({ kind: 'block-data', block }, simulationKey('nobody')), next.publicKey);
-    await until('a stranger’s answer is refused', () => other.network.punished.length === 1);
-    const { earlyFramesPerPeerMax } = LOOP_LIMITS;
-    for (let i = 0; i < earlyFramesPerPeerMax + 5; i++) second.frame(one, said[2]!, next.publicKey);
-    await until('an empty queue', () => second.queueDepths().frames === 0);
-    t.equal(second.leave().frames.length, earlyFramesPerPeerMax);
-  },
-);
+  // Answers are checked as usual, and the peer still has only one share.
+  const other = await Stage.open(t);
+  const second = other.replica(t, new TestCore());
+  second.frame(one, under({ kind: 'block-data', block }, simulationKey('nobody')), next.publicKey);
+  await until('a stranger’s answer is refused', () => other.network.punished.length === 1);
+  const { earlyFramesPerPeerMax } = LOOP_LIMITS;
+  for (let i = 0; i < earlyFramesPerPeerMax + 5; i++) second.frame(one, said[2]!, next.publicKey);
+  await until('an empty queue', () => second.queueDepths().frames === 0);
+  t.equal(second.leave().frames.length, earlyFramesPerPeerMax);
+});
 
 for (const when of ['in epoch 0', 'where headers name a document'] as const)
   t.test(
@@ -693,7 +690,7 @@ for (const when of ['in epoch 0', 'where headers name a document'] as const)
       t.strictSame(stage.network.punished, [], 'nobody is blamed');
       t.strictSame(core.heard.flat(), [1, 1]);
 
-      // A vote of this epoch is under the key of this epoch, whoever brings it.
+      // A vote of this epoch uses this epoch's key, no matter which peer delivers it.
       const spoilt = { ...voteBy(2), signature: new Uint8Array(64).fill(9) };
       for (const [what, bad] of [
         ['a wrong vote of another', answer(voteBy(0), voteBy(1), spoilt)],
@@ -707,13 +704,13 @@ for (const when of ['in epoch 0', 'where headers name a document'] as const)
     },
   );
 
-t.test('[EPO-22] [EPO-23] at the switch frames go to whoever has the key under which they came', async (t) => {
+t.test('[EPO-22] [EPO-23] at the switch, frames are assigned to the member that holds their key', async (t) => {
   const stage = await Stage.open(t);
   const before = stage.replica(t, new TestCore());
   const succession = new CurrentReplica(before);
   const [newOfOne, newOfTwo] = [simulationKey('1 in the next epoch'), simulationKey('2 in the next epoch')];
   const { genesis } = stage.solo;
-  // 0 goes, 1 has another key, 2 and 3 go on; and 2 has said that it would have one.
+  // 0 leaves, 1 changes its key, 2 and 3 stay. 2 has also announced a new key.
   const members = genesis.members.slice(1).map((member, place) => ({
     ...member,
     id: asReplicaId(place),
@@ -730,7 +727,7 @@ t.test('[EPO-22] [EPO-23] at the switch frames go to whoever has the key under w
   say(1, 3, newOfOne.publicKey);
   say(2, 4);
   say(2, 5, newOfTwo.publicKey);
-  // The key is a member's by then, and not this one's: whoever sits there is a thief.
+  // By then the key belongs to a different member, so this peer is a thief.
   say(2, 6, newOfOne.publicKey);
   say(2, 7, stage.keys[2]!.publicKey);
   succession.enter(after, stage.network, []);
@@ -741,11 +738,11 @@ t.test('[EPO-22] [EPO-23] at the switch frames go to whoever has the key under w
   ]);
 });
 
-t.test('of one turn no more votes are checked than make a quorum (PBFT-P-2)', async (t) => {
+t.test('one turn checks no more votes than a quorum needs (PBFT-P-2)', async (t) => {
   const n = 7;
   const { quorum } = byzantineQuorums(n);
   const stage = await Stage.open(t, n);
-  const replica = stage.replica(t, stage.solo.core as unknown as Core) /* it hears its own kinds alone */;
+  const replica = stage.replica(t, stage.solo.core as unknown as Core) /* it receives only its own kinds */;
   await turns();
   const [first, second, third, fourth] = [1, 2, 3, 4].map(() => stage.solo.block());
   const peers = [0, 1, 2, 4, 5, 6];
@@ -766,7 +763,7 @@ t.test('of one turn no more votes are checked than make a quorum (PBFT-P-2)', as
   const twice = [...votes(fourth!, [0]), ...votes(fourth!, [0]), ...votes(fourth!, peers.slice(1))];
   t.equal(await checks(twice), quorum + 1, 'said twice it counts once');
 
-  // Only of one turn: whatever the core made of those before, it knows itself.
+  // The limit is per turn: the core itself tracks earlier votes.
   const own = await Stage.open(t);
   const core = new TestCore();
   const told: number[] = [];
@@ -783,7 +780,7 @@ t.test('of one turn no more votes are checked than make a quorum (PBFT-P-2)', as
   t.strictSame(told, [0, 1, 0]);
 });
 
-t.test('[LOOP-2] no vote that is needed is thrown away unread, in whatever order a liar says both', async (t) => {
+t.test('[LOOP-2] no needed vote is dropped unread, in whichever order a liar sends its two votes', async (t) => {
   const n = 7;
   const stage = await Stage.open(t, n);
   const { solo } = stage;
@@ -799,10 +796,10 @@ t.test('[LOOP-2] no vote that is needed is thrown away unread, in whatever order
   };
   const context = { ...stage.verify, crypto: { ...native, verify } };
   type Frames = readonly (readonly [number, Bytes])[];
-  /** Whether a quorum is counted when all others but the liar have voted; or the view is over, since its primary was caught. */
+  /** True if there is a quorum once all but the liar have voted, or if the view ended because its primary was caught. */
   const completes = (phase: VotePhase, ...turns: readonly Frames[]): boolean => {
     const { core } = new Solo({ n }).connect();
-    const parts = { core: core as unknown as Core, verify: context, meter }; // it hears its own kinds alone
+    const parts = { core: core as unknown as Core, verify: context, meter }; // the core receives only its own kinds
     const inbox = frameInbox({ ...parts, refused() {}, requested() {} });
     for (const frames of turns) {
       for (const [from, bytes] of frames) inbox.push({ from: asReplicaId(from), frame: bytes });
@@ -860,64 +857,57 @@ const among = <Item>(items: readonly Item[], more: readonly Item[]): (readonly I
     [items],
   );
 
-t.test(
-  '[LOOP-1] what completes nothing waits, unchecked, for what does, or for any other reason to take a turn',
-  async (t) => {
-    const stage = await Stage.open(t);
-    const core = new TestCore();
-    core.presses = ({ kind }, _sender, others) => kind !== 'prepare' || others.size >= 2;
-    const replica = stage.replica(t, core);
+t.test('[LOOP-1] votes that complete no quorum wait unchecked until something else causes a turn', async (t) => {
+  const stage = await Stage.open(t);
+  const core = new TestCore();
+  core.presses = ({ kind }, _sender, others) => kind !== 'prepare' || others.size >= 2;
+  const replica = stage.replica(t, core);
+  await turns();
+  core.steps.length = 0;
+  const [one, two, three] = [1, 2, 3].map(() => stage.solo.block()) as [Block, Block, Block];
+  const hear = async (id: number, block: Block, { spoilt = false } = {}) => {
+    replica.frame(asReplicaId(id), stage.frame(id, vote('prepare', block), { spoilt }));
     await turns();
-    core.steps.length = 0;
-    const [one, two, three] = [1, 2, 3].map(() => stage.solo.block()) as [Block, Block, Block];
-    const hear = async (id: number, block: Block, { spoilt = false } = {}) => {
-      replica.frame(asReplicaId(id), stage.frame(id, vote('prepare', block), { spoilt }));
-      await turns();
-    };
-    await hear(0, one);
-    await hear(0, one);
-    await hear(1, two);
-    t.strictSame(
-      [core.heard, stage.checked, replica.queueDepths().frames],
-      [[], 0, 3],
-      'not yet, and of another block',
-    );
-    await hear(1, one);
-    t.strictSame([core.heard, replica.queueDepths().frames], [[[0, 0, 1, 1]], 0], 'all that waited, as it came');
+  };
+  await hear(0, one);
+  await hear(0, one);
+  await hear(1, two);
+  t.strictSame([core.heard, stage.checked, replica.queueDepths().frames], [[], 0, 3], 'not yet, and of another block');
+  await hear(1, one);
+  t.strictSame([core.heard, replica.queueDepths().frames], [[[0, 0, 1, 1]], 0], 'all that waited, as it came');
 
-    await hear(2, two);
-    replica.frame(asReplicaId(1), stage.frame(1, status()));
-    await turns();
-    t.strictSame(core.heard.slice(1), [[2, 1]], 'with whatever comes');
+  await hear(2, two);
+  replica.frame(asReplicaId(1), stage.frame(1, status()));
+  await turns();
+  t.strictSame(core.heard.slice(1), [[2, 1]], 'with whatever comes');
 
-    // This replica's own is one of them.
-    core.answer = () => pledged(vote('prepare', three));
-    replica.connected(asReplicaId(1));
-    await until('its own', () => stage.trace.includes('signed prepare 0/3'));
-    core.answer = () => ({});
-    await turns();
-    t.strictSame([core.heard.slice(2), replica.queueDepths().inputs], [[['connected']], 1]);
-    await hear(0, three);
-    t.strictSame(core.heard.slice(3), [['own', 0]]);
+  // This replica's own vote counts too.
+  core.answer = () => pledged(vote('prepare', three));
+  replica.connected(asReplicaId(1));
+  await until('its own', () => stage.trace.includes('signed prepare 0/3'));
+  core.answer = () => ({});
+  await turns();
+  t.strictSame([core.heard.slice(2), replica.queueDepths().inputs], [[['connected']], 1]);
+  await hear(0, three);
+  t.strictSame(core.heard.slice(3), [['own', 0]]);
 
-    // No turn for what nobody wants; one for what nobody can read, or has not signed, as soon as it is looked at.
-    const { checked } = stage;
-    core.wants = () => false;
-    await hear(1, three);
-    t.strictSame([core.steps.length, replica.queueDepths().frames, stage.checked], [4, 0, checked]);
-    core.wants = () => true;
-    replica.frame(
-      asReplicaId(2),
-      encodeFrame({ ...frameOf(stage.frame(2, vote('prepare', one))), payload: Uint8Array.of(1) }),
-    );
-    await hear(1, three, { spoilt: true });
-    await hear(0, three);
-    t.strictSame(stage.network.punished, [
-      { peer: 2, code: 'payload-malformed' },
-      { peer: 1, code: 'signature-invalid' },
-    ]);
-  },
-);
+  // An unwanted frame causes no turn. An unreadable or unsigned frame causes one as soon as it is examined.
+  const { checked } = stage;
+  core.wants = () => false;
+  await hear(1, three);
+  t.strictSame([core.steps.length, replica.queueDepths().frames, stage.checked], [4, 0, checked]);
+  core.wants = () => true;
+  replica.frame(
+    asReplicaId(2),
+    encodeFrame({ ...frameOf(stage.frame(2, vote('prepare', one))), payload: Uint8Array.of(1) }),
+  );
+  await hear(1, three, { spoilt: true });
+  await hear(0, three);
+  t.strictSame(stage.network.punished, [
+    { peer: 2, code: 'payload-malformed' },
+    { peer: 1, code: 'signature-invalid' },
+  ]);
+});
 
 function frameOf(bytes: Bytes) {
   const frame = decodeFrame(bytes);
@@ -925,7 +915,7 @@ function frameOf(bytes: Bytes) {
   return frame;
 }
 
-t.test('requests of one peer are bounded, and those of another are not its concern (PBFT-CU-1)', async (t) => {
+t.test('requests are bounded for each peer separately (PBFT-CU-1)', async (t) => {
   const stage = await Stage.open(t);
   const replica = stage.replica(t, new TestCore());
   const block = stage.solo.block();
@@ -962,10 +952,10 @@ t.test('requests of one peer are bounded, and those of another are not its conce
 
 // ---- when the core is called -------------------------------------------------------------------------------------------------
 
-/** Timers by hand, so that nothing depends on how fast the machine is. */
+/** Manual timers, so that nothing depends on the machine's speed. */
 class Time {
   now = 1_700_000_000_000;
-  /** Alarms that were set, ever. */
+  /** Counts all alarms ever set. */
   alarms = 0;
   #next = 1;
   readonly #timers = new Map<number, { readonly at: number; readonly run: () => void }>();
@@ -985,7 +975,7 @@ class Time {
     test.teardown(() => Object.assign(globalThis, real));
   }
 
-  /** Timers ring on the way; each is followed by a few turns. */
+  /** Fires timers as time advances, with a few turns after each. */
   async to(end: number): Promise<void> {
     for (;;) {
       const [id, next] = [...this.#timers].sort(([, a], [, b]) => a.at - b.at)[0] ?? [0, undefined];
@@ -999,7 +989,7 @@ class Time {
   }
 }
 
-t.test('the core is called with input, or when it wanted to be, and not else (PBFT-HB-1)', async (t) => {
+t.test('the core is called only on input or at the time it requested (PBFT-HB-1)', async (t) => {
   const stage = await Stage.open(t);
   const core = new TestCore();
   const time = new Time(t);
@@ -1008,7 +998,7 @@ t.test('the core is called with input, or when it wanted to be, and not else (PB
   core.answer = () => ({ wakeAt: asMillis(wakeAt) });
   const replica = stage.replica(t, core, time.clock);
   await turns();
-  /** When the core was called, and with how many inputs, but for stalls of this very machine (STALL-1). */
+  /** The time and input count of each call of the core, ignoring real stalls of this machine (STALL-1). */
   const called = () =>
     core.steps
       .splice(0)
@@ -1025,7 +1015,7 @@ t.test('the core is called with input, or when it wanted to be, and not else (PB
   await time.to(start + 100);
   t.strictSame(called(), [[100, 0]], 'on time, though nothing came');
 
-  // Inputs put it off, each a little: the alarm that is set rings early, finds that, and is set once more.
+  // Each input postpones the deadline a little, so the alarm fires early and is set again.
   core.wants = () => true;
   const { alarms } = time;
   for (let i = 1; i <= 50; i++) {
@@ -1045,7 +1035,7 @@ t.test('the core is called with input, or when it wanted to be, and not else (PB
   await time.to(start + 250);
   t.strictSame(called(), [[250, 0]]);
 
-  // And one that is wanted earlier than the alarm is set.
+  // A deadline that is earlier than the current alarm.
   time.now = start + 260;
   wakeAt = start + 270;
   replica.frame(asReplicaId(1), stage.frame(1, status()));
@@ -1060,9 +1050,9 @@ t.test('the core is called with input, or when it wanted to be, and not else (PB
   ]);
 });
 
-// ---- persist before you speak ------------------------------------------------------------------------------------------------
+// ---- persist, then send ---------------------------------------------------------------------------------------------
 
-t.test('what is sent leaves before the write begins; a pledge when log and guard are durable (PBFT-P-1)', async (t) => {
+t.test('messages leave before the write begins; pledges leave once log and guard are durable (PBFT-P-1)', async (t) => {
   for (const last of ['log', 'guard'] as const) {
     const stage = await Stage.open(t);
     const { say, back } = stage.speaker(t);
@@ -1111,7 +1101,7 @@ t.test('a vote that waited for the disk until it was of no use is not signed', a
     memberSetHash: other(2),
     stateDigest: other(3),
   };
-  /** What is said of all that waited while a first vote was written. */
+  /** Returns the messages sent for everything that waited while a first vote was written. */
   const afterWaiting = async (first: Ready['pledges'], ...waiting: Partial<Ready>[]): Promise<string[]> => {
     const before = stage.network.sent.length;
     const batches = stage.guard.batches.length;
@@ -1161,14 +1151,14 @@ t.test('a vote that waited for the disk until it was of no use is not signed', a
   t.equal(stage.trace.filter((event) => event === 'signed prepare 0/2').length, 0);
 });
 
-t.test('flush leaves nothing unwritten and nothing unsaid', async (t) => {
+t.test('flush writes and sends everything', async (t) => {
   const stage = await Stage.open(t);
   const { say, speaker } = stage.speaker(t);
   const [one, two, three] = [1, 2, 3].map(() => stage.solo.block()) as [Block, Block, Block];
   await speaker.flush();
   t.strictSame(stage.trace, [], 'where there is nothing it is over');
 
-  // Records that no vote waits for wait for company; and what comes while they are written waits for them.
+  // Records that no vote depends on wait to be batched. Anything that arrives during their write waits for it.
   stage.slowDisk = true;
   const saidAt = performance.now();
   say({ records: [stored(one)] });
@@ -1188,7 +1178,7 @@ t.test('flush leaves nothing unwritten and nothing unsaid', async (t) => {
   t.equal(stage.trace.filter((event) => event === 'log done').length, 2);
   stage.slowDisk = false;
 
-  // A commit needs no record: its certificate is the guard's to keep. The primary's lead neither.
+  // A commit needs no record, because the guard stores its certificate. The primary's lead needs none either.
   const lock = stage.solo.certificate('prepare', three);
   say({ lock, ...pledged(vote('commit', three)) });
   await speaker.flush();
@@ -1273,7 +1263,7 @@ t.test('REC-9, ACC-2: evidence that was found in the step that stops a replica i
 });
 
 t.test(
-  'what the guard refuses is not said, the core hears of it, and the rest stands (PBFT-VC-5, GRD-17)',
+  'a vote that the guard refuses is not sent, the core is told, and the rest is sent (PBFT-VC-5, GRD-17)',
   async (t) => {
     const stage = await Stage.open(t);
     const { say, back, speaker } = stage.speaker(t);
@@ -1289,7 +1279,7 @@ t.test(
       });
     t.strictSame(heard(), ['own prepare 0/1', 'own commit 0/1', 'refused prepare 0/2']);
 
-    // A proposal that contradicts: its own prepare, promised beside it, is refused as well.
+    // A conflicting proposal: the prepare that was promised with it is refused too.
     for (const code of ['guard-conflict', 'guard-view-burned'] as const) {
       stage.guard.refusesProposals = code;
       say({

@@ -1,4 +1,4 @@
-// Memories that are lost in a real network: one at a time, and never so many that the network ends. Real processes.
+// Replicas lose their memory of votes, one at a time, so that the network survives. Uses real processes.
 // Suite: long, 50 s.
 
 import { readdirSync, renameSync } from 'node:fs';
@@ -32,7 +32,7 @@ t.test(
     await ok('restore', 'copy', '--to', 'net/node-3');
     t.notMatch(readdirSync(join(net.dir, 'net/node-3/data')), ['sign-state.home']);
 
-    // Nobody knows yet what becomes of it, and then everybody does.
+    // At first no member knows the outcome; later all do.
     await stop('node-2');
     const readmit = () => synod('repair', config('node-2'), '--readmit');
     t.match(await readmit(), { code: 4, stderr: /no answer from node-3: .*\[votes-unknown\]/ });

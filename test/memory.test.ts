@@ -1,4 +1,4 @@
-// What the sign-state file remembers when something was lost: a quarantine, a lost log, the request for a view (docs/adr/0006-amnesia.md).
+// Tests what the sign-state file keeps after a loss: a quarantine, a lost log, the request for a view (docs/adr/0006-amnesia.md).
 
 import { copyFile, readFile, rename, rm } from 'node:fs/promises';
 import t from 'tap';
@@ -34,7 +34,7 @@ import {
 t.setTimeout(0);
 
 t.test(
-  'REC-1 REC-4: in quarantine nothing that binds is signed, across restarts, until it is readmitted',
+  'REC-1 REC-4: in quarantine a replica signs nothing binding, even after restarts, until it is readmitted',
   async (t) => {
     const path = newPath();
     const owner = { publicKey: optionsFor(path).secret.publicKey, chainId };
@@ -76,7 +76,7 @@ t.test(
   },
 );
 
-t.test('REC-6: without its log a replica keeps its marks, and votes in no view that they speak of', async (t) => {
+t.test('REC-6: without its log a replica keeps its marks, and votes in no view that they name', async (t) => {
   const path = newPath();
   const owner = { publicKey: optionsFor(path).secret.publicKey, chainId };
   const order: string[] = [];
@@ -114,7 +114,7 @@ t.test('REC-6: without its log a replica keeps its marks, and votes in no view t
   await guard.close();
 });
 
-t.test('REC-12: a quarantine is undone while it lasts, with the very memory that it has replaced', async (t) => {
+t.test('REC-12: a running quarantine can be undone, with exactly the memory that it replaced', async (t) => {
   const path = newPath();
   const owner = { publicKey: optionsFor(path).secret.publicKey, chainId };
   const place = { path, owner };
@@ -161,7 +161,7 @@ t.test('REC-12: a quarantine is undone while it lasts, with the very memory that
   await guard.close();
   t.notOk(await undoQuarantine(place, [aside]), 'once is enough');
 
-  // It has signed since: the first file is old for ever, whatever is lost next.
+  // The replica has signed since, so the first file stays outdated, whatever is lost next.
   const second = await readmit();
   t.notOk(await undoQuarantine(place, [aside]));
   guard = await openGuard(optionsFor(path));

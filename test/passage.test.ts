@@ -50,7 +50,7 @@ t.test(
   },
 );
 
-t.test('[EPO-15] more bundles than the loop takes in one turn go on, unless the replica makes no room', async (t) => {
+t.test('[EPO-15] more bundles than fit in one turn are carried over, unless the replica makes no room', async (t) => {
   const client = clientOf('bob');
   const bundles = Array.from({ length: 5 }, (_, i) => client.bundle([text(`${i}`)]));
   let room = 2;

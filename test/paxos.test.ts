@@ -1,4 +1,4 @@
-// Paxos where members are trusted: the rules of acceptor, proposer and learner at their edges, the papers' own cases on whole clusters.
+// Tests Paxos in crash-fault mode: edge cases of acceptor, proposer and learner, and the papers' examples on whole clusters.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -27,7 +27,7 @@ import { Cluster, calm } from '../sim/cluster.ts';
 import { simulate } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
 
 const T = 500;
@@ -134,7 +134,7 @@ t.test('PXS-A-2: nothing below a promise is accepted, and one value in a ballot'
 });
 
 t.test(
-  'PXS-A-5, GEN-3: what was accepted in one ballot is said as such, whatever ends the ballot in the same step',
+  'PXS-A-5, GEN-3: an acceptance is sent with its own ballot, even if that ballot ends in the same step',
   async (t) => {
     const [four, five] = [asView(4), asView(5)];
     const floor = asHeight(0);
@@ -178,7 +178,7 @@ t.test('PXS-P-2, GEN-3: promises for one ballot allow nothing in the next, and b
   t.same([proposer.bounds, proposer.proposals.size, proposer.phase], [null, 0, 'preparing']);
 });
 
-t.test('PXS-A-4: what was accepted before a restart is said when it is asked for again', async (t) => {
+t.test('PXS-A-4: an acceptance from before a restart is sent when it is requested again', async (t) => {
   const { acceptor, host, pledges } = acceptorOf();
   const accepted = [1, 2, 3].map((slot) => ({ height: asHeight(slot), ballot: asView(4), value: valueIn(slot) }));
   acceptor.restore(host, { epoch: asEpoch(0), promised: asView(4), working: null }, asView(4), accepted);
@@ -195,7 +195,7 @@ t.test('PXS-A-4: what was accepted before a restart is said when it is asked for
   t.equal(acceptor.accept(host, asView(5), valueIn(3)), 'accepted');
   t.equal(acceptor.accept(host, asView(5), valueIn(3)), 'again');
   t.same(said(), [[3]]);
-  // The one other replica that is well wrote an acceptance down, and ended; its leader waits for it, and has no reason to go.
+  // The only other healthy replica stored an acceptance and crashed. Its leader waits for it and has no reason to step down.
   t.equal(simulate({ seed: 908, protocol: 'multi-paxos', n: null, ms: 10_000, realSignatures: null }).failure, null);
 });
 
@@ -310,7 +310,7 @@ t.test('CFT-PR-1 CFT-W-1: no proof and no frame of one kind of chain passes in t
   t.ok(encodeFrame(frame(vote)).length > 0);
 });
 
-t.test('GRD-19 GRD-20: the guard keeps a ballot, and one word for a height', async (t) => {
+t.test('GRD-19 GRD-20: the guard keeps a ballot, and one statement per height', async (t) => {
   const secret = SecretKey.generate();
   const { chainId } = genesis;
   const path = join(t.testdir({}), 'sign-state');
@@ -344,7 +344,7 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one word for a height', asy
   t.same(guard.signDecided(place), signature, 'as often as wanted');
   t.throws(() => guard.signDecided({ ...place, hash: hash(2) }), { code: 'guard-conflict' });
   t.throws(() => guard.signDecided({ ...place, epoch: asEpoch(1) }), { code: 'guard-wrong-epoch' });
-  // What a ballot has been written for needs no write again, however far the log gets; but the floor follows it.
+  // Once a ballot is written, it needs no further write as the log grows. The floor still follows the log.
   await promise(accepted(7));
   const accept = (slot: number) =>
     guard.remember({
@@ -417,12 +417,12 @@ t.test('PXS-M-1 CFT-V-3: a free slot below a bound one becomes a no-op, which is
   t.equal(second?.bundles.length, 0, 'a no-op');
   t.equal(cluster.placeOf(toHexOf(kept.digest)), 3);
   t.ok(equalBytes(next!.header.parent, second!.hash), 'CFT-V-2: chained like every block');
-  // [REQ-3] What was lost is ordered when it is sent again.
+  // [REQ-3] The lost bundle is ordered when it is retransmitted.
   cluster.submit(third, lost);
   t.ok(cluster.until(() => cluster.has(third, lost), 4 * T));
 });
 
-t.test('CFT-V-2: what may not stand in a block is left out of it, on every replica alike', async (t) => {
+t.test('CFT-V-2: every replica omits the same invalid content from a block', async (t) => {
   const l = ledger();
   const client = new SimClient(genesis, 'alice');
   const [one, two] = [client.bundle([text('1')]), client.bundle([text('2')])];
@@ -450,35 +450,38 @@ t.test('CFT-V-2: what may not stand in a block is left out of it, on every repli
   t.notOk('refused' in l.extend([], again.block), 'BLK-6: a block all the same');
 });
 
-t.test('PXS-M-2 PXS-M-3: who is cut off from the leader alone, or comes back, unseats nobody', async (t) => {
-  for (const n of [3, 5]) {
-    const cluster = begin({ n });
-    const client = new SimClient(cluster.genesis, 'alice');
-    t.ok(orders(cluster, client));
-    const leader = leaderOf(cluster);
-    const other = (leader + 1) % n;
-    const before = elections(cluster);
-    cluster.tamper = (from, to, message) =>
-      (from === leader && to === other) || (from === other && to === leader) ? null : message;
-    cluster.run(10 * T);
-    t.equal(leaderOf(cluster), leader, 'it alone does not hear the leader');
-    t.equal(elections(cluster), before, 'and runs for nothing, since the others say that they do');
-    cluster.tamper = null;
-    cluster.partition = [[other], [0, 1, 2, 3, 4].filter((id) => id !== other && id < n)];
-    cluster.run(10 * T);
-    cluster.partition = null;
-    cluster.run(4 * T);
-    t.equal(leaderOf(cluster), leader, 'nor does one that comes back');
-    t.equal(elections(cluster), before);
-    // Even a prepare out of the blue is not answered by who hears a leader.
-    cluster.inject(other, (leader + 2) % n, { kind: 'paxos-prepare', epoch, ballot: asView(10 * n + other) });
-    cluster.run(T);
-    t.equal(elections(cluster), before);
-    t.ok(orders(cluster, client));
-  }
-});
+t.test(
+  'PXS-M-2 PXS-M-3: a replica that loses only the leader, or reconnects, does not depose the leader',
+  async (t) => {
+    for (const n of [3, 5]) {
+      const cluster = begin({ n });
+      const client = new SimClient(cluster.genesis, 'alice');
+      t.ok(orders(cluster, client));
+      const leader = leaderOf(cluster);
+      const other = (leader + 1) % n;
+      const before = elections(cluster);
+      cluster.tamper = (from, to, message) =>
+        (from === leader && to === other) || (from === other && to === leader) ? null : message;
+      cluster.run(10 * T);
+      t.equal(leaderOf(cluster), leader, 'it alone does not hear the leader');
+      t.equal(elections(cluster), before, 'and runs for nothing, since the others say that they do');
+      cluster.tamper = null;
+      cluster.partition = [[other], [0, 1, 2, 3, 4].filter((id) => id !== other && id < n)];
+      cluster.run(10 * T);
+      cluster.partition = null;
+      cluster.run(4 * T);
+      t.equal(leaderOf(cluster), leader, 'nor does one that comes back');
+      t.equal(elections(cluster), before);
+      // A replica in contact with a leader ignores even an unannounced prepare.
+      cluster.inject(other, (leader + 2) % n, { kind: 'paxos-prepare', epoch, ballot: asView(10 * n + other) });
+      cluster.run(T);
+      t.equal(elections(cluster), before);
+      t.ok(orders(cluster, client));
+    }
+  },
+);
 
-t.test('PXS-M-4: a leader that no majority answers leads no more, and another one soon does', async (t) => {
+t.test('PXS-M-4: a leader without a majority steps down, and another soon takes over', async (t) => {
   const cluster = begin();
   const client = new SimClient(cluster.genesis, 'alice');
   t.ok(orders(cluster, client));
@@ -502,7 +505,7 @@ t.test('PXS-M-4: a leader that no majority answers leads no more, and another on
   t.ok(orders(cluster, client));
 });
 
-t.test('PXS-P-1 PXS-P-3 PXS-A-3: numbers rise over restarts, wherever a process ends', async (t) => {
+t.test('PXS-P-1 PXS-P-3 PXS-A-3: ballots rise across restarts, wherever a process crashes', async (t) => {
   for (const point of ['write-begun', 'log-written', 'guard-written', 'spoken'] as const) {
     const cluster = begin({ seed: 3 });
     const said = new Map<number, number[]>();
@@ -514,7 +517,7 @@ t.test('PXS-P-1 PXS-P-3 PXS-A-3: numbers rise over restarts, wherever a process 
     for (let i = 0; i < 6; i++) {
       t.ok(orders(cluster, client, { at: i % 3, ms: 8 * T }), `${point} ${i}`);
       const leader = leaderOf(cluster);
-      // The next that runs for leader ends in the middle of its promise.
+      // The next candidate crashes in the middle of its promise.
       cluster.strikes = (replica, at) => {
         if (at !== point || replica.id === leader) return false;
         cluster.strikes = () => false;
@@ -562,14 +565,14 @@ t.test('CFT-T-1: a leader whose process hung blames nobody', async (t) => {
   const client = new SimClient(cluster.genesis, 'alice');
   t.ok(orders(cluster, client));
   const before = elections(cluster);
-  // All of them hang: when they go on, nobody has been heard for long.
+  // All replicas hang. When they resume, none has received anything for a long time.
   for (const node of cluster.nodes) node.stalledUntil = cluster.now + 4 * T;
   cluster.run(5 * T);
   t.equal(elections(cluster), before);
   t.ok(orders(cluster, client));
 });
 
-t.test('the log of a lagging replica comes by blocks, and by a checkpoint', async (t) => {
+t.test('a lagging replica catches up by blocks, and by a checkpoint', async (t) => {
   const cluster = begin({ parameters: { checkpointInterval: 16, window: 4 } });
   for (const { disk } of cluster.nodes) disk.retain = 8;
   const client = new SimClient(cluster.genesis, 'alice');
@@ -589,7 +592,7 @@ t.test('a power cut everywhere: nothing that was acknowledged is lost', async (t
   for (let i = 0; i < 5; i++) t.ok(orders(cluster, client));
   for (const { id } of cluster.nodes) cluster.crash(id);
   for (const { id } of cluster.nodes) cluster.boot(id);
-  // What was accepted by a majority and decided on no disk yet is decided again.
+  // A value that a majority accepted, but no disk records as decided, is decided again.
   t.ok(cluster.until(() => cluster.nodes.every(({ id }) => cluster.height(id) === 5), 8 * T));
   t.ok(orders(cluster, client));
 });
@@ -603,7 +606,7 @@ t.test('PXS-B-1 PXS-B-2: without a leader any replica orders what it has, slot b
     [0, 1, 2],
     'each its own',
   );
-  // One that accepted a value and then fell silent leaves a slot open; the others end it.
+  // A replica accepts a value and goes silent, leaving a slot open. The others complete the slot.
   cluster.tamper = (from, to, message) =>
     (message.kind === 'accept' && !(from === 0 && to === 1)) || (message.kind === 'accepted' && from === 0)
       ? null

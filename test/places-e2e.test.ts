@@ -1,5 +1,5 @@
-// A real network that has changed its epoch, and everybody who knows that: a client and an observer follow from height 1, a receipt of the first epoch
-// that is fetched now holds, and so does an export.
+// A real network has changed its epoch, and its verifiers know that. A client and an observer follow from height 1. A newly fetched receipt
+// of the first epoch verifies, and so does an export.
 // Suite: long, 40 s.
 
 import { writeFileSync } from 'node:fs';
@@ -13,7 +13,7 @@ import { asEpoch } from '../protocol/base/types.ts';
 import { EpochNet, GENESIS } from './support/epoch-net.ts';
 
 t.setTimeout(0);
-t.test('[WIRE-39] what is served of an epoch that has ended convinces those who know its end', async (t) => {
+t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know its end', async (t) => {
   const dir = t.testdir();
   const net = new EpochNet(t, dir);
   const { ok, start, config, door, inEpoch, isClose } = net;

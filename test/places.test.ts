@@ -1,4 +1,4 @@
-// [WIRE-39] What the doors serve of an epoch that has ended: each receipt and each frame of a stream with the proof that its blocks lie below the end.
+// [WIRE-39] For an ended epoch, the client APIs serve each receipt and stream frame with a proof that its blocks lie below the end.
 
 import t from 'tap';
 import { z } from 'zod';
@@ -28,7 +28,7 @@ const isProven = (headerBytes: Uint8Array, place: Place | null | undefined, end:
   return isPlaced(sha256, { height, hash: blockHash(sha256, headerBytes) }, place ?? null, end);
 };
 
-/** How many blocks a follower that knows the end holds back at most, and at the end. A place that is wrong throws. */
+/** Returns how many blocks a follower that knows the end holds back, at most and finally. Throws if a place is wrong. */
 function held(blocks: readonly FollowedBlock[], end: EpochEnd): { readonly most: number; readonly last: number } {
   let [waiting, most] = [0, 0];
   for (const { headerBytes, certificate, place } of blocks) {
@@ -70,7 +70,7 @@ for (const recentBlocksMax of [1, 256])
       t.equal(places(await stream(mine, 100)), 0, 'the epoch goes on');
       t.equal((await receipt()).place, null);
 
-      // What was made before is kept in memory.
+      // Earlier results are cached in memory.
       end = endAt(replica, 110);
       for (const [to, headersOnly] of [
         [100, false],

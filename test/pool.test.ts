@@ -1,4 +1,4 @@
-// The pool by itself (REQ-1 to REQ-4 of docs/spec.md): against a model, over random lives.
+// Tests the pool alone (REQ-1 to REQ-4 of docs/spec.md) against a model, in random runs.
 
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
@@ -12,7 +12,7 @@ import { encodeBundlePayload } from '../protocol/wire/codec.ts';
 import { settingOf } from '../sim/setting.ts';
 import { fc } from './support/property.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
 
 const text = (value: string) => Buffer.from(value);
@@ -36,7 +36,7 @@ function world(parameters: Parameters<typeof settingOf>[1] = {}) {
   return { genesis, ledger, pool, state, admit, pick, build, decide };
 }
 
-/** Nobody checks the signature behind the door, so none is made. */
+/** The pool checks no signatures, so none is made. */
 function bundle(
   client: number,
   { session = 1, sequence = 1, validUntil = 60, body = '', bytes = 1, transactions = 1 } = {},
@@ -57,7 +57,7 @@ function bundle(
 
 const name = ({ client, session, sequence }: SignedBundle) => `${client[1]}.${session}.${sequence}`;
 
-t.test('REQ-3: what is not taken in is refused with its reason', async (t) => {
+t.test('REQ-3: a bundle that is not admitted is refused with a reason', async (t) => {
   const { admit, decide, pool, ledger } = world();
   t.equal(admit(bundle(1)), 'pooled');
   t.equal(admit(bundle(1)), 'known');
@@ -145,7 +145,7 @@ t.test('REQ-4: bounded in all and per client, in bundles and in bytes', async (t
     'and room again when they have gone',
   );
 
-  // By what they take in memory: many tiny transactions are few bytes.
+  // The bound counts memory use, because many tiny transactions have few bytes.
   const tiny = world();
   for (let sequence = 1; ; sequence++) {
     const code = tiny.admit(bundle(1, { sequence, transactions: 1000 }));
@@ -198,7 +198,7 @@ t.test('BLK-8: a primary proposes no more transactions than a block may hold', a
   t.equal(pick().length, 6, '2048 / 32 = 64');
 });
 
-t.test('REQ-4, SES-1, SES-2: what is picked may stand in the block it is picked for', async (t) => {
+t.test('REQ-4, SES-1, SES-2: picked bundles are valid in the block they are picked for', async (t) => {
   const { admit, pick, build } = world();
   for (const sequence of [1, 2]) admit(bundle(1, { sequence }));
   admit(bundle(2, { validUntil: 1 }));
@@ -238,7 +238,7 @@ t.test('REQ-4, SES-1, SES-2: what is picked may stand in the block it is picked 
   t.equal(tight.pick().length, 2, 'within the bytes of a block');
 });
 
-t.test('REQ-1: each bundle is handed on once, again after a while, and once to all', async (t) => {
+t.test('REQ-1: each bundle is forwarded once, again after a while, and once to all', async (t) => {
   const { admit, pool, state } = world();
   const [a, b] = [bundle(1), bundle(2)];
   admit(a);
@@ -257,7 +257,7 @@ t.test('REQ-1: each bundle is handed on once, again after a while, and once to a
   t.strictSame(pool.toSpread(at(900), at(500), 9), [], 'to all only once');
 });
 
-t.test('REQ-2: overdue is what could have been ordered', async (t) => {
+t.test('REQ-2: a bundle is overdue only if it could have been ordered', async (t) => {
   const { admit, pool, state, ledger, decide } = world();
   const first = bundle(1);
   const second = bundle(1, { sequence: 2 });
@@ -278,28 +278,31 @@ t.test('REQ-2: overdue is what could have been ordered', async (t) => {
   t.strictSame(overdue(0), [['1.1.2', 0]]);
 });
 
-t.test('REQ-5, REQ-2: who was passed over, by blocks with room and by full ones, in this view', async (t) => {
-  const { admit, pool, state, ledger, decide } = world();
-  for (const client of [1, 2]) admit(bundle(client));
-  const other = (sequence: number) => bundle(9, { sequence });
-  const passed = () => pool.overdue(ledger, state.now, 9).map(({ passedOver }) => [passedOver.all, passedOver.roomy]);
-  decide([other(1)], true);
-  decide([other(2)], false);
-  t.strictSame(passed(), [
-    [2, 1],
-    [2, 1],
-  ]);
-  admit(bundle(3));
-  decide([other(3)], true);
-  t.strictSame(passed().at(-1), [1, 1], 'only blocks since it came');
-  pool.beginView();
-  t.strictSame(passed().at(0), [0, 0], "what the last primary did is not this one's fault");
-  admit(bundle(1, { sequence: 2 }));
-  decide([other(4)], true);
-  decide([bundle(1)], true);
-  const [, , second] = [...pool.overdue(ledger, state.now, 9)];
-  t.strictSame([second?.bundle.sequence, second?.passedOver.all], [2, 0], 'and only blocks since its turn');
-});
+t.test(
+  'REQ-5, REQ-2: the pool tracks which clients were skipped in this view, by full and non-full blocks',
+  async (t) => {
+    const { admit, pool, state, ledger, decide } = world();
+    for (const client of [1, 2]) admit(bundle(client));
+    const other = (sequence: number) => bundle(9, { sequence });
+    const passed = () => pool.overdue(ledger, state.now, 9).map(({ passedOver }) => [passedOver.all, passedOver.roomy]);
+    decide([other(1)], true);
+    decide([other(2)], false);
+    t.strictSame(passed(), [
+      [2, 1],
+      [2, 1],
+    ]);
+    admit(bundle(3));
+    decide([other(3)], true);
+    t.strictSame(passed().at(-1), [1, 1], 'only blocks since it came');
+    pool.beginView();
+    t.strictSame(passed().at(0), [0, 0], "what the last primary did is not this one's fault");
+    admit(bundle(1, { sequence: 2 }));
+    decide([other(4)], true);
+    decide([bundle(1)], true);
+    const [, , second] = [...pool.overdue(ledger, state.now, 9)];
+    t.strictSame([second?.bundle.sequence, second?.passedOver.all], [2, 0], 'and only blocks since its turn');
+  },
+);
 
 // ---- the model ---------------------------------------------------------------------------------------------------------
 
@@ -357,7 +360,7 @@ t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts
             inside.set(toHex(one.digest), one);
           }
         } else if (step.type === 'decide') {
-          // Now and then, what another replica had and this one had not.
+          // Sometimes use a bundle that only another replica had.
           const height = asHeight(ledger.height + 1);
           const stranger = bundle(step.foreign ? 1 : 9, { validUntil: height, body: 'z' });
           const sequence = ledger.nextSequence([], stranger, height);
@@ -376,7 +379,7 @@ t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts
         if (pool.bundles !== inside.size || pool.bytes !== bytes) throw new Error('the counts differ');
         for (const one of inside.values()) if (!pool.has(one.digest)) throw new Error('a bundle vanished');
       }
-      // What remains goes when its time is over.
+      // The remaining bundles are removed when they expire.
       for (let i = 0; i < 20; i++)
         decide(
           [

@@ -1,5 +1,5 @@
-// The fault model of a running network is changed, and changed back, while clients order without a pause: real processes, sockets and disks. Nothing is lost
-// or doubled, one replica sleeps through a change, one is killed in each protocol, and every proof is checked with the genesis document alone.
+// Changes the fault model of a network and back, under constant load, with real processes, sockets and disks. Nothing is lost or
+// duplicated. One replica misses a change, and one is killed in each protocol. Every proof is checked with the genesis document alone.
 // Suite: long, 50 s.
 
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -35,7 +35,7 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
     return eventually(`${count} more are ordered`, async () => receipts.size >= from + count, 60_000);
   };
 
-  /** Everything that a receipt was given for stands at or below the read point of any replica. */
+  /** Every transaction with a receipt is at or below the read point of any replica. */
   const readPoints = async (members: readonly string[]) => {
     const told = load.height;
     for (const name of members) {
@@ -58,8 +58,8 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
 
   await more(50);
   const plan = await synod('param', 'protocol', 'raft', ...GENESIS, '--height', '2', '--plan');
-  t.match(plan.stdout, /now {4}pbft, 4 members, quorum 3, bears 1 faulty/);
-  t.match(plan.stdout, /then {3}raft, 4 members, quorum 3, bears 1 silent/);
+  t.match(plan.stdout, /now {4}pbft, 4 members, quorum 3, tolerates 1 faulty/);
+  t.match(plan.stdout, /then {3}raft, 4 members, quorum 3, tolerates 1 silent/);
   t.match(plan.stdout, /beware: from then on no member may lie/);
   const unknown = await synod('param', 'protocol', 'zab', ...GENESIS, '--plan');
   t.equal(unknown.code, 2);
@@ -71,7 +71,7 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   await readPoints(names);
   nodes.get('node-1')!.child.kill('SIGKILL');
   await more(50);
-  // It sleeps through the next change.
+  // This replica misses the next change.
   await change('multi-paxos', 2, 'node-0');
   await inEpoch(2, ['node-0', 'node-2', 'node-3']);
   await more(50);
@@ -89,7 +89,8 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
 
   t.same(await load.wrongs(client), [], 'nothing is lost, nothing is doubled');
 
-  // Receipts of every epoch, from the genesis document alone: what comes before trusted members is proved, the rest says what it rests on.
+  // Verify receipts of every epoch from the genesis document alone. Those before crash-fault mode are proved; the rest state their
+  // assumption.
   const byEpoch = new Map<number, Receipt>();
   for (const receipt of receipts.values()) {
     const { certificate, trust } = JSON.parse(JSON.stringify(receipt));
@@ -107,7 +108,7 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
     const { receipts } = await ask(`/v1/bundles/${bundles[0].digest}`);
     writeFileSync(join(dir, 'http.receipt'), JSON.stringify(receipts[0]));
     const ofDoor = await ok('verify', 'http.receipt', ...GENESIS, '--json');
-    t.match(JSON.parse(ofDoor.stdout), { valid: true, epoch, trust }, 'WIRE-26: and one of the HTTP door');
+    t.match(JSON.parse(ofDoor.stdout), { valid: true, epoch, trust }, 'WIRE-26: and one of the HTTP API');
   }
   await ok('export', '--network', 'net', '--out', 'net.chain');
   const verified = await ok('verify', 'net.chain', ...GENESIS, '--json');

@@ -82,7 +82,7 @@ t.test('EPO-10, EPO-12: all protocols in turn on one chain, under load, with a c
     'everything that was sent is ordered once',
   );
 
-  // CFT-PR-1, EPO-11: whoever has the genesis document alone follows the members, and what their words are worth.
+  // CFT-PR-1, EPO-11: the genesis document is enough to follow the members and what their signatures prove.
   const { genesis } = cluster;
   const { parameters } = genesis;
   const epochs = new EpochChain({ genesis, crypto: native });

@@ -57,7 +57,7 @@ t.test('SES-2: long validity is earned by use', async (t) => {
   t.equal(build(client.bundle([text('x')], { sequence: 1, validUntil: 4_098 })), null);
 });
 
-t.test('SES-7: a flood of new sessions holds no newcomer up, and no primary is blamed', async (t) => {
+t.test('SES-7: a flood of new sessions delays no newcomer, and no primary is blamed', async (t) => {
   const { cluster, client } = begin();
   const flood = Array.from({ length: 1_500 }, (_, i) =>
     new SimClient(cluster.genesis, 'mallory', i + 1, standInKey(`mallory ${i % 100}`)).bundle([text('x')]),
@@ -188,7 +188,7 @@ t.test('DISK-1: the budget in bytes follows the sizes of blocks', async (t) => {
   );
 });
 
-t.test('DISK-3: recordings go when space is short, and nothing else does', async (t) => {
+t.test('DISK-3: when space is short, only recordings are deleted', async (t) => {
   const dataDir = t.testdir({ recorder: { '0000000001.flight': 'a', '0000000002.flight': 'b', notes: 'c' } });
   const recorderDir = join(dataDir, 'recorder');
   const lookWith = async (diskReserveMiB: number) => {

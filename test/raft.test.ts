@@ -1,4 +1,4 @@
-// Raft where members are trusted: its log and its votes at their edges, the paper's own cases on whole clusters.
+// Tests Raft in crash-fault mode: edge cases of its log and votes, and the paper's examples on whole clusters.
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
@@ -22,7 +22,7 @@ import { simulate } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
 import { anyLogIsUpToDate, everythingMatches } from './support/planted-raft.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
 
 const T = 500;
@@ -49,7 +49,7 @@ function logOf(decided: number, ...terms: readonly number[]): { log: EntryLog; r
   return { log, records };
 }
 
-t.test('RAFT-L-1 RAFT-L-2: entries follow what matches, and cut off what contradicts them', async (t) => {
+t.test('RAFT-L-1 RAFT-L-2: entries follow a matching entry, and truncate conflicting ones', async (t) => {
   const { log, records } = logOf(4, 2, 2, 3);
   t.same(log.end, { decided: 4, last: 7, lastTerm: 3 });
   t.ok(log.matches(asHeight(4), asView(0)), 'what is decided matches, whatever its term');
@@ -73,7 +73,7 @@ t.test('RAFT-L-1 RAFT-L-2: entries follow what matches, and cut off what contrad
   t.equal(log.termAt(6), 0);
 });
 
-t.test('RAFT-L-4: what was cut off is not there after a restart', async (t) => {
+t.test('RAFT-L-4: truncated entries stay removed after a restart', async (t) => {
   const log = new EntryLog();
   const entries = [5, 6, 7, 9].map((height) => ({
     height: asHeight(height),
@@ -113,7 +113,7 @@ t.test('RAFT-E-3: whose log is up to date', async (t) => {
 
 // ---- one step, many inputs ------------------------------------------------------------------------------------------------
 
-/** node-2 of three. Each call is one step; answers with what it pledges in it. */
+/** node-2 of three. Each call runs one step and returns its pledges. */
 function server(): (...inputs: readonly Input[]) => readonly ReplicaPledge[] {
   const options = { genesis, self: asReplicaId(2), sha256: native.sha256 };
   const core = new Raft(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(0));
@@ -181,12 +181,12 @@ const leaderOf = (cluster: Cluster): number =>
   Math.max(...cluster.nodes.map(({ core }) => core?.explain().view ?? 0)) % cluster.nodes.length;
 const elections = (cluster: Cluster) => cluster.events.filter(({ type }) => type === 'view-change-started').length;
 
-t.test('RAFT-L-3: a leader begins with an entry of its own term, and commits what it found with it', async (t) => {
+t.test('RAFT-L-3: a leader begins with an entry of its own term, which commits the earlier entries', async (t) => {
   const cluster = begin();
   const client = new SimClient(cluster.genesis, 'alice');
   t.ok(orders(cluster, client));
   const first = leaderOf(cluster);
-  // An entry is on all logs, and nobody knows.
+  // An entry is in all logs, but no replica knows that.
   cluster.tamper = (_, __, message) => (message.kind === 'appended' ? null : message);
   const found = client.bundle([text('found')]);
   cluster.submit(first, found);
@@ -200,7 +200,7 @@ t.test('RAFT-L-3: a leader begins with an entry of its own term, and commits wha
   t.equal(blocks[at + 1]?.block.bundles.length ?? 0, 0, 'the entry of the new term, an empty block (CFT-V-3)');
 });
 
-t.test('RAFT-E-1 RAFT-E-4: who is cut off from the leader, or comes back, unseats nobody', async (t) => {
+t.test('RAFT-E-1 RAFT-E-4: a replica that loses the leader, or reconnects, does not depose the leader', async (t) => {
   for (const n of [3, 5]) {
     const cluster = begin({ n });
     const client = new SimClient(cluster.genesis, 'alice');
@@ -223,20 +223,20 @@ t.test('RAFT-E-1 RAFT-E-4: who is cut off from the leader, or comes back, unseat
     t.equal(leaderOf(cluster), leader);
     t.equal(elections(cluster), before);
     t.ok(orders(cluster, client));
-    // A higher term that is meant makes a follower of everyone.
+    // A real higher term makes every replica a follower.
     cluster.inject(other, leader, { kind: 'appended', epoch, term, match: asHeight(0) });
     t.ok(cluster.until(() => elections(cluster) > before, 4 * T));
     t.ok(orders(cluster, client, { at: other, ms: 8 * T }));
   }
 });
 
-t.test('RAFT-E-3: who lacks a committed entry does not lead; and does, where the rule is taken out', async (t) => {
+t.test('RAFT-E-3: a replica that lacks a committed entry leads only if the rule is removed', async (t) => {
   const play = () => {
     const cluster = begin();
     const client = new SimClient(cluster.genesis, 'alice');
     t.ok(orders(cluster, client));
     const leader = leaderOf(cluster);
-    // The next in turn hears nothing of the entry; the third one has it, and does not know that it is committed.
+    // The next candidate never receives the entry. The third replica has it, but does not know that it is committed.
     const [candidate, holder] = [(leader + 1) % 3, (leader + 2) % 3];
     const height = cluster.height(leader) + 1;
     cluster.tamper = (from, to, message) =>
@@ -260,37 +260,34 @@ t.test('RAFT-E-3: who lacks a committed entry does not lead; and does, where the
   takeOut();
 });
 
-t.test(
-  'RAFT-L-1: figure 7, a log that contradicts is mended; and decides wrong, where the rule is taken out',
-  async (t) => {
-    const play = () => {
-      const cluster = begin({ n: 5 });
-      const client = new SimClient(cluster.genesis, 'alice');
-      t.ok(orders(cluster, client));
-      const old = leaderOf(cluster);
-      const follower = (old + 1) % 5;
-      const others = [0, 1, 2, 3, 4].filter((id) => id !== old && id !== follower);
-      // Two servers have entries that nobody else has, and are cut off.
-      cluster.partition = [[old, follower], others];
-      for (const name of ['bob', 'carol', 'dave'])
-        cluster.submit(old, new SimClient(cluster.genesis, name).bundle([text(name)]));
-      cluster.run(100);
-      cluster.crash(old);
-      t.ok(cluster.until(() => others.includes(leaderOf(cluster)), 6 * T));
-      t.ok(cluster.until(() => others.every((id) => cluster.height(id) > cluster.height(follower)), 4 * T));
-      cluster.partition = null;
-      for (const id of others) cluster.connect(follower, id);
-      const leader = leaderOf(cluster);
-      const same = () => cluster.height(follower) === cluster.height(leader) && cluster.height(leader) > 3;
-      const ok = orders(cluster, client, { at: leader, ids: [follower, ...others], ms: 8 * T });
-      return ok && cluster.until(same, 8 * T);
-    };
-    t.ok(play());
-    const takeOut = everythingMatches();
-    t.throws(play, CheckFailure);
-    takeOut();
-  },
-);
+t.test('RAFT-L-1: figure 7, a conflicting log is repaired; without the rule it decides wrongly', async (t) => {
+  const play = () => {
+    const cluster = begin({ n: 5 });
+    const client = new SimClient(cluster.genesis, 'alice');
+    t.ok(orders(cluster, client));
+    const old = leaderOf(cluster);
+    const follower = (old + 1) % 5;
+    const others = [0, 1, 2, 3, 4].filter((id) => id !== old && id !== follower);
+    // Two servers have entries that nobody else has, and are cut off.
+    cluster.partition = [[old, follower], others];
+    for (const name of ['bob', 'carol', 'dave'])
+      cluster.submit(old, new SimClient(cluster.genesis, name).bundle([text(name)]));
+    cluster.run(100);
+    cluster.crash(old);
+    t.ok(cluster.until(() => others.includes(leaderOf(cluster)), 6 * T));
+    t.ok(cluster.until(() => others.every((id) => cluster.height(id) > cluster.height(follower)), 4 * T));
+    cluster.partition = null;
+    for (const id of others) cluster.connect(follower, id);
+    const leader = leaderOf(cluster);
+    const same = () => cluster.height(follower) === cluster.height(leader) && cluster.height(leader) > 3;
+    const ok = orders(cluster, client, { at: leader, ids: [follower, ...others], ms: 8 * T });
+    return ok && cluster.until(same, 8 * T);
+  };
+  t.ok(play());
+  const takeOut = everythingMatches();
+  t.throws(play, CheckFailure);
+  takeOut();
+});
 
 t.test(
   'RAFT-L-6: a follower hangs, and takes the appends of two leaders at once; nothing decided is lost',
@@ -301,7 +298,7 @@ t.test(
     cluster.run(T);
     const first = leaderOf(cluster);
     const [second, follower] = [(first + 1) % 3, (first + 2) % 3];
-    // Three entries wait for the follower alone. The leader ends before its own disk has them.
+    // Three entries are queued for the follower only. The leader crashes before storing them.
     cluster.nodes[follower]!.stalledUntil = cluster.now + 3 * T;
     cluster.slowMs = (id) => (id === first ? 40 : 0);
     cluster.tamper = (from, to, message) =>
@@ -329,7 +326,7 @@ t.test(
     };
     t.ok(cluster.until(() => confirms, 10 * T));
     cluster.tamper = null;
-    // Nobody but the second leader is told of the payment before it is alone.
+    // Only the second leader learns of the payment before it is isolated.
     cluster.run(10);
     cluster.partition = [[first], [second, follower]];
     const paid = client.bundle([text('a payment')]);
@@ -344,7 +341,7 @@ t.test(
   },
 );
 
-t.test('RAFT-E-5: a leader that no majority answers leads no more', async (t) => {
+t.test('RAFT-E-5: a leader without a majority steps down', async (t) => {
   const cluster = begin();
   const client = new SimClient(cluster.genesis, 'alice');
   t.ok(orders(cluster, client));
@@ -363,7 +360,7 @@ t.test('RAFT-E-5: a leader that no majority answers leads no more', async (t) =>
     'it knows',
   );
   cluster.partition = null;
-  // RAFT-L-5: what it appended alone is not what was decided there.
+  // RAFT-L-5: the entries that the leader appended alone differ from the decided ones.
   t.ok(
     cluster.until(() => cluster.has(leader, bundle), 3 * T),
     'and learns',
@@ -374,7 +371,7 @@ t.test('RAFT-E-5: a leader that no majority answers leads no more', async (t) =>
   );
 });
 
-t.test('RAFT-E-2: one vote a term, wherever a process ends', async (t) => {
+t.test('RAFT-E-2: one vote per term, wherever a process crashes', async (t) => {
   for (const point of ['write-begun', 'log-written', 'guard-written', 'spoken'] as const) {
     const cluster = begin({ seed: 3 });
     const client = new SimClient(cluster.genesis, 'alice');
@@ -396,20 +393,20 @@ t.test('RAFT-E-2: one vote a term, wherever a process ends', async (t) => {
   }
 });
 
-t.test('RAFT-L-5: a leader whose term is over takes what others have decided since, and leads no more', async (t) => {
-  // node-0 hangs and is alone while it leads term 4; when it hears that others have gone on, it asks for their blocks before it hears of their term.
+t.test('RAFT-L-5: a leader whose term is over takes the blocks decided since, and steps down', async (t) => {
+  // node-0 hangs, isolated, while it leads term 4. On learning that others are ahead, it requests their blocks before it learns their term.
   const { failure } = simulate({ seed: 9570, protocol: 'raft', n: null, ms: 10_000, realSignatures: null });
   t.equal(failure, null);
 });
 
 t.test('RAFT-L-3: the entry that a leader begins with is taken, however many wait below it', async (t) => {
-  // A window of one, and as many leaders as entries may wait in it, none of whom has got so far as to commit.
+  // The window is one. There are as many leaders as entries may be pending, and none of them commits.
   const { failure } = simulate({ seed: 3826, protocol: 'raft', n: null, ms: 10_000, realSignatures: null });
   t.equal(failure, null);
 });
 
-t.test('CFT-E-1: who fails waits by its own number, so that two in the same place do not for ever', async (t) => {
-  // The cast: it looks at nothing else.
+t.test('CFT-E-1: a failed candidate waits according to its own number, so ties do not repeat forever', async (t) => {
+  // The cast is safe: the election reads no other field.
   const state = (self: number) => ({ self, now: 0, genesis, parameters: genesis.parameters }) as unknown as CrashState;
   const elections = [0, 1, 2].map(() => new Election(asMillis(0)));
   const dueAt = (round: number) => elections.map((one, id) => one.dueAt(state(id), { rank: 0, round, first: false }));
@@ -419,7 +416,7 @@ t.test('CFT-E-1: who fails waits by its own number, so that two in the same plac
   for (const [id, one] of elections.entries()) one.failed(state(id));
   t.same(dueAt(3), waits(0, 1, 2), 'half of T for each place, twice as much after a failure');
   t.same(dueAt(4), waits(1, 2, 0), 'nobody is always the last');
-  // node-0 and node-5, that is member 3 by now, know of different leaders, and node-1 is asked so often that it never runs itself.
+  // node-0 and node-5 (now member 3) know different leaders. node-1 is asked so often that it never starts an election.
   t.equal(simulate({ seed: 9311, protocol: 'raft', n: null, ms: 10_000, realSignatures: null }).failure, null);
 });
 

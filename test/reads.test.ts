@@ -1,4 +1,4 @@
-// Read points where members are trusted: who answers, how, and what keeps an answer from being older than what was asked after; the doors.
+// Tests read points in crash-fault mode: which replica answers and how, why no answer is stale, and the client APIs.
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
@@ -18,7 +18,7 @@ import { settingOf } from '../sim/setting.ts';
 import { world } from './support/gateway-world.ts';
 import { PLANTED_LEASES } from './support/planted-reads.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
 
 const T = 500;
@@ -30,7 +30,7 @@ interface Options {
   readonly leaseMs?: number;
 }
 
-/** A cluster with a leader, where there is one. */
+/** Returns a cluster with a leader, if the protocol has one. */
 function begin({ protocol = 'multi-paxos', n = 3, leaseMs = 0 }: Options = {}) {
   const cluster = new Cluster({ n, protocol, parameters: { checkpointInterval: 16, leaseMs } });
   const client = new SimClient(cluster.genesis, 'alice');
@@ -50,7 +50,7 @@ function read(cluster: Cluster, at: number): void {
 
 const answered = (cluster: Cluster) => cluster.checks.history.answered;
 
-/** What is said of reads from now on. */
+/** Records the messages about reads from now on. */
 function listen(cluster: Cluster, drops: (from: number, to: number, message: ReplicaMessage) => boolean = () => false) {
   const heard: { readonly from: number; readonly to: number; readonly kind: string }[] = [];
   cluster.tamper = (from, to, message) => {
@@ -69,7 +69,7 @@ t.test(
         const { cluster, client, mains } = begin({ protocol, n });
         for (let i = 0; i < 6; i++) {
           t.ok(orders(cluster, client, mains), `${protocol} of ${n}`);
-          // Somebody has decided it: everybody's answer covers it.
+          // Once one replica has decided the block, every replica's answer covers it.
           for (const id of mains) read(cluster, id);
           const before = answered(cluster);
           t.ok(
@@ -81,7 +81,7 @@ t.test(
   },
 );
 
-t.test('CFT-RP-2: reads that come together share a question', async (t) => {
+t.test('CFT-RP-2: concurrent reads share one request', async (t) => {
   const { cluster, client, mains } = begin({ protocol: 'raft' });
   t.ok(orders(cluster, client, mains));
   const leader = cluster.primary;
@@ -94,7 +94,7 @@ t.test('CFT-RP-2: reads that come together share a question', async (t) => {
   );
 });
 
-t.test('CFT-RP-1: a leader that is cut off answers nothing, and what it refuses has a code', async (t) => {
+t.test('CFT-RP-1: an isolated leader answers no read, and its refusals have a code', async (t) => {
   for (const protocol of ['raft', 'multi-paxos', 'cheap-paxos', 'fast-paxos', 'basic-paxos'] as const) {
     const { cluster, client, mains } = begin({ protocol, n: 5 });
     t.ok(orders(cluster, client, mains));
@@ -134,7 +134,7 @@ t.test('CFT-RP-1: a leader that is cut off answers nothing, and what it refuses 
   }
 });
 
-t.test('CFT-RP-4: reads that wait are bounded; where there are no read points, it is said at once', async (t) => {
+t.test('CFT-RP-4: pending reads are bounded; without read points, reads are refused at once', async (t) => {
   const verdicts = (cluster: Cluster, at: number, count: number): string[] => {
     const { core, clock } = cluster.nodes[at]!;
     const reads = Array.from({ length: count }, (_, id) => ({ type: 'read', id }) as const);
@@ -169,7 +169,7 @@ t.test('RAFT-R-1: a new leader answers when an entry of its own term is decided'
   const old = cluster.primary;
   cluster.crash(old);
   let appends = true;
-  // Heads and votes pass, so that another is elected and confirmed; what it appends is not confirmed.
+  // Heads and votes pass, so a new leader is elected and confirmed. Its appends are not confirmed.
   listen(cluster, (_, __, { kind }) => kind === 'appended' && appends);
   t.ok(
     cluster.until(
@@ -187,7 +187,7 @@ t.test('RAFT-R-1: a new leader answers when an entry of its own term is decided'
   t.ok(cluster.nodes[cluster.primary]!.core!.explain().height > height);
 });
 
-t.test('PXS-R-1: what a follower has decided before its leader did, the leader covers', async (t) => {
+t.test('PXS-R-1: the read point of the leader covers blocks that a follower decided first', async (t) => {
   const { cluster, client, mains } = begin();
   t.ok(orders(cluster, client, mains));
   const leader = cluster.primary;
@@ -244,7 +244,7 @@ t.test('PXS-R-2: with a lease the leader answers by itself, until it ends', asyn
   const { cluster, client, mains } = begin({ leaseMs });
   t.ok(orders(cluster, client, mains));
   const leader = cluster.primary;
-  // The question that keeps the lease, at each heartbeat, is answered before the reads come.
+  // Each heartbeat's lease renewal is answered before the reads arrive.
   let asks = 0;
   cluster.tamper = (_, __, message) => {
     if (message.kind === 'read-query') asks += 1;
@@ -287,7 +287,7 @@ t.test('PXS-R-2 PXS-R-3: what an acceptor keeps of a lease', async (t) => {
   t.ok(countedMs(leaseMs) * 10 < leaseMs * 9, 'its holder counts on nine tenths, less what clocks round off');
 });
 
-/** The third replica waits to lead, the acceptor that the leader's lease hangs on may restart, and the leader is cut off: reads at it, while the two others go on. */
+/** Reads from an isolated leader while the other two continue. The third replica waits to lead, and the acceptor that granted the lease may restart. */
 function orphanedLease(restarts: boolean): { readonly answered: number; readonly handedOverMs: number } {
   const { cluster, client, mains } = begin({ leaseMs });
   if (!orders(cluster, client, mains)) throw new Error('nothing is ordered');
@@ -313,7 +313,7 @@ function orphanedLease(restarts: boolean): { readonly answered: number; readonly
   return { answered: answered(cluster) - before, handedOverMs };
 }
 
-t.test('PXS-R-3: a restarted acceptor promises nothing until all that it may have granted is over', async (t) => {
+t.test('PXS-R-3: a restarted acceptor promises nothing until any lease it may have granted has expired', async (t) => {
   for (const restarts of [true, false]) {
     const { answered, handedOverMs } = orphanedLease(restarts);
     t.ok(answered > 0, `${answered} reads are answered while the lease lasts`);
@@ -335,7 +335,7 @@ t.test('planted bugs in leases are caught', async (t) => {
   }
 });
 
-t.test('WIRE-32: a lease is a parameter of Multi-Paxos alone, off where nobody asks for it', async (t) => {
+t.test('WIRE-32: only Multi-Paxos has a lease parameter, and it is off by default', async (t) => {
   const { genesis } = settingOf(3, {}, { realSignatures: false, protocol: 'multi-paxos' });
   const { parameters } = genesis;
   t.equal(parameters.leaseMs, 0);
@@ -354,12 +354,12 @@ t.test('WIRE-32: a lease is a parameter of Multi-Paxos alone, off where nobody a
   const [without, having] = [documentOf(0), documentOf(400)];
   t.equal(encodeEpoch(having).length - encodeEpoch(without).length, 3, 'written only where there is one');
   for (const document of [without, having]) t.same(decodeEpoch(native.sha256, encodeEpoch(document)), document);
-  // The same as without, said in more bytes.
+  // A longer encoding of "no lease".
   const bytes = encodeEpoch(having);
   const at = bytes.lastIndexOf(0xcd);
   const zero = new Uint8Array([...bytes.subarray(0, at), 0, ...bytes.subarray(at + 3)]);
   t.match(decodeEpoch(native.sha256, zero), { refused: 'field-out-of-range', field: 'parameters' });
-  // What came after it is written where it, or what is behind it, is not at its default.
+  // A newer parameter is encoded only if it, or a later one, differs from its default.
   for (const [more, bytes] of [
     [{ retainBlocksMin: 5 }, 2],
     [{ clientPoolPercent: 60 }, 3],
@@ -374,7 +374,7 @@ t.test('WIRE-32: a lease is a parameter of Multi-Paxos alone, off where nobody a
   t.match(decodeEpoch(native.sha256, default_), { refused: 'field-out-of-range', field: 'parameters' });
 });
 
-// ---- the check and the doors --------------------------------------------------------------------------------------------
+// ---- the check and the client APIs ----------------------------------------------------------------------------------
 
 t.test('the checks of what clients see', async (t) => {
   let head = 0;

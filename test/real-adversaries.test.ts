@@ -31,15 +31,15 @@ import { synod } from './support/program.ts';
 tap.setTimeout(0);
 
 const only = process.env.REAL_ONLY;
-/** Four replicas and their clients share the cores with others: a primary is given up later than on machines of their own. */
+/** Four replicas and their clients share the processors with other work, so the view timeout is longer than usual. */
 const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200, checkpointInterval: 16 };
-/** Acknowledged by each client before and after what is done: enough to see a few views and checkpoints. */
+/** Acknowledgements per client before and after the attack: enough for a few views and checkpoints. */
 const ENOUGH = 25;
 
 interface Play extends Settling {
-  /** Until each client has so many more acknowledged. */
+  /** Waits until each client has this many more acknowledgements. */
   more(what: string, count?: number): Promise<void>;
-  /** Until an honest one has logged this. */
+  /** Waits until an honest replica has logged this. */
   logged(what: string, is: (entry: { readonly [field: string]: unknown }) => boolean): Promise<void>;
 }
 
@@ -47,10 +47,10 @@ interface Attack {
   readonly lies?: Readonly<Record<string, LieName>>;
   readonly config?: Readonly<Record<string, unknown>>;
   readonly faulty?: readonly string[];
-  /** Before the clients come; gives back what ends it. */
+  /** Runs before the clients start. Returns its cleanup. */
   begin?(play: Play): Promise<() => Promise<void>>;
   act?(play: Play): Promise<void>;
-  /** Afterwards; `verified` are the words of `synod verify`, of what `synod evidence` gave. */
+  /** Runs afterwards. `verified` is the output of `synod verify` for the result of `synod evidence`. */
   readonly evidence?: { readonly of: string; readonly words: RegExp };
 }
 
@@ -108,7 +108,7 @@ function attack(name: string, title: string, { lies = {}, faulty = [], config, b
   });
 }
 
-/** What the honest ones keep, written by `synod evidence` and checked by `synod verify` with the genesis document alone. */
+/** Exports the honest replicas' evidence with `synod evidence`, and checks it with `synod verify` and the genesis document alone. */
 async function checkEvidence({ t, stage }: Play, { of, words }: NonNullable<Attack['evidence']>): Promise<void> {
   for (const [index, name] of stage.honest.entries()) {
     const out = join(stage.directory, `${name}-${index}.witness`);
@@ -183,7 +183,7 @@ attack('clock', 'A18 a primary whose clock is an hour ahead', { lies: { 'node-0'
 
 attack('mutates', 'A10 a primary whose fields are off by one, and older ones again', { lies: { 'node-0': 'mutates' } });
 
-// ---- who is behind ------------------------------------------------------------------------------------------------------------
+// ---- lagging replicas -----------------------------------------------------------------------------------------------
 
 attack('checkpoints', 'A17 wrong votes for every checkpoint', {
   lies: { 'node-3': 'wrong-checkpoints' },
@@ -209,7 +209,7 @@ for (const lie of ['lies-in-transfer', 'withholds-transfer'] as const)
 // ---- one key, two processes ----------------------------------------------------------------------------------------------------
 
 attack('twins', 'A20 the key of a primary runs twice', {
-  // Both are what `synod start` runs, and faulty together.
+  // Both processes run plain `synod start`. Together they are faulty.
   faulty: ['node-0'],
   async begin({ t, stage }) {
     const port = await freePortRange('127.0.0.1', 2);
@@ -229,7 +229,7 @@ attack('twins', 'A20 the key of a primary runs twice', {
   act: ({ more }) => more('beside the twins', 60),
 });
 
-/** The same member and key, with a disk and a guard of its own that know of nothing. */
+/** The same member and key, with its own empty disk and guard. */
 async function makeTwin({ directory, network }: ChaosStage, name: string, port: number) {
   const twin = join(directory, `${name}-twin`);
   mkdirSync(join(twin, 'data'), { recursive: true, mode: 0o700 });
@@ -280,13 +280,13 @@ async function connectToAnotherChain({ directory, network: { replicas } }: Chaos
 // ---- clients ---------------------------------------------------------------------------------------------------------------------
 
 /**
- * Resident memory of a replica, whatever clients do: what it takes under the load of the benchmark (bench/targets.ts, 400 MiB), its pool full
- * (protocol/engine/pool.ts, 160 MiB), as much again for what was read and is not judged yet, and 300 MiB of a heap that is collected later. Seen: 384 to 637 MiB,
- * the more the faster the machine.
+ * Limit on a replica's resident memory, whatever clients do. Sums the benchmark load (bench/targets.ts, 400 MiB), a full pool
+ * (protocol/engine/pool.ts, 160 MiB), as much again for unchecked input, and 300 MiB of uncollected heap. Measured: 384 to 637 MiB, more on
+ * faster machines.
  */
 const RESIDENT_MIB_MAX = 1_024;
 
-attack('flood', 'A14 clients that flood every door with tiny transactions: bounded memory, and the others go on', {
+attack('flood', 'A14 clients that flood every gateway with tiny transactions: bounded memory, and the others go on', {
   async act({ t, stage, more }) {
     const flood = new Flood(stage.network, 1);
     try {
@@ -305,7 +305,7 @@ attack('flood', 'A14 clients that flood every door with tiny transactions: bound
 
 // ---- connections ----------------------------------------------------------------------------------------------------------------
 
-attack('connections', 'A25 A27 strangers at the door: half frames, floods, stalled readers, another chain', {
+attack('connections', 'A25 A27 hostile strangers: half frames, floods, stalled readers, another chain', {
   async act({ t, stage, more }) {
     const { url } = stage.network.replicas[0]!;
     const { hostname: host, port } = new URL(url);
@@ -343,7 +343,7 @@ attack('connections', 'A25 A27 strangers at the door: half frames, floods, stall
       const [half, flood, mute, garbage, foreign] = await Promise.all(
         ['/client', '/client', '/peer/bulk', '/peer/vote', '/client'].map(opened),
       );
-      // Behind the door of ws: a header that promises more than comes.
+      // After the WebSocket upgrade, send a header that announces more bytes than follow.
       Reflect.get(half!, '_socket')?.write(Uint8Array.of(0x82, 0xfe, 0xea, 0x60, 0, 0, 0, 0, 1));
       for (let i = 0; i < 2_000; i++) flood!.ping('x');
       Reflect.get(mute!, '_socket')?.pause();

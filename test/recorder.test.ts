@@ -50,7 +50,7 @@ const MiB = 1 << 20;
 
 const replay = (...args: readonly string[]): Promise<Run> => synod(['replay', ...args]);
 
-/** A core in the hand of a test, and a recorder beside it as the loop has it. */
+/** A core that the test drives, with a recorder attached as in the loop. */
 class Flight {
   readonly solo = new Solo({ self: 0 });
   readonly counts = new Map<string, number>();
@@ -92,13 +92,13 @@ class Flight {
     return out;
   }
 
-  /** A bundle of 200 KB that the core refuses, for it follows a gap: nothing of it stays in the state. */
+  /** A 200 KB bundle that the core refuses because it follows a gap, so the state does not grow. */
   readonly large: Step = {
     type: 'bundle',
     bundle: this.solo.client.bundle([new Uint8Array(100_000), new Uint8Array(100_000)], { sequence: 100_000 }),
   };
 
-  /** Large steps of so many bytes together, with time for the disk between them. */
+  /** Runs large steps that total this many bytes, with pauses for the disk. */
   async fly(bytes: number): Promise<void> {
     for (let done = 0; done < bytes; done += 200_000) {
       this.step(this.large);
@@ -204,7 +204,7 @@ t.test('FLR-4: a ring never takes more than its bytes, and each segment replays 
   t.equal(flight.counts.get('synod_recorder_bytes_total')! > 16 * MiB, true);
 });
 
-t.test('FLR-4: a restart goes on in the ring of the process before; other files stay', async (t) => {
+t.test('FLR-4: a restart continues the ring of the previous process; other files stay', async (t) => {
   const { directory, flight } = await record(t);
   writeFileSync(join(directory, 'notes.txt'), 'mine');
   const next = new Flight({ folder: folderAt(directory) });
@@ -213,7 +213,7 @@ t.test('FLR-4: a restart goes on in the ring of the process before; other files 
   t.same(filesIn(directory), [segmentName(1), segmentName(2), 'notes.txt']);
   t.equal(segment(join(directory, segmentName(2))).head.gap, 'start');
   t.equal(flight.warnings.length, 0);
-  // Ends in a moment, again and again: few bytes, and few files.
+  // Many very short runs leave few bytes and few files.
   for (let i = 0; i < RECORDER_LIMITS.filesMin + 3; i++) {
     const short = new Flight({ folder: folderAt(directory) });
     short.step();
@@ -240,13 +240,13 @@ t.test('FLR-4: a ring that is made smaller, and one with less room than a step',
   t.equal(tiny.counts.get('synod_recorder_missed_total step-too-large'), 5);
   t.match(tiny.warnings, [{ why: 'step-too-large' }], 'said once');
   t.same(filesIn(directory), before, 'and nothing is thrown away for it');
-  // Segments of a large ring do not grow beyond what a reader takes: there are more of them.
+  // A large ring has more segments, so that none exceeds the reader's limit.
   t.equal(segmentBytesOf(65_536 * MiB), SEGMENT_BYTES_MAX);
   t.ok(filesMaxOf(65_536 * MiB) * SEGMENT_BYTES_MAX > 65_536 * MiB);
   t.equal(filesMaxOf(16 * MiB), RECORDER_LIMITS.filesMin);
 });
 
-/** A folder whose disk does what the test says. */
+/** A folder whose disk the test controls. */
 function folderWith(directory: string, append: (bytes: number) => Promise<void>): SegmentFolder {
   const real = folderAt(directory);
   return {
@@ -264,7 +264,7 @@ function folderWith(directory: string, append: (bytes: number) => Promise<void>)
   };
 }
 
-t.test('FLR-4: a full disk stops nothing: counted, said once, and the ring goes on', async (t) => {
+t.test('FLR-4: a full disk stops nothing: it is counted, logged once, and the ring continues', async (t) => {
   const directory = join(t.testdir(), 'recorder');
   let full = false;
   const folder = folderWith(directory, async () => {
@@ -314,7 +314,7 @@ t.test('FLR-4: a disk that hangs: memory is bounded, and the rest of the segment
   t.match(await replay(directory, '--quiet'), { code: 0 });
 });
 
-t.test('FLR-4: a state that is slow to write, or larger than its place, is a gap', async (t) => {
+t.test('FLR-4: a state that is slow to write, or too large, leaves a gap', async (t) => {
   const directory = join(t.testdir(), 'recorder');
   const flight = new Flight({ folder: folderAt(directory) });
   const { snapshot } = flight.solo.core;
@@ -329,7 +329,7 @@ t.test('FLR-4: a state that is slow to write, or larger than its place, is a gap
   flight.now += RECORDER_LIMITS.pace * 1_000;
   flight.step();
   await flight.settle();
-  const none = (() => null) as unknown as typeof flight.solo.core.snapshot; // as it is for a bound
+  const none = (() => null) as unknown as typeof flight.solo.core.snapshot; // as when the state exceeds the bound
   flight.solo.core.snapshot = none;
   flight.now += RECORDER_LIMITS.pace * 1_000;
   for (let i = 0; i < 40; i++) flight.step(flight.large);
@@ -350,12 +350,12 @@ t.test('FLR-4: a state that is slow to write, or larger than its place, is a gap
   t.match(second?.head, { gap: 'paced' });
 });
 
-t.test('a core that throws: its last inputs are what the recording ends with', async (t) => {
+t.test('if a core throws, the recording ends with its last inputs', async (t) => {
   const directory = join(t.testdir(), 'recorder');
   const flight = new Flight({ folder: folderAt(directory) });
   flight.step();
   const { core } = flight.solo;
-  // Time that runs back is the caller's bug, and the core says so.
+  // Time that runs backwards is the caller's bug, so the core throws.
   const early = asMillis(flight.solo.now - 1_000);
   flight.recorder.before(core, [], early);
   t.throws(() => {
@@ -397,7 +397,7 @@ t.test('FLR-3: a torn tail is read up to the tear, wherever it is', async (t) =>
     code: 0,
     stdout: /segment 1 is torn after step 1\.6: the process was killed[\s\S]*identical\n$/,
   });
-  // What a power cut has kept from the disk.
+  // Data that never reached the disk because of a power cut.
   writeFileSync(file, concat(whole.subarray(0, whole.length - 100), new Uint8Array(100)));
   t.match(await replay(file, '--quiet'), { code: 2, stderr: /\[recording-damaged\]/ });
   writeFileSync(file, concat(whole, new Uint8Array(4096)));
@@ -426,7 +426,7 @@ t.test('FLR-3: no flipped bit goes unnoticed, and none does harm', async (t) => 
   t.match(run.stdout, /identical up to the damage\n$/);
 });
 
-/** The same recording with something else in it, its checksums right. */
+/** Returns the recording with changed content and valid checksums. */
 function written(
   file: string,
   { head, snapshot, steps, end }: Pick<Segment, 'head' | 'snapshot' | 'steps' | 'end'>,
@@ -480,11 +480,11 @@ t.test('FLR-5: a changed recording differs, and the first step that does is name
   t.match(JSON.parse(json.stdout).summary, { verdict: 'differs', difference: { step: '1.5', what: 'ready' } });
 });
 
-/** A step in which nothing comes, so many tens of milliseconds after the start. */
+/** A step without input, this many tens of milliseconds after the start. */
 const timePassed = (tens: number) =>
   concat(...encodeStep({ now: asMillis(1_700_000_000_000 + 10 * tens), inputs: [] }));
 
-t.test('FLR-3: files that are none, of another version, chain or member', async (t) => {
+t.test('FLR-3: files that are not recordings, or are of another version, chain or member', async (t) => {
   const { file, directory } = await record(t);
   const whole = segment(file);
   const original = new Uint8Array(readFileSync(file));
@@ -538,13 +538,13 @@ type Change = (state: Record<string, unknown>) => readonly StepRecord[] | undefi
 const stepOf = (...inputs: readonly unknown[]): StepRecord => ({
   digest: 0,
   threw: '',
-  // The cast: what a hostile hand writes is of no type.
+  // The cast is needed because hostile data has no type.
   inputs: concat(...encodeStep({ now: asMillis(1_700_000_000_010), inputs: inputs as readonly Step[] })),
 });
 
 const ESCAPES = '\u001b]0;mine\u0007\u001b[2J\u009b31m\u202e\r\n';
 
-t.test('FLR-3, FLR-5: recordings of a hostile hand end with a code, and put nothing on a terminal', async (t) => {
+t.test('FLR-3, FLR-5: hostile recordings fail with a code, and inject nothing into a terminal', async (t) => {
   const attacks: readonly (readonly [string, number, RegExp, Change])[] = [
     [
       'a map that is none',
@@ -601,7 +601,7 @@ t.test('FLR-3, FLR-5: recordings of a hostile hand end with a code, and put noth
   }
 });
 
-t.test('FLR-3: few bytes never ask for much memory', async (t) => {
+t.test('FLR-3: a small file never causes a large allocation', async (t) => {
   const { file } = await record(t);
   const whole = segment(file);
   const { genesis } = settingOf(4);
@@ -613,7 +613,7 @@ t.test('FLR-3: few bytes never ask for much memory', async (t) => {
   const values = encodeMsgpack([7, ...empty(1 << 20)]);
   const step = concat(new LayoutWriter(4).u32(values.length).done(), values);
   t.match(decodeStep(step, context), { problem: 'msgpack-values' });
-  const other = { type: 'leading', view: new Uint8Array(5 << 20) } as unknown as Step; // as large as none is
+  const other = { type: 'leading', view: new Uint8Array(5 << 20) } as unknown as Step; // larger than any real step
   t.match(decodeStep(concat(...encodeStep({ now: asMillis(7), inputs: [other, other] })), context), {
     problem: /input 2 is none/,
   });
@@ -630,7 +630,7 @@ t.test('FLR-3: few bytes never ask for much memory', async (t) => {
   t.match(await replay(file), { code: 2, stderr: /its state is too large \[recording-malformed\]/ });
   written(file, { ...whole, head: { ...whole.head, genesis: new Uint8Array((1 << 20) + 1) } });
   t.match(await replay(file), { code: 2, stderr: /its genesis document is too large \[recording-malformed\]/ });
-  // One step after the other, as fast as a file can have them.
+  // Steps packed as densely as a file allows.
   const start = concat(encodeHead(whole.head), ...encodeState(whole.snapshot));
   const one = concat(...encodeStepRecord(0, encodeStep({ now: asMillis(7), inputs: [] })));
   const bytes = new Uint8Array(start.length + (STEPS_MAX + 1) * one.length);
@@ -705,7 +705,7 @@ t.test('synod replay: a line for each step, a part of them, the state, and JSON'
   t.match(json[8].summary.state, { height: 0, inFlight: 2, hash: /^[0-9a-f]{64}$/ });
   t.equal(json[8].summary.digest, toHex(segment(file).end!.state!), 'the state at its end');
   t.match((await replay(file, '--quiet', '--state')).stdout, /"inFlight": 2,[\s\S]*\nstate [0-9a-f]{64}\n8 steps/);
-  // The data directory of a replica, and what is asked for wrongly.
+  // A replica's data directory, and invalid arguments.
   t.match(await replay(t.testdirName, '--quiet'), { code: 0, stdout: /^8 steps/ });
   for (const [args, sentence] of [
     [['--from', '9'], /--from.*such as 17\.204.*\[usage\]/],
@@ -719,7 +719,7 @@ t.test('synod replay: a line for each step, a part of them, the state, and JSON'
   }
 });
 
-t.test('synod sim --record: a recording of each simulated replica, a segment for each of its lives', async (t) => {
+t.test('synod sim --record: a recording of each simulated replica, with a segment for each start', async (t) => {
   const directory = join(t.testdir(), 'runs');
   const sim = (...args: readonly string[]) => synod(['sim', '--ms', '4000', '--json', ...args]);
   const ran = await sim('--seed', '9', '--record', directory);
@@ -747,7 +747,7 @@ t.test('synod sim --record: a recording of each simulated replica, a segment for
   });
 });
 
-t.test('recorderMiB: 0, or from 16 on; 256 where it is not given', async (t) => {
+t.test('recorderMiB: 0, or at least 16; 256 by default', async (t) => {
   const directory = t.testdir();
   const file = join(directory, 'config.json');
   const config = (more: object) => {
@@ -807,7 +807,7 @@ t.test('FLR-2, FLR-4, FLR-5, FLR-6: replicas under load, one killed, one without
     const last = segment(join(folder(name), filesIn(folder(name)).at(-1)!));
     t.match(last, { stop: { kind: 'end' }, end: { why: 'stopped' } }, 'SIGTERM ends a segment');
     t.ok(bytesIn(folder(name)) <= 16 * MiB);
-    // FLR-6: nothing of a key.
+    // FLR-6: the recording contains no secret key.
     const key = JSON.parse(readFileSync(join(directory, name, 'replica.key'), 'utf8'));
     const seeds = Object.values(key).filter((value): value is string => /^[0-9a-f]{64}$/.test(String(value)));
     t.ok(seeds.length >= 1, `${Object.keys(key)}`);

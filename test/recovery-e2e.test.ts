@@ -20,7 +20,7 @@ t.test(
     await inEpoch(0, four);
     for (const text of ['one', 'two']) await ok('submit', '--network', 'net', text, '--receipt', `${text}.receipt`);
     await stop('node-0');
-    // On a busy machine the others may not answer in time. To seal twice is no harm.
+    // On a busy machine the others may not answer in time. Sealing twice is harmless.
     let asked = 0;
     await eventually('no seal while a quorum of the others vote', async () => {
       const { stderr } = await synod('recover', 'seal', 'net/node-0/config.json', '--out', `early-${++asked}`);
@@ -29,7 +29,7 @@ t.test(
     await Promise.all(four.map(stop));
 
     const config = (name: string) => `net/${name}/config.json`;
-    // Two hosts burn, and there are backups.
+    // Two hosts are destroyed, but backups exist.
     const lost = ['node-2', 'node-3'];
     const burn = async (name: string) => {
       await ok('backup', config(name), '--out', `backup/${name}`);

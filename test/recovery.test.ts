@@ -36,7 +36,7 @@ import { controlFor, type Draft, EpochWorld, opened, rekey, sha256 } from './sup
 import { A, B, commit, freshGuard, newPath, optionsFor, prepare, secret, start } from './support/guard-kit.ts';
 import { load, torment } from './support/torment.ts';
 
-/** SEEDS=n: that many. */
+/** SEEDS=n sets the number of seeds. */
 const SEEDS = Array.from({ length: Number(process.env.SEEDS ?? 4) }, (_, i) => i + 1);
 
 t.setTimeout(0);
@@ -89,7 +89,7 @@ t.test('[REC-21] [REC-22] [REC-23] operators end an epoch at a prepared block, f
   t.strictSame(epochs.recoveriesUpTo(asEpoch(1)).map(toHex), [toHex(hash)]);
   t.strictSame(epochs.recoveriesUpTo(asEpoch(0)), []);
 
-  // Too few, the wrong ones, or for something else.
+  // Too few signatures, wrong signers, or signatures of something else.
   const refused = (draft: Partial<Draft>, at = base) => {
     const bad = recover(world, at, draft);
     return chainOf(accepting(world.genesis, bad.hash), bad.link).codes[0];
@@ -102,7 +102,7 @@ t.test('[REC-21] [REC-22] [REC-23] operators end an epoch at a prepared block, f
   const lonely = recover(alone, alone.blocks[1]!, { by: ['a'] });
   t.strictSame(chainOf(accepting(alone.genesis, lonely.hash), lonely.link).codes, ['epoch-control'], 'policy: 1');
 
-  // Of a block that no quorum has prepared, or of another one than was signed.
+  // A recovery at a block that no quorum prepared, or that differs from the signed one.
   const forged = new EpochWorld().idle(4).blocks[3]!.block;
   const weak = { ...prepared(world, base), signatures: prepared(world, base).signatures.slice(1) };
   const linkWith = (headerBytes: Bytes, certificate: Certificate) =>
@@ -111,7 +111,7 @@ t.test('[REC-21] [REC-22] [REC-23] operators end an epoch at a prepared block, f
   t.equal(linkWith(world.blocks[2]!.block.headerBytes, prepared(world, world.blocks[2]!)), 'epoch-control');
   t.not(linkWith(forged.headerBytes, prepared(world, base)), 'ok');
 
-  // It is no transaction: nobody can have it ordered, and nobody can use it again.
+  // A recovery is not a transaction: it cannot be ordered or reused.
   t.equal(controlVerdict(world.bundle(control), native, world.epoch), 'unfit');
   t.match(world.ledger.controlProblem(world.bundle(control), base.block.header.height), {
     refused: 'control-recovery',
@@ -142,7 +142,7 @@ t.test('[REC-22] [REC-23] what a verifier believes on either side of a recovery'
   const after = world.blocks.at(-1)!;
   t.equal(verdict(after, after.certificate), 'ok');
 
-  // It happens again, and old keys sign another end of the first epoch.
+  // A second recovery happens, and old keys sign another end of the first epoch.
   const again = recover(world, after, {}, ['c3', 'd3']);
   const twice = chainOf(accepting(world.genesis, hash, again.hash), link, again.link);
   t.strictSame(twice.codes, ['ok', 'ok']);
@@ -205,7 +205,7 @@ t.test('[REC-20] a sealed key signs nothing more in its epoch, and anything in t
 const owner = { publicKey: secret.publicKey, chainId: optionsFor('').chainId };
 
 t.test(
-  '[REC-21] the base is the latest certificate by view, then by height; what no log leads to is lost',
+  '[REC-21] the base is the latest certificate by view, then height; blocks that no log leads to are lost',
   async (t) => {
     const world = new EpochWorld();
     world.idle(6);
@@ -250,7 +250,7 @@ t.test('[REC-24] a log goes on from the base, which it had accepted and not deci
     return { options, write: () => writeEpochs(config.epochsFile, chainOf(options.genesis, link).epochs, genesis) };
   };
   const { options, write } = recovered(6);
-  /** Has decided so many blocks, and accepted so many. */
+  /** A member with these numbers of decided and accepted blocks. */
   const logWith = async (name: string, decided: number, accepted: number) => {
     const kv = await openStore(join(dir, name));
     const { log } = await openLogStore(kv, { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' });
@@ -303,7 +303,7 @@ t.test('[REC-21] whenever a network stops, two of four memories hold every decid
     const epoch = genesisEpoch(sha256, genesis);
     load(cluster, { clients: 4, everyMs: 60, untilMs: 20_000 });
     torment(cluster, { untilMs: 20_000, blackouts: true });
-    /** As `recover seal` would write it down if everything stopped now. */
+    /** Returns what `recover seal` would write if everything stopped now. */
     const memoryOf = async (id: number) => {
       const { disk, guard } = cluster.nodes[id]!;
       const recovered = disk.recover();

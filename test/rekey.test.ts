@@ -1,5 +1,5 @@
-// Another key on the same connection (WIRE-38, EPO-23), and whoever comes with an epoch (EPO-24): the proof by itself, and transports over real sockets
-// that switch in every order, with a thief of the old key among them. No fixed sleeps: every wait is for an event, with a deadline.
+// Tests key changes on an open connection (WIRE-38, EPO-23) and members that join with an epoch (EPO-24). Covers the proof alone, and real
+// transports that switch in every order, also with a stolen old key. No fixed sleeps: every wait is for an event, with a deadline.
 
 import t from 'tap';
 import type { Bytes } from '../crypto/bytes.ts';
@@ -52,7 +52,7 @@ interface Ends {
   readonly b: ConnectionKeys;
 }
 
-/** A connection after its handshake, as both ends know it. `a` has called. */
+/** Both ends of a connection after its handshake. `a` dialled. */
 function connection(keyA: Key = memberKey(zero), keyB: Key = memberKey(one), nonce = 1, epoch = 0): Ends {
   const common = { crypto: native, chainId, epoch: asEpoch(epoch) };
   const of = (key: Key, side: 'initiator' | 'responder') =>
@@ -77,7 +77,7 @@ function connection(keyA: Key = memberKey(zero), keyB: Key = memberKey(one), non
   };
 }
 
-/** What this end says of its next key. */
+/** Returns this end's announcement of its next key. */
 const rekey = (end: ConnectionKeys, key: Key, epoch: number): Frame =>
   framed(seal(end.renew({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
 
@@ -133,13 +133,13 @@ t.test('[WIRE-38] a rekey is good for one connection, from one key to one other,
   t.equal(code(connection().b, second), 'rekey-transcript', 'the key before has not been proved here');
   t.equal(code(b, second), 'taken');
   t.equal(code(b, first), 'rekey-epoch', 'replayed');
-  // Back to where it began: what was said on the way there is not good again.
+  // Back at the first key, the earlier proofs cannot be replayed.
   t.equal(code(b, rekey(a, memberKey(zero), 3)), 'taken');
   t.equal(code(b, first), 'rekey-epoch');
   t.equal(code(connection(memberKey(zero), memberKey(one), 1, 1).b, first), 'rekey-epoch', 'not later than its hello');
 });
 
-t.test('[WIRE-38] both ends may have other keys at once, and it does not matter who says so first', async (t) => {
+t.test('[WIRE-38] both ends may change keys at once, in either order', async (t) => {
   const { a, b } = connection();
   const [ofA, ofB] = [rekey(a, next, 1), rekey(b, other, 1)];
   t.equal(code(a, ofB), 'taken');
@@ -148,7 +148,7 @@ t.test('[WIRE-38] both ends may have other keys at once, and it does not matter 
   t.equal(code(b, rekey(a, afterNext, 2)), 'taken');
 });
 
-t.test('[WIRE-38] it is no part of a handshake, and nothing that clients or doors say', async (t) => {
+t.test('[WIRE-38] a rekey is not a handshake, client or gateway message', async (t) => {
   const { a } = connection();
   const said = rekey(a, next, 1);
   const calling = handshakeOf({ key: memberKey(zero) });
@@ -166,7 +166,7 @@ t.test('[WIRE-38] it is no part of a handshake, and nothing that clients or door
   t.notOk(isClientKind('rekey') || isGatewayKind('rekey') || isReplicaKind('rekey'));
 });
 
-t.test('[WIRE-38] whatever the bytes are, nothing throws, and nothing but the proof is taken', async (t) => {
+t.test('[WIRE-38] no input throws, and only the proof is accepted', async (t) => {
   const { a, b } = connection();
   const sound = rekey(a, next, 1);
   fc.assert(
@@ -185,7 +185,7 @@ interface Change {
   readonly epoch: number;
   /** Members in their order; default: the first two. */
   readonly ids?: readonly ReplicaId[];
-  /** Those that are not the first ones. */
+  /** Keys that differ from the initial ones. */
   readonly keys?: ReadonlyMap<ReplicaId, Key>;
   readonly ports?: ReadonlyMap<ReplicaId, number>;
 }
@@ -221,7 +221,7 @@ function epochOf(
 
 type Test = { teardown(end: () => unknown): void };
 
-/** 0 has called 1, on both lanes. `ports`: what 0 knows, so that its connections are to the same addresses in the next epochs. */
+/** 0 has dialled 1 on both lanes. `ports` holds the addresses that 0 knows, so that later epochs can keep them. */
 async function pairOf(t: Test, rekeyMsMax = 10_000) {
   const options = { rekeyMsMax };
   const b = await Node.open(one, [], { options });
@@ -240,7 +240,7 @@ async function pairOf(t: Test, rekeyMsMax = 10_000) {
 }
 
 let marked = 0;
-/** Sends a frame, and comes back with it as it came: from whom, and under which key. */
+/** Sends a frame and returns it as received, with its sender and key. */
 const marks =
   (from: Node, to: Node) =>
   async (lane: 'vote' | 'bulk' = 'vote'): Promise<{ readonly from: ReplicaId; readonly key?: Bytes | undefined }> => {
@@ -261,12 +261,12 @@ const figures = (...nodes: readonly Node[]) =>
     node.logs.filter((line) => /refused|punished/.test(line)).length,
   ]);
 
-t.test('[EPO-23] a replica with another key is the first to switch, and its connections go on', async (t) => {
+t.test('[EPO-23] a replica with a new key switches first, and its connections stay open', async (t) => {
   const { a, b, ports, toA, toB } = await pairOf(t);
   const before = figures(a, b);
   const change = { epoch: 1, keys: new Map([[zero, next]]), ports };
   a.transport.enter(epochOf(zero, change));
-  // Who is behind goes on hearing it, and knows which key that is.
+  // The lagging peer still receives the frames, and knows their key.
   t.strictSame(await toB('vote'), { from: zero, key: next.publicKey });
   t.strictSame(await toB('bulk'), { from: zero, key: next.publicKey });
   t.match(await toA(), { from: one, key: undefined });
@@ -283,7 +283,7 @@ t.test('[EPO-23] a replica with another key is the first to switch, and its conn
 });
 
 t.test(
-  '[EPO-23] the others switch first: until it proves its key it is nobody, and nothing is lost to it',
+  '[EPO-23] the others switch first: a replica is unidentified until it proves its key, and misses nothing',
   async (t) => {
     const { a, b, ports, toA, toB } = await pairOf(t);
     const before = figures(a, b);
@@ -291,7 +291,7 @@ t.test(
     b.transport.enter(epochOf(one, change));
     t.strictSame(b.transport.connectedPeers(), []);
     const heard = b.frames.length;
-    // In its own epoch, in good faith, under the key that was replaced.
+    // The replica honestly sends in its own epoch, under the replaced key.
     for (const lane of ['vote', 'bulk'] as const) a.transport.broadcast(frame(1 << 20), lane);
     const [waits, comes] = [frame(1 << 21), frame(1 << 22)];
     b.transport.broadcast(waits, 'vote');
@@ -356,7 +356,7 @@ t.test('[EPO-23] two keys in a row while the other is behind, and both with anot
 });
 
 t.test(
-  '[EPO-23] what was said to nobody is sent as soon as an epoch makes it somebody, and all that follows',
+  '[EPO-23] frames for an unidentified peer are sent once an epoch identifies it, and so are later ones',
   async (t) => {
     const { a, b, ports, toA, toB } = await pairOf(t);
     const before = figures(a, b);
@@ -386,37 +386,34 @@ t.test(
   },
 );
 
-/** Long past the deadline of every wait: whoever is up before has not waited for it. */
+/** Far longer than any test deadline, so a connection that comes up has skipped this delay. */
 const longMs = 600_000;
 
 for (const [whose, id] of [
   ['the peer’s', one],
   ['its own', zero],
 ] as const)
-  t.test(
-    `[EPO-23] a link that is down is dialled with another key, ${whose}, however long it would wait`,
-    async (t) => {
-      const b = await Node.open(one);
-      const ports = new Map([[one, b.port]]);
-      const change = { epoch: 1, keys: new Map([[id, next]]), ports };
-      // It is ahead, and nobody calls it or is let in until the other one is as far.
-      b.enter(epochOf(one, change));
-      const a = await Node.open(zero, [...ports], { options: { backoffMsMin: longMs, backoffMsMax: longMs } });
-      t.teardown(() => Promise.all([a.close(), b.close()]));
-      const refusals = () => a.logs.filter((line) => line.includes('handshake refused')).length;
-      await a.until('both lanes are refused', () => refusals() === 2);
-      a.enter(epochOf(zero, change));
-      await a.until('1', () => a.seen('connected 1') > 0);
-      // On the bulk lane frames wait for the connection.
-      const [toA, toB] = [marks(b, a), marks(a, b)];
-      for (const lane of ['vote', 'bulk'] as const) {
-        t.match(await toB(lane), { from: zero, key: undefined });
-        t.match(await toA(lane), { from: one, key: undefined });
-      }
-    },
-  );
+  t.test(`[EPO-23] a lost connection is redialled after a key change, ${whose}, despite any backoff`, async (t) => {
+    const b = await Node.open(one);
+    const ports = new Map([[one, b.port]]);
+    const change = { epoch: 1, keys: new Map([[id, next]]), ports };
+    // One replica is ahead. No connection succeeds until the other catches up.
+    b.enter(epochOf(one, change));
+    const a = await Node.open(zero, [...ports], { options: { backoffMsMin: longMs, backoffMsMax: longMs } });
+    t.teardown(() => Promise.all([a.close(), b.close()]));
+    const refusals = () => a.logs.filter((line) => line.includes('handshake refused')).length;
+    await a.until('both lanes are refused', () => refusals() === 2);
+    a.enter(epochOf(zero, change));
+    await a.until('1', () => a.seen('connected 1') > 0);
+    // On the bulk lane frames wait for the connection.
+    const [toA, toB] = [marks(b, a), marks(a, b)];
+    for (const lane of ['vote', 'bulk'] as const) {
+      t.match(await toB(lane), { from: zero, key: undefined });
+      t.match(await toA(lane), { from: one, key: undefined });
+    }
+  });
 
-t.test('[EPO-23] the penalty of a key is over with the key, and its link is dialled', async (t) => {
+t.test('[EPO-23] a penalty ends when its key is replaced, and the peer is dialled', async (t) => {
   const b = await Node.open(one);
   const ports = new Map([[one, b.port]]);
   const a = await Node.open(zero, [...ports], { options: { punishMsMin: longMs, punishMsMax: longMs } });
@@ -425,7 +422,7 @@ t.test('[EPO-23] the penalty of a key is over with the key, and its link is dial
   await a.until('1', () => a.seen('connected 1') > 0);
   await b.until('0', () => b.seen('connected 0') > 0);
   await toB('bulk');
-  // Whoever has stolen the key of 1 misbehaves, and 1 is given another one.
+  // A thief of 1's key misbehaves, and 1 gets a new key.
   a.transport.punish(one, 'stolen');
   await b.until('cut off', () => b.seen('disconnected 0') > 0);
   const change = { epoch: 1, keys: new Map([[one, next]]), ports };
@@ -439,14 +436,14 @@ t.test('[EPO-23] the penalty of a key is over with the key, and its link is dial
   t.equal(a.count('synod_transport_punished_total 1'), 1);
 });
 
-t.test('[EPO-23] eight proofs an epoch, however often they come back to the key that it has', async (t) => {
+t.test('[EPO-23] at most eight proofs per epoch, even if they return to the current key', async (t) => {
   const b = await Node.open(one);
   t.teardown(() => b.close());
   const member = new Stranger(b.port, '/peer/vote');
   const session = await sessionOf(member, memberKey(zero));
   await b.until('it', () => b.seen('connected 0') > 0);
   let said = 0;
-  /** There and back. */
+  /** Changes the key and changes it back. */
   const say = (count: number) => {
     for (let i = 0; i < count; i++) {
       said += 1;
@@ -473,28 +470,31 @@ t.test('[EPO-23] eight proofs an epoch, however often they come back to the key 
   t.equal(b.count('synod_transport_punished_total 0'), 0);
 });
 
-t.test('[EPO-16] [EPO-23] a stolen key: its connection is nobody’s from the switch on, and is closed', async (t) => {
-  const b = await Node.open(one, [], { options: { rekeyMsMax: 400 } });
-  const thief = new Stranger(b.port, '/peer/vote');
-  t.teardown(() => b.close());
-  await shake(thief, { key: memberKey(zero) });
-  await b.until('the thief', () => b.seen('connected 0') > 0);
-  thief.send(frame(1));
-  await b.until('heard in its epoch', () => b.frames.length === 1);
-  b.transport.enter(epochOf(one, { epoch: 1, keys: new Map([[zero, next]]) }));
-  t.strictSame(b.transport.connectedPeers(), []);
-  thief.send(frame(2));
-  for (const lane of ['vote', 'bulk'] as const) b.transport.broadcast(frame(3), lane);
-  b.transport.send(zero, frame(3), 'vote');
-  const { code, reason } = await thief.ended;
-  t.match({ code, reason }, { code: 4001, reason: 'rekey-missing' });
-  t.equal(b.frames.length, 1, 'heard by nobody');
-  t.notOk(
-    thief.got.some((bytes) => bytes.length === 200),
-    'told nothing',
-  );
-  t.equal(b.count('synod_transport_punished_total 0'), 0);
-});
+t.test(
+  '[EPO-16] [EPO-23] the connection of a stolen key loses its identity at the switch, and is closed',
+  async (t) => {
+    const b = await Node.open(one, [], { options: { rekeyMsMax: 400 } });
+    const thief = new Stranger(b.port, '/peer/vote');
+    t.teardown(() => b.close());
+    await shake(thief, { key: memberKey(zero) });
+    await b.until('the thief', () => b.seen('connected 0') > 0);
+    thief.send(frame(1));
+    await b.until('heard in its epoch', () => b.frames.length === 1);
+    b.transport.enter(epochOf(one, { epoch: 1, keys: new Map([[zero, next]]) }));
+    t.strictSame(b.transport.connectedPeers(), []);
+    thief.send(frame(2));
+    for (const lane of ['vote', 'bulk'] as const) b.transport.broadcast(frame(3), lane);
+    b.transport.send(zero, frame(3), 'vote');
+    const { code, reason } = await thief.ended;
+    t.match({ code, reason }, { code: 4001, reason: 'rekey-missing' });
+    t.equal(b.frames.length, 1, 'heard by nobody');
+    t.notOk(
+      thief.got.some((bytes) => bytes.length === 200),
+      'told nothing',
+    );
+    t.equal(b.count('synod_transport_punished_total 0'), 0);
+  },
+);
 
 t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before and after the switch', async (t) => {
   const b = await Node.open(one, [], { options: { rekeyMsMax: 1_000, connectionMsMin: 0 } });
@@ -516,7 +516,7 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
   b.transport.enter(epochOf(one, { epoch: 1, keys: new Map([[zero, next]]) }));
   t.strictSame(b.transport.connectedPeers(), []);
   thief.send(frame(2));
-  // The member comes itself, and does not wait until the thief is gone.
+  // The real member connects without waiting for the thief to leave.
   b.transport.meet();
   const member = new Stranger(b.port, '/peer/vote');
   await shake(member, { key: next, epoch: 1 }, [
@@ -552,7 +552,7 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
   t.match(await early.ended, { code: 4001, reason: 'handshake-order' });
 });
 
-/** An honest handshake by hand, and what came of it. */
+/** Performs an honest handshake manually and returns the result. */
 async function sessionOf(
   stranger: Stranger,
   key: Key,
@@ -565,7 +565,7 @@ async function sessionOf(
   );
 }
 
-t.test('[EPO-23] clients hear of the key before anything under it, on the connection that they have', async (t) => {
+t.test('[EPO-23] clients learn the new key before it is used, on their existing connection', async (t) => {
   const node = await Node.open(zero);
   t.teardown(() => node.close());
   const stranger = new Stranger(node.port, '/client');
@@ -582,14 +582,14 @@ t.test('[EPO-23] clients hear of the key before anything under it, on the connec
   t.strictSame(session.peer, { key: next.publicKey, epoch: 2 });
   t.equal(numberOf((await stranger.receive())!), 2);
   t.equal(numberOf((await stranger.receive())!), 3, 'once');
-  // What clients may not say is their gateway's to judge; the transport makes nothing of it.
+  // The gateway decides what clients may send; the transport does not check.
   const said = { kind: 'rekey', epoch: asEpoch(3), transcript: asHash(new Uint8Array(32)) } as const;
   stranger.send(seal(said, { key: other }));
   await node.until('it', () => node.clients[0]?.frames.length === 1);
   t.equal(stranger.ws.readyState, stranger.ws.OPEN);
 });
 
-t.test('[EPO-24] who comes is met, and who goes is cut off, when there is time for it', async (t) => {
+t.test('[EPO-24] new members are connected, and removed ones disconnected, when there is time', async (t) => {
   const options = { handshakeMsMax: 60_000 };
   const nodes = await Promise.all([zero, one, two].map((id) => Node.open(id, [], { options })));
   const [a, b, c] = nodes as [Node, Node, Node];
@@ -606,7 +606,7 @@ t.test('[EPO-24] who comes is met, and who goes is cut off, when there is time f
   await a.until('1', () => a.transport.connectedPeers().length === 1);
   await b.until('0', () => b.transport.connectedPeers().length === 1);
 
-  // The third one comes, and the first one goes.
+  // The third member joins, and the first leaves.
   const second = { epoch: 2, ids: [one, two], ports };
   b.transport.enter(known(one, second));
   const heard = b.frames.length;
@@ -631,14 +631,14 @@ t.test('[EPO-24] who comes is met, and who goes is cut off, when there is time f
   t.match(await caller.ended, { code: 4001, reason: 'handshake-not-a-member' });
 });
 
-t.test('[EPO-24] [EPO-25] who has another address is met at once', async (t) => {
+t.test('[EPO-24] [EPO-25] a member with a new address is connected at once', async (t) => {
   const options = { handshakeMsMax: 60_000 };
-  // The member that moves, and where it is then: whoever dials meets the same key.
+  // The member that moves has the same key at both addresses.
   const nodes = await Promise.all([zero, one, two, one].map((id) => Node.open(id, [], { options })));
   const [a, b, c, moved] = nodes as [Node, Node, Node, Node];
   t.teardown(() => Promise.all(nodes.map((node) => node.close())));
   const ids = [zero, one, two];
-  // Only the first one knows where anybody is: nobody comes back by itself.
+  // Only the first member knows any address, so no other member reconnects by itself.
   const ports = new Map([
     [one, b.port],
     [two, c.port],
@@ -678,7 +678,7 @@ t.test('[EPO-24] nobody waits for ever', async (t) => {
   t.strictSame(node.transport.connectedPeers(), [one]);
 });
 
-t.test('[EPO-22] a handshake that began in the epoch before is of whoever has the key by now', async (t) => {
+t.test('[EPO-22] a handshake from the previous epoch belongs to the current holder of the key', async (t) => {
   const b = await Node.open(one);
   t.teardown(() => b.close());
   const begin = async (id: ReplicaId) => {
@@ -690,7 +690,7 @@ t.test('[EPO-22] a handshake that began in the epoch before is of whoever has th
     return { caller, end: () => caller.send(seal(step.send[0]!, { key: memberKey(id) })) };
   };
   const [second, third] = [await begin(two), await begin(three)];
-  // 0 goes: 2 has the number of 1, and 3 is no member any more.
+  // 0 leaves, 2 takes the number of 1, and 3 is no longer a member.
   b.transport.enter(epochOf(one, { epoch: 1, ids: [one, two] }));
   second.end();
   third.end();

@@ -1,5 +1,5 @@
-// Old keys sign a whole history of their own: another end of their epoch, and epochs behind it. Nothing in two such histories says which one is right. So
-// those who hear of both must notice, and say it.
+// Old keys sign a rival history: another end of their epoch, and later epochs. The two histories do not show which one is right, so a node
+// or client that sees both must notice and report the conflict.
 // Suite: long, 20 s.
 
 import { writeFileSync } from 'node:fs';
@@ -28,7 +28,7 @@ const window = (value: number) => ({
   by: ['a', 'b', 'c'],
 });
 
-/** Epochs that end after `lengths` blocks each, and some blocks of the last one. `lie`: from which epoch on the history is another one. */
+/** Epochs that end after `lengths` blocks each, and some blocks of the last one. `lie` is the first epoch that differs. */
 function worldOf(lengths: readonly number[], lie = Number.POSITIVE_INFINITY): EpochWorld {
   const world = new EpochWorld();
   for (const [epoch, length] of lengths.entries()) {
@@ -51,7 +51,7 @@ async function nodesOf(test: Ending, ...worlds: [EpochWorld, string][]) {
   return nodes;
 }
 
-t.test('[EPO-31] a node that tells the links notices another history in those that the asker knows', async (t) => {
+t.test('[EPO-31] a node that serves epoch proofs notices a rival history in those of the requester', async (t) => {
   const truth = worldOf([4, 4, 4]);
   const [node] = await nodesOf(t, [truth, 'd']);
   const ask = async (known: EpochWorld, links = known.links) => {
@@ -76,7 +76,7 @@ t.test('[EPO-31] a node that tells the links notices another history in those th
 
 const quick = { reconnectMs: 5, reconnectMsMax: 40, headIntervalMs: 20, retryMs: 300, connectTimeoutMs: 40_000 };
 
-t.test('[EPO-31] a new client that hears of two ends of one epoch believes neither', async (t) => {
+t.test('[EPO-31] a new client that sees two ends of one epoch trusts neither', async (t) => {
   const truth = worldOf([5]);
   const rival = worldOf([7], 0);
   for (const world of [truth, rival]) world.onBundle = (bundle) => void world.decide(bundle);
@@ -95,7 +95,7 @@ t.test('[EPO-31] a new client that hears of two ends of one epoch believes neith
   }
 });
 
-t.test('[EPO-31] an observer hears of another end than the one that it knows', async (t) => {
+t.test('[EPO-31] an observer learns of an end that differs from the one it knows', async (t) => {
   const truth = worldOf([12]);
   const rival = worldOf([15], 0);
   const directory = t.testdir();

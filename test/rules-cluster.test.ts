@@ -1,5 +1,5 @@
-// The rules of docs/spec.md on whole clusters in virtual time. Everything from seeds; one replica at its exact edges is in rules.test.ts,
-// and what an adversary of the book does is in adversary.test.ts.
+// Tests the rules of docs/spec.md on whole clusters, in virtual time and from seeds. rules.test.ts has the edge cases of one replica, and
+// adversary.test.ts has the attacks.
 
 import t from 'tap';
 import { equalBytes } from '../crypto/bytes.ts';
@@ -13,7 +13,7 @@ import { SimClient } from '../sim/clients.ts';
 import { type Cluster, calm } from '../sim/cluster.ts';
 import { begin, between, everywhere, orders, started, text, views } from './support/cluster-world.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
 
 const T = 500;
@@ -26,7 +26,7 @@ const afterViews = (f: number) => (2 ** (f + 1) - 1) * T + (f + 1) * (60 + HEART
 t.test('REQ-1, A5: a primary that leaves out one client is replaced; the others are ordered meanwhile', async (t) => {
   const { cluster, client } = begin({ parameters: { blockBundlesMax: 4 } });
   const victim = new SimClient(cluster.genesis, 'victim').bundle([text('v')]);
-  // The primary never hears of it: as if it dropped what it does not like.
+  // The primary never receives this client's bundles, as if it censored them.
   between(cluster, 0, (step, inputs, now) =>
     step(
       inputs.flatMap((input): Input[] => {
@@ -49,7 +49,7 @@ t.test('REQ-1, A5: a primary that leaves out one client is replaced; the others 
   t.ok(views(cluster).every((view) => view >= 1));
 });
 
-t.test('PBFT-C-2: a lost commit phase is said again', async (t) => {
+t.test('PBFT-C-2: a lost commit phase is retransmitted', async (t) => {
   const { cluster, client } = begin();
   let lost = true;
   cluster.tamper = (_, __, message) => (message.kind === 'commit' && lost ? null : message);
@@ -69,7 +69,7 @@ t.test('PBFT-NV-6: bundles of blocks that a view change gave up are ordered late
   const { cluster, client } = begin({ n: 7 });
   cluster.tamper = (_, __, message) => (message.kind === 'prepare' || message.kind === 'commit' ? null : message);
   const bundles = [1, 2, 3].map((i) => client.bundle([text(`${i}`)]));
-  // At the primary alone: only its proposals carry them to the others.
+  // Only the primary has the bundles, so the others get them only in proposals.
   for (const bundle of bundles) cluster.submit(0, bundle);
   cluster.run(100);
   cluster.crash(0);
@@ -79,7 +79,7 @@ t.test('PBFT-NV-6: bundles of blocks that a view change gave up are ordered late
 
 // ---- persistence ----------------------------------------------------------------------------------------------------------------
 
-t.test('PBFT-P-1, PBFT-C-1, PBFT-VC-2, PBFT-CP-1, PBFT-PP-6: nothing is said before it is durable', async (t) => {
+t.test('PBFT-P-1, PBFT-C-1, PBFT-VC-2, PBFT-CP-1, PBFT-PP-6: nothing is sent before it is durable', async (t) => {
   const { cluster, client } = begin({ parameters: { checkpointInterval: 16 } });
   cluster.faults = { ...calm, writeMs: [1, 40] };
   const wrong: string[] = [];
@@ -136,7 +136,7 @@ t.test('PBFT-PP-6: a primary that restarts never votes again in its view', async
   t.ok(views(cluster).every((view) => view >= 1));
 });
 
-// ---- who falls behind --------------------------------------------------------------------------------------------------------------
+// ---- lagging replicas -----------------------------------------------------------------------------------------------
 
 t.test('PBFT-VC-1: a cut-off replica starts no view change, and is back at once', async (t) => {
   const { cluster, client } = begin();
@@ -162,7 +162,7 @@ t.test('PBFT-VC-1: a cut-off replica starts no view change, and is back at once'
   t.strictSame(views(cluster), [0, 0, 0, 0]);
 });
 
-/** A connection comes up or goes down, as its transport would say. */
+/** Reports a connection as up or down, as the transport would. */
 function announce(cluster: Cluster, at: number, peer: number, up: boolean): void {
   const core = cluster.nodes[at]!.core!;
   const step = core.step;
@@ -192,7 +192,7 @@ t.test('PBFT-VC-1, A32: a replica that pauses starts no view change by itself', 
   t.strictSame(started(cluster), []);
 });
 
-t.test('PBFT-HB-2: after a partition heals, everything is said again', async (t) => {
+t.test('PBFT-HB-2: after a partition heals, everything is retransmitted', async (t) => {
   const { cluster, client } = begin({ n: 7 });
   cluster.partition = [
     [0, 1, 2, 3],
@@ -249,7 +249,7 @@ t.test('PBFT-Q-1, PBFT-C-2: clusters of each size go on without f, and stop with
   for (const n of [4, 5, 6, 7, 8]) {
     const { f } = byzantineQuorums(n);
     const { cluster, client } = begin({ n });
-    // The last ones: their views are far away.
+    // Pick the last replicas, which will not be primary soon.
     for (let id = n - f; id < n; id++) cluster.crash(id);
     t.ok(orders(cluster, client, { at: 1 }), `n = ${n} without ${f}`);
     const { quorum } = byzantineQuorums(n);

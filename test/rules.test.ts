@@ -1,5 +1,5 @@
-// The rules of docs/spec.md, one replica at a time: a core by hand, its peers played by the test, each rule at its exact edge. Whole
-// clusters under the same rules are in rules-cluster.test.ts, the ledger's and the pool's rules in ledger.test.ts and pool.test.ts.
+// Tests the edge cases of each rule of docs/spec.md on one core; the test plays its peers. rules-cluster.test.ts covers whole clusters,
+// ledger.test.ts the ledger, and pool.test.ts the pool.
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
@@ -38,7 +38,7 @@ import {
   vote,
 } from './support/solo.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
 
 // ---- the normal case ------------------------------------------------------------------------------------------------
@@ -63,7 +63,7 @@ t.test('PBFT-PP-1: only the primary of the active view proposes', async (t) => {
   t.strictSame(early.commits(), ['1/1']);
 });
 
-t.test('PBFT-PP-1: of views to come each sender has its newest 64 messages kept, 8 of them proposals', async (t) => {
+t.test('PBFT-PP-1: for future views, the newest 64 messages per sender are kept, 8 of them proposals', async (t) => {
   const begin = () => {
     const solo = new Solo().connect();
     return { solo, block: solo.block({ proposer: 1 }) };
@@ -80,7 +80,7 @@ t.test('PBFT-PP-1: of views to come each sender has its newest 64 messages kept,
     const { solo, block } = begin();
     solo.hear(2, vote('prepare', block, 1));
     flood(solo, 2, after);
-    // Whatever another one sends takes nobody's place.
+    // One sender's messages never displace another's.
     flood(solo, 0, 200);
     solo.hear(1, proposal(block, 1));
     solo.hear(1, solo.newView(1));
@@ -104,7 +104,7 @@ t.test('PBFT-PP-1: of views to come each sender has its newest 64 messages kept,
     t.equal(solo.prepares().length, count, 'the oldest was dropped, the others were here');
   }
 
-  // One turn of primaries: 4 replicas.
+  // One rotation of primaries: 4 replicas.
   for (const [view, kept] of [
     [4, true],
     [5, false],
@@ -186,7 +186,7 @@ t.test('PBFT-PP-2: a primary goes W blocks ahead and no further', async (t) => {
   t.equal(sentKinds(more, 'pre-prepare').length, 1, 'one decided, one more proposed');
 });
 
-t.test('PBFT-PP-3, BLK-5, BLK-6, BLK-8: what breaks a rule of blocks gets no vote and costs the view', async (t) => {
+t.test('PBFT-PP-3, BLK-5, BLK-6, BLK-8: an invalid block gets no vote and ends the view', async (t) => {
   const late = (solo: Solo) => solo.client.bundle([text('x')], { validUntil: 5, sequence: 2 });
   const cases: [string, (solo: Solo, block: Block) => Block][] = [
     ['block-empty', (_, block) => altered(block, { bundleCount: 0 }, [])],
@@ -208,7 +208,7 @@ t.test('PBFT-PP-3, BLK-5, BLK-6, BLK-8: what breaks a rule of blocks gets no vot
   }
 });
 
-t.test('BLK-4: a voter takes a time within its clock, and waits for one that is not', async (t) => {
+t.test('BLK-4: a voter accepts a time that its clock allows, and otherwise waits', async (t) => {
   for (const [by, accepted] of [
     [10_000, true],
     [10_001, false],
@@ -310,28 +310,31 @@ t.test('PBFT-PP-7: a primary stops four intervals above the stable checkpoint, a
   t.ok(backup.prepares().includes('0/21'));
 });
 
-t.test('PBFT-P-1, PBFT-C-1: a pledge stands with what must be durable before it, and counts when it is', async (t) => {
-  const solo = new Solo().connect();
-  const block = solo.block();
-  const accepted = solo.step(heard(0, proposal(block)));
-  t.strictSame(
-    accepted.records.map(({ type }) => type),
-    ['block', 'accepted'],
-  );
-  t.strictSame(solo.prepares(), ['0/1']);
-  t.equal(
-    solo.step(heard(1, vote('prepare', block))).pledges.length,
-    0,
-    'the own vote is not durable: two are not three',
-  );
-  const own = said(3, vote('prepare', block));
-  const prepared = solo.step({ type: 'own', signed: own });
-  t.strictSame(solo.commits(), ['0/1']);
-  t.ok(equalBytes(prepared.lock!.hash, block.hash), 'the certificate goes to the guard with the mark of the commit');
-  t.strictSame([prepared.lock!.phase, prepared.lock!.view, prepared.lock!.height], ['prepare', 0, 1]);
-  t.equal(solo.step(heard(1, vote('commit', block)), heard(0, vote('commit', block))).deliver.length, 0);
-  t.equal(solo.step({ type: 'own', signed: said(3, vote('commit', block)) }).deliver.length, 1);
-});
+t.test(
+  'PBFT-P-1, PBFT-C-1: a pledge comes with the data to persist first, and counts once that is durable',
+  async (t) => {
+    const solo = new Solo().connect();
+    const block = solo.block();
+    const accepted = solo.step(heard(0, proposal(block)));
+    t.strictSame(
+      accepted.records.map(({ type }) => type),
+      ['block', 'accepted'],
+    );
+    t.strictSame(solo.prepares(), ['0/1']);
+    t.equal(
+      solo.step(heard(1, vote('prepare', block))).pledges.length,
+      0,
+      'the own vote is not durable: two are not three',
+    );
+    const own = said(3, vote('prepare', block));
+    const prepared = solo.step({ type: 'own', signed: own });
+    t.strictSame(solo.commits(), ['0/1']);
+    t.ok(equalBytes(prepared.lock!.hash, block.hash), 'the certificate goes to the guard with the mark of the commit');
+    t.strictSame([prepared.lock!.phase, prepared.lock!.view, prepared.lock!.height], ['prepare', 0, 1]);
+    t.equal(solo.step(heard(1, vote('commit', block)), heard(0, vote('commit', block))).deliver.length, 0);
+    t.equal(solo.step({ type: 'own', signed: said(3, vote('commit', block)) }).deliver.length, 1);
+  },
+);
 
 t.test('PBFT-P-2: a quorum for one place, and not one less', async (t) => {
   for (const n of [4, 5, 6, 7, 10]) {
@@ -424,7 +427,7 @@ t.test('PBFT-C-3, GEN-1: a certificate for another block at a decided height sto
 
 // ---- view changes ---------------------------------------------------------------------------------------------------
 
-t.test('PBFT-VC-1, PBFT-HB-1: a silent primary is given up after T, one that beats is not', async (t) => {
+t.test('PBFT-VC-1, PBFT-HB-1: a silent primary is abandoned after T, unless it sends heartbeats', async (t) => {
   const solo = new Solo().connect();
   solo.wait(T * 10);
   t.equal(solo.view, '0', 'an idle primary lives as long as it says so');
@@ -482,7 +485,7 @@ t.test('PBFT-VC-1, A32: a replica that was cut off, or stalled, blames itself fi
 });
 
 t.test(
-  'PBFT-VC-2: a view-change carries the highest certificates ever held, and stands with its hard state',
+  'PBFT-VC-2: a view-change carries the highest certificates ever held, and comes with its hard state',
   async (t) => {
     const solo = new Solo().connect();
     const one = solo.block();
@@ -495,7 +498,7 @@ t.test(
     t.strictSame([asked?.prepared?.height, asked?.prepared?.view, asked?.prepared?.phase], [2, 0, 'prepare']);
     t.ok(out.records.some(({ type }) => type === 'hard-state'));
 
-    // A later view that prepares nothing does not hide it, and a certificate of a later view at a lower height comes before it.
+    // A later view that prepares nothing does not hide the certificate. A certificate of a later view wins, even at a lower height.
     solo.hear(1, solo.newView(1));
     solo.wait(2 * T + 100, { alive: [2] });
     const second = solo.pledgesOf('view-change')[1];
@@ -517,7 +520,7 @@ t.test('PBFT-VC-2: after a restart in the middle, the same view-change again and
   again.all(heard(0, proposal(block)), heard(1, vote('prepare', block)), heard(2, vote('prepare', block)));
   t.strictSame([...again.prepares(), ...again.commits()], []);
 
-  // The guard's file was durable before the log's, in a view that it has entered: that is burned too.
+  // The guard's file became durable before the log, in a view that the replica entered. That view is unusable too.
   const torn = new Solo({ recovery: { log: new SimDisk().recover(), guard: { ...guard, view: asView(5) } } });
   torn.connect();
   t.equal(torn.view, '6?');
@@ -532,7 +535,7 @@ t.test('GRD-18: a log that has lost the request leads to no later view: the same
   solo.wait(T + 50, { alive: [1, 2] });
   const request = encodePayload(solo.pledgesOf('view-change')[0]!);
   const guard = { view: asView(1), led: null, lock, request };
-  // Twice: the log does not learn of it until a view is entered.
+  // Twice, because the log does not record the request until a view is entered.
   for (let round = 0; round < 2; round++) {
     const again = new Solo({ recovery: { log: new SimDisk().recover(), guard } }).connect();
     t.equal(again.view, '1?');
@@ -547,7 +550,7 @@ t.test('GRD-18: a log that has lost the request leads to no later view: the same
 });
 
 t.test(
-  'REC-5: who says that it waits for a later view is followed by one view, and asks for none itself',
+  'REC-5: a replica that reports waiting for a later view is followed by one view, and requests none itself',
   async (t) => {
     const solo = new Solo().connect();
     const waits = (view: number, active: boolean) =>
@@ -626,7 +629,7 @@ t.test('PBFT-VC-3: f + 1 view-changes above the own view pull a replica into the
   for (const n of [4, 7]) {
     const { oneHonest } = byzantineQuorums(n);
     const solo = new Solo({ n, self: n - 1 }).connect();
-    // Not the primary's: its own is followed at once (STALL-3).
+    // Avoid the primary, whose view-change is followed at once (STALL-3).
     for (let id = 1; id <= oneHonest; id++) {
       t.equal(solo.view, '0', `${id} of n = ${n}`);
       solo.hear(id, viewChange(9 - id));
@@ -660,7 +663,7 @@ t.test('PBFT-VC-4: the timeout doubles with each failing view, and halves with e
   t.strictSame([decides(), decides(), decides()], [2 * T, T, T], 'never below T');
 });
 
-t.test('PBFT-VC-5: whose guard refuses a vote has forgotten one, and leaves the view', async (t) => {
+t.test('PBFT-VC-5: if the guard refuses a vote, the replica has forgotten one, and leaves the view', async (t) => {
   const solo = new Solo().connect();
   const block = solo.block();
   solo.hear(0, proposal(block));
@@ -673,7 +676,7 @@ t.test('PBFT-VC-5: whose guard refuses a vote has forgotten one, and leaves the 
   t.equal(solo.prepares().length, before);
 });
 
-t.test('PBFT-VC-6: who asks alone for 8 T is followed, once in 56 T, and by one view', async (t) => {
+t.test('PBFT-VC-6: a replica that asks alone for 8 T is followed, once in 56 T, and by one view', async (t) => {
   const solo = new Solo().connect();
   const asks = (view: number) => solo.hear(2, viewChange(view));
   asks(1_000_000);
@@ -722,7 +725,7 @@ t.test('PBFT-NV-1, PBFT-PP-6: the new primary shows a quorum of view-changes as 
   eager.step(heard(0, viewChange(1)), heard(2, viewChange(1)), heard(3, viewChange(1)));
   t.equal(eager.pledgesOf('new-view').length, 0, 'not before its own view-change is durable, whoever else asks');
 
-  // Who asks for a later view has given this one up, but did not ask for it.
+  // A request for a later view abandons this view, but does not count as a request for it.
   const apart = new Solo({ self: 1 }).connect();
   for (const [id, view] of [
     [2, 1],
@@ -796,7 +799,7 @@ t.test('PBFT-NV-2: the base is the latest certificate by view, then height', asy
   t.equal(wrong.view, '5', 'views never run back');
 });
 
-t.test('PBFT-NV-2: a base that a later view has decided against is passed over', async (t) => {
+t.test('PBFT-NV-2: a base that a later view has decided against is ignored', async (t) => {
   const solo = new Solo().connect();
   solo.hear(2, solo.newView(2));
   solo.decide(solo.block({ proposer: 2 }), 2);
@@ -886,7 +889,7 @@ t.test('PBFT-NV-4, A6: a block that a quorum prepared and nobody showed is fetch
   t.strictSame([solo.prepares(), solo.commits()], [['0/1'], ['0/1']]);
 });
 
-t.test('PBFT-NV-5: whoever is behind the view is shown its new-view', async (t) => {
+t.test('PBFT-NV-5: a replica in an older view is sent the new-view', async (t) => {
   const solo = new Solo().connect();
   const newView = solo.newView(1);
   solo.hear(1, newView);
@@ -901,7 +904,7 @@ t.test('PBFT-NV-5: whoever is behind the view is shown its new-view', async (t) 
   const { signature } = resentKinds(asked, 'new-view')[0]!.signed;
   t.ok(equalBytes(signature, signatureOf(1)), 'as its primary signed it');
 
-  // [A24] And being shown one is enough for a replica that is locked in an older view.
+  // [A24] One new-view is enough for a replica that is locked in an older view.
   const behind = new Solo().connect();
   behind.wait(T + 50, { alive: [1, 2] });
   t.equal(behind.view, '1?');
@@ -943,7 +946,7 @@ t.test('PBFT-HB-1: a status at each heartbeat, to everyone', async (t) => {
   t.ok(solo.step().wakeAt <= solo.now + 100, 'and it asks to be woken in time');
 });
 
-t.test('PBFT-HB-2: to who connects, and to all when nothing moves, pledges and proposals again', async (t) => {
+t.test('PBFT-HB-2: pledges and proposals are retransmitted on connect, and to all if nothing progresses', async (t) => {
   const backup = new Solo().connect();
   const block = backup.block();
   backup.all(heard(0, proposal(block)), heard(1, vote('prepare', block)));
@@ -1039,7 +1042,7 @@ t.test(
   },
 );
 
-t.test('PBFT-CP-3: what lies below a stable checkpoint is not asked for and not kept', async (t) => {
+t.test('PBFT-CP-3: data below a stable checkpoint is neither requested nor kept', async (t) => {
   const { solo, own } = atCheckpoint();
   t.ok(solo.core.wants(own, asReplicaId(0)));
   t.equal(resentKinds(solo.all({ type: 'connected', peer: asReplicaId(1) }), 'checkpoint').length, 1);
@@ -1060,8 +1063,7 @@ t.test('PBFT-CP-3: what lies below a stable checkpoint is not asked for and not 
 
 // ---- catch-up -------------------------------------------------------------------------------------------------------
 
-/** A chain that the others have decided, and what they answer from. */
-t.test('PBFT-CU-1: whoever claims more is asked, without a restart', async (t) => {
+t.test('PBFT-CU-1: a peer that claims a greater height is asked, without a restart', async (t) => {
   const solo = new Solo({ parameters: small }).connect();
   const blocks = history(solo, 3);
   const ahead = { height: asHeight(3), hash: blocks[2]!.hash };
@@ -1086,40 +1088,37 @@ t.test('PBFT-CU-1: whoever claims more is asked, without a restart', async (t) =
   t.equal(solo.core.explain().phase, 'idle');
 });
 
-t.test(
-  'PBFT-CU-2: what no certificate covers, or does not link, is not taken, and its giver is passed over',
-  async (t) => {
-    const solo = new Solo({ parameters: small }).connect();
-    const blocks = history(solo, 3);
-    const ahead = { height: asHeight(3), hash: blocks[2]!.hash };
-    const asked = () => {
-      solo.wait(250, { ahead });
-      return Number(solo.asked.get('fetch-blocks'));
-    };
-    const first = asked();
-    const bare = blocks.map((block) => ({ block, certificate: null }));
-    t.equal(solo.hear(first, { kind: 'blocks', blocks: bare, tail: null }).deliver.length, 0);
-    const second = asked();
-    t.not(second, first, 'the next one is asked');
-    const certified = (block: Block) => ({ block, certificate: solo.certificate('commit', block) });
-    const later = solo.hear(second, { kind: 'blocks', blocks: [certified(blocks[1]!)], tail: null });
-    t.strictSame(codes(later), [], '[PBFT-B-3] perhaps it answers a question from before a restart');
-    const third = asked();
-    t.notOk([first, second].includes(third));
-    const covered = [
-      { block: blocks[0]!, certificate: null },
-      certified(blocks[1]!),
-      { block: blocks[2]!, certificate: null },
-    ];
-    const out = solo.hear(third, { kind: 'blocks', blocks: covered, tail: null });
-    t.strictSame(
-      out.deliver.map(({ block }) => block.header.height),
-      [1, 2],
-      'up to the last certificate, no further',
-    );
-    t.equal(asked(), third, 'and those who lied are not asked again for a while');
-  },
-);
+t.test('PBFT-CU-2: uncertified or unlinked blocks are refused, and their sender is skipped', async (t) => {
+  const solo = new Solo({ parameters: small }).connect();
+  const blocks = history(solo, 3);
+  const ahead = { height: asHeight(3), hash: blocks[2]!.hash };
+  const asked = () => {
+    solo.wait(250, { ahead });
+    return Number(solo.asked.get('fetch-blocks'));
+  };
+  const first = asked();
+  const bare = blocks.map((block) => ({ block, certificate: null }));
+  t.equal(solo.hear(first, { kind: 'blocks', blocks: bare, tail: null }).deliver.length, 0);
+  const second = asked();
+  t.not(second, first, 'the next one is asked');
+  const certified = (block: Block) => ({ block, certificate: solo.certificate('commit', block) });
+  const later = solo.hear(second, { kind: 'blocks', blocks: [certified(blocks[1]!)], tail: null });
+  t.strictSame(codes(later), [], '[PBFT-B-3] perhaps it answers a question from before a restart');
+  const third = asked();
+  t.notOk([first, second].includes(third));
+  const covered = [
+    { block: blocks[0]!, certificate: null },
+    certified(blocks[1]!),
+    { block: blocks[2]!, certificate: null },
+  ];
+  const out = solo.hear(third, { kind: 'blocks', blocks: covered, tail: null });
+  t.strictSame(
+    out.deliver.map(({ block }) => block.header.height),
+    [1, 2],
+    'up to the last certificate, no further',
+  );
+  t.equal(asked(), third, 'and those who lied are not asked again for a while');
+});
 
 t.test('PBFT-CU-2, BLK-7: headers up to the certificate prove blocks as well', async (t) => {
   const solo = new Solo({ parameters: small }).connect();
@@ -1194,7 +1193,7 @@ t.test('REQ-1: a bundle goes to the primary at once, and to all when it stays un
     'and to the primary again',
   );
 
-  // Whoever gets it that way hands it on to the primary itself, and times it.
+  // A replica that receives the bundle this way forwards it to the primary, and times it.
   const backup = new Solo({ self: 2 }).connect();
   t.strictSame(forwards(backup.hear(3, { kind: 'forward', bundles: [bundle] })), [[0, digest]]);
   backup.wait(T + 200);
@@ -1205,7 +1204,7 @@ t.test('REQ-1: a bundle goes to the primary at once, and to all when it stays un
   t.strictSame(forwards(proposes), []);
 });
 
-t.test('REQ-2: only what could stand in the next block is timed', async (t) => {
+t.test('REQ-2: only bundles that are valid in the next block are timed', async (t) => {
   const turn = new Solo().connect();
   const [first, second] = [turn.client.bundle([text('1')]), turn.client.bundle([text('2')])];
   turn.all({ type: 'bundle', bundle: first }, { type: 'bundle', bundle: second });
@@ -1228,23 +1227,20 @@ t.test('REQ-2: only what could stand in the next block is timed', async (t) => {
   t.equal(late.view, '0', "what is out of date is nobody's to order");
 });
 
-t.test(
-  'REQ-5, REQ-2, A4: a primary that passes a bundle over is given up, one whose blocks are full is not',
-  async (t) => {
-    for (const full of [false, true]) {
-      const solo = new Solo({ parameters: full ? { blockBundlesMax: 1 } : {} }).connect();
-      const victim = new SimClient(solo.genesis, 'victim').bundle([text('v')]);
-      solo.all({ type: 'bundle', bundle: victim });
-      // Full ones come one after the other: a primary that rests between them is slow (PACE-1).
-      for (let i = 0; i < 200 && solo.view === '0'; i++) {
-        solo.decide(solo.block());
-        solo.wait(full ? 10 : 100);
-      }
-      t.equal(solo.view, full ? '0' : '1?', `full: ${full}`);
-      t.ok(solo.core.explain().height > 8, 'and not for the first ones that come before it');
+t.test('REQ-5, REQ-2, A4: a primary that skips a bundle is abandoned, unless its blocks are full', async (t) => {
+  for (const full of [false, true]) {
+    const solo = new Solo({ parameters: full ? { blockBundlesMax: 1 } : {} }).connect();
+    const victim = new SimClient(solo.genesis, 'victim').bundle([text('v')]);
+    solo.all({ type: 'bundle', bundle: victim });
+    // Full blocks must follow each other directly: a primary that pauses between them is slow (PACE-1).
+    for (let i = 0; i < 200 && solo.view === '0'; i++) {
+      solo.decide(solo.block());
+      solo.wait(full ? 10 : 100);
     }
-  },
-);
+    t.equal(solo.view, full ? '0' : '1?', `full: ${full}`);
+    t.ok(solo.core.explain().height > 8, 'and not for the first ones that come before it');
+  }
+});
 
 t.test('REQ-3, SES-6: every bundle gets a verdict, and a last one if it can never be ordered', async (t) => {
   const solo = new Solo().connect();
@@ -1295,7 +1291,7 @@ t.test('GEN-2: the same inputs give the same outputs', async (t) => {
   t.strictSame(run(), run());
 });
 
-t.test('[LOOP-1] what may complete a quorum presses, and so do contradictions, other views and news', async (t) => {
+t.test('[LOOP-1] votes that may complete a quorum are urgent, as are conflicts, other views and news', async (t) => {
   const solo = new Solo().connect();
   const block = solo.block();
   const rival = altered(block, { proposer: asReplicaId(1) });
@@ -1329,7 +1325,7 @@ t.test('[LOOP-1] what may complete a quorum presses, and so do contradictions, o
   t.ok(presses(vote('prepare', block, 1), 1));
 });
 
-t.test('[EPO-13] a message of another epoch is passed over, but for the height in a status', async (t) => {
+t.test('[EPO-13] a message of another epoch is ignored, except for the height in a status', async (t) => {
   const solo = new Solo().connect();
   const other = { ...proposal(solo.block()), epoch: asEpoch(1) };
   t.notOk(solo.core.wants(other, asReplicaId(0)), 'not even looked at');
