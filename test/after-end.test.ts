@@ -158,7 +158,7 @@ t.test(
 
     const words = await files.words(truth, files.path('above.chain'), '--out', files.path('guilty.witness'));
     t.match(words.stdout, /the chains fork at height 4:\n/);
-    t.match(words.stdout, /stands on the end of epoch 0, decided at height 3 in view 0 by a, b, c\n/);
+    t.match(words.stdout, /builds on the end of epoch 0, decided at height 3 in view 0 by a, b, c\n/);
     t.match(
       words.stdout,
       /b voted in view 7 for a block at height 4 of epoch 0, above the block that had ended the epoch\n/,

@@ -190,7 +190,7 @@ t.test('EVD-5: a fork over a view change needs the new-views, and names with the
   const words = await forger.words(a, b);
   t.match(
     words.stdout,
-    /0 of 4 members can be named; a fork takes at least 2. To name them:\n {2}who signed .* of views 2 to 3/,
+    /0 of 4 members can be named; a fork takes at least 2. To name them:\n {2}the signers .* of views 2 to 3/,
   );
 
   // View 2 led nowhere; its view-changes show the commit. Those of view 3 do not.

@@ -78,7 +78,7 @@ for (const protocol of protocols)
 t.test('synod sim --explain: on standard output; not with what is for lives of seeds', async (t) => {
   const { code, stdout } = await synod(['sim', '--explain', '--protocol', 'raft', '--n', '5']);
   t.equal(code, 0);
-  t.match(stdout, 'raft: 5 replicas, which bear 2');
+  t.match(stdout, 'raft: 5 replicas, which tolerate 2');
   t.match(stdout, 'append-entries');
   for (const flags of [['--seed', '1'], ['--trace'], ['--json']]) {
     const refused = await synod(['sim', '--explain', ...flags]);

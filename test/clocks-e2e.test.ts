@@ -13,6 +13,7 @@ import { Program } from './support/program.ts';
 t.setTimeout(0);
 
 const PRELOAD = `
+import { readFileSync } from 'node:fs';
 const real = Date.now;
 let [aheadMs, readAt] = [0, Number.NEGATIVE_INFINITY];
 Date.now = () => {

@@ -485,7 +485,7 @@ t.test('synod sim: wrong flags are named', async (t) => {
     [['--protocol', 'zab'], /--protocol.*pbft/],
     [['--n', 2], /--n.*from 3 to 31/],
     [['--n', 3], /--n 3: pbft needs at least 4/],
-    [['--f', 2], /--f 2: 4 replicas bear 1; give --n 7/],
+    [['--f', 2], /--f 2: 4 replicas tolerate 1; give --n 7/],
     [['--ms', 10], /--ms.*from 1000/],
     [['--jobs', 0], /--jobs/],
   ];

@@ -303,7 +303,7 @@ function rulesIn(files: readonly Source[], families: ReadonlySet<string>): Map<s
 /** Everything that a person wrote. */
 function textFiles(): string[] {
   const top = readdirSync(root, { withFileTypes: true })
-    .filter((entry) => entry.isFile() && entry.name !== 'package-lock.json' && !entry.name.endsWith('.log'))
+    .filter((entry) => entry.isFile() && !['package-lock.json', '.git'].includes(entry.name) && !entry.name.endsWith('.log'))
     .map((entry) => entry.name);
   const inFolders = [...production, 'docs', 'test', '.ci'].flatMap(filesIn);
   return [...top, ...inFolders].filter((path) => !/^test\/(vectors|fixtures)\//.test(path));

@@ -165,7 +165,7 @@ t.test('an election that is not answered: who runs, with how many votes, and who
     const { words, causes, action } = own(cluster, 1);
     const votes = protocol === 'raft' ? 'votes' : 'promises';
     const pattern = new RegExp(
-      `^no leader is elected: node-1 runs in view \\d+ and has 1 of 3 ${votes} for \\d+ ms, 2 are needed; node-2 answers and has not (promised|voted)$`,
+      `^no leader is elected: node-1 is a candidate in view \\d+ and has 1 of 3 ${votes} for \\d+ ms, 2 are needed; node-2 answers and has not (promised|voted)$`,
     );
     t.match(words[0], pattern);
     t.strictSame(codesOf(causes), ['view-change 2', 'member-away 0'], protocol);
@@ -174,7 +174,7 @@ t.test('an election that is not answered: who runs, with how many votes, and who
     t.strictSame(network(cluster).codes, ['member-away 0', 'view-change 2']);
     t.match(
       own(cluster, 2).words[0],
-      /^no leader is heard for [\d.]+ m?s: 2 of 3 replicas say so, enough for one of them to run$/,
+      /^no leader is heard for [\d.]+ m?s: 2 of 3 replicas say so, enough to start an election$/,
     );
     t.equal(own(cluster, 2).ready, false);
   }

@@ -67,7 +67,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
       need: 3,
       from: ids(1, 2),
     },
-    'west votes for nothing for 3.0 s, for what its key has signed is not known; 1 of the 3 replicas that must say what they can prove have done so, missing south and east',
+    'west has not voted for 3.0 s, because it does not know what its key has signed; 1 of the 3 required replicas have reported their progress, missing south and east',
   ],
   [
     {
@@ -81,7 +81,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
       need: 1,
       from: [],
     },
-    'west votes for nothing for 3.0 s, for what its key has signed is not known; it votes again when block 40 is decided',
+    'west has not voted for 3.0 s, because it does not know what its key has signed; it votes again when block 40 is decided',
   ],
   [
     {
@@ -95,7 +95,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
       need: 1,
       from: [],
     },
-    'west votes for nothing for 3.0 s, for what its key has signed is not known; it votes again when the others have entered view 9',
+    'west has not voted for 3.0 s, because it does not know what its key has signed; it votes again when the others have entered view 9',
   ],
   [
     { code: 'no-quorum', who: ids(2, 3), since: ago(3_000), ...counts },
@@ -128,7 +128,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ...(
     [
       ['leader', [], 2, 'no leader is heard for 1.5 s: 2 of 4 replicas say so, 3 must for one to be elected'],
-      ['leader', [], 3, 'no leader is heard for 1.5 s: 3 of 4 replicas say so, enough for one of them to run'],
+      ['leader', [], 3, 'no leader is heard for 1.5 s: 3 of 4 replicas say so, enough to start an election'],
       [
         'leader',
         [0],
@@ -139,20 +139,20 @@ const sentences: readonly (readonly [Cause, string])[] = [
         'promise',
         [0, 3],
         2,
-        'no leader is elected: east runs in view 6 and has 2 of 4 promises for 1.5 s, 3 are needed; north and west answer and have not promised',
+        'no leader is elected: east is a candidate in view 6 and has 2 of 4 promises for 1.5 s, 3 are needed; north and west answer and have not promised',
       ],
       [
         'vote',
         [3],
         2,
-        'no leader is elected: east runs in view 6 and has 2 of 4 votes for 1.5 s, 3 are needed; west answers and has not voted',
+        'no leader is elected: east is a candidate in view 6 and has 2 of 4 votes for 1.5 s, 3 are needed; west answers and has not voted',
       ],
-      ['vote', [], 1, 'no leader is elected: east runs in view 6 and has 1 of 4 votes for 1.5 s, 3 are needed'],
+      ['vote', [], 1, 'no leader is elected: east is a candidate in view 6 and has 1 of 4 votes for 1.5 s, 3 are needed'],
       [
         'noted',
         [1],
         1,
-        'nothing new is ordered before the working set of view 6 is noted by all of it, and by 3 of 4 replicas for 1.5 s: 1 has done so; south answers and has not noted it',
+        'nothing new is ordered before the working set of view 6 is noted by all its members, and by 3 of 4 replicas for 1.5 s: 1 has done so; south answers and has not noted it',
       ],
     ] as const
   ).map(([stage, who, have, words]): [Cause, string] => [
@@ -173,7 +173,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'catching-up', who: ids(3), from: ids(1), since: ago(40), height: h(12), to: h(340), chunks: null },
-    'west is catching up: at height 12 of 340, asks south, gained something 40 ms ago',
+    'west is catching up: at height 12 of 340, asks south, last made progress 40 ms ago',
   ],
   [
     {
@@ -197,7 +197,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'behind', who: ids(3), from: [], since: ago(5_000), height: h(12), to: h(340), chunks: null },
-    'west is behind: at height 12 of 340, and nothing has come for 5.0 s; nobody who is ahead answers',
+    'west is behind: at height 12 of 340, and nothing has come for 5.0 s; no replica that is ahead answers',
   ],
   [
     { code: 'block-missing', who: ids(3), from: ids(0, 1, 2), since: ago(900), height: h(7) },
@@ -276,7 +276,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
       lateMs: 600,
       lateMsMax: 1_000,
     },
-    'north, the primary of view 4, orders 12 % of what it could: it was late for 600 ms, and after 1.0 s its replacement is asked for',
+    'north, the primary of view 4, orders 12 % of what it could: it was late for 600 ms, and after 1.0 s a view change is requested',
   ],
   [
     { code: 'stalled', who: ids(0), since: ago(320), what: 'disk', ms: 4_000 },
@@ -284,7 +284,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'stalled', who: ids(0), since: ago(320), what: 'loop', ms: 700 },
-    'north itself stood still for 700 ms, 320 ms ago (event loop): it blames nobody for that time',
+    'north itself stalled for 700 ms, 320 ms ago (event loop): it blames nobody for that time',
   ],
   [
     { code: 'member-away', who: ids(1), since: ago(1_500), have: 3, need: 3, of: 4 },
@@ -304,7 +304,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'disk-low', who: ids(1), since: null, lowMax: 1 },
     'the disk of south is nearly full; with 2 such disks, submissions are refused',
   ],
-  [{ code: 'door-silent', who: ids(1), since: null }, 'the HTTP door of south does not answer, and the peers hear it'],
+  [{ code: 'door-silent', who: ids(1), since: null }, 'the HTTP API of south does not answer, and the peers hear it'],
   [
     { code: 'cut-off', who: ids(0), since: ago(9_000), have: 3, need: 3, of: 4 },
     'north runs and does not hear a quorum for 9.0 s; the others do, 3 of 4',
@@ -373,25 +373,25 @@ t.test('each cause in words, and each has an action or none on purpose', async (
 
 t.test('each action in words', async (t) => {
   const cases: readonly (readonly [Action['code'], readonly ReplicaId[], number, string])[] = [
-    ['start', ids(2, 3), 1, 'start east or west; where one runs already, it hangs or its network is broken'],
-    ['start', ids(2), 1, 'start east; where one runs already, it hangs or its network is broken'],
+    ['start', ids(2, 3), 1, 'start east or west; if one is already running, it hangs or its network is broken'],
+    ['start', ids(2), 1, 'start east; if one is already running, it hangs or its network is broken'],
     [
       'start',
       ids(1, 2, 3),
       2,
-      'start any 2 of south, east and west; where one runs already, it hangs or its network is broken',
+      'start any 2 of south, east and west; if one is already running, it hangs or its network is broken',
     ],
-    ['connect', ids(0), 1, 'mend the network between north and the others'],
+    ['connect', ids(0), 1, 'repair the network between north and the others'],
     ['look', ids(2, 3), 1, 'look at the log of east or west'],
-    ['disk', ids(1), 1, 'look at the disk of south: a vote leaves only when it is durable'],
+    ['disk', ids(1), 1, 'look at the disk of south: a vote is sent only when it is durable'],
     ['clock', ids(1), 1, 'set the clock of south (NTP)'],
     [
       'submit',
       ids(1),
       0,
-      'submit transactions if none come by themselves: the blocks that they make bring its vote back',
+      'submit transactions if the network is idle: new blocks end the quarantine',
     ],
-    ['wait', ids(1), 0, 'nothing yet: it goes on by itself, or another cause will show'],
+    ['wait', ids(1), 0, 'nothing yet: this will resolve itself, or another cause will appear'],
   ];
   for (const [code, who, count, words] of cases) t.equal(actionWords({ code, who, count }, speech), words);
 });
@@ -611,7 +611,7 @@ const facts = (stage: Parameters<typeof heightWords>[0]['explanation']['stage'],
 });
 
 t.test('a height in words', async (t) => {
-  t.equal(heightWords(facts('pruned'), speech), 'block 7 is decided, and kept no more: the lowest that is kept is 3');
+  t.equal(heightWords(facts('pruned'), speech), 'block 7 is decided, but no longer stored: the lowest stored block is 3');
   t.equal(heightWords(facts('unknown'), speech), 'block 7 is not proposed in view 1: the last decided one is 6');
   t.equal(
     heightWords(facts('proposed'), speech),
@@ -707,11 +707,11 @@ t.test('a bundle in words', async (t) => {
   t.match(words({}), /^neither a bundle nor a transaction of this digest waits here/);
   t.equal(
     words({ stage: 'pooled', pool }),
-    'this bundle waits in the pool for 2.0 s, behind 3 bundles, valid until block 900; not handed on to north, the primary',
+    'this bundle waits in the pool for 2.0 s, behind 3 bundles, valid until block 900; not forwarded to north, the primary',
   );
   t.match(
     words({ stage: 'pooled', pool: { ...pool, nextSequence: 2, forwardedAt: ago(100) as never } }),
-    /; its session needs number 2 first, this is 4; handed on to north, the primary, 100 ms ago$/,
+    /; its session needs number 2 first, this is 4; forwarded to north, the primary, 100 ms ago$/,
   );
   t.match(words({ stage: 'pooled', pool, primary: null }), /; no view is active, so there is no primary$/);
   t.match(words({ stage: 'pooled', pool, self: asReplicaId(0) }), /; north is the primary and has not proposed it$/);
@@ -827,7 +827,7 @@ t.test('/v1/explain: what is no place is refused, and each stage has its answer'
     explainHeight: (height) => ({ height, stage: 'decided', view: asView(0), candidates: [] }),
     log: { lowest: h(9) } as never,
   });
-  t.match(await explained(pruned, '7'), { stage: 'pruned', words: /the lowest that is kept is 9/ });
+  t.match(await explained(pruned, '7'), { stage: 'pruned', words: /the lowest stored block is 9/ });
 });
 
 t.test('/v1/explain: a decided block with its signers, and a decided transaction by its own digest', async (t) => {
@@ -897,7 +897,7 @@ t.test('[WHY-10] synod why: one healthy line, for one and for all; exit code 0',
   const json = await synod(['why', '--json', '--timeout', '60s', ...doors.flatMap((url) => ['--http', url])]);
   const some = await synod(['why', '--timeout', '60s', '--http', doors[0]!, '--http', 'http://127.0.0.1:1']);
   t.equal(some.code, 1, 'a door that is silent is no good news');
-  t.match(some.stdout, /^1 door of 2 cannot be reached; the others: healthy: 4 of 4 vote.*\n {2}http:\/\/127/);
+  t.match(some.stdout, /^1 endpoint of 2 cannot be reached; the others: healthy: 4 of 4 vote.*\n {2}http:\/\/127/);
   const margin = { voting: ['replica-0', 'replica-1', 'replica-2', 'replica-3'], members: 4, mayFail: 1 };
   const words = 'healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0';
   const told = { healthy: true, state: 'idle', words, causes: [], action: null, margin };
@@ -929,7 +929,7 @@ t.test('WHY-5: doors that lie, are slow, or are not there: a code, and nothing o
     t.equal(exit, 1, code);
     t.match(stdout, new RegExp(`^http://127\\.0\\.0\\.1:\\d+ cannot be reached at [ -~]*\\[${code}\\]\\n$`));
     t.equal(explained.code, 4);
-    t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` asks the same doors\.\n$/);
+    t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` asks the same endpoints\.\n$/);
   }
   const named = await door(() => whyOf(0).replaceAll('"replica-0"', JSON.stringify(evil)));
   const { stdout } = await synod(['why', '--timeout', '60s', '--http', named]);

@@ -1289,7 +1289,7 @@ t.test('docs/wire.md tells the truth', async (t) => {
   for (const [kind, number] of Object.entries(kindNumbers)) t.match(page, `| ${number} | \`${kind}\``, `kind ${kind}`);
   const codes = new Set<string>(admissionCodes);
   const files =
-    'base/msgpack wire/handshake wire/rekey wire/refusal verify/verify-certificate wire/checkpoint-note'.split(' ');
+    'base/msgpack wire/handshake wire/rekey wire/refusal verify/verify-certificate verify/checkpoint-note'.split(' ');
   for (const file of files)
     for (const [, code = ''] of read(`protocol/${file}.ts`).matchAll(/^ {2}\| '([a-z0-9-]+)'/gm)) codes.add(code);
   for (const code of codes) t.ok(page.includes(`\`${code}\``), `code ${code} is documented`);
