@@ -38,6 +38,10 @@ const limitsSchema = z.strictObject({
   connectionsPerAddressMax: count(1, 100_000).default(512),
   /** A client is disconnected if more bytes than this wait for it to read them. */
   clientBufferedBytesMax: count(2 << 20, 1 << 30).default(16 << 20),
+  /** Submissions are refused while the application is more blocks behind. */
+  appLagBlocksMax: count(1, 1_000_000).default(256),
+  /** The application is restarted if one call takes longer. */
+  appCallMsMax: count(100, 3_600_000).default(30_000),
 });
 
 const configSchema = z.strictObject({
@@ -47,6 +51,7 @@ const configSchema = z.strictObject({
   nextKey: path.optional(),
   passphraseFile: path.optional(),
   dataDir: path,
+  app: path.optional(),
   listen: z.strictObject({ host, port, behindProxy: z.boolean().optional() }),
   clients: z
     .record(memberName, z.string().regex(/^[0-9a-f]{64}$/, 'a public key: 64 lower-case hex digits'))
@@ -98,6 +103,8 @@ export interface NodeConfig {
   /** Null: the passphrase comes from SYNOD_PASSPHRASE, or the key is not sealed. */
   readonly passphraseFile: string | null;
   readonly dataDir: string;
+  /** The module of the application, if the node runs one. */
+  readonly app?: string | undefined;
   /** The replication log, in `dataDir`. */
   readonly logDir: string;
   /** The vote guard's file (keys/guard.ts), in `dataDir`. `synod init` creates it, because only a new key may start without one. */
@@ -179,6 +186,7 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
   const at = (path: string) => resolve(dirname(where), path);
   return {
     ...rest,
+    ...(rest.app === undefined ? {} : { app: at(rest.app) }),
     file: where,
     member,
     genesis: at(genesis),

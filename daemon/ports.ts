@@ -93,3 +93,11 @@ export interface Logger {
 }
 
 export type ReadPoint = { readonly height: Height } | { readonly refused: ReadRefusal };
+
+export const appStages = ['failed', 'hung', 'behind', 'restoring', 'stranded', 'diverged'] as const;
+
+/** The problem of a node's application. `height` is its position, or the first height at which it is known to differ. */
+export interface AppTrouble {
+  readonly stage: (typeof appStages)[number];
+  readonly height: number;
+}

@@ -149,6 +149,12 @@ export const seriesTable = {
   },
   synod_http_request_seconds: { type: 'histogram', help: 'HTTP requests.', labels: ['route'], buckets: slowSeconds },
 
+  // The application.
+  synod_app_height: { type: 'gauge', help: 'Height of the last block that the application has executed.' },
+  synod_app_diverged: { type: 'gauge', help: '1 if the application differs from those of the other members.' },
+  synod_app_restarts_total: { type: 'counter', help: 'Restarts of the application after a failure or a hang.' },
+  synod_app_execute_seconds_total: { type: 'counter', help: 'Time that the application has spent on blocks.' },
+
   // This process.
   synod_event_loop_delay_seconds: {
     type: 'gauge',

@@ -63,6 +63,7 @@ class Log implements LogStore {
   #position: LogPosition;
   #floor: number;
   #retainMin = 0;
+  #retainFrom: number | undefined;
   #retainMax = Number.POSITIVE_INFINITY;
   #writing: Promise<unknown> | undefined;
   #failure: unknown;
@@ -129,10 +130,15 @@ class Log implements LogStore {
     this.#retainMax = blocks;
   }
 
+  retainFrom(height: number): void {
+    this.#retainFrom = height;
+  }
+
   get #retain(): number {
     const { retainBlocks } = this.#options;
     return Math.max(
       this.#retainMin,
+      this.#state.head - (this.#retainFrom ?? this.#options.retainFrom ?? Number.POSITIVE_INFINITY),
       retainBlocks === 'all' ? this.#retainMax : Math.min(retainBlocks, this.#retainMax),
     );
   }

@@ -24,6 +24,8 @@ export interface LogOptions {
   readonly floor: LogPosition | null;
   /** Decided blocks kept below the head. Blocks above the newest stable checkpoint are always kept. */
   readonly retainBlocks: RetainBlocks;
+  /** Holds until the first call of `retainFrom`. */
+  readonly retainFrom?: number;
   /** Decided blocks kept in memory, in bytes. Default: 32 MiB. */
   readonly recentBytesMax?: number;
 }
@@ -50,6 +52,8 @@ export interface LogStore {
   retainAtLeast(blocks: number): void;
   /** Keeps no more decided blocks than these, unless `retainAtLeast` wants more. */
   retainAtMost(blocks: number): void;
+  /** Keeps the blocks from this height on, regardless of all limits. */
+  retainFrom(height: number): void;
   /** Returns what a start would find now, for a replica in quarantine that begins the next epoch (EPO-12). Do not call during a write. */
   recover(): Promise<RecoveredLog>;
   readDecided(height: Height): Promise<StoredBlock | undefined>;

@@ -147,7 +147,12 @@ const sentences: readonly (readonly [Cause, string])[] = [
         2,
         'no leader is elected: east is a candidate in view 6 and has 2 of 4 votes for 1.5 s, 3 are needed; west answers and has not voted',
       ],
-      ['vote', [], 1, 'no leader is elected: east is a candidate in view 6 and has 1 of 4 votes for 1.5 s, 3 are needed'],
+      [
+        'vote',
+        [],
+        1,
+        'no leader is elected: east is a candidate in view 6 and has 1 of 4 votes for 1.5 s, 3 are needed',
+      ],
       [
         'noted',
         [1],
@@ -304,6 +309,10 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'disk-low', who: ids(1), since: null, lowMax: 1 },
     'the disk of south is nearly full; with 2 such disks, submissions are refused',
   ],
+  [
+    { code: 'application', who: ids(1), since: null, stage: 'diverged', height: 7 },
+    'the application of south differs from the others, first seen at height 7',
+  ],
   [{ code: 'door-silent', who: ids(1), since: null }, 'the HTTP API of south does not answer, and the peers hear it'],
   [
     { code: 'cut-off', who: ids(0), since: ago(9_000), have: 3, need: 3, of: 4 },
@@ -337,6 +346,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'block-missing': 'look',
     'disk-slow': 'disk',
     'disk-low': 'free',
+    application: 'look',
     'clock-off': 'clock',
     'proposal-misdated': 'wait',
     'votes-missing': 'look',
@@ -385,12 +395,7 @@ t.test('each action in words', async (t) => {
     ['look', ids(2, 3), 1, 'look at the log of east or west'],
     ['disk', ids(1), 1, 'look at the disk of south: a vote is sent only when it is durable'],
     ['clock', ids(1), 1, 'set the clock of south (NTP)'],
-    [
-      'submit',
-      ids(1),
-      0,
-      'submit transactions if the network is idle: new blocks end the quarantine',
-    ],
+    ['submit', ids(1), 0, 'submit transactions if the network is idle: new blocks end the quarantine'],
     ['wait', ids(1), 0, 'nothing yet: this will resolve itself, or another cause will appear'],
   ];
   for (const [code, who, count, words] of cases) t.equal(actionWords({ code, who, count }, speech), words);
@@ -611,7 +616,10 @@ const facts = (stage: Parameters<typeof heightWords>[0]['explanation']['stage'],
 });
 
 t.test('a height in words', async (t) => {
-  t.equal(heightWords(facts('pruned'), speech), 'block 7 is decided, but no longer stored: the lowest stored block is 3');
+  t.equal(
+    heightWords(facts('pruned'), speech),
+    'block 7 is decided, but no longer stored: the lowest stored block is 3',
+  );
   t.equal(heightWords(facts('unknown'), speech), 'block 7 is not proposed in view 1: the last decided one is 6');
   t.equal(
     heightWords(facts('proposed'), speech),

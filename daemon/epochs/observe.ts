@@ -305,8 +305,9 @@ async function follow(following: Following): Promise<boolean> {
     port.saw(client.head().height);
     const least = observer.document.parameters.retainBlocksMin;
     const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
-    // Skip blocks that would be pruned at once.
-    if (client.head().height - observer.height > retain) await takeCheckpoint(following, client);
+    // Skip blocks that would be pruned at once, unless an application needs them.
+    if (config.app === undefined && client.head().height - observer.height > retain)
+      await takeCheckpoint(following, client);
     for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({
       from: observer.height + 1,
       after: observer.head,

@@ -22,7 +22,7 @@ import { forkedHistory } from './history-error.ts';
 const RECENT_BYTES_MAX = 16 << 20;
 
 export interface OwnLogOptions {
-  readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks'>;
+  readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks' | 'app'>;
   readonly genesis: Genesis;
   /** The position that the log must have reached. Null or sequence 0 allows any. */
   readonly floor: LogPosition | null;
@@ -52,6 +52,8 @@ export async function openOwnLog(
     chainId: genesis.chainId,
     floor: floor?.sequence === 0 ? null : floor,
     retainBlocks: config.retainBlocks,
+    // [APP-2] The application's height is not known yet.
+    ...(config.app === undefined ? {} : { retainFrom: 0 }),
     recentBytesMax: RECENT_BYTES_MAX,
   });
   return recoverEpoch(opened, { config, genesis, logger });

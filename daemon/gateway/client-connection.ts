@@ -10,6 +10,7 @@ import type {
   BundleAdmission,
   Follow,
   FollowEnd,
+  QueryApp,
   QueryBundle,
   QueryCheckpoint,
   QueryState,
@@ -27,6 +28,7 @@ import {
 import { type Account, type Budget, ownTurn } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
+import type { AppGate, AppVerdict } from './app-gate.ts';
 import type { Delivered } from './block-source.ts';
 import type { FairTurns, Worker } from './fair-turns.ts';
 import type { FollowSource } from './follow-source.ts';
@@ -41,6 +43,7 @@ import type { FrameSealer } from './seal-frames.ts';
 export interface GatewayParts {
   readonly replica: ReplicaPort;
   readonly limits: GatewayLimits;
+  readonly app: AppGate | undefined;
   readonly meter: Meter;
   readonly wire: WireContext;
   readonly tracker: ReceiptTracker;
@@ -95,6 +98,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   /** Queries for stored bundles are answered in order. */
   #queries: Promise<void> = Promise.resolve();
   #queriesOpen = 0;
+  /** Bundles that wait for the application's verdict. */
+  #judging = 0;
   #sessions = 0;
   #polledAt = Number.NEGATIVE_INFINITY;
 
@@ -195,6 +200,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
         return this.#query(message);
       case 'query-checkpoint':
       case 'query-state':
+      case 'query-app':
         return this.#queryState(message);
       case 'query-epochs':
         return this.#sendAsked(this.#gateway.epochsFrame(message.from));
@@ -241,7 +247,10 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (this.#gateway.draining()) return this.#answer(bundle.digest, 'busy');
     const key = keyOf(bundle.digest);
     const known = this.#waiting.has(key);
-    if (!known && this.#waiting.size >= Math.min(limits.connectionBundlesMax, this.#gateway.evenShare()))
+    if (
+      !known &&
+      this.#waiting.size + this.#judging >= Math.min(limits.connectionBundlesMax, this.#gateway.evenShare())
+    )
       return this.#answer(bundle.digest, 'busy');
     const signed = bundleSigningBytes(replica.genesis.chainId, bundle.digest);
     // The check is as expensive as signing, and no honest client or relay sends a bad signature.
@@ -250,7 +259,21 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     const control = controlVerdict(bundle, replica.crypto, replica.document);
     if (control !== 'sound')
       return this.#answer(bundle.digest, control === 'invalid' ? 'bundle-invalid' : 'control-refused');
-    this.#hand(bundle, key);
+    const verdict = this.#gateway.app?.admit(bundle.transactions, this.account) ?? 'sound';
+    if (!(verdict instanceof Promise)) return this.#judged(bundle, key, verdict);
+    this.#judging += 1;
+    this.#gateway.shares.hold(this.#holder, roomOf(bundle));
+    void verdict.then((found) => {
+      this.#judging -= 1;
+      this.#gateway.shares.hold(this.#holder, -roomOf(bundle));
+      if (this.#open) this.#judged(bundle, key, found);
+    });
+  }
+
+  /** [APP-4] */
+  #judged(bundle: SignedBundle, key: string, verdict: AppVerdict): void {
+    if (verdict === 'sound') this.#hand(bundle, key);
+    else this.#answer(bundle.digest, verdict === 'busy' ? 'busy' : 'app-refused');
   }
 
   /** Some bundles cost their sender little and every replica much. The sender pays here for the work of all replicas. */
@@ -306,13 +329,17 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   }
 
   /** Queues the query behind all earlier ones. A state is large, so it must not be read faster than the client receives it. */
-  #queryState(question: QueryCheckpoint | QueryState): void {
-    const { limits, state } = this.#gateway;
+  #queryState(question: QueryApp | QueryCheckpoint | QueryState): void {
+    const { limits, state, app, sealer } = this.#gateway;
+    const read = async () =>
+      question.kind === 'query-app'
+        ? sealer.seal({ kind: 'app-here', found: (await app?.answer(question, this.account)) ?? null })
+        : state(question);
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
     const job = async () => {
       await ownTurn();
-      const answer = this.#open ? await state(question).catch(() => null) : null;
+      const answer = this.#open ? await read().catch(() => null) : null;
       this.#queriesOpen -= 1;
       if (!this.#open) return;
       if (answer === null) return this.#end('log-read-failed');

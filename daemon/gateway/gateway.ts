@@ -16,6 +16,7 @@ import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../.
 import { Budget } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
+import type { AppGate } from './app-gate.ts';
 import { ClientConnection, type GatewayParts } from './client-connection.ts';
 import { FairTurns } from './fair-turns.ts';
 import { FollowSource } from './follow-source.ts';
@@ -27,6 +28,7 @@ import { type FrameSealer, frameSealer, type SignStatement } from './seal-frames
 
 export interface GatewayOptions {
   readonly replica: ReplicaPort;
+  readonly app?: AppGate | undefined;
   readonly meter: Meter;
   /** This replica's own key and the guard's function for statements (keys/). */
   readonly publicKey: () => Bytes;
@@ -94,6 +96,7 @@ export class Gateway {
       head: () => replica.head().height,
     });
     this.#parts = {
+      app: options.app,
       replica,
       limits,
       meter,

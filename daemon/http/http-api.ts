@@ -7,6 +7,7 @@ import type { Duplex } from 'node:stream';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { AppService } from '../app/app-service.ts';
 import type { Account } from '../budget/budget.ts';
 import type { EvidenceSource } from '../evidence/evidence.ts';
 import type { Gateway } from '../gateway/gateway.ts';
@@ -43,6 +44,7 @@ export interface HttpApiOptions {
   readonly replica: ReplicaPort;
   /** The HTTP API shares the gateway's tracker and log reader. */
   readonly gateway: Gateway;
+  readonly app?: AppService | undefined;
   readonly meter: Meter;
   readonly metrics: MetricsSource;
   readonly genesisDocument: Bytes;
@@ -93,7 +95,7 @@ export class HttpApi {
   }
 
   private constructor(options: HttpApiOptions) {
-    const { replica, gateway, signer, metrics, node, genesisDocument, epochs } = options;
+    const { replica, gateway, signer, metrics, node, genesisDocument, epochs, app } = options;
     const { host, names = [], keepAliveSeconds } = options.listen;
     const keepAlive = keepAliveSeconds === undefined ? {} : { keepAliveMsMax: keepAliveSeconds * 1000 };
     const limits = { ...defaultHttpLimits, ...keepAlive, ...options.limits };
@@ -107,10 +109,12 @@ export class HttpApi {
     const draining = () => this.#draining;
     this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.routes = routesOf({
+      app,
       replica,
       reads: new Reads({ replica, reader, tracker, epochs }),
-      why: new Why({ replica, tracker, refusals: this.#refusals, draining }),
+      why: new Why({ replica, tracker, refusals: this.#refusals, draining, app }),
       transactions: new Transactions({
+        app,
         submitter: this.#submitter,
         parameters: () => replica.genesis.parameters,
         memory: new PoolShares(limits.bodiesBytesMax, SHARE_FACTOR),

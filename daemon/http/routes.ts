@@ -2,10 +2,12 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { AppService } from '../app/app-service.ts';
 import type { EvidenceSource } from '../evidence/evidence.ts';
 import openapi from '../openapi.json' with { type: 'json' };
 import type { ReplicaPort } from '../ports.ts';
 import { encodeEpochsFile } from '../proofs/epochs-file.ts';
+import { appRoutes } from './app-routes.ts';
 import { evidenceFile, evidenceList } from './evidence.ts';
 import { json, type Route } from './exchange.ts';
 import type { LoopHealth } from './loop-health.ts';
@@ -23,6 +25,7 @@ export interface MetricsSource {
 
 export interface RouteParts {
   readonly replica: ReplicaPort;
+  readonly app: AppService | undefined;
   readonly reads: Reads;
   readonly why: Why;
   readonly transactions: Transactions;
@@ -56,6 +59,7 @@ export function routesOf(parts: RouteParts): readonly Route[] {
     get('/v1/blocks', ['from', 'limit'], (exchange) => reads.headers(exchange)),
     get('/v1/blocks/{height}', ['encoding'], (exchange) => reads.block(exchange)),
     get('/v1/read-point', [], () => reads.readPoint()),
+    ...appRoutes(parts.app, epochs),
     get('/v1/status', [], () => json(200, statusForm(replica, node, draining()))),
     get('/v1/evidence', [], () => evidenceList(evidence)),
     get('/v1/evidence/{id}', [], (exchange) => evidenceFile(evidence, exchange)),

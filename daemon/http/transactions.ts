@@ -5,6 +5,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Account } from '../budget/budget.ts';
+import type { AppGate } from '../gateway/app-gate.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import { withBody } from './body.ts';
 import { type Exchange, integer, isFault, json, type Reply, whenSolvent, word } from './exchange.ts';
@@ -35,6 +36,7 @@ const sentences: Record<SubmitRefusal, string> = {
 
 export interface TransactionsOptions {
   readonly submitter: Submitter | null;
+  readonly app?: AppGate | undefined;
   /** Returns the parameters of the current epoch. */
   readonly parameters: () => Parameters;
   /** For the bodies that are not parsed yet. */
@@ -63,7 +65,7 @@ export class Transactions {
     if (isFault(waitMs)) return waitMs;
     // Hex is the wider of the two encodings.
     const bytesMax = 2 * parameters.bundleBytesMax + bodyOverheadBytes;
-    const job = await withBody(exchange, { bytesMax, memory }, (body) =>
+    const job = await withBody(exchange, { bytesMax, memory }, async (body) =>
       whenSolvent(account, () => this.#submit(submitter, body, exchange)),
     );
     if (isFault(job)) return job;
@@ -80,7 +82,11 @@ export class Transactions {
   }
 
   /** [BUD-6] Parses and queues a body, and charges for it. A body that orders nothing new pays the surcharge. */
-  #submit(submitter: Submitter, body: Bytes, { request: { headers }, address, account }: Exchange): Job | Problem {
+  async #submit(
+    submitter: Submitter,
+    body: Bytes,
+    { request: { headers }, address, account }: Exchange,
+  ): Promise<Job | Problem> {
     const { prices } = account;
     let micros = prices.frame + passesPerByte * body.length * prices.byte;
     const inVain = (answer: Job | Problem) => {
@@ -93,6 +99,20 @@ export class Transactions {
     const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
     if (isFault(submission)) return inVain(submission);
     micros += submission.transactions.length * prices.transaction;
+    let verdict = this.#options.app?.admit(submission.transactions, account) ?? 'sound';
+    if (verdict instanceof Promise) {
+      // Charge before the wait, or the account would let its next request through for free.
+      account.charge(micros);
+      micros = prices.frame;
+      verdict = await verdict;
+      const meanwhile = this.#keys.find(key, () => digestOf(body, headers['content-type']));
+      if (meanwhile !== null) return inVain(meanwhile);
+    }
+    if (verdict === 'busy')
+      return inVain(
+        problem('app-unavailable', 'the application is down or behind; try another replica', { retryAfterSeconds: 1 }),
+      );
+    if (verdict !== 'sound') return inVain(problem('app-refused', verdict.refused));
     const job = submitter.submit(submission, address);
     if ('refused' in job) return inVain(refusal(job.refused));
     account.charge(micros);

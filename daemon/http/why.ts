@@ -7,6 +7,7 @@ import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } fr
 import { costOf } from '../../protocol/engine/pool-limits.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/engine/search.ts';
 import type { Candidate } from '../../protocol/explanation.ts';
+import type { AppService } from '../app/app-service.ts';
 import type { Account } from '../budget/budget.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
@@ -28,6 +29,7 @@ export interface WhyParts {
   readonly replica: ReplicaPort;
   readonly tracker: Pick<ReceiptTracker, 'chain' | 'find'>;
   readonly refusals: Pick<RecentRefusals, 'of'>;
+  readonly app?: AppService | undefined;
   draining(): boolean;
 }
 
@@ -43,7 +45,7 @@ export class Why {
   why() {
     const { replica, draining } = this.#parts;
     const { genesis, self } = replica;
-    const report = reportOf(replica, draining());
+    const report = { ...reportOf(replica, draining()), app: this.#parts.app?.trouble };
     const { explanation } = report;
     const diagnosis = diagnose(report);
     const { state, causes, ready, action, margin } = diagnosis;
@@ -67,6 +69,7 @@ export class Why {
       heard: explanation.peers.map((peer) => peerWords(peer, speech)),
       draining: report.draining,
       writingMs: report.writingMs,
+      ...(report.app ? { app: report.app } : {}),
       explanation: { ...explanation, hash: toHex(explanation.hash) },
     };
   }

@@ -4,6 +4,7 @@
 import { mkdir } from 'node:fs/promises';
 import { native } from '../../crypto/native.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { AppService } from '../app/app-service.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
@@ -56,9 +57,16 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
   metrics.watch(replica);
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
   const limits = socketLimits(config, replica.genesis.members.length, logger);
+  const app =
+    config.app === undefined
+      ? undefined
+      : resources.use(
+          new AppService({ ...role.gateway, module: config.app, config, replica, epochs, meter: metrics, logger }),
+        );
   const gateway = resources.use(
     new Gateway({
       ...role.gateway,
+      app,
       replica,
       meter: metrics,
       epochs,
@@ -83,6 +91,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
     resources.use(
       await HttpApi.listen({
         ...role.http,
+        app,
         listen: config.http,
         limits: limits.http,
         replica,

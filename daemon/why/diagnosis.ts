@@ -3,6 +3,7 @@
 
 import { asMillis, type Height, type Millis, plus, type ReplicaId, type View } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../protocol/explanation.ts';
+import type { AppTrouble } from '../ports.ts';
 import { type Margin, marginOf, voteless } from './margin.ts';
 
 /** A replica's explain(), and whether it is shutting down. */
@@ -11,6 +12,7 @@ export interface Report {
   readonly draining: boolean;
   /** The age of the synced write in progress, in ms; 0 if there is none. */
   readonly writingMs: number;
+  readonly app?: AppTrouble | null | undefined;
 }
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
@@ -21,6 +23,7 @@ export type Cause = ReplicaCause | NetworkCause;
 /** Causes that one replica can detect alone. */
 export type ReplicaCause =
   | About<'draining'>
+  | (About<'application'> & AppTrouble)
   /**
    * This replica (`who`) does not vote, because it may have forgotten votes (REC-1). Standing: `have` of `need` peers have answered, and
    * `from` have not. Readmission: a block at `height` or above must be decided. View: the others must enter `view`.
@@ -156,6 +159,7 @@ const notReadyCodes: readonly CauseCode[] = [
 export function diagnose(report: Report): Diagnosis {
   const { explanation, draining } = report;
   const causes = draining ? [drainingOf(explanation)] : causesOf(report);
+  if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
   const answering = explanation.peers.filter((peer) => answers(explanation, peer));
   return {
     state: stateOf(explanation, causes),
@@ -463,6 +467,7 @@ export function actionFor(cause: Cause): Action | null {
     case 'behind':
     case 'block-missing':
       return { code: 'look', who, count: Math.min(who.length, 1) };
+    case 'application':
     case 'door-silent':
       return { code: 'look', who, count: who.length };
     case 'unreachable':

@@ -267,7 +267,7 @@ function ownCauses(witnesses: readonly Witness[], links: Links): { cause: Cause;
       if (linkCodes.includes(cause.code)) continue;
       if (cause.code === 'working-set' && isLed) continue;
       if (isElection(cause) && isFollowing(cause, witness, witnesses, links)) continue;
-      const isOwn = selfCodes.includes(cause.code);
+      const isOwn = selfCodes.includes(cause.code) || cause.code === 'application';
       if (!isOwn && (stopped || out.has(witness.replica))) continue;
       const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set'; // these count members that are down or cut off, too
       // [WHY-8] Named only if most of the others say so: one alone may have missed its votes.

@@ -4,6 +4,7 @@
 import { asReplicaId, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import { printable } from '../transport/log.ts';
+import { troubleWords } from './application.ts';
 import type { Action, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
 import { isDiskStop, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
@@ -69,6 +70,7 @@ const degradedCodes: readonly Cause['code'][] = [
   'stalled',
   'disk-slow',
   'disk-low',
+  'application',
   'draining',
 ];
 
@@ -144,6 +146,8 @@ export function causeWords(cause: Cause, speech: Speech): string {
       const signed = cause.from.length === 0 ? '' : `; ${named(cause.from, speech)} signed for it`;
       return `${who()} lacks the certified block ${cause.height}${lasting}${signed}`;
     }
+    case 'application':
+      return `the application of ${cause.who.map(speech.nameOf).join(', ')} ${troubleWords(cause)}`;
     case 'disk-slow':
       return cause.who.length === 1
         ? `the disk of ${who()} is slow: its ${own(cause)} is not durable${lasting}`

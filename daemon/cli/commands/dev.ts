@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 import { Command } from 'commander';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { deferred } from '../../deferred.ts';
+import { modulePath } from '../../own-files.ts';
 import { describeExit, LocalCluster, readableEntry } from '../cluster.ts';
 import { Complaint, usageError } from '../errors.ts';
 import { findNetwork, type KnownReplica } from '../network.ts';
@@ -15,6 +16,7 @@ import { note, paletteFor, ReaderGone, writeLine } from '../output.ts';
 import { freePortRange } from '../ports.ts';
 
 interface Options {
+  readonly app?: string;
   readonly protocol: Protocol;
   readonly replicas?: number;
   readonly dir?: string;
@@ -31,6 +33,7 @@ export function devCommand(): Command {
       'the directory of the network, created if needed (default: a temporary one, removed at the end)',
     )
     .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
+    .option('--app <module>', 'run this application on every replica')
     .addHelpText(
       'after',
       `
@@ -49,7 +52,7 @@ async function dev(options: Options): Promise<void> {
   const directory = options.dir ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
   try {
     if (!existsSync(join(directory, GENESIS_FILE))) await createLocal(directory, options);
-    await runReplicas(directory);
+    await runReplicas(directory, options);
   } finally {
     if (isTemporary) rmSync(dirname(directory), { recursive: true, force: true });
   }
@@ -71,10 +74,11 @@ async function createLocal(directory: string, options: Options): Promise<void> {
   });
 }
 
-async function runReplicas(directory: string): Promise<void> {
+async function runReplicas(directory: string, { app }: Options): Promise<void> {
+  const program = [modulePath('daemon/main.ts'), 'start', ...(app === undefined ? [] : ['--app', app])];
   const { replicas } = findNetwork({ network: directory });
   const members = replicas
-    .map(({ name }) => ({ name, config: join(directory, name, CONFIG_FILE), logFile: null }))
+    .map(({ name }) => ({ name, program, config: join(directory, name, CONFIG_FILE), logFile: null }))
     .filter(({ config }) => existsSync(config));
   if (members.length === 0)
     throw usageError(`${directory} holds no replica's directory`, 'Give the directory that `synod init` wrote.');

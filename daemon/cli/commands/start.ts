@@ -11,9 +11,10 @@ import type { Between } from '../../epochs/epoch-run.ts';
 import { asksToEnd, inWords, onSignals } from '../../signals.ts';
 import { createLogs } from '../../telemetry/logging.ts';
 import { loadEpochs } from '../epochs-file.ts';
-import { EXIT, explainError, orComplain } from '../errors.ts';
+import { EXIT, explainError, orComplain, usageError } from '../errors.ts';
 
 interface Options {
+  readonly app?: string;
   readonly observe?: true;
   readonly withParent?: true;
 }
@@ -23,6 +24,7 @@ export function startCommand(): Command {
     .description('run one replica until SIGTERM or SIGINT')
     .argument('<config>', 'its config.json')
     .option('--observe', 'if the node is not a member, follow the chain until an epoch change adds it')
+    .option('--app <module>', 'run this application on the decided blocks (default: `app` in the config)')
     .addOption(
       // For `dev` and `demo`: a replica must never outlive its parent process.
       new Option('--with-parent', 'stop when standard input ends').hideHelp(),
@@ -40,8 +42,10 @@ Examples:
     .action(start);
 }
 
-async function start(configFile: string, { observe: asObserver, withParent }: Options): Promise<void> {
-  const config = orComplain(loadConfig(configFile));
+async function start(configFile: string, { observe: asObserver, withParent, app }: Options): Promise<void> {
+  const config = { ...orComplain(loadConfig(configFile)), ...(app === undefined ? {} : { app }) };
+  if (config.app !== undefined && !existsSync(config.app))
+    throw usageError(`the application ${config.app} does not exist`, 'Give the path of its JavaScript module.');
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   // A later epoch may have other members, which the log names.
   const problem =

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts';
 import { asReplicaId, type ReplicaId } from '../../../protocol/base/types.ts';
 import { type Explanation, phases, waitKinds } from '../../../protocol/explanation.ts';
+import { appStages } from '../../ports.ts';
 import { printable } from '../../transport/log.ts';
 import { type Cause, type Diagnosis, diagnose, type Report } from '../../why/diagnosis.ts';
 import { marginForm } from '../../why/margin.ts';
@@ -145,6 +146,7 @@ const whySchema = z.object({
   chain: z.object({ name: word, chainId: z.string().regex(/^[0-9a-f]{64}$/), members: z.array(word).min(3).max(128) }),
   draining: z.boolean(),
   writingMs: count,
+  app: z.object({ stage: z.enum(appStages), height: count }).optional(),
   explanation: explanationSchema,
 });
 
@@ -178,7 +180,7 @@ async function ask(door: Endpoint, { chainId, members }: Endpoints, timeout: num
   if ('problem' in answer) return failed(answer.problem);
   const parsed = whySchema.safeParse(answer.json);
   if (!parsed.success) return failed('not-synod');
-  const { replica, chain, draining, writingMs, explanation } = parsed.data;
+  const { replica, chain, draining, writingMs, app, explanation } = parsed.data;
   const isSound = explanation.self === replica.replica && explanation.peers.length === chain.members.length - 1;
   const inRange = [
     explanation.primary,
@@ -191,7 +193,7 @@ async function ask(door: Endpoint, { chainId, members }: Endpoints, timeout: num
   if (chainId !== null && chain.chainId !== chainId) return failed('other-chain');
   if (members !== null && members[replica.replica] !== door.name) return failed('other-replica');
   // The cast: numbers and hex become the core's own types, which differ in name only; nothing here signs or orders by them.
-  const report = { explanation: explanation as unknown as Explanation, draining, writingMs };
+  const report = { explanation: explanation as unknown as Explanation, draining, writingMs, app };
   return { door, chain, self: asReplicaId(replica.replica), report, problem: null };
 }
 

@@ -1,0 +1,147 @@
+// The application as the APIs see it: admission, queries, statements, snapshots, and the comparison with other members.
+
+import { setMaxListeners } from 'node:events';
+import { setTimeout as pause } from 'node:timers/promises';
+import { type Statement, statementPayload } from '../../client/state-statement.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { QueryApp } from '../../protocol/wire/client-messages.ts';
+import type { Account } from '../budget/budget.ts';
+import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
+import type { GatewayOptions } from '../gateway/gateway.ts';
+import type { AppTrouble } from '../ports.ts';
+import type { AppProcess } from './app-process.ts';
+import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
+import { Peers } from './peers.ts';
+import { Offers } from './snapshots.ts';
+
+const COMPARE_MS = 3_000;
+/** Calls that may wait in the application's process. */
+const BACKLOG_MAX = 512;
+const JUDGED_BYTES_MAX = 16 << 20;
+
+type Parts = Omit<ExecutorParts, 'peers' | 'signal'> &
+  Pick<GatewayOptions, 'publicKey' | 'signStatement'> & { readonly epochs: EpochChain };
+
+export class AppService implements AppGate {
+  readonly executor: Executor;
+  readonly #parts: Parts;
+  readonly #peers: Peers;
+  readonly #closing = new AbortController();
+  readonly #comparing: Promise<void>;
+  #offers: Offers | null = null;
+  #divergedAt: number | null = null;
+  #judgedBytes = 0;
+
+  constructor(parts: Parts) {
+    const { signal } = this.#closing;
+    setMaxListeners(0, signal);
+    this.#parts = parts;
+    this.#peers = new Peers(parts.config, parts.epochs, signal);
+    this.executor = new Executor({ ...parts, peers: this.#peers, signal });
+    this.#comparing = this.#compare();
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await Promise.all([this.executor.ended, this.#comparing]);
+  }
+
+  get trouble(): AppTrouble | null {
+    if (this.#divergedAt !== null) return { stage: 'diverged', height: this.#divergedAt };
+    const { trouble, height } = this.executor;
+    const stage = trouble ?? (this.#isBehind ? 'behind' : null);
+    return stage === null ? null : { stage, height };
+  }
+
+  get #isBehind(): boolean {
+    const { replica, config } = this.#parts;
+    return replica.head().height - this.executor.height > config.limits.appLagBlocksMax;
+  }
+
+  /** The process, if it can take a call from a client. */
+  get #available(): AppProcess | null {
+    const { process } = this.executor;
+    return process !== null && process.backlog < BACKLOG_MAX ? process : null;
+  }
+
+  /** [APP-3] Operators must be able to change the network while no application runs, so control transactions always pass. */
+  admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict> {
+    if (!transactions.some(isForApp)) return 'sound';
+    const app = this.#available;
+    if (app === null || this.#isBehind || this.#judgedBytes > JUDGED_BYTES_MAX) return 'busy';
+    if (!app.has.admit) return 'sound';
+    const bytes = transactions.reduce((sum, { length }) => sum + length, 0);
+    this.#judgedBytes += bytes;
+    return app
+      .admit(transactions.filter(isForApp), (micros) => account.charge(micros))
+      .catch(() => 'busy' as const)
+      .finally(() => {
+        this.#judgedBytes -= bytes;
+      });
+  }
+
+  /** [APP-5] Returns null if the application cannot answer now. */
+  query(path: string, data: Bytes, account: Account) {
+    return account.run(async () => {
+      const app = this.#divergedAt === null ? this.#available : null;
+      return (await app?.query(path, data, (micros) => account.surcharge(micros)).catch(() => null)) ?? null;
+    });
+  }
+
+  /** [APP-6] Signs the state at a recent height of the current epoch. Null for other heights, and on an observer. */
+  statement(height: number, account: Account): Statement | null {
+    const { replica, publicKey, signStatement } = this.#parts;
+    const { epoch, start, members } = replica.document;
+    const state = this.executor.states.get(height);
+    if (state === undefined || height < start.height || members[replica.self] === undefined) return null;
+    account.surcharge(account.prices.frame);
+    return {
+      ...state,
+      epoch,
+      key: hex(publicKey()),
+      signature: hex(signStatement('app-statement', statementPayload(epoch, state))),
+    };
+  }
+
+  async answer({ what, height, part }: QueryApp, account: Account): Promise<Bytes | null> {
+    const json = (value: object | null) => value && Buffer.from(JSON.stringify(value));
+    if (what === 'statement') return json(this.statement(height, account));
+    const app = this.#available;
+    if (app === null || !app.has.snapshots) return null;
+    if (this.#offers?.app !== app) this.#offers = new Offers(app);
+    const bill = (micros: number) => account.charge(micros);
+    const found =
+      what === 'part' ? this.#offers.part(height, part, bill) : this.#offers.atLeast(height, bill).then(json);
+    return await found.catch(() => null);
+  }
+
+  /** [APP-7] Compares a height from a moment ago, which the other members have reached too. */
+  async #compare(): Promise<void> {
+    const { logger, meter } = this.#parts;
+    let agreed = -1;
+    meter.gauge('synod_app_diverged', 0);
+    for (;;) {
+      let { height } = this.executor;
+      if (!(await pause(COMPARE_MS, true, { signal: this.#closing.signal }).catch(() => false))) return;
+      const differs = height === agreed ? null : await this.#differs(height);
+      if (differs === false) agreed = height;
+      if (differs !== true) continue;
+      for (let low = Math.max(agreed + 1, this.executor.states.lowest); low < height; ) {
+        const middle = Math.floor((low + height) / 2);
+        if (await this.#differs(middle)) height = middle;
+        else low = middle + 1;
+      }
+      this.#divergedAt = height;
+      meter.gauge('synod_app_diverged', 1);
+      return logger.error({ code: 'app-diverged', height }, 'the application differs from those of the other members');
+    }
+  }
+
+  /** Returns null if that is unknown. */
+  async #differs(height: number): Promise<boolean | null> {
+    const own = this.executor.states.get(height);
+    const theirs = own && (await this.#peers.stateAt(height));
+    return own && theirs ? own.hash !== theirs.hash : null;
+  }
+}

@@ -1,0 +1,217 @@
+// [APP-2] Feeds the decided blocks to the application, and restarts it after a failure. The replica never waits for this file.
+
+import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import type { Position } from '../../client/application.ts';
+import type { State } from '../../client/state-statement.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { asHeight } from '../../protocol/base/types.ts';
+import { type Block, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import { isFiller } from '../../protocol/engine/filler.ts';
+import { isControl } from '../../protocol/verify/verify.ts';
+import { reasonOf } from '../../storage/errors.ts';
+import type { NodeConfig } from '../config.ts';
+import { LogReader } from '../gateway/log-reader.ts';
+import type { AppTrouble, Logger, Meter, ReplicaPort } from '../ports.ts';
+import { AppError, AppProcess, type AppProcessOptions } from './app-process.ts';
+import type { Peers } from './peers.ts';
+import { Recent } from './recent.ts';
+import { restoreSnapshot } from './snapshots.ts';
+
+const BLOCKS_IN_FLIGHT_MAX = 8;
+/** Blocks that wait in memory. The log supplies the others. */
+const WAITING_BYTES_MAX = 16 << 20;
+const STATES_MAX = 16_384;
+const RESULTS_BYTES_MAX = 16 << 20;
+const ENTRY_BYTES = 1_024;
+const RESTART_MS = { min: 100, max: 10_000 };
+/** The log does not announce its writes, so an idle executor looks at it this often. */
+const LOOK_MS = 100;
+
+export const isForApp = (transaction: Bytes): boolean => !isControl(transaction) && !isFiller(transaction);
+export const hex = (bytes: Bytes): string => Buffer.from(bytes).toString('hex');
+
+export interface ExecutorParts {
+  readonly module: string;
+  readonly config: NodeConfig;
+  readonly replica: ReplicaPort;
+  readonly peers: Peers;
+  readonly meter: Meter;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+export class Executor {
+  readonly states = new Recent<State>(STATES_MAX);
+  readonly results = new Recent<string>(RESULTS_BYTES_MAX);
+  /** Resolves after the abort, when the process is gone. */
+  readonly ended: Promise<void>;
+  /** Null while the application starts or is restored. */
+  process: AppProcess | null = null;
+  height = 0;
+  trouble: AppTrouble['stage'] | null = null;
+  readonly #parts: ExecutorParts;
+  readonly #reader: LogReader;
+  readonly #waiting = new Recent<Block>(WAITING_BYTES_MAX);
+  readonly #watchers = new Set<() => void>();
+  #wake = () => {};
+  #restartMs = RESTART_MS.min;
+
+  constructor(parts: ExecutorParts) {
+    this.#parts = parts;
+    const { log, crypto, genesis } = parts.replica;
+    this.#reader = new LogReader({ log, wire: { sha256: crypto.sha256, parameters: genesis.parameters } });
+    this.ended = this.#supervise();
+  }
+
+  /** Resolves when the application runs at this height or above, or when `late` resolves. */
+  reach(height: number, late: Promise<unknown>): Promise<void> {
+    return new Promise((resolve) => {
+      const end = () => {
+        this.#watchers.delete(look);
+        resolve();
+      };
+      const look = () => {
+        if (this.process !== null && this.height >= height && this.states.get(this.height) !== undefined) end();
+      };
+      this.#watchers.add(look);
+      void late.then(end);
+      look();
+    });
+  }
+
+  async #supervise(): Promise<void> {
+    const { replica, signal, logger, meter } = this.#parts;
+    const timer = setInterval(() => this.#wake(), LOOK_MS);
+    const unsubscribe = replica.subscribe({
+      decided: (blocks) => {
+        for (const { block } of blocks)
+          this.#waiting.set(
+            block.header.height,
+            block,
+            ENTRY_BYTES + block.header.payloadBytes + 128 * block.header.transactionCount,
+          );
+        // The gateway schedules its receipts in this turn, and they must leave first.
+        queueMicrotask(() => setImmediate(() => this.#wake()));
+      },
+    });
+    while (!signal.aborted) {
+      try {
+        await this.#run();
+      } catch (error) {
+        if (signal.aborted) break;
+        this.trouble = error instanceof AppError && error.code === 'app-hung' ? 'hung' : 'failed';
+        meter.count('synod_app_restarts_total');
+        logger.error({ height: this.height, error: reasonOf(error) }, 'the application is restarted');
+        await this.#pause();
+      }
+    }
+    clearInterval(timer);
+    unsubscribe();
+  }
+
+  async #pause(): Promise<void> {
+    await pause(this.#restartMs, null, { signal: this.#parts.signal }).catch(() => undefined);
+    this.#restartMs = Math.min(2 * this.#restartMs, RESTART_MS.max);
+  }
+
+  async #run(): Promise<void> {
+    const { module, config, replica, peers, logger, signal } = this.#parts;
+    const { chainId, name } = replica.genesis;
+    const options: AppProcessOptions = {
+      module,
+      signal,
+      chain: { chainId, name, directory: join(config.dataDir, 'app') },
+      callMsMax: config.limits.appCallMsMax,
+      output: (text) => logger.info({ text: text.trimEnd().slice(0, 4_096) }, 'output of the application'),
+    };
+    await mkdir(options.chain.directory, { recursive: true, mode: 0o700 });
+    const app = await AppProcess.start(options);
+    try {
+      await this.#feed(app);
+    } finally {
+      this.process = null;
+      await app.kill();
+    }
+    this.trouble = app.has.snapshots ? 'restoring' : 'stranded';
+    // Without the blocks in between, the remaining ones are useless.
+    replica.log.retainFrom(Number.POSITIVE_INFINITY);
+    this.states.clear();
+    this.results.clear();
+    while (!signal.aborted && !(app.has.snapshots && (await restoreSnapshot({ options, peers, replica, logger }))))
+      await this.#pause();
+  }
+
+  /** Returns if the log begins above the application. Throws when the process ends. */
+  async #feed(app: AppProcess): Promise<void> {
+    const { replica, meter } = this.#parts;
+    const opened = app.position;
+    let failure: AppError | null = null;
+    void app.ended.then((error) => {
+      failure = error;
+      this.#wake();
+    });
+    this.height = opened.height;
+    // A restart may have lost effects that were not durable.
+    replica.log.retainFrom(opened.height);
+    const bill = (micros: number) => meter.count('synod_app_execute_seconds_total', {}, micros / 1e6);
+    for (let next = opened.height + 1; failure === null; ) {
+      let block = this.#waiting.get(next);
+      if (block === undefined && next < replica.log.lowest) return;
+      if (this.process === null) {
+        const hash = await this.#hashAt(opened.height);
+        if (hash !== undefined) {
+          this.process = app;
+          this.#reached(opened, hash);
+          if (opened.height >= replica.head().height) this.trouble = null;
+        }
+      }
+      const hasRoom = this.process !== null && next - this.height <= BLOCKS_IN_FLIGHT_MAX;
+      if (hasRoom && next <= replica.log.head) block ??= (await this.#reader.certifiedChain(asHeight(next)))?.block;
+      if (!hasRoom || block === undefined) {
+        await new Promise<void>((resolve) => {
+          this.#wake = resolve;
+        });
+        continue;
+      }
+      this.#waiting.delete(next++);
+      const {
+        header: { height, time },
+        hash,
+      } = block;
+      const transactions: Bytes[] = [];
+      for (const bundle of block.bundles)
+        for (const each of bundle.transactions) if (isForApp(each)) transactions.push(each);
+      app.executeCompact({ height, hash, time, transactions }, bill).then(
+        ({ codes, ...position }) => {
+          if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);
+          this.trouble = null;
+          this.#restartMs = RESTART_MS.min;
+          this.#reached(position, hash);
+        },
+        () => undefined, // `ended` reports the failure
+      );
+    }
+    throw failure;
+  }
+
+  #reached({ height, hash }: Position, block: Bytes): void {
+    this.height = height;
+    this.states.set(height, { height, blockHash: hex(block), hash: hex(hash) });
+    this.#parts.replica.log.retainFrom(height);
+    this.#parts.meter.gauge('synod_app_height', height);
+    for (const look of this.#watchers) look();
+    this.#wake();
+  }
+
+  /** Returns the hash of a block. Undefined while the application is ahead of the replica. */
+  async #hashAt(height: number): Promise<Bytes | undefined> {
+    const { replica } = this.#parts;
+    if (replica.head().height === height) return replica.head().hash;
+    const own = height === 0 ? undefined : await replica.log.readDecided(asHeight(height));
+    if (own !== undefined) return blockHash(replica.crypto.sha256, own.bytes.header);
+    const above = await replica.log.readDecided(asHeight(height + 1));
+    return above && decodeHeader(above.bytes.header)?.parent;
+  }
+}

@@ -1,0 +1,33 @@
+// Values by height, of which only the newest are kept.
+
+export class Recent<Value> {
+  readonly #entries = new Map<number, { readonly value: Value; readonly size: number }>();
+  #room: number;
+  /** No value is kept below this height. */
+  lowest = 0;
+
+  constructor(room: number) {
+    this.#room = room;
+  }
+
+  get(height: number): Value | undefined {
+    return this.#entries.get(height)?.value;
+  }
+
+  set(height: number, value: Value, size = 1): void {
+    if (this.#entries.size === 0 || height < this.lowest) this.lowest = height;
+    this.delete(height);
+    this.#entries.set(height, { value, size });
+    this.#room -= size;
+    while (this.#room < 0) this.delete(this.lowest++);
+  }
+
+  delete(height: number): void {
+    this.#room += this.#entries.get(height)?.size ?? 0;
+    this.#entries.delete(height);
+  }
+
+  clear(): void {
+    for (const height of this.#entries.keys()) this.delete(height);
+  }
+}

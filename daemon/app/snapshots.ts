@@ -1,0 +1,142 @@
+// Snapshots of the application's state: how a node offers them, and how another node restores and checks one.
+
+import { randomInt } from 'node:crypto';
+import { mkdir, rename, rm, statfs } from 'node:fs/promises';
+import { z } from 'zod';
+import type { Snapshot } from '../../client/application.ts';
+import { bytesOf } from '../../client/state-statement.ts';
+import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';
+import { reasonOf } from '../../storage/errors.ts';
+import type { Logger, ReplicaPort } from '../ports.ts';
+import { AppProcess, type AppProcessOptions, type Bill } from './app-process.ts';
+import { type Ask, decodeAs, type Peers } from './peers.ts';
+
+const offerSchema = z.object({
+  height: z.int().min(1),
+  chunks: z
+    .int()
+    .min(0)
+    .max(1 << 20),
+});
+const ANSWER_MS_MAX = 60_000;
+/** A slower source is given up, after the time for one answer. */
+const BYTES_PER_MS_MIN = 64;
+/** The pause between two snapshots, as a multiple of the time that the last one took. */
+const REST_FACTOR = 20;
+/** Readers can keep an old snapshot alive for this long. */
+const PINNED_MS_MAX = 600_000;
+const READER_GONE_MS = 10_000;
+
+/** The last two snapshots of one process. Anybody may ask, so a new one is taken only if the last one is too old. */
+export class Offers {
+  readonly app: AppProcess;
+  #kept: { readonly snapshot: Snapshot; readonly takenAt: number; readAt: number }[] = [];
+  #restUntil = 0;
+
+  constructor(app: AppProcess) {
+    this.app = app;
+  }
+
+  async atLeast(height: number, bill: Bill): Promise<z.output<typeof offerSchema> | null> {
+    const [newer, older] = this.#kept;
+    const now = performance.now();
+    let snapshot = newer?.snapshot;
+    if (snapshot === undefined || snapshot.height < height) {
+      const isPinned =
+        older !== undefined && now < Math.min(older.readAt + READER_GONE_MS, older.takenAt + PINNED_MS_MAX);
+      if (isPinned || now < this.#restUntil || this.app.position.height < height) return null;
+      this.#restUntil = Number.POSITIVE_INFINITY;
+      this.#kept = this.#kept.slice(0, 1);
+      snapshot = await this.app.take(bill);
+      this.#restUntil = now + REST_FACTOR * (performance.now() - now);
+      this.#kept.unshift({ snapshot, takenAt: now, readAt: now });
+    }
+    return { height: snapshot.height, chunks: snapshot.chunks };
+  }
+
+  async part(height: number, part: number, bill: Bill): Promise<Bytes | null> {
+    const kept = this.#kept.find(({ snapshot }) => snapshot.height === height);
+    if (kept === undefined || part >= 2 * kept.snapshot.chunks) return null;
+    kept.readAt = performance.now();
+    const chunk = await this.app.chunk(kept.snapshot, Math.floor(part / 2), bill);
+    return part % 2 === 0 ? chunk.subarray(0, APP_PART_BYTES) : chunk.subarray(APP_PART_BYTES);
+  }
+}
+
+interface Restoring {
+  readonly options: AppProcessOptions;
+  readonly peers: Pick<Peers, 'urls' | 'talk' | 'stateAt'>;
+  readonly replica: { readonly log: Pick<ReplicaPort['log'], 'lowest' | 'head' | 'retainFrom'> };
+  readonly logger: Pick<Logger, 'info' | 'warn'>;
+}
+
+/** [APP-8] Tries each node once. Returns true when a checked snapshot has replaced the application's directory. */
+export async function restoreSnapshot(restoring: Restoring): Promise<boolean> {
+  const { options, peers, replica, logger } = restoring;
+  const { directory } = options.chain;
+  const [fresh, old] = [`${directory}.restoring`, `${directory}.old`];
+  const clean = () => Promise.all([fresh, old].map((path) => rm(path, { recursive: true, force: true })));
+  for (const urls = [...peers.urls]; urls.length > 0 && options.signal?.aborted !== true; ) {
+    const url = urls.splice(randomInt(urls.length), 1)[0]!; // not empty
+    try {
+      await clean();
+      await mkdir(fresh, { mode: 0o700 });
+      replica.log.retainFrom(replica.log.lowest);
+      const height = await peers.talk(url, ANSWER_MS_MAX, (ask) => restoreInto(fresh, ask, restoring));
+      // A crash between these two leaves no state, and the next start restores again.
+      await rename(directory, old);
+      await rename(fresh, directory);
+      logger.info({ url, height }, 'the application was restored from a snapshot');
+      return true;
+    } catch (error) {
+      replica.log.retainFrom(Number.POSITIVE_INFINITY);
+      logger.warn({ url, error: reasonOf(error) }, 'no snapshot from this node');
+    } finally {
+      await clean();
+    }
+  }
+  return false;
+}
+
+async function restoreInto(
+  directory: string,
+  ask: Ask,
+  { options, peers, replica: { log } }: Restoring,
+): Promise<number> {
+  // Ask for a recent one: a member that has restarted has no statements for earlier heights.
+  const offer = decodeAs(offerSchema, await ask('snapshot', log.head));
+  if (offer === null || offer.height + 1 < log.lowest) throw new Error('it offers none that reaches this log');
+  const state = await peers.stateAt(offer.height);
+  if (state === null) throw new Error(`too few members confirm a state at height ${offer.height}`);
+  const snapshot = { ...offer, hash: bytesOf(state.hash) };
+  const { bavail, bsize } = await statfs(directory);
+  // The second run checks that the state was stored.
+  for (const isFirst of [true, false]) {
+    const app = await AppProcess.start({ ...options, chain: { ...options.chain, directory } });
+    try {
+      const { height, hash } = isFirst
+        ? await app.restore(snapshot, download(ask, snapshot, (bavail * bsize) / 4))
+        : app.position;
+      if (height !== snapshot.height || !equalBytes(hash, snapshot.hash))
+        throw new Error('the restored state is not the confirmed one');
+    } finally {
+      await app.close();
+    }
+  }
+  return snapshot.height;
+}
+
+async function* download(ask: Ask, { height, chunks }: Snapshot, bytesMax: number): AsyncIterable<Bytes> {
+  const began = performance.now();
+  let bytes = 0;
+  for (let index = 0; index < chunks; index++) {
+    const first = await ask('part', height, 2 * index);
+    const second = first?.length === APP_PART_BYTES ? await ask('part', height, 2 * index + 1) : new Uint8Array();
+    if (first === null || second === null) throw new Error(`chunk ${index} is missing`);
+    bytes += first.length + second.length;
+    if (bytes > bytesMax) throw new Error('the snapshot takes more than a quarter of the free disk space');
+    if (performance.now() - began > ANSWER_MS_MAX + bytes / BYTES_PER_MS_MIN) throw new Error('the node is too slow');
+    yield concat(first, second);
+  }
+}

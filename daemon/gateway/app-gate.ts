@@ -1,0 +1,15 @@
+// The application, as far as submissions and the client API need it.
+
+import type { Refusal } from '../../client/application.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { QueryApp } from '../../protocol/wire/client-messages.ts';
+import type { Account } from '../budget/budget.ts';
+
+export type AppVerdict = 'sound' | 'busy' | Refusal;
+
+/** No method rejects. */
+export interface AppGate {
+  /** The promises resolve in the order of the calls, so the bundles of a session stay in order. */
+  admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict>;
+  answer(question: QueryApp, account: Account): Promise<Bytes | null>;
+}
