@@ -39,9 +39,9 @@ const limitsSchema = z.strictObject({
   /** A client is disconnected if more bytes than this wait for it to read them. */
   clientBufferedBytesMax: count(2 << 20, 1 << 30).default(16 << 20),
   /** Submissions are refused while the application is more blocks behind. */
-  appLagBlocksMax: count(1, 1_000_000).default(256),
+  appLagBlocksMax: count(1, 1_000_000).optional(),
   /** The application is restarted if one call takes longer. */
-  appCallMsMax: count(100, 3_600_000).default(30_000),
+  appCallMsMax: count(100, 3_600_000).optional(),
 });
 
 const configSchema = z.strictObject({

@@ -218,11 +218,12 @@ t.test('DISK-1: the log drops blocks beyond the budget, unless the chain wants t
   const writes = t.capture(disk, 'write', disk.write);
   while (cluster.chain.size < 40) t.ok(orders(cluster, client));
   const batches = writes.args();
-  const lowestWith = async (least: number) => {
+  const lowestWith = async (least: number, from = Number.POSITIVE_INFINITY) => {
     const options = { sha256, chainId: cluster.genesis.chainId, floor: null, retainBlocks: 'all' } as const;
     const { log } = await openLogStore(new MemoryDisk().open(), options);
     log.retainAtLeast(least);
     log.retainAtMost(4);
+    log.retainFrom(from);
     for (const [records] of batches) {
       await log.write(records);
       // Deletions are planned between writes.
@@ -231,4 +232,5 @@ t.test('DISK-1: the log drops blocks beyond the budget, unless the chain wants t
     return log.lowest;
   };
   t.same([await lowestWith(0), await lowestWith(100)], [32, 1], 'the stable checkpoint stays too');
+  t.equal(await lowestWith(0, 9), 9, 'APP-2: so do the blocks that an application needs');
 });

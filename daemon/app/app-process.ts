@@ -2,7 +2,16 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { resolve } from 'node:path';
-import type { Answer, ChainFacts, Executed, OrderedBlock, Position, Refusal, Result, Snapshot } from '../../client/application.ts';
+import type {
+  Answer,
+  ChainFacts,
+  Executed,
+  OrderedBlock,
+  Position,
+  Refusal,
+  Result,
+  Snapshot,
+} from '../../client/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { deferred } from '../deferred.ts';
 import { modulePath } from '../own-files.ts';
@@ -13,7 +22,7 @@ export interface AppProcessOptions {
   readonly module: string;
   readonly chain: ChainFacts;
   /** A call that takes longer counts as a hang. Default: 30 seconds. */
-  readonly callMsMax?: number;
+  readonly callMsMax?: number | undefined;
   /** Receives the application's output. Default: standard error. */
   readonly output?: (text: string) => void;
   /** Kills the process. */
@@ -56,15 +65,27 @@ export class AppProcess {
     options.signal?.throwIfAborted();
     const app = new AppProcess(options);
     try {
-      return Object.assign(app, await app.#call<object>({ method: 'open', module: resolve(options.module), chain: options.chain }));
+      return Object.assign(
+        app,
+        await app.#call<object>({ method: 'open', module: resolve(options.module), chain: options.chain }),
+      );
     } catch {
       throw await app.ended;
     }
   }
 
-  private constructor({ callMsMax = 30_000, output = (text) => process.stderr.write(text), signal }: AppProcessOptions) {
+  private constructor({
+    callMsMax = 30_000,
+    output = (text) => process.stderr.write(text),
+    signal,
+  }: AppProcessOptions) {
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^SYNOD_|PASSPHRASE/i.test(name)));
-    const child = fork(modulePath('daemon/app/child.ts'), { env, execArgv: [], serialization: 'advanced', stdio: ['ignore', 'pipe', 'pipe', 'ipc'] });
+    const child = fork(modulePath('daemon/app/child.ts'), {
+      env,
+      execArgv: [],
+      serialization: 'advanced',
+      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+    });
     this.#child = child;
     for (const stream of [child.stdout, child.stderr]) stream?.setEncoding('utf8').on('data', output);
     const timer = setInterval(() => {
@@ -102,7 +123,10 @@ export class AppProcess {
   }
 
   async executeCompact({ height, hash, time, transactions }: OrderedBlock, bill?: Bill): Promise<CompactExecuted> {
-    const done = await this.#call<CompactExecuted>({ method: 'execute', height, hash, time, packed: pack(transactions) }, bill);
+    const done = await this.#call<CompactExecuted>(
+      { method: 'execute', height, hash, time, packed: pack(transactions) },
+      bill,
+    );
     // The copy frees the buffer of the whole message.
     this.position = { height, hash: new Uint8Array(done.hash) };
     return { ...this.position, codes: done.codes };

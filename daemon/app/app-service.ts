@@ -15,6 +15,7 @@ import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
 import { Peers } from './peers.ts';
 import { Offers } from './snapshots.ts';
 
+const LAG_BLOCKS_MAX = 256;
 const COMPARE_MS = 3_000;
 /** Calls that may wait in the application's process. */
 const BACKLOG_MAX = 512;
@@ -56,7 +57,7 @@ export class AppService implements AppGate {
 
   get #isBehind(): boolean {
     const { replica, config } = this.#parts;
-    return replica.head().height - this.executor.height > config.limits.appLagBlocksMax;
+    return replica.head().height - this.executor.height > (config.limits.appLagBlocksMax ?? LAG_BLOCKS_MAX);
   }
 
   /** The process, if it can take a call from a client. */

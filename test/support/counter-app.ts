@@ -1,0 +1,60 @@
+// An application that counts transactions. A file in its directory makes it fail or miscount.
+
+import { createHash } from 'node:crypto';
+import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Application, ChainFacts, OrderedBlock, Snapshots } from '../../client/application.ts';
+
+export const hashOf = (count: number) => createHash('sha256').update(String(count)).digest();
+const text = (bytes: Uint8Array) => Buffer.from(bytes).toString();
+
+export default class Counter implements Application {
+  #directory = '';
+  #state = { height: 0, count: 0 };
+  readonly #copies = new Map<number, number>();
+  readonly #file = (name: string) => join(this.#directory, name);
+
+  open({ directory }: ChainFacts) {
+    this.#directory = directory;
+    if (existsSync(this.#file('state'))) this.#state = JSON.parse(readFileSync(this.#file('state'), 'utf8'));
+    return this.#store(this.#state.height, this.#state.count);
+  }
+
+  execute({ height, transactions }: OrderedBlock) {
+    if (existsSync(this.#file('fail'))) throw new Error('planted');
+    const results = transactions.map((each) => (text(each) === 'void' ? { refused: 'void' } : ('applied' as const)));
+    const more = results.filter((each) => each === 'applied').length + Number(existsSync(this.#file('miscount')));
+    return { ...this.#store(height, this.#state.count + more), results };
+  }
+
+  admit(transaction: Uint8Array) {
+    return text(transaction) === 'bad' ? { refused: 'bad' } : ('sound' as const);
+  }
+
+  query(path: string) {
+    if (path === 'throw') throw new Error('planted');
+    if (path === 'hang') Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+    return { value: Buffer.from(path === 'env' ? Object.keys(process.env).join() : String(this.#state.count)) };
+  }
+
+  readonly snapshots: Snapshots = {
+    take: () => {
+      const { height, count } = this.#state;
+      this.#copies.set(height, count);
+      return { height, hash: hashOf(count), chunks: 1 };
+    },
+    chunk: ({ height }) => Buffer.from(String(this.#copies.get(height)).padStart(1 << 20)),
+    restore: async ({ height }, chunks) => {
+      let count = 0;
+      for await (const chunk of chunks) count = Number(text(chunk));
+      return this.#store(height, count);
+    },
+  };
+
+  #store(height: number, count: number) {
+    this.#state = { height, count };
+    writeFileSync(this.#file('next'), JSON.stringify(this.#state));
+    renameSync(this.#file('next'), this.#file('state'));
+    return { height, hash: hashOf(count) };
+  }
+}
