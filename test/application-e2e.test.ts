@@ -56,7 +56,7 @@ t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
 
 t.test('a network with an application', async (t) => {
   const net = new EpochNet(t, t.testdir());
-  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000', '--param', 'retainBlocksMin=1024');
+  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000');
   const file = (path: string) => join(net.dir, 'net', path);
   const configure = (name: string, more: object) =>
     writeFileSync(file(`${name}/config.json`), JSON.stringify({ ...net.config(name), ...more }));

@@ -16,6 +16,7 @@ import { Peers } from './peers.ts';
 import { Offers } from './snapshots.ts';
 
 const LAG_BLOCKS_MAX = 256;
+const CATCH_UP_MS = 2_000;
 const COMPARE_MS = 3_000;
 /** Calls that may wait in the application's process. */
 const BACKLOG_MAX = 512;
@@ -107,6 +108,8 @@ export class AppService implements AppGate {
 
   async answer({ what, height, part }: QueryApp, account: Account): Promise<Bytes | null> {
     const json = (value: object | null) => value && Buffer.from(JSON.stringify(value));
+    // Under load, the asker is often a few blocks ahead of this application.
+    if (this.executor.height < height) await this.executor.reach(height, pause(CATCH_UP_MS));
     if (what === 'statement') return json(this.statement(height, account));
     const app = this.#available;
     if (app === null || !app.has.snapshots) return null;

@@ -8,6 +8,7 @@ import type { Application, ChainFacts, OrderedBlock, Snapshots } from '../../cli
 export const hashOf = (count: number) => createHash('sha256').update(String(count)).digest();
 const text = (bytes: Uint8Array) => Buffer.from(bytes).toString();
 
+// biome-ignore lint/style/noDefaultExport: synod loads an application from the default export
 export default class Counter implements Application {
   #directory = '';
   #state = { height: 0, count: 0 };
