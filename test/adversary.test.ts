@@ -1,6 +1,6 @@
-// The adversary's book (docs/adversary.md), row by row, on whole clusters in virtual time: what one does who has a few keys, the network,
-// the power or a clock in hand, what holds all the same, and how soon. Bounds come from the chain's own parameters (support/cluster-world.ts).
-// Rows that are not about a cluster point at the test that holds them; real processes are in real-adversaries.test.ts.
+// Tests the rows of docs/adversary.md on whole clusters in virtual time. The attacker controls some keys, the network, the power or a
+// clock. Time bounds come from the chain's parameters (support/cluster-world.ts). Tests with real processes are in
+// real-adversaries.test.ts.
 // Suite: long, 60 s.
 
 import t, { type Test } from 'tap';
@@ -32,7 +32,7 @@ import { LIES, type LieName, lieIn, NEW_VIEW_FORGERIES } from './support/liars.t
 // Seconds on an idle machine; on a busy one a whole suite runs beside it.
 t.setTimeout(0);
 
-/** In time, and how much of it was left. */
+/** Asserts that the time bound was met, and reports the margin. */
 function within(t: Test, ms: number | null, bound: number, what: string): void {
   if (ms === null) t.fail(`${what}: not within ${bound} ms`);
   else t.pass(`${what}: after ${ms} of ${bound} ms`);
@@ -75,7 +75,8 @@ function ordered(
 t.test(
   'A1 two blocks to two halves: at most one is prepared, the primary is replaced; who is shown both has evidence',
   async (t) => {
-    // PBFT-PP-4, ACC-1. With one block to each half nobody sees both at first: what is accepted and not decided is waited for 2 T.
+    // PBFT-PP-4, ACC-1. Each half gets one block, so no replica sees both at first. Replicas wait 2 T for the decision of an accepted
+    // block.
     for (const n of [4, 7]) {
       const { cluster, client } = begin({ n, realSignatures: true });
       const { T, VC } = boundsOf(cluster);
@@ -164,7 +165,7 @@ t.test('A3 f faulty primaries in a row, silent or opening no view', async (t) =>
       const { cluster, client } = begin({ n });
       const { VC } = boundsOf(cluster);
       const ids = others(cluster, ...bad);
-      // The second kind is alive, votes and beats; it only never leads.
+      // The second kind votes and sends heartbeats, but never leads.
       cluster.tamper = mute
         ? silent(...bad)
         : (from, _, message) =>
@@ -176,7 +177,7 @@ t.test('A3 f faulty primaries in a row, silent or opening no view', async (t) =>
 });
 
 t.test('A6 a proposal kept from f replicas is fetched from those who have it', async (t) => {
-  // PBFT-NV-4, PBFT-CU-1. Two heartbeats first, for what is missing is usually only late.
+  // PBFT-NV-4, PBFT-CU-1. A replica first waits two heartbeats, because a missing block is usually only late.
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n, realSignatures: true });
     const { delta, heartbeat } = boundsOf(cluster);
@@ -219,7 +220,7 @@ t.test('A8 a new-view that leaves out, cherry-picks or invents is refused, and t
       cluster.tamper = (from, _, message) => {
         if (from === 0) return null;
         if (from !== 1) return message;
-        // It lies whenever it can, and says nothing else.
+        // The liar lies whenever it can, and sends nothing else.
         return message.kind === 'new-view' ? forge(message) : message.kind === 'view-change' ? message : null;
       };
       const ids = others(cluster, 0, 1);
@@ -252,7 +253,7 @@ t.test('A8 a new-view that leaves out, cherry-picks or invents is refused, and t
 });
 
 t.test('A8 a primary that hides what it prepared itself cannot undo what was decided', async (t) => {
-  // PBFT-NV-2, PBFT-VC-2: its own request is its own to falsify; among a quorum of them one honest one shows the certificate.
+  // PBFT-NV-2, PBFT-VC-2: the primary can falsify its own view-change, but one honest view-change in each quorum shows the certificate.
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n, realSignatures: true });
     const { VC } = boundsOf(cluster);
@@ -262,7 +263,8 @@ t.test('A8 a primary that hides what it prepared itself cannot undo what was dec
     cluster.submit(0, bundle);
     t.ok(cluster.until(() => cluster.has(only, bundle), 200));
     const hash = cluster.chain.get(1);
-    // The first primary is cut off, and of its view nothing is said again. Who has decided votes and asks, and gives no block to anybody.
+    // The first primary is cut off, and nothing of its view is retransmitted. A replica that has decided votes and asks, but serves no
+    // block.
     const speaks = ['view-change', 'prepare', 'commit'];
     cluster.tamper = (from, _, message) =>
       from === 0 ||
@@ -272,7 +274,7 @@ t.test('A8 a primary that hides what it prepared itself cannot undo what was dec
         : message;
     lieIn(cluster, 1, LIES['forges-new-views']);
     const lying = cluster.tamper;
-    // Of its lies, the request alone: its new-views are as they should be.
+    // Only the view-change is a lie: the new-views are correct.
     cluster.tamper = (from, to, message) => {
       if (from !== 1 || message.kind !== 'new-view') return lying(from, to, message);
       const viewChanges = message.viewChanges.map((each) =>
@@ -465,7 +467,7 @@ t.test('A24 a replica locked in an old view is unlocked by what the new-view sho
   }
 });
 
-// ---- who says it, and to whom ------------------------------------------------------------------------------------------------
+// ---- senders and recipients
 
 t.test('A12 a bundle whose signature not everybody could check is refused by everybody alike', async (t) => {
   // REQ-3, PBFT-PP-3: signatures are public, so there is nothing that is valid for some replicas only.
@@ -500,7 +502,7 @@ t.test('A12 a bundle whose signature not everybody could check is refused by eve
   }
 });
 
-t.test('A13 a bundle said again, by everybody, before and after its session is forgotten, executes once', async (t) => {
+t.test('A13 a replayed bundle executes once, before and after its session is forgotten', async (t) => {
   // SES-3, SES-6
   const { cluster, client } = begin({ parameters: { checkpointInterval: 16, validUntilHorizon: 64 } });
   const { T } = boundsOf(cluster);
@@ -568,7 +570,7 @@ t.test('A14 a client that floods leaves the others at least half of what they ha
   }
 });
 
-// ---- who falls behind --------------------------------------------------------------------------------------------------------------
+// ---- replicas that fall behind
 
 t.test('A16 catch-up by checkpoint past peers that lie or withhold', async (t) => {
   // PBFT-CU-3, PBFT-CP-3, A13
@@ -593,7 +595,7 @@ t.test('A16 catch-up by checkpoint past peers that lie or withhold', async (t) =
   t.equal(lies.length, 1, 'the liar is asked for one chunk');
   t.ok(orders(cluster, client));
 
-  // A13: a bundle from below the checkpoint is not executed again by who never saw its block.
+  // A13: a replica that never saw the block of a bundle below the checkpoint does not execute the bundle again.
   const old = cluster.delivered[0]![0]!.block.bundles[0]!;
   const height = cluster.height(6);
   for (const id of cluster.live()) cluster.submit(id, old);
@@ -730,7 +732,7 @@ t.test('A20 twins that are kept apart, each with a half of the others: one chain
     for (const id of twins)
       cluster.twin(id, (other, which) => twins.includes(other) || (other % 2 === 0) === (which === 'first'));
     const ids = others(cluster, ...twins);
-    // What two halves are told differently; the checks of the cluster see every honest decision.
+    // The two halves receive different messages. The cluster's checks see every honest decision.
     for (let i = 0; i < 12; i++) {
       const bundle = client.bundle([text(`${i}`)]);
       for (const id of ids) cluster.submit(id, bundle);

@@ -1,5 +1,5 @@
-// Old keys go on in an epoch after its end (docs/wire.md, EVD-6): `synod audit` names them, by whatever files show it, and names nobody for votes that
-// were in flight when the epoch ended.
+// Old keys keep signing in an epoch after its end (docs/wire.md, EVD-6). `synod audit` names them from any files that show this. Votes that
+// were in flight when the epoch ended accuse nobody.
 // Suite: long, 20 s.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -148,7 +148,7 @@ t.test(
       t.match(json, { verdict: 'guilty', epoch: 0, fork: { height: 4 }, needs: [] }, name);
     };
     for (const [name, lie] of Object.entries(lies)) await found(name, truth, lie);
-    // The end alone is known, by a file that ends there, by the links of one that begins later, or by the file of epochs.
+    // Only the end is known: from a file that ends there, from the epoch proofs of a later file, or from the file of epochs.
     const above = files.path('above-last.chain');
     await found('beside the end', atEnd, above);
     await found('beside links', late, above);
@@ -202,7 +202,7 @@ t.test(
   },
 );
 
-t.test('EVD-5: what an audit lacks to name old keys, it asks for', async (t) => {
+t.test('EVD-5: an audit asks for the data that it needs to name old keys', async (t) => {
   const world = ended();
   const files = new Files(t.testdir(), world);
   const first = world.documents[0]!;
@@ -210,7 +210,7 @@ t.test('EVD-5: what an audit lacks to name old keys, it asks for', async (t) => 
   const written = (from: number, view: number) =>
     more.slice(from).map((block) => ({ block, certificate: certified(first, block, view, ['a', 'b', 'd']) }));
   const truth = await files.chain('true.chain', world.blocks);
-  // Nobody can tell from heights what these blocks stand on.
+  // Heights alone do not show which block these blocks extend.
   const far = await files.chain('far.chain', written(4, 0));
   const without = await files.audit(truth, far);
   t.match(without, { code: 6, json: { verdict: 'too-few', culprits: [] } });
@@ -302,7 +302,7 @@ t.test('EVD-6: a vote is evidence only if its block stands on a block that may e
   const junk = forged(world, world.blocks[1]!.block, few);
   const onJunk = forged(world, junk, 'on it');
   t.equal(verdict(voteFor(onJunk), [junk, onJunk], few), 'epoch-control control.signatures');
-  // Whatever is changed in a piece, it proves nothing any more.
+  // Any change makes the evidence invalid.
   const headers = [end, next].map(({ headerBytes }) => headerBytes);
   const piece = encodeEvidence(evidenceAfterEnd(document, voteFor(next), { control, headers }));
   t.strictSame(encodeEvidence(must(decodeEvidence(piece))), piece, 'decoding and encoding again');

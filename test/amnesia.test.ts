@@ -1,5 +1,5 @@
-// A replica that has lost what it signed (docs/spec.md, REC; docs/adr/0006-amnesia.md), on whole clusters in virtual time: it is
-// wiped, follows without a vote, is readmitted by itself, and over all of its lives never says two things at one place. A19.
+// A19: a replica loses the record of its signatures (docs/spec.md, REC; docs/adr/0006-amnesia.md), on whole clusters in virtual time. The
+// replica follows without voting, ends its quarantine by itself, and never signs conflicting messages across restarts.
 //
 // SEED=n one seed instead of the fixed ones; SEEDS=n that many.
 // Suite: long, 50 s.
@@ -105,7 +105,7 @@ t.test(
     load(cluster, { clients: 3, everyMs: 120, untilMs: 90_000 });
     const watching = witness(cluster);
     cluster.until(() => cluster.height(0) >= 10, 20_000);
-    // Its last word before the end: a view-change for a view far away, held by one peer.
+    // The replica's last message is a view-change for a distant view, which one peer holds.
     const view = asView(3);
     cluster.crash(3);
     cluster.inject(3, 1, { kind: 'view-change', epoch: asEpoch(0), view, commit: null, prepared: null });
@@ -142,7 +142,7 @@ t.test(
         `round ${round}: readmitted`,
       );
       const { view } = cluster.nodes[3]!.core!.explain();
-      // What it signs now only a liar has.
+      // Only a liar receives the messages that the replica signs now.
       cluster.run(300);
       isHeard = true;
       t.ok(Number(guard.abstained.view) < view);
@@ -254,7 +254,7 @@ t.test('REC-9: shown its own signature where its marks know of none, a replica s
   }
 });
 
-t.test('REC-9, ACC-1: what it found out about others in the step that stops it is handed out', async (t) => {
+t.test('REC-9, ACC-1: the step that stops a replica still returns its evidence against others', async (t) => {
   const solo = new Solo({ self: 2 }).connect();
   const mine = solo.block();
   solo.chain.pop();
@@ -268,7 +268,7 @@ t.test('REC-9, ACC-1: what it found out about others in the step that stops it i
 
 t.test('A20: one key on two hosts: the others stay together, and hold evidence against it alone', async (t) => {
   const culprits = new Set<number>();
-  // In few lives does it say both to one of them; `adversary` has one where it must.
+  // In few runs does one peer receive both messages. adversary.test.ts forces that case.
   for (const seed of only === null ? [1, 2, 10, 12] : [only]) {
     const cluster = new Cluster({ parameters, seed });
     load(cluster, { clients: 3, everyMs: 120, untilMs: 20_000 });
@@ -299,7 +299,7 @@ t.test('A20: one key on two hosts: the others stay together, and hold evidence a
   t.strictSame([...culprits], [3], 'what it contradicts itself in is shown to them');
 });
 
-/** What a replica in quarantine may hear from those who lie: less than they know, or nothing. */
+/** Liars answer a replica in quarantine with less than they know, or not at all. */
 const lies: Tamper = (from, to, message) =>
   message.kind === 'standing' && from !== to
     ? { ...message, commit: null, prepared: null, stable: null, asked: null }
@@ -311,7 +311,7 @@ interface Life {
   readonly height: number;
 }
 
-/** Faults, a loss of memory in the midst of them, old words that come late, f liars; then calm. */
+/** Runs faults, a loss of memory, delayed old messages and f liars, and then a period without faults. */
 function simulate(seed: number, { n, quarantine }: { n: number; quarantine: boolean }): Life {
   const cluster = new Cluster({ parameters, n, seed });
   const f = Math.floor((n - 1) / 3);
@@ -338,7 +338,7 @@ function simulate(seed: number, { n, quarantine }: { n: number; quarantine: bool
   else forget(cluster, victim);
   for (let round = 0; round < 10; round++) {
     disturb();
-    // The network, or a liar, brings words of its former life.
+    // The network or a liar delivers messages that the replica signed before the wipe.
     for (const word of old.slice(-40))
       if (cluster.random() < 0.2) cluster.inject(victim, Math.floor(cluster.random() * n), word);
     cluster.run(cluster.between([100, 700]));

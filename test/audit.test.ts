@@ -1,5 +1,5 @@
-// `synod audit`, `synod evidence` and evidence under `synod verify`: forged forks by more than f colluding keys, whom they name and
-// whom they do not; and a real replica that sees a member sign two votes.
+// Tests `synod audit`, `synod evidence` and evidence in `synod verify`: which members they accuse after more than f keys forge a fork.
+// Also, a real replica sees a member sign two votes.
 // Suite: long, 40 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -34,7 +34,7 @@ t.setTimeout(0);
 
 // ---- forged chains --------------------------------------------------------------------------------------------------------
 
-/** All keys of a network in one hand, and a directory with its genesis document. */
+/** All keys of a network, and a directory with its genesis document. */
 class Forger {
   readonly directory: string;
   readonly network: ReturnType<typeof settingOf>;
@@ -126,7 +126,7 @@ class Forger {
   }
 }
 
-// The cast of JSON.parse: what a test reads of it, it checks.
+// The cast is safe: tests check every field that they read.
 interface Report {
   readonly verdict: string;
   readonly fork: { readonly height: number; readonly branches: readonly { readonly view: number }[] } | null;
@@ -278,7 +278,7 @@ t.test('EVD-5: chains that agree, evidence alone, and files that do not hold', a
   const clean = await forger.words(a, b);
   t.match(clean, { code: 0, stdout: /where they overlap they are one chain\nnothing is proved against anybody\n$/ });
 
-  // Two statements in two files: neither of them alone is anything.
+  // Two statements in two files: neither is evidence alone.
   const vote = (hash: number): Vote => ({
     kind: 'commit',
     epoch,
@@ -324,7 +324,7 @@ t.test('EVD-5: chains that agree, evidence alone, and files that do not hold', a
 
 // ---- later epochs -----------------------------------------------------------------------------------------------------------
 
-/** The blocks of a history from a height on, behind these links. */
+/** The blocks of a history from a height on, preceded by these epoch proofs. */
 async function lateChain(path: string, world: EpochWorld, from: number, links: readonly Uint8Array[]): Promise<string> {
   const file = await ChainFileWriter.create(path, world.genesis);
   for (const link of links) await file.link(link);
@@ -392,7 +392,7 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names members of that one, under 
     code: 0,
     json: { verdict: 'clean', fork: null },
   });
-  // A witness of the later epoch without links holds by those of a chain file beside it.
+  // A witness file without epoch proofs is verified with those of a chain file.
   const pieces = decodeWitness(readFileSync(path('guilty.witness')), left.genesis.chainId);
   if ('refused' in pieces) return t.fail(pieces.refused);
   const records = pieces.filter(({ sort }) => sort !== 'link');
@@ -428,7 +428,7 @@ t.test('EVD-5, EPO-11: an epoch that ends twice is a fork, wherever the files be
   t.match(twice, { code: 5, json: { epoch: 0, fork: { height: 3 } } });
   t.strictSame(names(twice.json), by);
   t.equal((await synod(['verify', path('guilty.witness'), '--genesis', path('genesis.json')])).code, 0);
-  // At two heights in one view: what lies between is wanted, and names them.
+  // Two ends at two heights in one view: the audit needs the blocks between to name the signers.
   const c = await lateChain(path('c.chain'), later, 8, later.links);
   const between = await audit(a, c);
   t.match(between, { code: 6, json: { verdict: 'too-few', fork: { height: 3 } } });
@@ -465,7 +465,7 @@ t.test('EVD-5: a pool of statements accuses nobody for what others have signed',
   audit.certificate(commit);
   audit.certificate(commit);
   t.match(audit.report(null), { verdict: 'clean', culprits: [] });
-  // A piece whose view-change carries a made-up certificate: what is inside counts for nobody.
+  // This view-change carries a forged certificate, whose votes accuse nobody.
   const rival = { ...forger.certificate(chain[0]!.block, 0, [3], 'commit'), hash: asHash(new Uint8Array(32).fill(7)) };
   const asking = (prepared: Certificate | null) =>
     forger.signed<ViewChange>(3, { kind: 'view-change', epoch, view: asView(2), commit: prepared, prepared: null });
@@ -589,7 +589,7 @@ t.test('ACC-1, ACC-2: a replica keeps what a member signed twice, shows it, and 
       readonly culprit: { readonly name: string };
     }[];
   }
-  // The cast: what is read of it is checked.
+  // The cast is safe: every field that is read is checked.
   const list = async () => (await (await fetch(`${http}/v1/evidence`)).json()) as Listed;
   t.ok(await eventually(async () => (await list()).evidence.length === 1), 'it is shown');
   const [piece] = (await list()).evidence;

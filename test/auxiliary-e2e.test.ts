@@ -1,5 +1,5 @@
-// Cheap Paxos as real processes: an auxiliary with little memory, and next to nothing on its disk, beside mains that order megabytes. It is asked while a main
-// is away, so that ordering goes on, and forgets what it was told when the main is back.
+// Cheap Paxos with real processes: an auxiliary uses little memory and disk while the mains order megabytes. The auxiliary helps while a
+// main is down, and drops its data when the main is back.
 // Suite: short.
 
 import { readdirSync, readFileSync, statSync } from 'node:fs';
@@ -12,7 +12,7 @@ t.setTimeout(0);
 
 const [mains, auxiliary] = [['node-0', 'node-1'], 'node-2'] as const;
 const transactionBytes = 16_384;
-/** Of what is ordered each time. */
+/** The amount that is ordered each time. */
 const transactions = 256;
 const heap = '--max-old-space-size=32 --max-semi-space-size=1';
 
@@ -74,7 +74,7 @@ t.test('CHP-1 CHP-6: an auxiliary needs next to no disk, memory or network, and 
       `resident at most: ${[...mains, auxiliary].map((name) => `${name} ${stage.peakMiB(name)?.toFixed(0)} MiB`).join(', ')}`,
     );
     t.ok((await stage.end()).every(({ code }) => code === 0));
-    // What it was told while a main was away is forgotten; the engine takes its time with the files.
+    // The auxiliary drops the values that it accepted while a main was down. The engine deletes the files later.
     t.ok(onDisk(auxiliary) < 3 * payload);
     t.same(stage.troubles, []);
   } finally {

@@ -1,5 +1,5 @@
-// What is composed of bounded parts fits into what holds it: the largest message of every kind that an honest node sends, the vote guard's file,
-// and the queues, for every number of members. And the numbers of protocol/base/bounds.ts agree with each other.
+// Checks for every number of members that the largest honest messages, the vote guard's file and the queues fit their limits. Also checks
+// that the numbers of protocol/base/bounds.ts agree with each other.
 
 import t from 'tap';
 import { defaultOptions } from '../daemon/transport/options.ts';

@@ -1,5 +1,5 @@
-// storage/bulk.ts: bodies in files of their own, over each engine on disk. The suite of every store, what such a store does when its files break or
-// its process is killed, and when files come and go.
+// Tests storage/bulk.ts, which keeps bodies in separate files, over each disk engine. Covers the common store suite, damaged files, killed
+// processes, and the creation and deletion of files.
 // Suite: long, 30 s.
 
 import { spawn } from 'node:child_process';
@@ -121,7 +121,7 @@ onDisk(
 
 t.test('LOG-14 a file of bodies is the same where the system refuses writes around its page cache', async (t) => {
   const values = [1, 5_000, 0, 3 << 20, 2 << 20, 77].map((length, i) => new Uint8Array(length).fill(i + 1));
-  // Memory that begins at no page: refused wherever the rule holds.
+  // This memory is not page-aligned, so systems that require alignment refuse it.
   const unfit = new Uint8Array((1 << 20) + 8).subarray(8);
   for (const [number, stage] of [makeStage(), unfit].entries()) {
     const path = `${await directory(t)}-bodies`;
@@ -216,7 +216,7 @@ onDisk(
       t.ok(before >= floor.sequence);
     }
     t.equal((await bodyFiles(path)).length, 3, 'one for each process');
-    // As a crash leaves it between the bodies and what refers to them.
+    // Simulates a crash after the bodies are written and before the records that refer to them.
     const orphan = join(path, 'bodies-0000000077');
     await writeFile(orphan, 'of nobody');
     const { log, recovered } = await openLogStore(await openStore(path, { backend, bulkBytesMin: always }), options());
@@ -258,7 +258,7 @@ onDisk(
   'A22 LOG-14 LOG-12 a file of bodies that cannot grow ends the process, and it does not grow with the next',
   async (t, backend) => {
     const path = await directory(t);
-    // A limit on the size of a file is the full disk that a test may make: 1000 KiB, then EFBIG instead of a signal.
+    // A file size limit simulates a full disk: 1000 KiB, then EFBIG instead of a signal.
     const limited = async (kib: number): Promise<string[]> => {
       const shell = `trap '' XFSZ; ulimit -f ${kib}; exec "$0" "$@"`;
       const child = spawn('bash', ['-c', shell, process.execPath, ...writerCall(path, 50_000, backend)], {

@@ -1,5 +1,5 @@
-// What was once won against the honest replicas, and must not be again: each attack as it was made, with real keys and in virtual time.
-// Then f replicas in one hand that say whatever hurts, while honest ones crash and restart: SEEDS=200 for more of these, SEED=n for one.
+// Regression tests for attacks that once succeeded, with real keys and in virtual time. Then f replicas collude while honest ones crash and
+// restart. SEEDS=200 runs more seeds, and SEED=n runs one.
 // Suite: long, 20 s.
 
 import t from 'tap';
@@ -53,7 +53,7 @@ function submitTo(cluster: Cluster, ids: readonly number[], ...bundles: readonly
   for (const bundle of bundles) for (const id of ids) cluster.submit(id, bundle);
 }
 
-/** What a replica accepted at a height, from its disk. */
+/** Reads from a replica's disk what it accepted at a height. */
 function acceptedBy(cluster: Cluster, id: number, height: number): Block {
   const { disk } = cluster.nodes[id]!;
   const bytes = disk.block(height, disk.accepted.get(height)!.hash)!;
@@ -62,7 +62,7 @@ function acceptedBy(cluster: Cluster, id: number, height: number): Block {
   return block;
 }
 
-/** A replica whose key is in our hand: its core is stopped, and we say in its name what we please, signed as it would be. */
+/** A replica that the test controls: its core is stopped, and the test signs any message with its key. */
 class Puppet {
   readonly #cluster: Cluster;
   readonly #id: number;
@@ -107,7 +107,7 @@ class Puppet {
   }
 }
 
-/** A view-change with the key of its sender: as an honest one would have signed it, so only of what it would have said. */
+/** Signs a view-change with its sender's key. Use it only for content that an honest sender would have sent. */
 function viewChange(cluster: Cluster, sender: number, message: ViewChange): Signed<ViewChange> {
   const payload = encodePayload(message);
   const signature = cluster.keys[sender]!.sign(signingBytes(cluster.genesis.chainId, message, payload));
@@ -338,7 +338,7 @@ t.test(
 t.test('REQ-5, A5: a primary that leaves out one client is replaced at a low rate too', async (t) => {
   const cluster = begin();
   const victim = new SimClient(cluster.genesis, 'victim').bundle([text('v')], { validUntil: 4_000 });
-  // As if the primary dropped it: it never hears of it.
+  // The primary never receives the bundle, which looks as if it dropped it.
   cluster.tamper = (_from, to, message) =>
     to === 0 && message.kind === 'forward'
       ? { ...message, bundles: message.bundles.filter(({ digest }) => toHex(digest) !== toHex(victim.digest)) }
@@ -485,7 +485,7 @@ t.test('PBFT-VC-6: a replica that gave its view up alone is followed after 8 T, 
   t.ok(cluster.until(() => has(cluster, bundle), T));
 });
 
-t.test('PBFT-VC-6: whoever asks alone again and again is followed once in 56 T', async (t) => {
+t.test('PBFT-VC-6: a replica that keeps asking alone is followed once in 56 T', async (t) => {
   const cluster = begin({ n: 7 });
   const puppet = new Puppet(cluster, 6);
   const honest = [0, 1, 2, 3, 4, 5];
@@ -506,7 +506,7 @@ t.test('PBFT-VC-6: whoever asks alone again and again is followed once in 56 T',
   }
 });
 
-// ---- f replicas in one hand -----------------------------------------------------------------------------------------------------
+// ---- f colluding replicas
 
 interface Outcome {
   readonly problem: string;
@@ -537,7 +537,7 @@ function outlives(seed: number): Outcome {
   if (seed % 4 < 2) conspiracy.end();
   for (const { id, core } of cluster.nodes) if (core === null && !members.includes(id)) cluster.boot(id);
   const honest = cluster.nodes.map(({ id }) => Number(id)).filter((id) => !members.includes(id));
-  // Who took a checkpoint never delivered what lies below it: others did.
+  // A replica that installed a checkpoint never delivered the blocks below it. Other replicas did.
   const isCovered = (id: number, bundle: SignedBundle) =>
     honest.some((by) => (cluster.executedAt(by, bundle) ?? Number.POSITIVE_INFINITY) <= cluster.height(id));
   const isDone = cluster.until(() => sent.every((b) => honest.every((id) => isCovered(id, b))), 120_000);

@@ -194,7 +194,7 @@ tap.test(
   },
 );
 
-/** It ends its quarantine by itself, and then nothing is decided without its vote. */
+/** The replica must end its quarantine by itself, and then cast a vote that the quorum needs. */
 async function readmitted(play: Settling, seen: () => boolean | Promise<boolean>): Promise<void> {
   const { t, stage } = play;
   await stage.until('in quarantine', seen);
@@ -236,14 +236,14 @@ function filesOf({ directory }: ChaosStage): Files {
   return { data, whole: `${data}-whole`, older: `${data}-older` };
 }
 
-/** Whoever puts marks back by hand is refused; this test knows that these are the last ones, and says so. */
+/** A replica refuses marks that were restored by hand. This test knows that these marks are the latest, and declares that. */
 function restore({ data, whole }: Files): void {
   rmSync(data, { recursive: true });
   cpSync(whole, data, { recursive: true });
   rmSync(homeFileOf(join(data, 'sign-state')));
 }
 
-/** [A21] It says why, ends, and never comes as far as to speak to anyone; the others go on. */
+/** [A21] The replica reports the reason and exits before it sends anything. The others continue. */
 async function checkRefused(play: Settling, files: Files, damage: Damage): Promise<void> {
   const { t, stage } = play;
   restore(files);
@@ -260,7 +260,7 @@ async function checkRefused(play: Settling, files: Files, damage: Damage): Promi
   await progress(play, damage.name);
 }
 
-/** [A22] It ends before it says what it could not write down, the others go on, and with space again it returns. */
+/** [A22] The replica exits without sending what it could not write. The others continue, and the replica returns once there is space. */
 async function checkFullDisk(play: Settling, name: string): Promise<void> {
   const { t, stage } = play;
   const ended = stage.ended(name);

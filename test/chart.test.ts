@@ -10,7 +10,7 @@ import { synod } from './support/program.ts';
 
 t.setTimeout(0);
 
-t.test('a line for each message, whoever hears it, and for each thing that is done', async (t) => {
+t.test('one line for each message, however many receive it, and for each action', async (t) => {
   const lines: string[] = [];
   const chart = new Chart(['node-0', 'node-1', 'node-2', 'node-3'], (line) => void lines.push(line));
   chart.section('A title.');
@@ -39,7 +39,7 @@ t.test('a line for each message, whoever hears it, and for each thing that is do
 
 const page = readFileSync(projectPath('docs/family.md'), 'utf8');
 
-/** What is said until all have decided, where nothing is wrong; a message to all is said once. */
+/** The messages of a decision without faults. A broadcast counts once. */
 const decisions: Readonly<Record<Protocol, string>> = {
   pbft: 'pre-prepare, 3 prepare, 4 commit',
   'basic-paxos': 'paxos-prepare, 2 promise, accept, 3 accepted',
@@ -75,7 +75,7 @@ for (const protocol of protocols)
     t.match(back, /◆.*decides height/);
   });
 
-t.test('synod sim --explain: on standard output; not with what is for lives of seeds', async (t) => {
+t.test('synod sim --explain: prints to standard output, and refuses the options for seeds', async (t) => {
   const { code, stdout } = await synod(['sim', '--explain', '--protocol', 'raft', '--n', '5']);
   t.equal(code, 0);
   t.match(stdout, 'raft: 5 replicas, which tolerate 2');

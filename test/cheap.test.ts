@@ -1,4 +1,4 @@
-// Cheap Paxos: who counts, what an auxiliary is told and keeps, and what becomes of a main that fails and comes back.
+// Cheap Paxos: whose votes count, what an auxiliary receives and stores, and how a failed main returns.
 
 import t from 'tap';
 import { checkpointQuorum, mainsOf } from '../protocol/base/modes.ts';
@@ -29,7 +29,7 @@ function begin({ n = 3, seed = 1, Replica = SimReplica } = {}) {
   return { cluster, client, mains: mainsOf(cluster.genesis) as readonly number[] };
 }
 
-/** A bundle more; true when these mains have decided it in time. */
+/** Submits one more bundle. True if these mains decide it in time. */
 function orders(cluster: Cluster, client: SimClient, ids: readonly number[], ms = 4 * T): boolean {
   const bundle = client.bundle([Buffer.from(`at ${cluster.now}`)]);
   for (const id of ids) cluster.submit(id, bundle);
@@ -42,7 +42,7 @@ const workingOf = (cluster: Cluster, id: number): WorkingSet | null => {
   return hardState === null ? null : (decodeHardState(hardState)?.working ?? null);
 };
 
-/** What each replica is sent from now on, statuses left out. */
+/** Records the messages sent to each replica from now on, except statuses. */
 function listen(cluster: Cluster): Map<number, ReplicaMessage[]> {
   const heard = new Map<number, ReplicaMessage[]>(cluster.nodes.map(({ id }) => [id, []]));
   cluster.tamper = (_, to, message) => {
@@ -199,7 +199,7 @@ t.test(
       /^nothing can be ordered for [\d.]+ m?s until node-0 is back: only the latest working set knows what was chosen$/;
     const start = { code: 'start', who: [left], count: 1 };
     t.equal(left, 0);
-    // It runs again and again, and says the same all the time.
+    // The replica starts one election after another, and its explanation stays the same.
     for (let at = 0; at < 40 * T; at += 37) {
       cluster.run(37);
       const { codes, state, action, words: said } = network(cluster);
@@ -209,7 +209,7 @@ t.test(
       const { causes, action: ownAction, ready, words: ownWords } = own(cluster, dropped);
       t.strictSame([codesOf(causes), ownAction, ready], [['working-set 0'], start, false], `after ${at} ms`);
       t.match(ownWords[0], words);
-      // An auxiliary hears no leader, and runs for nothing itself.
+      // An auxiliary receives nothing from a leader, and starts no election.
       const auxiliary = own(cluster, 2);
       t.strictSame(codesOf(auxiliary.causes), ['view-change ', 'member-away 0']);
       t.match(

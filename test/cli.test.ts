@@ -403,7 +403,10 @@ tap.test(
     complains(t, await quietStart(config), 'guard-copied', 2, /--moved[\s\S]*--readmit/);
     complains(t, await synod(['repair', config, '--moved', '--readmit']), 'usage', 2, /readmit/);
     const marks = readFileSync(signState);
-    t.match(await synod(['repair', config, '--moved']), { code: 0, stdout: /new location accepted[\s\S]*nothing to repair/ });
+    t.match(await synod(['repair', config, '--moved']), {
+      code: 0,
+      stdout: /new location accepted[\s\S]*nothing to repair/,
+    });
     t.match(await synod(['repair', config]), { code: 0 }, 'from now on');
     t.same(readFileSync(signState), marks, 'its marks are what they were');
 

@@ -1,5 +1,5 @@
-// The client over changes of the members: it learns the links from whoever answers, believes no one who sends others, and goes on with the members of the
-// next epoch; its receipts and streams cross with it.
+// The client across membership changes: it fetches epoch proofs from any node, rejects false ones, and continues with the next members.
+// Receipts and streams cross epochs too.
 
 import t from 'tap';
 import { fetchCheckpoint } from '../client/checkpoint.ts';
@@ -60,7 +60,7 @@ const learn = (node: EpochNode, epochs: EpochChain, timeoutMs = 20_000) =>
 
 const chainOf = ({ genesis }: EpochWorld) => new EpochChain({ genesis, crypto: native });
 
-t.test('[EPO-18] [WIRE-35] anybody tells the links, under any key, in as many answers as it takes', async (t) => {
+t.test('[EPO-18] [WIRE-35] any node serves epoch proofs, under any key, in several answers if needed', async (t) => {
   const world = new EpochWorld();
   world.idle(1);
   windows(world, EPOCH_PROOFS_MAX + 3);
@@ -126,7 +126,7 @@ t.test(
   },
 );
 
-t.test('[EPO-11] a second end of an epoch is refused by whoever knows the first', async (t) => {
+t.test('[EPO-11] a client that knows one end of an epoch refuses a second', async (t) => {
   const world = new EpochWorld();
   world.idle(1);
   windows(world, 1);
@@ -140,7 +140,7 @@ t.test('[EPO-11] a second end of an epoch is refused by whoever knows the first'
   node.answer = ({ from }) => ({ kind: 'epochs', from, links: rival.links });
   t.match(await learn(node, epochs), { epochs: 0, code: 'epoch-fork', fork: 1 });
   t.same(epochs.last.hash, world.epoch.hash);
-  // Whoever knows the genesis document alone cannot tell the two apart: SECURITY.md says so.
+  // The genesis document alone cannot tell the two ends apart (see SECURITY.md).
   t.match(await learn(node, chainOf(world)), { epochs: 1, code: null, fork: null });
 });
 
@@ -234,7 +234,7 @@ t.test(
         Array.from({ length: world.height }, (_, i) => i + 1),
       );
     }
-    // Each for whoever has the genesis document alone.
+    // Each can be verified with the genesis document alone.
     for (const receipt of receipts)
       t.notOk(
         'refused' in verifyReceiptFile(JSON.stringify(receipt), { genesis: world.genesis, crypto: native }),
@@ -297,7 +297,7 @@ t.test('[EPO-2] [EPO-7] a change that another one has overtaken ends, and what c
   t.match(await again, { code: 'control-refused' });
 });
 
-/** What a client hears of its connections. */
+/** Records the client's connection events. */
 function troubles(client: Client): { readonly lost: string[]; readonly suspected: string[] } {
   const [lost, suspected]: [string[], string[]] = [[], []];
   client.on('disconnected', ({ replica, code }) => lost.push(`${replica} ${code}`));
@@ -386,13 +386,13 @@ t.test(
   },
 );
 
-t.test('[EPO-16] [EPO-23] whoever has a stolen key says that it has another one now', async (t) => {
+t.test('[EPO-16] [EPO-23] a thief with a stolen key announces a new key', async (t) => {
   const net = await network(t, ['a', 'b', 'c', 'd']);
   const { world, nodes } = net;
   const client = await connectTo(t, net);
   await allOpen(client);
   const { lost, suspected } = troubles(client);
-  // No links say so, and nothing that it says counts.
+  // No epoch proof confirms the key, so the thief's messages do not count.
   world.idle(3);
   nodes.get('a')!.prove(stranger, 'nothing');
   const claims = new Set<number | null | undefined>();
@@ -409,7 +409,7 @@ t.test('[EPO-16] [EPO-23] whoever has a stolen key says that it has another one 
   nodes.get('b')!.tellLinks();
   await until(() => lost.includes('c rekey-missing'));
   t.strictSame(suspected, []);
-  // What is no proof at all may be the thief's, too: the connection ends, and the member is not blamed.
+  // An invalid proof may also come from the thief: the connection ends, and the member is not blamed.
   const forged = nodes.get('d')!;
   forged.forge(stranger);
   await until(() => lost.some((line) => line.startsWith('d ')));
@@ -579,7 +579,7 @@ t.test('[EPO-20] [WIRE-36] a certified checkpoint from anybody, and the log that
     t.equal(observer.height, world.height, 'and goes on with the next block');
   }
   t.match(await fetchIt(state.certificate.height), { refused: 'checkpoint-below' });
-  // What does not prove itself is not taken.
+  // Data without a valid proof is refused.
   const changes: [string, EpochNode['changesChunk']][] = [
     ['state-chunk-proof', (same) => ({ ...same, found: same.found && { ...same.found, bytes: Buffer.from('other') } })],
     ['state-unasked', (same) => ({ ...same, chunk: same.chunk + 100 })],
@@ -637,6 +637,6 @@ t.test('[EPO-16] [WIRE-14] a key that was a member’s is told so, and one that 
   t.match(answerTo(replicaKey('a'), 'replica'), { refused: 'handshake-key-retired' });
   t.match(answerTo(stranger, 'replica'), { refused: 'handshake-not-a-member' });
   t.match(answerTo(replicaKey('a2'), 'replica'), { peer: null, send: [{ kind: 'hello' }] });
-  // To ask for what proves itself needs no key in particular.
+  // Any key may request data that carries its own proof.
   t.match(answerTo(replicaKey('a'), 'client'), { peer: null, send: [{ kind: 'hello' }] });
 });

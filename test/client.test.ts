@@ -1,5 +1,5 @@
-// The client SDK against replicas that are made up here: real sockets, the real handshake, real keys and certificates, and for every
-// lie that a replica can tell an honest one with that one answer replaced.
+// Tests the client SDK against fake replicas with real sockets, handshakes, keys and certificates. Each lying replica is an honest one with
+// one answer replaced.
 
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
@@ -64,7 +64,7 @@ const genesisHash = genesisBlock({
 
 // ---- replicas made up -------------------------------------------------------------------------------------------------
 
-/** What is decided, and what waits to be: the part that honest replicas agree on. */
+/** The decided blocks and waiting bundles, which all honest replicas share. */
 class Log {
   readonly blocks: Block[] = [];
   readonly pool: SignedBundle[] = [];
@@ -238,7 +238,7 @@ class Replica {
   /** After the block of this height a stream's connection is silent for good. */
   silentAbove = Number.POSITIVE_INFINITY;
   fellSilent = 0;
-  /** False: whoever connects has no answer to its handshake. */
+  /** If false, the replica does not answer handshakes. */
   greets = true;
   changesBlock: (block: door.FollowedBlock, made: Block) => door.FollowedBlock = (same) => same;
   changesReceipt: (receipt: door.BundleReceipt, bundle: SignedBundle | undefined) => door.BundleReceipt = (same) =>
@@ -439,7 +439,7 @@ const range = (from: number, to: number) => Array.from({ length: to - from + 1 }
 
 // ---- connecting -------------------------------------------------------------------------------------------------------
 
-t.test('connects, submits, and hands out a receipt that stands for itself', async (t) => {
+t.test('connects, submits, and returns a self-contained receipt', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect();
   const receipt = await client.submit(text('hello'));
@@ -524,7 +524,7 @@ t.test('many at once share bundles, in order', async (t) => {
   );
 });
 
-t.test('the first leaves at once; what comes while it is in flight waits for company', async (t) => {
+t.test('the first transaction leaves at once, and later ones are batched while it is in flight', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.automatic = false;
   const client = await connect({ bundleDelayMs: 60_000 });
@@ -579,7 +579,7 @@ t.test('a bundle of its own stands in one piece', async (t) => {
   t.equal(await codeOf(client.submit(new Uint8Array(parameters.transactionBytesMax + 1))), 'transaction-too-large');
 });
 
-t.test('bytes that the caller changes too early cost nobody a reputation', async (t) => {
+t.test('no replica is blamed for bytes that the caller changes too early', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
   log.automatic = false;
   const client = await connect();
@@ -708,7 +708,7 @@ t.test('the connection to the primary breaks: the others get what is in flight',
   await until(() => events.filter((event) => event === `connected ${replicas[0]!.name}`).length >= 1);
 });
 
-t.test('a primary that says nothing is passed by', async (t) => {
+t.test('a silent primary is bypassed', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ retryMs: 60 });
   replicas[0]!.onSubmit = () => undefined;
@@ -764,7 +764,7 @@ t.test('BUD-8: a bundle that the pool reports as dropped is sent again without a
   );
 });
 
-t.test('where every receipt takes long, nothing is sent twice', async (t) => {
+t.test('if every receipt is slow, nothing is sent twice', async (t) => {
   const { replicas, connect } = await cluster(t);
   const client = await connect({ witnessMs: 20, retryMs: 60 });
   // The answers wait until the client has looked at its bundle twice: the network is busy, and nobody withholds anything.
@@ -866,7 +866,7 @@ t.test('a forged head moves nothing', async (t) => {
   t.equal((await client.submit(text('a'))).height, 3);
 });
 
-t.test('what one replica alone says is no end: expired, passed, invalid', async (t) => {
+t.test('a refusal by one replica is not final: expired, passed, invalid', async (t) => {
   for (const code of ['expired', 'sequence-passed', 'bundle-invalid'] as const) {
     const { log, replicas, connect } = await cluster(t);
     const client = await connect();
@@ -879,7 +879,7 @@ t.test('what one replica alone says is no end: expired, passed, invalid', async 
   }
 });
 
-t.test('f+1 are an end', async (t) => {
+t.test('a refusal by f+1 replicas is final', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
   const client = await connect({ bundleTransactionsMax: 1 });
   const session = client.session;
@@ -914,7 +914,7 @@ t.test('a bundle whose time has passed is rejected when that is certain', async 
   t.same(mine(log), ['c']);
 });
 
-/** What someone on the path could send in place of the replicas' own answers, none of them forged. */
+/** Genuine answers that an attacker on the path could replay instead of the current ones. */
 const replays: Readonly<Record<string, (query: door.QueryBundle, now: door.QueryAnswer) => Partial<door.QueryAnswer>>> =
   {
     'to the question of another day': ({ question }) => ({ question: Math.max(1, question - 1) }),
@@ -955,7 +955,7 @@ t.test('WIRE-28: old, foreign and early denials refuse nothing, and the receipt 
   }
 });
 
-t.test('the word of a replica behind, about an earlier session of this number, ends nothing', async (t) => {
+t.test('the answer of a lagging replica about an earlier session of this number is not final', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.grow(5);
   const client = await connect({ validBlocks: 3 });
@@ -975,7 +975,7 @@ t.test('the word of a replica behind, about an earlier session of this number, e
   t.equal(await code, 'expired');
 });
 
-t.test('whoever has forgotten the blocks does not say that it was never ordered', async (t) => {
+t.test('a replica that has pruned the blocks cannot deny that a bundle was ordered', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ validBlocks: 3 });
   for (const replica of replicas) {
@@ -1159,7 +1159,7 @@ t.test('a replica that does not answer the connection of a stream is left for an
 
 t.test('a replica that falls silent in a stream is left: no gap, and no block twice', async (t) => {
   const { log, replicas, connect } = await cluster(t);
-  // Where it ends, some blocks have been sent and not been proved.
+  // When the stream stops, some blocks have been sent but not proved.
   log.uncertified = (height) => height % 4 !== 0;
   log.grow(20);
   const client = await connect({ silenceMsMax: 300 });

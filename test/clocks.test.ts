@@ -1,5 +1,5 @@
-// Clocks that were wrong for a while and are right again: nothing may stand still for as long as they were wrong (BLK-4, BLK-9). Whole clusters in
-// virtual time; clocks-e2e.test.ts does the same to processes.
+// After wrong clocks are corrected, the chain must not stop for the length of the error (BLK-4, BLK-9). These tests use whole clusters in
+// virtual time, and clocks-e2e.test.ts uses processes.
 
 import t from 'tap';
 import type { Protocol } from '../protocol/base/modes.ts';
@@ -34,14 +34,14 @@ function rollingRestart(cluster: Cluster): void {
   }
 }
 
-/** Whether a transaction more is ordered within a few view changes: by all, or by the first three, for an auxiliary of Cheap Paxos keeps no log. */
+/** True if one more transaction is ordered within a few view changes, by all replicas or by the first three (auxiliaries keep no log). */
 function goesOn(cluster: Cluster, client: SimClient): boolean {
   const { T, VC } = boundsOf(cluster);
   const ids = cluster.live().filter((id) => id < 3 || cluster.genesis.protocol !== 'cheap-paxos');
   return orders(cluster, client, { at: 1, ids, ms: 2 * T + VC(1) });
 }
 
-/** The time of the last block, less the time that it is. */
+/** Returns the time of the last block minus the current time. */
 const chainAheadMs = (cluster: Cluster): number => cluster.delivered[1]!.at(-1)!.block.header.time - cluster.now;
 
 const all: readonly Protocol[] = ['pbft', 'raft', 'multi-paxos', 'basic-paxos', 'fast-paxos', 'cheap-paxos'];

@@ -26,7 +26,7 @@ for (const protocol of protocols) {
     const mains = mainsOf(cluster.genesis).map(Number);
     const client = new SimClient(cluster.genesis, 'alice');
     const bundle = (what: string) => client.bundle([text(what)], { validUntil: 4_000 });
-    /** At every replica again and again, as a client does; whether all that are up have it in time. */
+    /** Submits repeatedly to every replica, as a client does. True if all running replicas decide in time. */
     const orders = (each: SignedBundle): boolean => {
       const everywhere = () => mains.every((id) => cluster.nodes[id]!.core === null || cluster.has(id, each));
       for (let tries = 0; tries < 20; tries++) {
@@ -39,7 +39,7 @@ for (const protocol of protocols) {
     return { cluster, mains, bundle, orders, agree };
   };
 
-  t.test(`${protocol}: one order, and each bundle once, however often and wherever it is said`, async (t) => {
+  t.test(`${protocol}: one order, and each bundle once, however often and wherever it is sent`, async (t) => {
     const { cluster, mains, orders, bundle, agree } = begin();
     const sent = Array.from({ length: 12 }, (_, i) => bundle(`${i}`));
     for (const each of sent) for (const id of mains) cluster.submit(id, each);
@@ -81,7 +81,7 @@ for (const protocol of protocols) {
       }
   });
 
-  t.test(`${protocol}: who was away comes back by blocks, and by a checkpoint`, async (t) => {
+  t.test(`${protocol}: a replica that was down catches up by blocks, and by a checkpoint`, async (t) => {
     for (const retain of [Number.POSITIVE_INFINITY, 8]) {
       const { cluster, mains, orders, bundle, agree } = begin({ parameters: { checkpointInterval: 16, window: 4 } });
       for (const { disk } of cluster.nodes) disk.retain = retain;

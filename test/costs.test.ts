@@ -1,4 +1,4 @@
-// What a stranger's frame costs, counted in signature checks and new keys: cheap checks refuse it before dear ones begin.
+// Counts the signature checks and new keys that a stranger's frame costs. Cheap checks must refuse the frame before expensive ones begin.
 
 import t from 'tap';
 import type { Bytes } from '../crypto/bytes.ts';
@@ -132,7 +132,7 @@ t.test('[EPO-13] a peer is blamed for a forged control transaction, and not for 
   t.equal(codeOf(epoch, crypto, { kind: 'block-data', block: proposal }), 'bundle-signature', 'also in a block');
 });
 
-/** What a replica of this epoch says to a message of its second member. */
+/** Returns the verdict of a replica of this epoch on a message from the second member. */
 function codeOf(document: EpochDocument, crypto: Crypto, message: ReplicaMessage): string {
   const payload = encodePayload(message);
   const signature = replicaKey('b').sign(signingBytes(document.chainId, message, payload));

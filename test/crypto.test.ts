@@ -152,7 +152,7 @@ t.test('CCTV: accepted is the one vector without a flag, and admission follows t
     if (opensslVerify(null, M, publicKeyObject(A), signature)) acceptedByOpenssl += 1;
   }
   t.equal(accepted, 1);
-  // Teeth: without the rule in front of it, OpenSSL accepts a good part of them.
+  // This shows that the rule matters: without it, OpenSSL accepts many of these vectors.
   t.ok(acceptedByOpenssl > (rawRefusesSmallOrder ? 40 : 100), `${acceptedByOpenssl} accepted by OpenSSL alone`);
 });
 
@@ -369,7 +369,7 @@ t.test('every torsion component on the key and on R: accepted without any, and o
       }
     }
   }
-  // Teeth: the equation alone holds for many more than the two that are clean.
+  // This shows that the rule matters: the equation alone holds for many more than the two clean cases.
   t.ok(cofactorless > (rawRefusesSmallOrder ? 10 : 20), `${cofactorless} accepted by OpenSSL alone`);
 });
 

@@ -1,4 +1,4 @@
-// The demo as `npm start -- --protocol X` runs it, in every protocol in which members are trusted, with real processes. e2e.test.ts has it for PBFT.
+// Runs the demo (`npm start -- --protocol X`) for every crash-fault protocol, with real processes. e2e.test.ts covers PBFT.
 // Suite: long, 60 s.
 
 import { readdirSync } from 'node:fs';

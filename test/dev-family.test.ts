@@ -1,5 +1,5 @@
-// `synod dev --protocol X` in every protocol in which members are trusted, with real processes: until `synod why` calls it healthy, and
-// a line that is typed in is ordered. e2e.test.ts has it for PBFT.
+// Runs `synod dev --protocol X` for every crash-fault protocol, until `synod why` reports it healthy and a typed line is ordered.
+// e2e.test.ts covers PBFT.
 // Suite: long, 40 s.
 
 import { readFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// The client door (daemon/gateway/) and the metrics over real sockets, in front of a replica that decides what the test says; the HTTP
-// door is in http.test.ts. Adversary's book A12 to A15, A25, A26.
+// Tests the gateway (daemon/gateway/) and the metrics over real sockets, with a replica that the test controls. http.test.ts covers the
+// HTTP API. Rows A12 to A15, A25 and A26 of docs/adversary.md.
 // Suite: short, every Node.
 
 import t from 'tap';
@@ -8,7 +8,8 @@ import { inclusionProof, leafHash, merkleRoot } from '../crypto/merkle.ts';
 import { MerkleTree } from '../crypto/tree.ts';
 import { defaultGatewayLimits } from '../daemon/gateway/limits.ts';
 import { certify } from '../daemon/gateway/receipt-tracker.ts';
-import { seriesTable } from '../daemon/series.ts'; import { Metrics } from '../daemon/telemetry/metrics.ts';
+import { seriesTable } from '../daemon/series.ts';
+import { Metrics } from '../daemon/telemetry/metrics.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
 import type { Block } from '../protocol/chain/block.ts';

@@ -169,7 +169,7 @@ t.test('SES-3, SES-5: a full bucket has room above the checkpoint that forgets i
   );
 });
 
-t.test('SES-1, SES-5: a session whose bucket is full stands in another, and only once', async (t) => {
+t.test('SES-1, SES-5: a session whose bucket is full is stored in another, and only once', async (t) => {
   const world = new World();
   const bundle = world.bundle('x');
   world.crowd(bundle, 0, 3);
@@ -205,7 +205,7 @@ t.test('SES-4, SES-5: a session that opens again changes its bucket only if it w
   }
 });
 
-t.test('SES-8: a control transaction stands although the table is full', async (t) => {
+t.test('SES-8: a control transaction is ordered although the table is full', async (t) => {
   const world = new World();
   const plain = world.bundle('x');
   const control = { ...world.bundle(world.control()), session: plain.session };

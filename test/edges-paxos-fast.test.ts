@@ -147,7 +147,7 @@ t.test('EPO-12: a leader settles nothing in the step that ends the epoch', async
   t.equal(r.step(...['a2', 'b2', 'c2'].map((name, i) => r.from(i + 1, `fast-accepted 5 end1 ${name}`))), 'decide end1');
 });
 
-t.test('FST-C-2: three collisions close a ballot, and the next open ballot counts anew', async (t) => {
+t.test('FST-C-2: three collisions close a ballot, and the next open ballot counts from zero', async (t) => {
   const r = leader();
   for (const slot of [1, 2]) {
     t.notMatch(collide(r, slot), /prepare/);

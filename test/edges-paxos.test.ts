@@ -396,7 +396,7 @@ t.test('PXS-M-2: the first election waits T/2 for each place, and for a majority
   t.equal(multi().wait(2 * T), '');
 });
 
-t.test('CFT-E-1: after a promise a replica waits anew, by its place after that proposer', async (t) => {
+t.test('CFT-E-1: after a promise a replica waits again, by its place after that proposer', async (t) => {
   for (const [proposer, place] of [
     [1, 0],
     [0, 1],

@@ -76,7 +76,7 @@ t.test(
   },
 );
 
-t.test('LOOP-1: a status presses if it tells news, and always between views and in quarantine', async (t) => {
+t.test('LOOP-1: a status is urgent if it has news, and always between views and in quarantine', async (t) => {
   const solo = replica();
   t.ok(presses(solo, solo.status()));
   solo.hear(1, solo.status());

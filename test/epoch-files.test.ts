@@ -70,7 +70,7 @@ function synod(...args: readonly string[]) {
 
 const abc = ['a', 'b', 'c'];
 
-/** What a replica's HTTP door says of the epochs, and takes in; nothing stands behind it. */
+/** A stub of the epoch routes of the HTTP API, without a replica. */
 async function fakeDoor(t: Test, answers: { epochs: () => Uint8Array; posted?: () => void }): Promise<string> {
   const server = createServer(({ url, method }, response) => {
     if (method === 'POST') answers.posted?.();
@@ -166,7 +166,7 @@ t.test('a plan says what comes of a change before anybody signs', async (t) => {
   t.strictSame(ready.parameters, [{ name: 'window', before: 8, after: 4 }]);
 });
 
-t.test('a plan says how a newcomer comes nearer, by what it and the members said twice', async (t) => {
+t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses', async (t) => {
   const { epoch } = new EpochWorld();
   const adds = opened(controlFor(epoch, { changes: [adding('e')], by: abc }));
   type Heights = Readonly<Record<string, number | null>>;
@@ -240,7 +240,7 @@ t.test('a plan says how many operators a change needs, then and now, and what is
   t.notMatch(least.words, /take the network over/, 'f+1 are enough');
   t.match(plan('abcd', 3, [policy('quorum')]).words, /^a change needs 3 of 4 signatures now, 3 of 4 then$/m);
   t.match(plan('abcd', 2, [policy(4)]).words, /beware: the next change will need every operator/);
-  // The number stays, and the members that are borne become more.
+  // The number stays, while more faulty members are tolerated.
   const grown = plan('abcdef', 2, [adding('g')]);
   t.strictSame(grown.policy, { before: { need: 2, operators: 6 }, after: { need: 2, operators: 7 } });
   t.match(
@@ -261,7 +261,7 @@ t.test('a plan says how many operators a change needs, then and now, and what is
   }
 });
 
-t.test('a plan from a machine without a network directory asks the doors that are given', async (t) => {
+t.test('without a network directory, a plan asks the given HTTP APIs', async (t) => {
   const at = (name: string) => join(directory, name);
   const directory = t.testdir();
   const world = new EpochWorld();
@@ -686,7 +686,7 @@ t.test('a change that was not taken is not reported as if it were', async (t) =>
   t.match((await submit(ours, over)).stderr, /another change ended epoch 0, .*\n.* for epoch 2, /);
   t.match(await submit(theirs, over), { code: 0, stdout: 'epoch 1 began at height 3: a, b, c, d\n' });
 
-  // What is not proved is nobody's end: it may still be decided.
+  // An end without a proof does not count: the change may still be decided.
   const [link] = world.links;
   const bent = Uint8Array.from(link!, (byte, i) => (i === link!.length - 100 ? byte ^ 1 : byte));
   const liar = await fakeDoor(t, { epochs: () => encodeEpochsFile(chainId, [bent]) });
@@ -704,7 +704,7 @@ t.test('a change that was not taken is not reported as if it were', async (t) =>
   t.match(run, { code: 1, stderr: /\[control-not-decided\]\n/ });
 });
 
-t.test('a plan for a network is one for the last epoch that any of its doors can prove', async (t) => {
+t.test('a plan is for the last epoch that any HTTP API of the network can prove', async (t) => {
   const directory = t.testdir({ net: { a: {}, b: {}, c: {} } });
   const at = (name: string) => join(directory, name);
   const world = new EpochWorld();

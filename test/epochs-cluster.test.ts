@@ -55,7 +55,7 @@ function begin(options: ClusterOptions = {}) {
   return { cluster, operators, client, order, everywhere, epochs, inEpoch };
 }
 
-/** To everybody, again and again, until the epoch at hand has ended; or the cluster is so old. */
+/** Submits repeatedly to all replicas, until the current epoch ends or the cluster reaches the time limit. */
 function submitUntilTaken(cluster: Cluster, operators: Operators, bundle: SignedBundle, untilMs: number): void {
   const { epoch } = operators.epoch;
   const again = () => {
@@ -241,7 +241,7 @@ t.test('[EPO-17] from four to seven and back to four under load: every one of th
       cluster.until(() => sent.every(isPlaced), 5_000),
       'none is lost',
     );
-    // Who has gone goes on observing, to the very end.
+    // Removed members keep observing until the end.
     t.ok(cluster.until(() => [0, 1, 2, 3].every((id) => cluster.nodes[id]!.disk.head === cluster.chain.size), 5_000));
   }
 });
@@ -262,7 +262,7 @@ t.test(
       const { epoch } = cluster.nodes[changes.members[0]!]!;
       changes.submit({ kind: 'change', what, pick: 7919 * pick });
       const ended = () => changes.members.every((id) => cluster.nodes[id]!.epoch.epoch > epoch.epoch);
-      // What changes nothing, or could never be signed again, is refused.
+      // A change is refused if it has no effect, or if no later change could be signed.
       if (!cluster.until(ended, 600)) continue;
       // Time for an epoch in which one operator alone is enough.
       cluster.run(400);
@@ -494,7 +494,7 @@ t.test('[EPO-12] everybody crashes at the end of the epoch', async (t) => {
     armed = true;
     const change = operators.bundle([set('window', 4)]);
     cluster.submit(1, change);
-    // Its client tries again: a pool is memory.
+    // The client retries, because pools are not durable.
     const again = () => {
       if (cluster.placeOf(toHex(change.digest)) !== undefined) return;
       for (const id of cluster.live()) cluster.submit(id, change);
@@ -569,7 +569,7 @@ t.test('[EPO-12] [ACC-4] changes and faults of all kinds together, from seeds', 
       const roll = Math.floor(cluster.random() * 5);
       const bundle =
         roll < 2
-          ? // Two keep their keys: whoever is several epochs behind knows somebody (ADR 10).
+          ? // Two keep their keys, so a replica that is several epochs behind still knows a peer (ADR 10).
             operators.rekey(2 + Math.floor(cluster.random() * 2))
           : operators.bundle([
               roll === 2

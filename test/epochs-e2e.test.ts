@@ -25,7 +25,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
     const { code, stderr } = await ended;
     t.equal(code, 0, `ordered: ${text} ${stderr}`);
   };
-  /** Made with the epochs that this replica can prove, signed by these operators, handed in. */
+  /** Builds a change from the epochs that this replica can prove, signs it as these operators, and submits it. */
   const change = async (name: string, by: readonly string[], args: readonly string[], joining?: readonly string[]) => {
     const epochs = await fetch(`${door(name)}/v1/epochs`);
     writeFileSync(join(dir, 'net.epochs'), new Uint8Array(await epochs.arrayBuffer()));
@@ -93,7 +93,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
     '[EPO-23] the doors have stayed open for the replica with another key',
   );
   t.strictSame(await between(), awake, 'and the links between them');
-  // Killed in the middle of the switch, by the word that says that it has begun.
+  // The replica is killed as soon as it logs that the switch has begun.
   const killed = nodes.get('node-0')!;
   killed.child.stdout?.on('data', (chunk: string) => {
     if (/the epoch has ended/.test(chunk)) killed.child.kill('SIGKILL');
@@ -106,7 +106,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   await inEpoch(3, four);
   await order('all four again');
 
-  // It moves. Nobody answers at what its config says of the others, so it is they who find it where the epoch says.
+  // The replica moves. The peer addresses in its config are dead, so the peers must connect to the address in the epoch.
   await stop('node-3');
   const newPort = await freePort();
   const moved = {
@@ -181,7 +181,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   t.equal(gone.code, 2, 'nobody starts it again');
   t.match(gone.stderr, /^synod: .* \[not-a-member\]$/m);
   await order('without the first');
-  // Its doors say which epoch it is; nobody hands over a file.
+  // The HTTP APIs report the epoch, so no file is needed.
   const plan = await synod('param', 'set', 'window=7', '--network', 'net', '--plan', '--json');
   t.match(JSON.parse(plan.stdout), {
     epoch: 6,
@@ -191,7 +191,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   });
   t.equal(plan.stderr, '');
 
-  // From a later epoch on, with its links; by the doors, and from a log.
+  // From a later epoch on, with its epoch proofs: over the network, and from a log.
   const { height } = (await status('node-4'))!;
   await ok('export', '--network', 'net', '--from', `${height - 1}`, '--out', 'late.chain');
   const late = await ok('verify', 'late.chain', ...genesis, '--json');

@@ -1,5 +1,5 @@
-// Whoever was away while every key of the others changed, with real processes: a replica that starts with the members of long ago, a client that holds the
-// genesis document and old addresses; nodes that observe, serve, follow each other, begin at a checkpoint, and are promoted when they are close.
+// A replica and a client return after every key of the others has changed, with real processes. Both know only the old members and
+// addresses. Observers serve, follow each other, begin at a checkpoint, and are promoted when they have nearly caught up.
 // Suite: long, 130 s.
 
 import { writeFileSync } from 'node:fs';
@@ -13,7 +13,7 @@ import { EpochNet, GENESIS } from './support/epoch-net.ts';
 
 t.setTimeout(0);
 
-t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] nobody is lost who was away', async (t) => {
+t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a long absence', async (t) => {
   const dir = t.testdir();
   const net = new EpochNet(t, dir);
   const { synod, ok, start, stop, config, door, status, eventually, inEpoch, change, submit, isClose } = net;

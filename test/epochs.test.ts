@@ -341,7 +341,7 @@ t.test('[WIRE-33] control transactions: one encoding, and no bytes make the read
   t.equal(codeOf(decodeControl(sha256, concat(tag, new Uint8Array(60_000)))), 'field-out-of-range', 'larger than any');
 });
 
-/** The block that a careless primary would make of these bundles on the head: only what is asked for is wrong. */
+/** Returns the block that a careless primary would build from these bundles on the head. Only the requested flaw is present. */
 function careless(world: EpochWorld, bundles: Block['bundles']): Block {
   const { ledger } = world;
   const plain = world.bundle('filler');
@@ -393,7 +393,7 @@ t.test(
       t.strictSame(built?.block.bundles, [plain], 'no honest primary proposes it');
     }
 
-    // What was good when it was admitted and is not any more leaves the pool with its code.
+    // A bundle that became invalid after its admission leaves the pool with its code.
     const late = world.bundle(
       controlFor(world.epoch, { changes: [set('blockBytesMax', 400_000)], by: abc, body: { validUntil: asHeight(2) } }),
     );
@@ -604,7 +604,7 @@ t.test('[EPO-11] a follower crosses epochs by the blocks themselves; without bod
   const informed = verifierOf(epochs);
   for (const each of world.blocks) t.equal(codeOf(informed.feed(fed(each, false))), 'ok');
 
-  // An epoch that has ended goes on for nobody.
+  // No follower continues an epoch that has ended.
   const stubborn = verifierOf(new EpochChain({ genesis: world.genesis, crypto: native }));
   for (const each of world.blocks.slice(0, 3)) stubborn.feed(fed(each, true));
   const old = new EpochWorld();
@@ -713,7 +713,7 @@ t.test('[EPO-17] an observer keeps the log that a member starts from, through ev
   const begin = () => new Observer({ sha256, genesis: world.genesis }, disk.writes === 0 ? null : disk.recover());
   let observer = begin();
   for (const [i, { block, certificate, epoch }] of world.blocks.entries()) {
-    // It starts anew now and then, as after a crash.
+    // The observer restarts now and then, as after a crash.
     if (i % 5 === 3) observer = begin();
     t.equal(observer.document.epoch, epoch.epoch, `block ${block.header.height}`);
     disk.write(observer.take(block, certificate));

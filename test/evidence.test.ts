@@ -1,5 +1,5 @@
-// Evidence (docs/wire.md, "Evidence"; docs/spec.md, "Accountability"): what proves a key guilty and what does not, that honest replicas
-// notice it, keep it and never give any against an honest one. Whole clusters in virtual time; SEEDS=500 for more lives.
+// Tests which messages prove a key guilty (docs/wire.md, "Evidence"; docs/spec.md, "Accountability"). Honest replicas must detect and keep
+// evidence, and never accuse an honest member. Whole clusters in virtual time; SEEDS=500 gives more runs.
 
 import { mkdirSync, readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -206,7 +206,7 @@ t.test('EVD-3: what an honest replica does sign proves nothing', async (t) => {
     t.equal(codeOf(encodeEvidence(pieceOf(a, b, links))), 'evidence-no-conflict', name);
   const same = pieceOf(cases[1]!.a, cases[1]!.a);
   t.equal(codeOf(encodeEvidence(same)), 'evidence-order second', 'the same twice');
-  // What has a place of its own is no statement of this sort at all.
+  // A message that has a place of its own is not a statement of this kind.
   t.throws(() => pieceOf({ kind: 'fetch-checkpoint' }, cases[0]!.a), /pledges and proposals/);
 });
 
@@ -233,7 +233,7 @@ t.test('EVD-3: a view-change denies exactly the commits that its sender could no
   t.notOk(denies({ ...asking(4, null), epoch: asEpoch(1) }, place(3, 7)), 'of another epoch');
 });
 
-t.test('EVD-1, EVD-2: whatever is changed in a piece, it proves nothing any more', async (t) => {
+t.test('EVD-1, EVD-2: any change makes a piece of evidence invalid', async (t) => {
   for (const { name, a, b, links } of cases) {
     const bytes = encodeEvidence(pieceOf(a, b, links));
     // Every byte of the small ones; of those with certificates inside, enough of them.
@@ -385,7 +385,7 @@ const voteFor = (kind: Vote['kind'], view: number, { header, hash }: Block): Vot
   hash,
 });
 
-/** What a key in our hand says: its core is down. */
+/** Sends a message under a key that the test controls. The key's core is down. */
 function says(cluster: Cluster, from: number, to: number, ...messages: ReplicaMessage[]): void {
   for (const message of messages) {
     cluster.inject(from, to, message);
@@ -727,7 +727,7 @@ t.test('ACC-2: what is kept is bounded, the oldest stay; damage is told and harm
 
 // ---- honest replicas never give any ---------------------------------------------------------------------------------------
 
-t.test('ACC-3: who signs two things is found by the ear that listens to the honest', async (t) => {
+t.test('ACC-3: the check that watches honest replicas detects two conflicting signatures', async (t) => {
   const heard = (...messages: ReplicaMessage[]) => {
     const said = new EverythingSaid(4);
     for (const block of [...blocks, sibling]) said.know(block);
@@ -743,7 +743,7 @@ t.test('ACC-3: who signs two things is found by the ear that listens to the hone
   );
 });
 
-t.test('ACC-3: honest lives with crashes, restarts, splits and loss never give evidence', async (t) => {
+t.test('ACC-3: honest runs with crashes, restarts, splits and loss never give evidence', async (t) => {
   const only = process.env.SEED === undefined ? null : [Number(process.env.SEED)];
   const seeds = only ?? Array.from({ length: Number(process.env.SEEDS ?? 24) }, (_, i) => i + 1);
   let statements = 0;

@@ -1,5 +1,5 @@
-// The adversary's book where members are trusted: rows A28 to A31 of docs/adversary.md, and the examples of the papers, on whole clusters in virtual time. What a rule is there
-// for is played a second time with the rule taken out, and must fail then.
+// Crash-fault mode: rows A28 to A31 of docs/adversary.md and the examples of the papers, on whole clusters in virtual time. A scenario that
+// justifies a rule runs a second time without the rule, and must then fail.
 
 import t, { type Test } from 'tap';
 import { toHex } from '../crypto/bytes.ts';
@@ -66,7 +66,7 @@ function links(cluster: Cluster, pairs: readonly (readonly [number, number])[]):
   cluster.tamper = (from, to, message) => (open.has(`${from} ${to}`) ? message : null);
 }
 
-t.test('A28 partly connected: who reaches a majority leads within three elections, and stays', async (t) => {
+t.test('A28 partly connected: a replica that reaches a majority leads within three elections, and stays', async (t) => {
   for (const protocol of ELECTED) {
     // The leader reaches one other only, and that one is the only one that reaches a majority (etcd in the Cloudflare outage of 2020; the quorum-loss case of OmniPaxos).
     const { cluster, client, leader } = begin(protocol);
@@ -89,7 +89,7 @@ t.test('A28 partly connected: who reaches a majority leads within three election
   }
 });
 
-t.test('A28 a chain: who is cut off from the leader alone, or returns, unseats nobody', async (t) => {
+t.test('A28 a chain: a replica that is cut off from the leader alone, or returns, unseats nobody', async (t) => {
   for (const protocol of ELECTED) {
     const { cluster, client, leader } = begin(protocol, { n: 3 });
     const [middle, end] = [(leader + 1) % 3, (leader + 2) % 3];
@@ -170,7 +170,7 @@ function collision(t: Test): void {
   cluster.tamper = (from, to, message) => {
     if (message.kind === 'fast-accept' && from === b) return null;
     if (message.kind === 'fast-accept' && to === b) return null;
-    // What is accepted is heard by one learner alone.
+    // Only one learner receives the acceptances.
     return message.kind === 'fast-accepted' && to !== a ? null : message;
   };
   cluster.submit(a, chosen!);
@@ -181,7 +181,7 @@ function collision(t: Test): void {
   cluster.crash(leader);
   cluster.crash(a);
   cluster.tamper = null;
-  // What the one with the other value has accepted is heard last.
+  // The acceptance of the other value arrives last.
   cluster.slowMs = (id) => (id === b ? 30 : 0);
   const rest = ids(cluster).filter((id) => id !== leader && id !== a);
   const both = () => rest.every((id) => cluster.has(id, chosen!) && cluster.has(id, other!));
@@ -198,7 +198,7 @@ t.test('A30 a collision in a fast round, and the coordinator crashes: what may h
 
 // ---- A31 ------------------------------------------------------------------------------------------------------------------
 
-/** Whoever keeps a log and is a member is in the next epoch. */
+/** Every member that keeps a log is in the next epoch. */
 const hasChanged = ({ nodes, genesis }: Cluster) =>
   mainsOf(genesis).every((id) => nodes[id]!.core === null || nodes[id]!.epoch.epoch >= 1);
 const documents = ({ nodes }: Cluster) =>
@@ -257,7 +257,7 @@ t.test('A31 two changes at once, at two replicas: one of them ends the epoch', a
 
 // ---- the papers' own examples -----------------------------------------------------------------------------------------------
 
-/** Whoever is to lead next is the `candidate`: of the others' requests none arrives. */
+/** Makes `candidate` the next leader by dropping the requests of the others. */
 function figure8(t: Test): void {
   const { cluster, client, leader: s1 } = begin('raft');
   const [s2, s3, s4, s5] = [1, 2, 3, 4].map((i) => (s1 + i) % 5) as [number, number, number, number];
@@ -268,7 +268,7 @@ function figure8(t: Test): void {
   cluster.tamper = (from, to, message) => {
     if (message.kind === 'request-vote') return from === candidate ? message : null;
     if (message.kind !== 'append-entries') return message;
-    // Whatever S1 has decided nobody hears of, when it leads for the second time.
+    // When S1 leads for the second time, no replica learns of its decisions.
     if (message.entry === null) return from === s1 && candidate === s1 && message.decided >= height ? null : message;
     return from === sender && reaches(to, message.entry.value.header.height) ? message : null;
   };
@@ -295,7 +295,7 @@ function figure8(t: Test): void {
   );
   cluster.run(T / 2);
   cluster.crash(s1);
-  // (d) S5 is elected by S2, S3 and S4: its last entry is of a later term. What stood on a majority is gone.
+  // (d) S5 is elected by S2, S3 and S4: its last entry is of a later term. The entry that a majority held is gone.
   cluster.boot(s5);
   candidate = s5;
   sender = s5;
@@ -317,7 +317,7 @@ t.test('RAFT-L-3: figure 8 of the Raft paper, an entry of an old term is not com
   holdsBy(t, () => figure8(t), anyTermCounts, 'two blocks at one height, where any term counts');
 });
 
-/** Three of five accept, one learner hears of it; the leader goes, and who leads next has never seen the value. */
+/** Three of five accept, and one learner learns this. The leader fails, and the next leader has never seen the value. */
 function laterBallot(t: Test, protocol: 'multi-paxos' | 'basic-paxos'): void {
   const { cluster, client, leader } = begin(protocol);
   const bundle = client.bundle([text('chosen')]);
@@ -368,7 +368,7 @@ t.test('A32 CFT-T-1: a replica that hangs unseats nobody, and one that leads is 
       follower.cluster.nodes[other]!.stalledUntil = follower.cluster.now + 4 * T;
       follower.cluster.run(4 * T + 300);
     }
-    // In ballots of its own: Cheap Paxos leaves out whom nobody hears (CHP-5), in Fast Paxos too few may answer (FST-C-2).
+    // The leader may take new ballots: Cheap Paxos drops a silent main (CHP-5), and in Fast Paxos too few may answer (FST-C-2).
     t.equal(follower.cluster.primary, follower.leader, `${protocol}: the same one leads`);
 
     const { cluster, client, leader } = begin(protocol);
@@ -382,7 +382,7 @@ t.test('A32 CFT-T-1: a replica that hangs unseats nobody, and one that leads is 
     );
     cluster.run(6 * T);
     t.ok(everybodyHas(cluster, bundle), 'and the one that hung follows');
-    // Where mains are counted it is left out and taken back, in a ballot each.
+    // Cheap Paxos drops the replica and takes it back, with one ballot each.
     t.ok(
       elections(cluster) - before <= (protocol === 'cheap-paxos' ? 4 : 2),
       `${elections(cluster) - before} elections`,

@@ -15,7 +15,7 @@ t.setTimeout(0);
 const page = projectPath('docs/family.md');
 const STEP_MS = 10;
 const T = 500;
-/** Said whether or not anything is ordered. */
+/** Messages that are sent even if nothing is ordered. */
 const QUIET: ReadonlySet<string> = new Set(['status', 'checkpoint', 'open-round']);
 const text = (value: string) => Buffer.from(value);
 
@@ -52,7 +52,7 @@ function measure(protocol: Protocol, n: number, what: 'delays' | 'writes', at: '
     order();
     cluster.run(700);
   }
-  // Not long before, so that nothing is thought to be lost and said again.
+  // Only shortly before, so that nothing is retransmitted.
   order();
   cluster.run(60);
   let [messages, toAuxiliary] = [0, 0];

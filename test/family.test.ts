@@ -82,7 +82,7 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
     }
   });
 
-t.test('CFT-R-1: who has lost its memory does not start under its key, and is told what to do', async (t) => {
+t.test('CFT-R-1: a replica that lost its memory does not start under its key, and says what to do', async (t) => {
   const folder = t.testdir();
   const directory = join(folder, 'net');
   const stage = await ChaosStage.create({ directory, protocol: 'raft' });
@@ -110,7 +110,7 @@ t.test('CFT-R-1: who has lost its memory does not start under its key, and is to
   const copy = join(folder, 'copy');
   t.equal((await synod('backup', config, '--out', copy, '--with-log')).code, 0);
   refused(await synod('start', join(copy, 'config.json')), 'guard-memory-lost', 'a backup');
-  // Whatever else is lost is noticed as everywhere, and there is no way back here.
+  // Other losses are detected as in PBFT, but cannot be repaired in this mode.
   renameSync(join(node, 'data', 'log'), join(node, 'data', 'log.lost'));
   refused(await synod('repair', config), 'guard-memory-lost', 'the log is lost');
   const unlogged = await synod('start', config);

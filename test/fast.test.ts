@@ -54,7 +54,7 @@ t.test('FST-P-1: what binds after a fast round is what a fast quorum may have ac
   t.equal(bound(3, [0, 9, 1], [1, 10, 2]), 2, 'and below the next ballot');
 });
 
-/** One way of a message takes 100 ms and a write 1: how many ways until the replica at which the client is has decided. */
+/** Returns the number of message delays until the client's replica has decided. A message takes 100 ms, and a write 1 ms. */
 function ways(of: Protocol, n: number): number {
   const { cluster, client } = begin({ of, n });
   cluster.run(4 * T);

@@ -1,5 +1,5 @@
-// More than f replicas lie, and the chain forks: what must still hold of every honest key, and who is named. Whole clusters in virtual time,
-// with f + 1 and more of them in one hand (sim/conspiracy.ts). SEEDS=200 for more of them, SEED=n for one.
+// More than f replicas collude (sim/conspiracy.ts), and the chain forks. Checks that honest keys stay consistent, and which members are
+// accused. Whole clusters in virtual time. SEEDS=200 runs more seeds, and SEED=n runs one.
 // Suite: long, 20 s.
 
 import t from 'tap';
@@ -26,7 +26,7 @@ t.setTimeout(0);
 
 const LIFE_MS = 4_000;
 
-/** What honest replicas keep for an audit (daemon/evidence/evidence.ts), over all their lives. */
+/** The data that honest replicas keep for an audit (daemon/evidence/evidence.ts), across restarts. */
 class Kept {
   readonly newViews: Verified<NewView>[] = [];
   /** By replica: what it decided, by height. */
@@ -102,7 +102,7 @@ function forkedLife(seed: number): Outcome {
   });
   cluster.checks.mayFork = true;
   const conspiracy = new Conspiracy(cluster, liars);
-  // Who is restarted again and again decides little: in one life of four they do that too.
+  // Replicas that keep restarting decide little, so only one run in four has restarts.
   conspiracy.cutsPower = seed % 4 === 0;
   const said = saidByHonest(cluster, liars);
   load(cluster, { clients: 3, everyMs: 150, untilMs: LIFE_MS });

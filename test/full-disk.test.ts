@@ -1,5 +1,5 @@
-// A22 with real replicas: a write to the sign-state or to the log fails in the middle of the work. The process ends with its code, and whatever
-// the others have from it is on its disk: it did not speak first. With space again it returns.
+// A22 with real replicas: a write to the sign-state or the log fails under load. The process exits with its code, and every vote that it
+// sent is on its disk. The replica returns once there is space.
 // Suite: long, 80 s.
 
 import { spawnSync } from 'node:child_process';
@@ -29,7 +29,7 @@ const others = ['node-0', 'node-1'];
 const heightsAsked = 12;
 const skip = spawnSync('prlimit', ['--version']).error === undefined ? false : 'no prlimit (util-linux) here';
 
-/** A limit on the size of a file is the full disk that a test may make: Node gets EFBIG and no signal. */
+/** A file size limit simulates a full disk: Node gets EFBIG and no signal. */
 interface Case {
   readonly name: string;
   readonly limitBytes: number;
@@ -108,7 +108,7 @@ for (const protocol of ['raft', 'multi-paxos', 'basic-paxos', 'fast-paxos'] as c
     }
   });
 
-/** Each vote of it that the others have, decided or not: its mark is in the sign-state, and its block in the log. */
+/** Checks each vote of the replica that the others hold, decided or not: the mark is in the sign-state, and the block in the log. */
 async function checkSilence(t: Test, stage: ChaosStage): Promise<void> {
   const { marked, stored, head } = await durableAt(join(stage.directory, full, CONFIG_FILE));
   let heard = 0;
@@ -126,7 +126,7 @@ async function checkSilence(t: Test, stage: ChaosStage): Promise<void> {
         ] as const) {
           if (!JSON.stringify(voters).includes(`"${full}"`)) continue;
           heard += 1;
-          // What its log holds as decided needs no mark any more (GRD-5).
+          // A block that is decided in the log needs no mark (GRD-5).
           const isMarked = at <= head || marked.has(`${phase} ${at} ${hash}`);
           t.ok(isMarked, `${name} has its ${phase} at ${at}: the mark is durable`);
           t.ok(at <= head || stored.has(hash), `${name} has its ${phase} at ${at}: the block is durable`);
@@ -137,7 +137,7 @@ async function checkSilence(t: Test, stage: ChaosStage): Promise<void> {
   t.comment(`${heard} votes of it were heard; it had decided ${head}`);
 }
 
-/** What its files say, now that nothing holds them. */
+/** Reads the replica's files, which no process holds any more. */
 async function durableAt(configFile: string) {
   const { config, keys } = await ownFilesOf(configFile);
   const { owner } = keys[0]!; // its key at hand

@@ -1,5 +1,5 @@
-// The replicas of a real network are restarted one after the other, the leader first each time, as an operator does who installs a new version: by SIGTERM each leader hands over
-// before it ends, so nobody notices a silence, and all that is submitted meanwhile is ordered.
+// A rolling restart of a real network, always the leader first, as in an upgrade. On SIGTERM each leader transfers leadership before it
+// exits. No replica times out, and all submitted transactions are ordered.
 // Suite: long, 110 s.
 
 import { join } from 'node:path';
@@ -13,7 +13,7 @@ const LED = ['pbft', 'raft', 'multi-paxos', 'cheap-paxos', 'fast-paxos'] as cons
 // Real processes, on a machine that has other things to do.
 t.setTimeout(0);
 
-/** What a replica may say as it leaves a leader that hands over; that it hears none is not among it. */
+/** The reasons that a replica may give for leaving a leader during a transfer. A silent leader is not among them. */
 const HANDED_OVER: ReadonlySet<unknown> = new Set([
   'the leader hands over',
   'this primary hands over',
@@ -23,12 +23,12 @@ const HANDED_OVER: ReadonlySet<unknown> = new Set([
 for (const protocol of LED)
   t.test(`CFT-H-1 STALL-6: ${protocol}, a rolling restart that leaves no leader to be missed`, async (t) => {
     const directory = join(t.testdir(), 'net');
-    // Long enough for a busy machine: whoever heard nobody for so long would say so.
+    // Long enough that a busy machine causes no timeout.
     const stage = await ChaosStage.create({ directory, protocol, parameters: { viewTimeoutMs: 5_000 } });
     try {
       for (const name of stage.names) stage.start(name);
       await stage.allUp();
-      // In Cheap Paxos a main that was away is trusted again after 2 T, at first: until then there is nobody to hand over to (CHP-5).
+      // In Cheap Paxos a returning main is taken back after 2 T the first time. Until then there is no successor (CHP-5).
       const turns = protocol === 'cheap-paxos' ? 1 : stage.names.length;
       for (let turn = 0; turn < turns; turn++) {
         t.equal((await synod(['submit', '--network', directory, `before ${turn}`])).code, 0);
@@ -48,7 +48,7 @@ for (const protocol of LED)
         );
         t.ok(changes.length > 0, 'another one leads');
         // The new leader's own ballots: in Cheap Paxos the main that is away is dropped, in Fast Paxos two are no fast quorum.
-        // Who joins f + 1 that asked (PBFT-VC-3) has heard of the hand-over from them first, and they have said why.
+        // A replica that joins f + 1 view-changes (PBFT-VC-3) learned of the transfer from their senders, which have given the reason.
         const reasons = changes
           .map(({ reason }) => reason)
           .filter((reason) => !/a main|fast quorum|replicas asked for it/.test(String(reason)));

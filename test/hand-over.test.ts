@@ -1,5 +1,5 @@
-// A leader gives its place away: nobody waits until its silence is noticed, nothing that was asked for is lost, and a successor that is behind is not told to lead. In
-// virtual time; test/hand-over-e2e.test.ts restarts the replicas of real networks one after the other.
+// Leadership transfer in virtual time: no replica waits for a timeout, no request is lost, and a lagging successor is not told to lead.
+// test/hand-over-e2e.test.ts does rolling restarts of real networks.
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
@@ -57,7 +57,7 @@ for (const protocol of LED)
       t.ok(leads(cluster, successor));
       t.notOk(leads(cluster, leader));
       const runs = started(cluster).slice(before);
-      // In PBFT a view is asked for by all of them; elsewhere one runs.
+      // In PBFT all replicas ask for a view. In the other protocols one starts an election.
       if (protocol === 'pbft') t.ok(runs.every(({ detail }) => detail.includes('"view":1')));
       else
         t.same(
@@ -71,7 +71,7 @@ for (const protocol of LED)
       t.ok(cluster.until(() => others.every((id) => cluster.has(id, last)), T / 2));
     });
 
-t.test('CFT-H-1: who leads not, or has nobody to give its place to, changes nothing', async (t) => {
+t.test('CFT-H-1: a transfer does nothing at a follower, or without a successor', async (t) => {
   for (const protocol of [...LED, 'basic-paxos'] as const) {
     const { cluster, client, leader, mains } = begin(protocol);
     const before = started(cluster).length;
@@ -84,7 +84,7 @@ t.test('CFT-H-1: who leads not, or has nobody to give its place to, changes noth
       cluster.until(() => mains.every((id) => cluster.has(id, bundle)), 4 * T),
       protocol,
     );
-    // The others are all away, and were heard of late no more.
+    // All other replicas are down, and have been silent for a while.
     for (const { id } of cluster.nodes) if (id !== leader) cluster.crash(id);
     cluster.run(4 * T);
     const then = started(cluster).length;
@@ -98,7 +98,7 @@ t.test('CFT-H-1: who leads not, or has nobody to give its place to, changes noth
   }
 });
 
-/** The successor hears nothing that is proposed any more; whether the leader gives up in time, and is not unseated. */
+/** The successor receives no more proposals. True if the leader gives up the transfer in time and stays leader. */
 function behind(protocol: 'raft' | 'multi-paxos'): boolean {
   const { cluster, client, leader } = begin(protocol);
   const before = started(cluster).length;
@@ -132,7 +132,7 @@ t.test(
   },
 );
 
-t.test('CFT-H-2: with its word to the successor a leader leads no more', async (t) => {
+t.test('CFT-H-2: a leader stops leading when it tells the successor to take over', async (t) => {
   const play = (protocol: Protocol) => {
     const { cluster, leader } = begin(protocol, 5);
     handOver(cluster, leader);
@@ -147,7 +147,7 @@ t.test('CFT-H-2: with its word to the successor a leader leads no more', async (
   }
 });
 
-t.test('CFT-H-3: a word to run that is lost, late or of another ballot', async (t) => {
+t.test('CFT-H-3: a take-over message that is lost, late or of another ballot', async (t) => {
   for (const protocol of ['raft', 'multi-paxos', 'fast-paxos'] as const) {
     const { cluster, client, leader } = begin(protocol);
     cluster.tamper = (_from, _to, message) =>
@@ -168,7 +168,7 @@ t.test('CFT-H-3: a word to run that is lost, late or of another ballot', async (
       const view = number as never; // any number
       if (protocol === 'raft') cluster.inject(now, other, { kind: 'timeout-now', epoch, term: view });
     }
-    // Of one that leads not.
+    // From a replica that is not the leader.
     const third = [0, 1, 2].find((id) => id !== now && id !== other)!;
     const { view } = cluster.nodes[now]!.core!.explain();
     if (protocol !== 'raft') cluster.inject(third, other, { kind: 'take-over', epoch, ballot: view });

@@ -1,4 +1,4 @@
-// The HTTP door (daemon/http/) over real sockets, in front of a replica that decides what the test says. Adversary's book A14, A25, A26.
+// Tests the HTTP API (daemon/http/) over real sockets, with a replica that the test controls. Rows A14, A25 and A26 of docs/adversary.md.
 // Suite: short, every Node.
 
 import { request } from 'node:http';
@@ -42,7 +42,7 @@ const post = (url: string, body: string | Uint8Array, headers: Record<string, st
 const codeOf = ({ body }: Answer) => (body as { error?: { code?: string } }).error?.code;
 const fieldOf = ({ body }: Answer) => (body as { error?: { field?: string } }).error?.field;
 
-/** Bytes as they are; what comes back until the other side ends. */
+/** Sends raw bytes, and returns all that arrives until the server closes. */
 function rawHttp(port: number, bytes: string, then: (socket: Socket) => void = () => {}): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(port, '127.0.0.1');
@@ -188,7 +188,7 @@ t.test('HTTP: an Idempotency-Key joins the first request', async (t) => {
   t.equal(replica.submitted.length, 1);
 });
 
-// ---- refused is not ordered, so that whoever sends it again has it ordered once ---------------------------------------------------
+// ---- a refused transaction is not ordered, so a retry orders it once
 
 const textsOf = (bundles: readonly SignedBundle[]) =>
   bundles.flatMap(({ transactions }) => transactions.map((each) => Buffer.from(each).toString()));
@@ -758,14 +758,14 @@ t.test('BUD-7 HTTP: a flooding address leaves room for another', twoAddresses, a
   }
 });
 
-t.test('HTTP: without a key of its own the door only reads; answers that nobody takes are bounded', async (t) => {
+t.test('HTTP: without its own key the API is read-only; unread answers are bounded', async (t) => {
   const { url } = await world(t, { signer: null, http: { answersBytesMax: 3000 } });
   t.equal(codeOf(await post(`${url}/v1/transactions`, hex('x'))), 'submissions-disabled');
   const full = await ask(`${url}/v1/openapi.json`);
   t.strictSame([full.status, codeOf(full)], [503, 'busy']);
 });
 
-t.test('HTTP: a fault of ours is a code, its cause stays inside', async (t) => {
+t.test('HTTP: an internal error returns a code and hides its cause', async (t) => {
   const { url, replica, errors } = await world(t);
   await replica.decide([[bundleOf()]]);
   await replica.log.close();

@@ -1,5 +1,5 @@
-// keys/: the rules KEY-n and GRD-n of docs/spec.md. A signature that should not exist is looked for with a model, with torn and
-// rotten files, and with real processes that are killed.
+// Tests keys/ against the rules KEY-n and GRD-n of docs/spec.md. Searches for forbidden signatures with a model, with torn and corrupt
+// files, and with real processes that are killed.
 // Suite: short, every Node, 30 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -649,7 +649,7 @@ t.test('GRD-10: what a guard will say of itself in a later epoch is known before
     t.throws(() => guard.stateIn(asEpoch(passed)), { name: 'GuardError', code: 'guard-epoch-passed' });
   t.strictSame(guard.state, foreseen);
   await guard.close();
-  // Whoever asks has not gone: the file is of the epoch before.
+  // The query does not change the epoch: the file is still of the previous one.
   guard = await openGuard(optionsFor(path));
   t.strictSame(guard.stateIn(asEpoch(2)), foreseen);
   await guard.close();
@@ -673,7 +673,7 @@ t.test('GRD-11: a statement binds nobody', async (t) => {
   }
 });
 
-t.test('GRD-12: what a replica abstains from is not signed, in this life nor the next', async (t) => {
+t.test('GRD-12: a replica signs nothing that it abstains from, before or after a restart', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   await promise(guard, prepare(1, 1, A));
@@ -977,7 +977,7 @@ t.test('GRD-17: a proposal that contradicts a proposal or a mark burns the view 
     const path = newPath();
     const guard = await freshGuard(path);
     await guard.lead(asView(3));
-    // What it has signed at height 5; then it is asked for another block there, as by a core that has forgotten the first.
+    // The guard signs at height 5. Then it is asked for another block there, as if the core had forgotten the first.
     const held = prepare(3, 5, A);
     if (marked) await promise(guard, held);
     else guard.signProposal(proposal(3, 5, A));
@@ -1142,7 +1142,7 @@ function placeOf({ pledge, payload }: PledgePayload): [string, Bytes] {
   }
 }
 
-/** Null: it was not refused. */
+/** Null if the call was not refused. */
 function refusable(attempt: () => void): GuardRefusal | null {
   try {
     attempt();
@@ -1189,7 +1189,7 @@ class VoteModel {
     this.read(state);
   }
 
-  /** Of a guard that has just been opened: what a power cut left. */
+  /** Takes the state that a power cut left from a newly opened guard. */
   read(state: GuardState): void {
     this.#view = state.view;
     this.#led = state.led ?? -1;
@@ -1211,7 +1211,7 @@ class VoteModel {
   }
 
   remember(pledges: readonly PledgePayload[], refusal: GuardRefusal | null): void {
-    // What is refused for another pledge than a vote is no matter of this model.
+    // This model covers only refusals of votes.
     if (['checkpoint', 'view-change', 'new-view'].includes(String(refusal?.fields.kind))) return;
     const before = { view: this.#view, votes: new Map(this.#votes), bases: this.bases };
     let code: VoteCode = 'none';

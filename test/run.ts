@@ -32,7 +32,7 @@ const aloneTimeoutFactor = 3;
 interface Job {
   readonly name: string;
   readonly command: readonly string[];
-  /** Its output is TAP; otherwise the exit code alone counts, as one. */
+  /** True if the output is TAP. Otherwise the exit code counts as one check. */
   readonly tap: boolean;
   /** Runs after all other jobs, because it uses every core and would slow down tests that have real timers. */
   readonly alone?: boolean;
@@ -43,7 +43,7 @@ interface Outcome {
   /** Title and details, to print. */
   readonly failures: readonly string[];
   readonly skipped: number;
-  /** What its tests have to say beside it: figures. */
+  /** Notes that the tests print, such as measurements. */
   readonly remarks: readonly string[];
 }
 
@@ -176,7 +176,7 @@ async function runJob(job: Job, ports: string): Promise<Outcome> {
   let passed = 0;
   let skipped = 0;
   const parser = new Parser();
-  // `result` points: the leaves, each with its full name; the line that sums up a subtest is none.
+  // `result` events are the leaf assertions, each with its full name. The summary line of a subtest is not one.
   parser.on('pass', () => {
     passed += 1;
   });
@@ -257,7 +257,7 @@ function execute({ command, alone }: Job, ports: string, onOutput: (chunk: Buffe
     child.on('error', (error) => {
       problem ??= `could not be started: ${error.message}`;
     });
-    // At once, and on `exit` and not on `close`: what the test has left behind may hold the pipe open, and must not outlive it.
+    // Act on `exit`, not on `close`: processes that the test left behind may hold the pipe open, and must not outlive the test.
     child.on('exit', () => killGroup(child.pid));
     child.on('close', (code, signal) => {
       clearTimeout(timer);

@@ -1,4 +1,4 @@
-// Planted mistakes that no test can notice, or need notice. `npm run test:mutants` prints the names.
+// Mutants that no test can detect, or needs to. `npm run test:mutants` prints the names.
 
 import { guard } from './harmless/guard.ts';
 import { paxos } from './harmless/paxos.ts';

@@ -1,5 +1,5 @@
-// `npm run test:mutants`: plants mistakes of one line in the protocols, the ledger, the verifiers and the guard, one at a time, and
-// prints those that no near test notices. docs/adr/0012-mutants.md says why it is a tool of our own.
+// `npm run test:mutants`: tries one-line mutants of the protocols, the ledger, the verifiers and the guard, one at a time. Prints those
+// that no nearby test detects. docs/adr/0012-mutants.md explains why this is our own tool.
 
 import {
   appendFileSync,
@@ -34,7 +34,7 @@ Goes on where the last run stopped. Exit code 1: a mistake survived that test/mu
   --list        print the names of the mistakes and end
 `;
 
-/** What is changed: what decides, and not what describes. */
+/** The code to mutate: code that decides, not code that only describes. */
 const targets = [
   /^protocol\/(crash|epoch|paxos|pbft|raft)\/(?!explain)/,
   /^protocol\/base\/(bounds|quorum)\.js$/,
@@ -51,7 +51,7 @@ const nearTests =
 
 const root = projectPath('.');
 const built = join(root, 'dist');
-/** A copy of dist/ with all mistakes in it, each behind its switch; and what is known of them. */
+/** Holds a copy of dist/ with all mutants, each behind its switch, and their results. */
 const workshop = join(root, 'dist-mutants');
 const verdictsPath = join(workshop, 'verdicts.jsonl');
 
@@ -61,7 +61,7 @@ const edgeTests = (): string[] =>
 
 interface Verdict {
   readonly name: string;
-  /** The first test that failed; null: none did. */
+  /** The first test that failed, or null. */
   readonly killer: string | null;
   readonly print: string;
 }
@@ -107,7 +107,7 @@ async function main(): Promise<number> {
   return report(mutants, survivors, { tried, meant: meant.length });
 }
 
-/** So many are tried together: each process tries several. */
+/** The number of mutants in one batch. Each process tries several. */
 function chunksOf(jobs: readonly Job[], size = 1000): Job[][] {
   return Array.from({ length: Math.ceil(jobs.length / size) }, (_, i) => jobs.slice(i * size, (i + 1) * size));
 }
@@ -157,7 +157,7 @@ function readVerdicts(): Map<string, Verdict> {
   return new Map(lines.map((line) => JSON.parse(line) as Verdict).map((verdict) => [verdict.name, verdict]));
 }
 
-/** One mistake of each function, then a second one of each, and so on, so that a short run sees a bit of everything. */
+/** Orders mutants round-robin by function, so that a short run samples everything. */
 function spread(mutants: readonly Mutant[], seed: number): Mutant[] {
   const counts = new Map<string, number>();
   const ranked = new Dice(seed).shuffled(mutants).map((mutant) => {

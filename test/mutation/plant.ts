@@ -1,5 +1,5 @@
-// Finds the places of a compiled file where a mistake of one line is likely, and prepares the file so that a process can make any
-// one of them: a forgotten check, a forgotten half of a condition, a bound that is one off, a forgotten statement of a rule.
+// Instruments a compiled file so that a process can switch on any one mutant. A mutant omits a check, half of a condition or a statement of
+// a rule, or moves a bound by one.
 
 import { type AnyNode, type BinaryExpression, type Comment, type Expression, type Node, parse } from 'acorn';
 
@@ -9,13 +9,13 @@ export interface Mutant {
   readonly path: string;
   /** Index in the compiled file. */
   readonly at: number;
-  /** Rules that the function names around it. */
+  /** The rule tags of the enclosing function. */
   readonly rules: readonly string[];
 }
 
 interface Change {
   readonly node: Node;
-  /** Instead of it; null: the statement is left out. */
+  /** The replacement. Null if the statement is removed. */
   readonly instead: string | null;
 }
 
@@ -101,7 +101,7 @@ function arithmetic(node: BinaryExpression, code: string): Change[] {
   return isStep ? [{ node, instead: left }] : [];
 }
 
-/** What a function returns: a filter that lets everything pass, a check that always holds. */
+/** Mutates a return value, so that a filter passes everything or a check always holds. */
 function isAnswer(node: BinaryExpression, parent: AnyNode | null): boolean {
   if (!comparisons.has(node.operator)) return false;
   return parent?.type === 'ReturnStatement' || (parent?.type === 'ArrowFunctionExpression' && parent.body === node);
@@ -137,7 +137,7 @@ function ruleFinder(members: readonly Member[], comments: readonly Comment[]) {
   };
 }
 
-/** Each place asks the switch; what stands inside it is prepared as well. */
+/** Makes each place ask the switch, including nested places. */
 function rewrite(code: string, changes: readonly (Change & { readonly place: number })[]): string {
   const byNode = new Map<Node, (Change & { readonly place: number })[]>();
   for (const change of changes) byNode.set(change.node, [...(byNode.get(change.node) ?? []), change]);

@@ -1,5 +1,5 @@
-// Finds the tests that reach a planted mistake, and runs them until one fails: first those that name a rule of the changed function, then
-// the quickest.
+// Finds the tests that reach a mutant, and runs them until one fails: first those that name a rule of the changed function, then the
+// quickest.
 
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -20,11 +20,11 @@ export interface Job {
   readonly mutant: Mutant;
   readonly place: number;
   readonly tests: readonly NearTest[];
-  /** Of the code and the tests that a verdict rests on. */
+  /** A hash of the code and the tests that a verdict depends on. */
   readonly print: string;
 }
 
-/** The tests of one mistake take at most this processor time, the first one excepted. */
+/** The limit of processor time for the tests of one mutant, except the first test. */
 const budgetMillis = 3_000;
 
 /** The tests of a file, with the places that they reach. Runs them once, unless nothing has changed since the last time. */
@@ -49,7 +49,7 @@ function nearTests(tests: readonly Reach[], file: string, print: string): NearTe
 
 export function jobOf(workshop: string, near: readonly NearTest[], mutant: Mutant, place: number): Job {
   const isNamed = ({ title }: NearTest) => mutant.rules.some((rule) => title.includes(rule));
-  // These take milliseconds, and are the only tests for some mistakes: the budget never leaves one out.
+  // These take milliseconds, and are the only tests for some mutants, so the budget never skips one.
   const isEdge = ({ file }: NearTest) => file.startsWith('edges-');
   const cost = (test: NearTest) => test.millis + (isEdge(test) || isNamed(test) ? 0 : budgetMillis);
   let spent = 0;
@@ -67,8 +67,8 @@ export function jobOf(workshop: string, near: readonly NearTest[], mutant: Mutan
 }
 
 /**
- * Yields each job as soon as it is decided, with the first test that fails; null: none does. One process for each test file tries many mistakes.
- * Jobs for which the time was too short are left out.
+ * Yields each job as soon as it is decided, with the first failing test or null. One process for each test file tries many mutants. Jobs
+ * are skipped if time runs out.
  */
 export async function* verdictsOf(
   workshop: string,
@@ -97,7 +97,7 @@ export async function* verdictsOf(
   }
 }
 
-/** A process that ends early was ended by the mistake that it was trying. That counts if it had tried no other one before. */
+/** If a process ends early, its current mutant ended it. That counts only for the first mutant of the process. */
 async function tryAll(workshop: string, file: string, jobs: readonly Job[], until: number) {
   const killers = new Map<number, string | null>();
   for (let left = jobs; left.length > 0 && Date.now() < until; left = left.filter(({ place }) => !killers.has(place))) {

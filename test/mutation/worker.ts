@@ -1,14 +1,14 @@
-// Loads one test file and runs its tests as often as asked, in one process: first to see which places each of them reaches, later with one
-// planted mistake after another. Arguments: the file, a task, and a file for the answers, one a line.
+// Loads one test file and runs its tests repeatedly in one process: first to measure coverage, then with one mutant after another.
+// Arguments: the file, a task, and a file for the answers, one a line.
 
 import { appendFileSync, readFileSync } from 'node:fs';
 import t from 'tap';
 import { choose, reached } from './switch.ts';
 
-/** What one test does without any mistake. */
+/** The result of one test without any mutant. */
 export interface Reach {
   readonly title: string;
-  /** False: it fails by itself, and can tell nothing. */
+  /** False if the test fails without a mutant, which makes it useless here. */
   readonly isGood: boolean;
   /** Processor time, and the time that it waits for timers and other processes. */
   readonly millis: number;
@@ -21,23 +21,23 @@ export interface Try {
 }
 
 export interface Task {
-  /** Nothing new is begun after this time, as `Date.now` has it. */
+  /** No new work starts after this time (`Date.now`). */
   readonly until: number;
   readonly tries: readonly Try[];
 }
 
 export interface Answer {
   readonly place: number;
-  /** The test that failed; null: none did. */
+  /** The test that failed, or null. */
   readonly killer: string | null;
 }
 
-/** Runs from many seeds, and processes that are killed or emptied, take too long for each mistake. */
+/** Tests with many seeds, killed processes or heap dumps take too long to run for each mutant. */
 const isLong = (title: string) => /seeds|random|heap|kill|planted/.test(title);
 
 const [file = '', taskPath = '', answersPath = ''] = process.argv.slice(2);
 type Run = (title: string, ...rest: readonly unknown[]) => Promise<{ readonly ok: boolean } | null>;
-// `test` has many overloads. What a test file gives to one of them is given on as it is.
+// `test` has many overloads. The arguments are passed on unchanged.
 const run = t.test.bind(t) as unknown as Run;
 const tests = new Map<string, () => Promise<boolean>>();
 const answer = (line: Reach | Answer) => appendFileSync(answersPath, `${JSON.stringify(line)}\n`);
@@ -70,7 +70,7 @@ async function look(): Promise<void> {
   }
 }
 
-/** A failure counts if the test passes without the mistake: afterwards, or twice before if this is the first mistake of the process. */
+/** A failure counts if the test passes without the mutant: afterwards, or twice before if this is the first mutant of the process. */
 async function attempt({ place, tests: chosen }: Try, isFirst: boolean): Promise<void> {
   for (const { title, millis } of chosen) {
     const test = tests.get(title);
@@ -80,7 +80,7 @@ async function attempt({ place, tests: chosen }: Try, isFirst: boolean): Promise
       continue;
     }
     choose(place, 10 * millis + 2_000);
-    // A test that waits for what never comes takes no processor time. This is long enough for a busy machine.
+    // A test that hangs uses no processor time. This timeout is long enough for a busy machine.
     const patience = setTimeout(() => process.exit(1), 30 * millis + 60_000);
     const isGood = await test();
     clearTimeout(patience);
@@ -88,7 +88,7 @@ async function attempt({ place, tests: chosen }: Try, isFirst: boolean): Promise
     if (isGood) continue;
     const isClean = await test();
     if (isClean || isFirst) answer({ place, killer: title });
-    // The mistake has left something behind: the next one begins in a new process.
+    // The mutant has left state behind, so the next one starts in a new process.
     if (!isClean) process.exit(0);
     return;
   }
