@@ -1,5 +1,5 @@
-// The rules of docs/spec.md as texts that can be read: test/scenarios/*.txt, a command, `----`, and exactly what it prints. After a change
-// that is meant, SCENARIOS_REWRITE=1 writes what they print now; the difference is for the reviewer.
+// Runs test/scenarios/*.txt, readable examples of the rules of docs/spec.md. Each has commands, `----`, and the exact output. After an
+// intended change, SCENARIOS_REWRITE=1 writes the current output; review the diff.
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,7 +14,7 @@ const files = readdirSync(folder)
 
 for (const file of files) {
   const text = readFileSync(join(folder, file), 'utf8');
-  // Its first line names the rules.
+  // The first line of the file names the rules.
   const title = text.split('\n')[0]!.replace(/^# /, '');
   t.test(`${file}: ${title}`, async (t) => {
     if (process.env.SCENARIOS_REWRITE !== undefined) {

@@ -1,5 +1,5 @@
-// The lives of the simulator (docs/simulator.md), from seeds, on all cores: whole clusters under faults of all kinds, and then bugs that were
-// planted and must be caught. A failing seed is replayed by the command it prints, or with SEED=n; SEEDS=5000 lives more of them.
+// Seeded simulator runs (docs/simulator.md) on all cores: whole clusters under all kinds of faults, then planted bugs that must be caught.
+// Replay a failing seed with the printed command or with SEED=n. SEEDS=5000 runs more seeds.
 // Suite: long, alone.
 
 import { availableParallelism } from 'node:os';
@@ -12,16 +12,16 @@ import { Tally } from '../sim/tally.ts';
 import { ALL_PLANTED } from './support/planted-all.ts';
 import type { Caught } from './support/planted-worker.ts';
 
-// Five hundred lives take minutes, and more where others want the machine.
+// Five hundred runs take minutes, and longer on a busy machine.
 t.setTimeout(0);
 
 const SAFETY_MS = 60_000;
 const PLANTED_MS = 20_000;
 const only = process.env.SEED === undefined ? null : Number(process.env.SEED);
 const count = only === null ? Number(process.env.SEEDS ?? 500) : 1;
-/** Of each protocol of the crash-fault family. */
+/** For each crash-fault protocol. */
 const FAMILY_SEEDS = only === null ? Number(process.env.FAMILY_SEEDS ?? 200) : 0;
-/** More of them, and shorter ones: each draws its own faults. */
+/** Many short runs, because each run draws its own faults. */
 const FAMILY_MS = 10_000;
 const jobs = Number(process.env.SEED_JOBS ?? availableParallelism());
 
@@ -59,14 +59,14 @@ t.test(
 );
 
 t.test(
-  'CFT-Q-1, CFT-V-2, EPO-12: the same where members are trusted, in every protocol, and from one to another',
+  'CFT-Q-1, CFT-V-2, EPO-12: the same in crash-fault mode, in every protocol and across protocol changes',
   { skip: only === null ? false : 'one seed' },
   async (t) => {
     const began = performance.now();
     const epochs = new Map<string, number>();
     const lived = new Map<string, number>();
     const family = protocols.filter((protocol) => protocol !== 'pbft');
-    // All in the same processes: each costs seconds until its code is compiled.
+    // All runs share the same processes, because each process needs seconds to compile its code.
     const lives = family.flatMap((protocol) =>
       Array.from(
         { length: FAMILY_SEEDS },
@@ -111,9 +111,9 @@ t.test(
         jobs: Math.min(jobs, ALL_PLANTED.length),
         nameOf: ({ name }) => name,
         done: (answer, { index, name }) => {
-          const { caught } = answer as Caught; // what that program answers with
+          const { caught } = answer as Caught; // the worker's reply type
           heard.add(index);
-          const bug = ALL_PLANTED[index]!; // one of those that were asked for
+          const bug = ALL_PLANTED[index]!; // one of the requested bugs
           if (caught === null) t.fail(`${name}: not caught in ${bug.seedsMax} seeds`);
           else
             t.ok(

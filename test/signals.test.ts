@@ -1,5 +1,4 @@
-// What signals do to a running replica, and that none of them is a way to its keys. And what a start refuses about keys.
-// Real processes.
+// Tests with real processes how a replica handles signals, that no signal exposes its keys, and which keys it refuses at startup.
 // Suite: short, every Node.
 
 import { execFileSync, spawn } from 'node:child_process';
@@ -29,7 +28,7 @@ async function until(what: string, condition: () => boolean): Promise<void> {
     if (performance.now() > deadline) throw new Error(`never: ${what}`);
 }
 
-/** Alone it decides nothing, but runs. It ends with the test. */
+/** Starts one replica, which runs but cannot decide alone. The process ends with the test. */
 function start(t: Test, i: number, { env = {}, args = [] }: { env?: Record<string, string>; args?: string[] } = {}) {
   const replica = new Program(['start', config(i), ...args], { env });
   t.teardown(async () => {
@@ -41,7 +40,7 @@ function start(t: Test, i: number, { env = {}, args = [] }: { env?: Record<strin
 
 const hasStarted = ({ stdout }: Program) => /"msg":"(started|observing)"/.test(stdout);
 
-/** Whether the process has a handler for this signal: before that, the signal ends it, whatever program it runs. */
+/** True if the process has a handler for this signal. Until then, the signal ends the process. */
 function catches({ child }: Program, signal: NodeJS.Signals): boolean {
   const mask = /^SigCgt:\s*([0-9a-f]+)$/m.exec(readFileSync(`/proc/${child.pid}/status`, 'utf8'))?.[1] ?? '0';
   return ((BigInt(`0x${mask}`) >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
@@ -109,7 +108,7 @@ t.test('[KEY-7] no signal ends a replica without a line in its log', async (t) =
   t.match(await observer.ended, { code: 0, stdout: /"reason":"SIGABRT"/ });
 });
 
-t.test('[KEY-7] a network of `synod dev` ends in order with its terminal', async (t) => {
+t.test('[KEY-7] a network of `synod dev` shuts down cleanly when its terminal closes', async (t) => {
   const network = new Program(['dev']);
   t.teardown(() => network.child.kill('SIGKILL'));
   await until('all have started', () => network.stdout.match(/ info {2}started /g)?.length === 4);
@@ -153,7 +152,7 @@ t.test('A40 a replica whose log lies on a full disk works, and ends when it is a
   t.strictSame(await ended, [0, null]);
 });
 
-t.test('A40 nobody reads the log: it is bounded, and its last lines do not hold up the end', async (t) => {
+t.test('A40 nobody reads the log: the buffer is bounded, and the last lines do not delay shutdown', async (t) => {
   const pipe = join(dir, 'pipe');
   execFileSync('mkfifo', [pipe]);
   const file = openSync(pipe, FILE.O_RDWR | FILE.O_NONBLOCK);
@@ -167,7 +166,7 @@ t.test('A40 nobody reads the log: it is bounded, and its last lines do not hold 
   t.equal(readSync(file, read) % 4096, 0, 'the pipe is full, and the process goes on');
 });
 
-t.test('[KEY-8] a next key that could not be used ends the start, and not a change of the epoch', async (t) => {
+t.test('[KEY-8] an unusable next key fails at startup, not at the epoch change', async (t) => {
   const run = async (...args: string[]) => t.equal((await synod(args, { cwd: dir })).code, 0, args.join(' '));
   await run('keys', 'generate', 'net/node-3/bare.key', '--unsealed');
   writeFileSync(config(3), JSON.stringify({ ...JSON.parse(readFileSync(config(3), 'utf8')), nextKey: 'bare.key' }));

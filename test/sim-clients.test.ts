@@ -1,4 +1,4 @@
-// The simulator's clients: whatever they submit can be ordered in the end.
+// Everything that the simulator's clients submit can eventually be ordered.
 
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
@@ -26,10 +26,10 @@ t.test('SES-3: a client whose session the chain has forgotten begins another one
   new PatientClient(service, { name: 'alice', key: standInKey('alice'), dice: new Dice(1), habits });
   const look = () => {
     said = [];
-    looks.shift()!(); // it always looks again
+    looks.shift()!(); // the client always schedules another check
     return said.map(({ session, sequence, validUntil }) => [session, sequence, Number(validUntil)]);
   };
-  const orderFirst = (at: number) => placed.set(toHex(said[0]!.digest), at); // two are under way
+  const orderFirst = (at: number) => placed.set(toHex(said[0]!.digest), at); // two bundles are in flight
   t.same(look(), [
     [1, 1, 10],
     [1, 2, 10],

@@ -1,4 +1,4 @@
-// The simulator itself: the same seed goes the same way, the checks have teeth, failures are made small, and the command line.
+// Tests the simulator itself: determinism, that the checks catch bugs, the shrinking of failures, and the command line.
 // Suite: long, 160 s.
 
 import { spawn } from 'node:child_process';
@@ -32,7 +32,7 @@ import { openLogStore } from '../storage/log-store.ts';
 import { caughtAt, PLANTED, patched, simulateWith } from './support/planted.ts';
 import { program, type Run, synod } from './support/program.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// Takes much longer when the whole suite runs in parallel.
 t.setTimeout(0);
 
 const life = (seed: number, more: Partial<SimulationOptions> = {}): SimulationOptions => ({
@@ -47,7 +47,7 @@ const synodSim = (...args: readonly (string | number)[]): Promise<Run> => synod(
 
 // ---- determinism ----------------------------------------------------------------------------------------------------------
 
-t.test('GEN-2: the same seed goes the same way, in this process and in another one', async (t) => {
+t.test('GEN-2: the same seed gives the same run, in this process and in another one', async (t) => {
   for (const seed of [3, 16, 17]) {
     const first = simulate(life(seed));
     t.same(simulate(life(seed)), first, `seed ${seed}`);
@@ -58,7 +58,7 @@ t.test('GEN-2: the same seed goes the same way, in this process and in another o
   }
 });
 
-t.test('nothing in sim/ asks the machine', async (t) => {
+t.test('nothing in sim/ depends on the machine', async (t) => {
   const folder = projectPath('sim/');
   const asks =
     /\bDate\b|Math\.random\(|\bperformance\b|\bprocess\.|\bset(Timeout|Immediate|Interval)\b|randomBytes|node:(os|fs|net|child_process)/;
@@ -145,7 +145,7 @@ t.test('the swarm draws all kinds, and never breaks more than f replicas for eve
   ]);
 });
 
-t.test('a fault less changes no draw of the others', async (t) => {
+t.test('removing one fault changes no draw of the others', async (t) => {
   const options = life(9, { ms: 20_000 });
   const { faults } = drawPlan(options);
   t.ok(faults.length > 3);
@@ -157,7 +157,7 @@ t.test('a fault less changes no draw of the others', async (t) => {
   t.not(simulate({ ...options, only: [] }).digest, simulate(options).digest, 'and they do something');
 });
 
-t.test('links: clogged ones lose nothing, cut ones everything, and order is kept where it is asked for', async (t) => {
+t.test('connections: clogged ones lose nothing, cut ones everything, and order is kept on request', async (t) => {
   const cluster = new Cluster({ seed: 4 });
   const heard: number[] = [];
   const { nodes } = cluster;
@@ -190,7 +190,7 @@ t.test('links: clogged ones lose nothing, cut ones everything, and order is kept
   t.same(heard, [], 'lost');
 });
 
-// ---- teeth ----------------------------------------------------------------------------------------------------------------
+// ---- the checks catch bugs ------------------------------------------------------------------------------------------------
 
 t.test('checks that the planted bugs do not reach first, one by one', async (t) => {
   const begin = () => {
@@ -246,7 +246,7 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
   const checkpointTwice = (cluster: Cluster, first: 'said' | 'saidUnknowing') => {
     const vote = { kind: 'checkpoint', epoch, height: asHeight(64), hash, logRoot: hash, memberSetHash: hash } as const;
     const { checks, nodes } = cluster;
-    // As if it were durable: what is looked at here comes after that.
+    // Pretend that the vote is durable: the check under test comes after the durability check.
     const digest = new Uint8Array(32);
     nodes[0]!.guard.rules.remember({
       pledges: [{ pledge: { ...vote, stateDigest: hash }, payload: digest }],
@@ -260,7 +260,7 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
     checks.said(a, cluster.sign(a, { ...vote, stateDigest: asHash(digest) }));
   };
   breaks('one-vote-per-place', (cluster) => checkpointTwice(cluster, 'said'));
-  // What it signed on an older disk was not held against it, and binds it.
+  // A signature made on an older disk was not counted as a violation, but still binds the replica.
   breaks('one-vote-per-place', (cluster) => checkpointTwice(cluster, 'saidUnknowing'));
   breaks('views-never-run-back', (cluster) => {
     const status = {
@@ -337,7 +337,7 @@ t.test('EPO-29: a verifier that forgets the end of an epoch is caught', async (t
   t.throws(() => tryOldKeys(cluster, cluster.dice), /a verifier believes a forged block/);
 });
 
-t.test('a chain that stands still after it has recovered is caught', async (t) => {
+t.test('a chain that stalls after it has recovered is caught', async (t) => {
   const cluster = new Cluster();
   const client = new SimClient(cluster.genesis, 'alice');
   for (let i = 1; i < 100; i++) cluster.after(100 * i, () => cluster.submit(0, client.bundle([Buffer.from('x')])));
@@ -349,7 +349,7 @@ t.test('a chain that stands still after it has recovered is caught', async (t) =
 
 // ---- shrinking ------------------------------------------------------------------------------------------------------------
 
-t.test('a failure is made small: every fault that is left is needed', async (t) => {
+t.test('a failure is shrunk: every remaining fault is needed', async (t) => {
   const bug = PLANTED.find(({ name }) => name === 'the base of a new view is not recomputed')!;
   const caught = caughtAt(bug, 20_000)!; // as tested above
   const options = life(caught.seed, { ms: 20_000, realSignatures: false });
@@ -383,25 +383,22 @@ t.test('synod sim: one seed, a range, a trace, JSON', async (t) => {
   t.match(wrong, { code: 2, stderr: /--faults 999: seed 7 has \d+ faults.*\[usage\]/ }, 'no replay of what never was');
 });
 
-t.test(
-  'synod sim --changes: in every life the operators change the epoch, and with --no-changes in none',
-  async (t) => {
-    const drawn = (changes: boolean | null) =>
-      [1, 2, 3, 4, 5, 6].filter((seed) => drawPlan(life(seed, { changes })).operators).length;
-    t.equal(drawn(true), 6);
-    t.equal(drawn(false), 0);
-    t.ok(drawn(null) > 0 && drawn(null) < 6, 'else it is drawn');
-    const epochsOf = async (...flags: readonly string[]) => {
-      const run = await synodSim('--seeds', '1..6', '--ms', 3_000, '--jobs', 2, '--json', ...flags);
-      t.equal(run.code, 0, run.stdout);
-      return JSON.parse(run.stdout).epochs as number;
-    };
-    t.ok((await epochsOf('--changes')) >= 3, 'they reach the lives');
-    t.equal(await epochsOf('--no-changes'), 0);
-  },
-);
+t.test('synod sim --changes: the operators change the epoch in every run, and with --no-changes in none', async (t) => {
+  const drawn = (changes: boolean | null) =>
+    [1, 2, 3, 4, 5, 6].filter((seed) => drawPlan(life(seed, { changes })).operators).length;
+  t.equal(drawn(true), 6);
+  t.equal(drawn(false), 0);
+  t.ok(drawn(null) > 0 && drawn(null) < 6, 'else it is drawn');
+  const epochsOf = async (...flags: readonly string[]) => {
+    const run = await synodSim('--seeds', '1..6', '--ms', 3_000, '--jobs', 2, '--json', ...flags);
+    t.equal(run.code, 0, run.stdout);
+    return JSON.parse(run.stdout).epochs as number;
+  };
+  t.ok((await epochsOf('--changes')) >= 3, 'they reach the lives');
+  t.equal(await epochsOf('--no-changes'), 0);
+});
 
-t.test('synod sim --resume: what is done is not done again, and a line that was cut off is', async (t) => {
+t.test('synod sim --resume: skips finished runs, and repeats a run whose line was truncated', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'synod-sim-'));
   const file = join(directory, 'done.jsonl');
   const args = ['--ms', 1_000, '--jobs', 1, '--resume', file, '--json'] as const;
@@ -437,40 +434,37 @@ t.test('synod sim --resume: what is done is not done again, and a line that was 
   rmSync(directory, { recursive: true, force: true });
 });
 
-t.test(
-  'synod sim --resume: killed with SIGKILL in the middle, it goes on, and ends as if it had not been',
-  async (t) => {
-    const directory = mkdtempSync(join(tmpdir(), 'synod-sim-'));
-    const file = join(directory, 'done.jsonl');
-    const args = ['--seeds', '1..12', '--ms', 3_000, '--jobs', 2, '--json'] as const;
-    const whole = JSON.parse((await synodSim(...args)).stdout);
-    t.match(whole, { seeds: 12, failed: 0, digest: /^[0-9a-f]{32}$/ });
+t.test('synod sim --resume: continues after being killed with SIGKILL, and gives the same result', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'synod-sim-'));
+  const file = join(directory, 'done.jsonl');
+  const args = ['--seeds', '1..12', '--ms', 3_000, '--jobs', 2, '--json'] as const;
+  const whole = JSON.parse((await synodSim(...args)).stdout);
+  t.match(whole, { seeds: 12, failed: 0, digest: /^[0-9a-f]{32}$/ });
 
-    const killed = spawn(process.execPath, [program, 'sim', ...[...args, '--resume', file].map(String)], {
-      stdio: 'ignore',
-    });
-    const ended = new Promise((resolve) => killed.on('exit', (_, signal) => resolve(signal)));
-    const linesIn = () => (existsSync(file) ? readFileSync(file, 'utf8').split('\n').length - 1 : 0);
-    while (linesIn() < 4) await new Promise((resolve) => setTimeout(resolve, 5));
-    killed.kill('SIGKILL');
-    t.equal(await ended, 'SIGKILL');
-    const done = linesIn() - 1;
-    t.ok(done >= 3 && done < 12, `${done} seeds were done`);
+  const killed = spawn(process.execPath, [program, 'sim', ...[...args, '--resume', file].map(String)], {
+    stdio: 'ignore',
+  });
+  const ended = new Promise((resolve) => killed.on('exit', (_, signal) => resolve(signal)));
+  const linesIn = () => (existsSync(file) ? readFileSync(file, 'utf8').split('\n').length - 1 : 0);
+  while (linesIn() < 4) await new Promise((resolve) => setTimeout(resolve, 5));
+  killed.kill('SIGKILL');
+  t.equal(await ended, 'SIGKILL');
+  const done = linesIn() - 1;
+  t.ok(done >= 3 && done < 12, `${done} seeds were done`);
 
-    const resumed = await synodSim(...args, '--resume', file);
-    t.match(resumed.stderr, new RegExp(`${done} seeds are done already`));
-    const summary = JSON.parse(resumed.stdout);
-    // How fast it went is not the same.
-    for (const key of ['wallMs', 'simulatedHoursPerMinute']) {
-      delete whole[key];
-      delete summary[key];
-    }
-    t.strictSame(summary, whole, 'the same summary, and the same digest of all traces');
-    t.equal(linesIn(), 13, 'each seed once');
-    t.not(JSON.parse((await synodSim('--seeds', '1..11', '--ms', 3_000, '--json')).stdout).digest, whole.digest);
-    rmSync(directory, { recursive: true, force: true });
-  },
-);
+  const resumed = await synodSim(...args, '--resume', file);
+  t.match(resumed.stderr, new RegExp(`${done} seeds are done already`));
+  const summary = JSON.parse(resumed.stdout);
+  // The timings differ.
+  for (const key of ['wallMs', 'simulatedHoursPerMinute']) {
+    delete whole[key];
+    delete summary[key];
+  }
+  t.strictSame(summary, whole, 'the same summary, and the same digest of all traces');
+  t.equal(linesIn(), 13, 'each seed once');
+  t.not(JSON.parse((await synodSim('--seeds', '1..11', '--ms', 3_000, '--json')).stdout).digest, whole.digest);
+  rmSync(directory, { recursive: true, force: true });
+});
 
 t.test('synod sim: wrong flags are named', async (t) => {
   const wrong: readonly (readonly [readonly (string | number)[], RegExp])[] = [
@@ -499,7 +493,7 @@ t.test('synod sim: wrong flags are named', async (t) => {
   }
 });
 
-t.test('FLR-5: a recording of a life in each protocol replays to the same state', async (t) => {
+t.test('FLR-5: a recording of a run in each protocol replays to the same state', async (t) => {
   const folder = t.testdir();
   for (const protocol of protocols) {
     const runs = `${folder}/${protocol}`;

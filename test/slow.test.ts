@@ -1,5 +1,5 @@
-// Slow and unfair primaries, and blaming oneself first (adversary's book, A4, A5 and A32), on whole clusters in virtual time, each with its bound;
-// and the rules of pace.ts and engine/stalls.ts at their edges. Why it is done this way: docs/adr/0008-slow-primary.md.
+// Tests slow and unfair primaries and a replica's own stalls (docs/adversary.md, A4, A5 and A32), each against its bound, on clusters in
+// virtual time. Also tests the edge cases of pace.ts and engine/stalls.ts. Reasons: docs/adr/0008-slow-primary.md.
 // Suite: long, 60 s.
 
 import t from 'tap';
@@ -18,7 +18,7 @@ import { fair } from '../sim/network.ts';
 import { Dice } from '../sim/random.ts';
 import { heard, Solo, T, viewChange } from './support/solo.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// Takes much longer when the whole suite runs in parallel.
 t.setTimeout(0);
 
 const HEARTBEAT = 100;
@@ -26,7 +26,7 @@ const pacing = { viewTimeoutMs: T, heartbeatMs: HEARTBEAT };
 
 interface Load {
   readonly clients: number;
-  /** Bundles of one client under way at once. */
+  /** Bundles in flight per client. */
   readonly ahead: number;
   readonly bytes?: number;
 }
@@ -89,7 +89,7 @@ const hasLeft = (cluster: Cluster, slow: number) =>
 
 const RUN_MS = 4_000;
 
-/** How long the slow primary led, and what the clients got beside what an honest one gives them. */
+/** Returns how long the slow primary led, and its throughput relative to an honest primary. */
 function withSlow(dawdling: Dawdling, { n = 4, seed = 1 } = {}) {
   const honest = begin({ n, seed });
   const before = honest.tally.done;
@@ -134,7 +134,7 @@ for (const n of [4, 7])
     }
   });
 
-t.test('A4, PACE-2: one that is as slow as it dares gives half of the honest throughput', async (t) => {
+t.test('A4, PACE-2: the slowest tolerated primary gives half of the honest throughput', async (t) => {
   for (const seed of [1]) {
     const { share, mostMs } = withSlow({ how: 'adaptive' }, { seed });
     t.ok(share >= 0.5, `seed ${seed}: ${Math.round(100 * share)} %, up to ${Math.round(mostMs)} ms late`);
@@ -143,7 +143,7 @@ t.test('A4, PACE-2: one that is as slow as it dares gives half of the honest thr
 
 t.test('A4, PACE-3: one replica alone cannot have a primary replaced by calling it slow', async (t) => {
   const { cluster } = begin();
-  // What a liar says is a view-change, whatever its reason.
+  // A liar can only send a view-change, for any reason.
   cluster.inject(2, 1, viewChange(1));
   cluster.inject(2, 0, viewChange(1));
   cluster.inject(2, 3, viewChange(1));
@@ -172,11 +172,11 @@ t.test('A5, PACE-1: a primary that leaves out one client is replaced, at any rat
   }
 });
 
-t.test('A5, PACE-1: only one session of a client, and always late: no better', async (t) => {
+t.test('A5, PACE-1: only one session of a client is always delayed: the result is the same', async (t) => {
   const { cluster } = begin();
   const slow = [1, 2].map((session) => new SimClient(cluster.genesis, 'victim', session));
   const held = new Set<string>();
-  // What comes of the second session waits for 300 ms, again and again.
+  // Every bundle of the second session is delayed by 300 ms.
   const node = cluster.nodes[0]!;
   const released = new Set<string>();
   node.hold = (inputs) =>
@@ -219,14 +219,14 @@ t.test('A5, PACE-1: only one session of a client, and always late: no better', a
 
 // ---- A32 ------------------------------------------------------------------------------------------------------------------
 
-/** Everything is ordered again, and nobody changes views any more. */
+/** True if ordering has resumed and the view changes have stopped. */
 function isStable(cluster: Cluster, tally: { readonly done: number }): boolean {
   const [before, views] = [tally.done, started(cluster).length];
   cluster.run(T);
   return tally.done - before >= 10 && started(cluster).length === views;
 }
 
-/** One backup hangs for a while, in the middle of everything. */
+/** Makes one backup hang for a while under load. */
 function hangs(seed: number) {
   const { cluster, tally } = begin({ seed });
   for (let i = 0; i < 3; i++) {
@@ -266,7 +266,7 @@ t.test('A32, STALL-2, STALL-3: a primary that stalls is replaced once, and all i
     );
     t.ok(started(cluster).length <= 4, `${what}: ${reasons(cluster)}`);
   }
-  // Short ones, again and again: nobody else would have noticed.
+  // Repeated short stalls, which no other replica would notice.
   const { cluster, tally } = begin();
   const hang = () => {
     cluster.nodes[0]!.stalledUntil = cluster.now + 300;
@@ -285,7 +285,7 @@ t.test('A32, STALL-2, STALL-3: a primary that stalls is replaced once, and all i
   t.ok(started(cluster).length <= 8, reasons(cluster).join(' '));
 });
 
-t.test('A32, STALL-2: where everyone stalls, nobody storms', async (t) => {
+t.test('A32, STALL-2: if all replicas stall, there is no storm of view changes', async (t) => {
   const { cluster, tally } = begin();
   const dice = new Dice(5);
   for (const node of cluster.nodes) {
@@ -304,7 +304,7 @@ t.test('A32, STALL-2: where everyone stalls, nobody storms', async (t) => {
   t.ok(tally.done > 100);
 });
 
-t.test('A32, BLK-9, STALL-5: a clock that jumps: no timer runs by it, and no block is dated by it', async (t) => {
+t.test('A32, BLK-9, STALL-5: a clock that jumps affects no timer and no block time', async (t) => {
   for (const [id, offMs] of [
     [0, 60_000],
     [0, -60_000],
@@ -321,7 +321,7 @@ t.test('A32, BLK-9, STALL-5: a clock that jumps: no timer runs by it, and no blo
   }
 });
 
-t.test('STALL-4: a primary that nobody votes for gives up before it is given up', async (t) => {
+t.test('STALL-4: a primary that receives no votes steps down before it is replaced', async (t) => {
   const { cluster, tally } = begin();
   for (const to of [1, 2, 3]) cluster.setWeather(0, to, { ...fair, cut: true });
   t.ok(cluster.until(() => started(cluster).some(({ at }) => at === 0), 2 * T));
@@ -333,7 +333,7 @@ t.test('STALL-4: a primary that nobody votes for gives up before it is given up'
 
 const CALM_MS = 1_500;
 
-/** Loaded, slow, far apart, in bursts, with f replicas down: whatever may befall honest ones. */
+/** Runs an honest cluster under hard conditions: load, slow replicas, long distances, bursts, and f replicas down. */
 function honestLife(seed: number, n: number): { readonly cluster: Cluster; readonly what: string } {
   const dice = new Dice(1_000 * n + seed);
   const parameters = { window: dice.pick([1, 4, 8]), blockBundlesMax: dice.pick([4, 64, 1024]) };
@@ -372,7 +372,7 @@ function honestLife(seed: number, n: number): { readonly cluster: Cluster; reado
 }
 
 for (const n of [4, 7])
-  t.test(`A4, PACE-2: honest and loaded: no view change in 32 lives of ${n} replicas`, async (t) => {
+  t.test(`A4, PACE-2: honest and loaded: no view change in 32 runs of ${n} replicas`, async (t) => {
     for (let seed = 1; seed <= 32; seed++) {
       const { cluster, what } = honestLife(seed, n);
       t.same(reasons(cluster), [], what);
@@ -380,9 +380,9 @@ for (const n of [4, 7])
     }
   });
 
-// ---- teeth ----------------------------------------------------------------------------------------------------------------
+// ---- planted bugs ---------------------------------------------------------------------------------------------------------
 
-/** Something else in the place of a method, while `run` runs. */
+/** Replaces methods of `Pace` while `run` runs. */
 function planted<Result>(change: Partial<Pick<Pace, 'isTooSlow' | 'forgive'>>, run: () => Result): Result {
   const { isTooSlow, forgive } = Pace.prototype;
   Object.assign(Pace.prototype, change);
@@ -393,21 +393,21 @@ function planted<Result>(change: Partial<Pick<Pace, 'isTooSlow' | 'forgive'>>, r
   }
 }
 
-t.test('A32: planted: a stall of its own is held against the primary: caught within 5 seeds', async (t) => {
+t.test('A32: planted: a replica blames the primary for its own stall: caught within 5 seeds', async (t) => {
   const caught = planted({ forgive: () => undefined }, () =>
     [1, 2, 3, 4, 5].find((seed) => started(hangs(seed).cluster).length > 0),
   );
   t.ok(caught !== undefined, `seed ${caught}`);
 });
 
-t.test('A4: planted: the judgement is never made: caught by the first seed', async (t) => {
+t.test('A4: planted: the primary is never judged too slow: caught by the first seed', async (t) => {
   const { ledMs } = planted({ isTooSlow: () => false }, () => withSlow({ how: 'constant', ms: 0.9 * T }));
   t.equal(ledMs, null, 'it leads on');
 });
 
 // ---- the rules at their edges ---------------------------------------------------------------------------------------------
 
-t.test('PACE-2: what is allowed follows the rounds, never beyond half a timeout', async (t) => {
+t.test('PACE-2: the allowed delay follows the round times, up to half a timeout', async (t) => {
   const pace = new Pace(asMillis(0));
   t.equal(pace.allowedMs(pacing), T / 2, 'before the first round');
   for (let i = 0; i < 200; i++) pace.measure(20, pacing);
@@ -446,7 +446,7 @@ t.test('PACE-4: own stalls are forgiven', async (t) => {
   t.equal(pace.lateMs, 0);
 });
 
-t.test('STALL-1: a disk that holds this replica up is told of as it goes on, each millisecond once', async (t) => {
+t.test('STALL-1: a disk stall is reported while it lasts, each millisecond once', async (t) => {
   const lag = new WriteLag(T);
   lag.begin(0);
   t.equal(lag.take(T / 2), 0, 'slow is no stall');
@@ -462,7 +462,7 @@ t.test('STALL-1: a disk that holds this replica up is told of as it goes on, eac
   t.equal(lag.take(9_020), 0);
 });
 
-t.test('STALL-1: a loop that is behind with its frames says so, and not what the core sees itself', async (t) => {
+t.test('STALL-1: a loop reports its lag with frames, except the lag that the core sees itself', async (t) => {
   let now = 0;
   const lag = new LoopLag(HEARTBEAT, { now: () => now, delays: false });
   now = 50;
@@ -475,7 +475,7 @@ t.test('STALL-1: a loop that is behind with its frames says so, and not what the
   t.equal(lag.take(600, 60), 0, 'the core was called late and knows');
 });
 
-t.test('STALL-2: stalls are forgotten by an eighth; handing over doubles what is borne', async (t) => {
+t.test('STALL-2: stalls decay by an eighth; a leadership transfer doubles the tolerance', async (t) => {
   const stalls = new Stalls(asMillis(0));
   stalls.note(asMillis(100), 'loop', 200);
   stalls.keep(asMillis(800), T);
@@ -501,20 +501,17 @@ t.test('STALL-2: stalls are forgotten by an eighth; handing over doubles what is
   t.equal(backup.core.explain().stalls.diskMs, 20 * T);
 });
 
-t.test(
-  'STALL-3: whoever leads and asks for a later view is followed at once, by one view; nobody else is',
-  async (t) => {
-    const solo = new Solo().connect();
-    solo.all(heard(2, viewChange(1)));
-    t.equal(solo.view, '0');
-    const follower = new Solo().connect();
-    const out = follower.all(heard(0, viewChange(7)));
-    t.equal(follower.view, '1?');
-    t.match(out.events, [{ reason: /gave its view up/ }]);
-  },
-);
+t.test('STALL-3: only a primary that asks for a later view is followed at once, and by one view', async (t) => {
+  const solo = new Solo().connect();
+  solo.all(heard(2, viewChange(1)));
+  t.equal(solo.view, '0');
+  const follower = new Solo().connect();
+  const out = follower.all(heard(0, viewChange(7)));
+  t.equal(follower.view, '1?');
+  t.match(out.events, [{ reason: /gave its view up/ }]);
+});
 
-t.test('STALL-5: timers run by a clock that nobody can set; the time in blocks follows the wall', async (t) => {
+t.test('STALL-5: timers use the monotonic clock; block times use the wall clock', async (t) => {
   let [wall, monotonic] = [1_000_000, 50];
   const clock = new Clock({ wall: () => wall, monotonic: () => monotonic });
   t.equal(clock.now(), 1_000_000);

@@ -1,5 +1,5 @@
-// Snapshots of a core and records of its steps: that nothing is missing in them, that a forgotten field would be noticed, and that bytes of anybody
-// are read without harm. SEEDS=200 for more lives.
+// Tests snapshots of a core and records of its steps: nothing is missing, a forgotten field is noticed, and untrusted bytes are read
+// safely. Set SEEDS=200 for more runs.
 // Suite: long, 130 s.
 
 import { readdirSync, readFileSync } from 'node:fs';
@@ -29,12 +29,12 @@ import { simulate } from '../sim/run.ts';
 import { epoch, heard, Solo, said, text } from './support/solo.ts';
 import { newTally, twinned } from './support/twin.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// Takes much longer when the whole suite runs in parallel.
 t.setTimeout(0);
 
 const SEEDS = Number(process.env.SEEDS ?? 6);
 
-/** Fields that few steps leave as another thing than they found: two values that collide; a working set that is not here (cheap.test.ts). */
+/** Fields that rarely change: only when two values collide, or when a working set is missing (cheap.test.ts). */
 const RARE: Readonly<Record<string, readonly string[]>> = {
   'cheap-paxos': ['own.lacks'],
   'fast-paxos': ['own.collisions'],
@@ -46,7 +46,7 @@ const sources = projectPath('protocol');
 const tally = newTally();
 
 t.test(
-  'FLR-1, FLR-2: a core restored at random steps of faulty runs goes on bit for bit as the one that was not',
+  'FLR-1, FLR-2: a core restored at random steps of faulty runs continues bit for bit like the original',
   async (t) => {
     for (let seed = 1; seed <= SEEDS; seed++) {
       const Replica = twinned(tally, { seed, every: 20 });
@@ -57,7 +57,7 @@ t.test(
   },
 );
 
-t.test('FLR-1: also while a state is taken from peers, and while messages of a view to come are kept', async (t) => {
+t.test('FLR-1: also during a state transfer, and while messages of a future view are buffered', async (t) => {
   const Replica = twinned(tally, { seed: 1, every: 1 });
   const cluster = new Cluster({
     seed: 7,
@@ -76,11 +76,11 @@ t.test('FLR-1: also while a state is taken from peers, and while messages of a v
   cluster.crash(6);
   for (let i = 0; i < 36; i++) if (!order()) t.fail(`bundle ${i} was not ordered`);
   cluster.boot(6);
-  // One that withholds what it is asked for.
+  // One peer withholds the requested chunks.
   cluster.tamper = (from, to, message) => (message.kind === 'state-chunk' && from === 4 && to === 6 ? null : message);
   t.ok(cluster.until(() => cluster.height(6) === cluster.height(0), 20_000));
   t.ok(cluster.events.some(({ at, type }) => at === 6 && type === 'checkpoint-installed'));
-  // Whoever enters the next view late has heard of it before.
+  // A replica that enters the next view late has already received messages of that view.
   cluster.tamper = (_, to, message) => (message.kind === 'new-view' && to === 5 ? null : message);
   cluster.crash(0);
   for (let i = 0; i < 8; i++) {
@@ -88,13 +88,13 @@ t.test('FLR-1: also while a state is taken from peers, and while messages of a v
     cluster.run(300);
   }
   cluster.tamper = null;
-  // Blocks without room for more, and a primary whose disk stalls until it hands its view over.
+  // Full blocks, and a primary whose disk stalls until it transfers leadership.
   for (let i = 0; i < 12; i++) cluster.submit(1, client.bundle([text(`full ${i}`)]));
   cluster.run(500);
   const ms = 2 * cluster.genesis.parameters.viewTimeoutMs;
   for (let i = 0; i < 2; i++) cluster.nodes[1]?.input({ type: 'stalled', what: 'disk', ms });
   t.ok(cluster.until(() => cluster.nodes[2]?.core?.explain().view === 2, 5_000));
-  // One asks for a view in two ways.
+  // One replica sends two different view-changes for the same view.
   const { certificate } = cluster.delivered[1]!.findLast((decided) => decided.certificate !== null)!; // it has decided
   cluster.byzantine.add(4);
   for (const commit of [null, certificate])
@@ -104,7 +104,7 @@ t.test('FLR-1: also while a state is taken from peers, and while messages of a v
   t.ok(cluster.until(() => new Set([1, 2, 3, 4, 5, 6].map((id) => cluster.height(id))).size === 1, 20_000));
 });
 
-t.test('FLR-1: also over the end of an epoch, which a core has seen before its disk has', async (t) => {
+t.test('FLR-1: also across the end of an epoch that is decided but not yet durable', async (t) => {
   const Replica = twinned(tally, { seed: 2, every: 1 });
   const cluster = new Cluster({ seed: 8, operators: true, Replica });
   const operators = new Operators(cluster);
@@ -119,13 +119,13 @@ t.test('FLR-1: also over the end of an epoch, which a core has seen before its d
   }
 });
 
-t.test('FLR-1: also while disks are low', async (t) => {
+t.test('FLR-1: also while disk space is low', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   for (const node of cluster.nodes) node.input({ type: 'disk', isLow: true });
   t.doesNotThrow(() => cluster.run(400));
 });
 
-t.test('FLR-2: also if a primary hears only a part of a message', async (t) => {
+t.test('FLR-2: also if a primary receives only a part of a message', async (t) => {
   const Replica = twinned(newTally(), { seed: 3, every: 5 });
   const cluster = new Cluster({ seed: 9, Replica });
   const [alice, bob] = ['alice', 'bob'].map((name) => new SimClient(cluster.genesis, name));
@@ -138,12 +138,12 @@ t.test('FLR-2: also if a primary hears only a part of a message', async (t) => {
 });
 
 for (const protocol of protocols.filter((name) => name !== 'pbft'))
-  t.test(`FLR-1, FLR-2: the same where members are trusted: ${protocol}`, async (t) => {
+  t.test(`FLR-1, FLR-2: the same in crash-fault mode: ${protocol}`, async (t) => {
     const own = newTally();
     const rare = new Set(RARE[protocol]);
     const unseen = () =>
       [...own.first.keys()].filter((path) => path.startsWith('own.') && !own.moved.has(path) && !rare.has(path));
-    // Each new draw of the simulator changes which seeds move which field. So more seeds follow while a field is left.
+    // Each new draw in the simulator alters which seeds change which field. So more seeds run until every field has changed.
     for (let seed = 1; seed <= SEEDS / 2 || (unseen().length > 0 && seed <= 4 * SEEDS); seed++) {
       const Replica = twinned(own, { seed, every: 20 });
       const { failure } = simulate({ seed, protocol, n: null, ms: 15_000, realSignatures: null, Replica });
@@ -153,7 +153,7 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
     t.same(unseen(), [], 'every other field was more than one thing in snapshots');
   });
 
-t.test('FLR-1: what the runs above have tried', async (t) => {
+t.test('FLR-1: the coverage of the runs above', async (t) => {
   const still = [...tally.first.keys()].filter((path) => !tally.moved.has(path)).sort();
   // Both are settled inside every step: see the test of the pool below, and leaveContradicted.
   t.same(
@@ -193,11 +193,11 @@ t.test('FLR-1: a core that has not taken a step yet, and fresh bundles of a pool
 
 // ---- a forgotten field is noticed --------------------------------------------------------------------------------------
 
-/** Private fields that are given to the constructor and never change, follow from the others, or are of a core that takes no further step. */
+/** Private fields that are constant, are derived from other fields, or belong to a core that takes no further step. */
 const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   Acceptor: ['numberOf'],
   CheapPaxos: ['mains', 'isAuxiliary'],
-  // The state that all of them share is walked, field by field (recording/state-snapshot.ts).
+  // The shared state is traversed field by field (recording/state-snapshot.ts).
   CrashCore: ['s', 'course'],
   Shell: ['wakeAt'], // written beside the state
   FastPaxos: ['quorum'],
@@ -207,9 +207,9 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   CatchUp: ['actions'],
   Ledger: ['sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
   Pool: ['bytes', 'cost', 'limits'],
-  SessionTable: ['all', 'chunks', 'expiring'], // what its buckets hold
+  SessionTable: ['all', 'chunks', 'expiring'], // derived from its buckets
 };
-/** Classes that are no part of what a core knows from one step to the next. `Pbft` itself is: its state is what a snapshot is made of. */
+/** Classes that hold no state of a core between steps. `Pbft` is not listed, because snapshots consist of its state. */
 const NO_STATE = [
   ...[
     'Audit',
@@ -223,7 +223,7 @@ const NO_STATE = [
     'Scribe',
     'ConnectionKeys',
   ],
-  // What a follower and a verifier keep beside every core.
+  // Followers and verifiers keep these outside any core.
   ...['EpochChain', 'Observer'],
   // Fillers are submitted from outside of the core.
   ...['SeenSignatures', 'SnapshotReader', 'SnapshotWriter', 'QuietChain'],
@@ -240,7 +240,7 @@ function classesIn(source: string): Class[] {
   const found = source.matchAll(/^(?:export )?(?:abstract )?class (\w+)[^\n]*\{\n([\s\S]*?)^\}/gm);
   return [...found].map(([, name = '', body = '']) => ({
     name,
-    // Of what a class shows to those that extend it, too.
+    // Includes protected fields.
     fields: [...body.matchAll(/^ {2}(?:(?:readonly )?#|protected (?:readonly )?)(\w+)(?=[:;]| =)/gm)].map(
       ([, field = '']) => field,
     ),
@@ -248,7 +248,7 @@ function classesIn(source: string): Class[] {
   }));
 }
 
-/** What is wrong with the classes of one file. */
+/** Returns the problems in the classes of one file. */
 const problemsIn = (source: string): string[] =>
   classesIn(source)
     .filter(({ name, fields }) => fields.length > 0 && !NO_STATE.includes(name))
@@ -258,7 +258,7 @@ const problemsIn = (source: string): string[] =>
         .flatMap((field) =>
           ['dump', 'load']
             .filter((each) => !new RegExp(`(?:#|this\\.)${field}\\b`).test(method(each)))
-            // Filling a bucket is its own method.
+            // A separate method fills the buckets.
             .filter((each) => !(name === 'SessionTable' && each === 'load' && field === 'buckets'))
             .map((each) => `${name}.${each} says nothing of #${field}`),
         ),
@@ -270,13 +270,13 @@ t.test('FLR-1: every private field of every class of the state is dumped and loa
   t.same(texts.flatMap(problemsIn), [], 'in dump() and load(), or in the lists of this test with a reason');
   const names = texts.flatMap(classesIn).map(({ name }) => name);
   for (const name of [...Object.keys(NOT_DUMPED), ...NO_STATE]) t.ok(names.includes(name), `${name} is there`);
-  // The test has teeth.
+  // Check that this test can fail.
   const votes = readFileSync(`${sources}/engine/votes.ts`, 'utf8');
   const forgetful = votes.replace('  readonly #quorums', '  #heard = 0;\n  readonly #quorums');
   t.same(problemsIn(forgetful), ['VoteBox.dump says nothing of #heard', 'VoteBox.load says nothing of #heard']);
 });
 
-t.test('FLR-1: what cannot be written is a bug, and never left out', async (t) => {
+t.test('FLR-1: a value that cannot be written is a bug, and is never skipped', async (t) => {
   class Private {
     readonly #secret = 1;
     get secret() {
@@ -300,7 +300,7 @@ t.test('FLR-1: what cannot be written is a bug, and never left out', async (t) =
   t.equal(toHex(encodeSnapshot({ a: 1, b: 2 })), toHex(encodeSnapshot({ b: 2, a: 1 })), 'keys are sorted');
 });
 
-/** Snapshots that leave one thing out, in both directions, as a field would be that nobody thought of. */
+/** Each entry omits one field from both dump and load, to imitate a forgotten field. */
 const forgotten: readonly (readonly [name: string, prototype: object, field: string, empty: () => unknown])[] = [
   ['votes', VoteBox.prototype, 'slots', () => new Map()],
   ['view-changes and votes for checkpoints', Tally.prototype, 'byReplica', () => new Map()],
@@ -313,9 +313,9 @@ const forgotten: readonly (readonly [name: string, prototype: object, field: str
   ['what the primary owes', Pool.prototype, 'owed', () => []],
 ];
 
-t.test('FLR-1: a core restored from less than everything goes another way, and the twins notice', async (t) => {
+t.test('FLR-1: a core restored from an incomplete snapshot diverges, and the twins notice', async (t) => {
   for (const [name, prototype, field, empty] of forgotten) {
-    // The cast: every one of them has the method.
+    // The cast is safe: every prototype has this method.
     const part = prototype as { dump(): object };
     const { dump } = part;
     part.dump = function (this: object) {
@@ -335,9 +335,9 @@ t.test('FLR-1: a core restored from less than everything goes another way, and t
   }
 });
 
-// ---- bytes of anybody ---------------------------------------------------------------------------------------------------
+// ---- untrusted bytes ----------------------------------------------------------------------------------------------------
 
-t.test('FLR-1, FLR-3: snapshots and steps of anybody are refused, never thrown', async (t) => {
+t.test('FLR-1, FLR-3: malformed snapshots and steps are refused without throwing', async (t) => {
   const solo = new Solo().connect();
   const { genesis } = solo;
   solo.all({ type: 'bundle', bundle: solo.client.bundle([text('one')]) });
@@ -380,7 +380,7 @@ t.test('FLR-1, FLR-3: snapshots and steps of anybody are refused, never thrown',
   for (const [bytes, refused] of refusals) t.match(Pbft.restore(options, bytes), { refused });
 });
 
-t.test('FLR-2: the digest of a Ready sees every field, in whatever order they were written', async (t) => {
+t.test('FLR-2: the digest of a Ready covers every field, in any order of fields', async (t) => {
   const solo = new Solo({ self: 0 }).connect();
   solo.all({ type: 'leading', view: asView(0) });
   const out = solo.step({ type: 'bundle', bundle: solo.client.bundle([text('one')]) });
@@ -393,7 +393,7 @@ t.test('FLR-2: the digest of a Ready sees every field, in whatever order they we
     t.not(digestOf({ ...out, [key]: other }), digest, key);
   }
   const [record, ...rest] = out.records;
-  t.not(digestOf({ ...out, records: [...rest, record!] }), digest, 'order counts'); // as just looked at
+  t.not(digestOf({ ...out, records: [...rest, record!] }), digest, 'order counts'); // checked above
   const snapshot = solo.core.snapshot();
   t.ok(equalBytes(solo.core.snapshot(), snapshot), 'and a snapshot changes nothing');
   t.equal(solo.core.snapshot(snapshot.length - 1), null, 'nor does one that would be too large');

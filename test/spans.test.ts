@@ -1,5 +1,5 @@
-// Old keys prove nothing: whoever knows how an epoch ended believes no other history of it, whatever its members have signed. Here somebody holds all keys
-// of every epoch that is over, and tries it on each verifier.
+// Old keys prove nothing: a verifier that knows how an epoch ended accepts no other history of it, even with valid signatures. Here an
+// attacker holds all keys of every ended epoch, and attacks each verifier.
 
 import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -60,7 +60,7 @@ function worldWith(end = 6): EpochWorld {
   return world.idle(3);
 }
 
-/** By the same keys, from the genesis block on, or from a height: what the holder of the old keys makes of epoch 0. */
+/** Returns a history of epoch 0 that is forged with the old keys. The first `shared` blocks are the real ones. */
 function rivalOf(world: EpochWorld, { shared = 0, count = 9 } = {}): EpochWorld {
   const rival = new EpochWorld();
   for (const { block } of world.blocks.slice(0, shared)) rival.decide(...block.bundles);
@@ -221,7 +221,7 @@ t.test('[WIRE-40] a receipt has the fields that it needs, and each counts', (t) 
   t.equal(verdict(young), 'ok');
   t.equal(verdict({ ...young, epochs: [link, link] }), 'receipt-malformed', 'beyond its epoch');
   t.equal(verdict({ ...young, version: 1 }), 'receipt-malformed');
-  // What ends an epoch is alone in its block, and nothing stands above it.
+  // The transaction that ends an epoch is alone in its block, and that block is the last of the epoch.
   const above = rivalAbove(world);
   t.equal(verdict(end), 'ok');
   t.equal(verdict({ ...end, ...above }), 'epoch-control', 'a block of the old epoch above the one that ended it');
@@ -241,7 +241,7 @@ t.test('[WIRE-40] a receipt has the fields that it needs, and each counts', (t) 
   t.end();
 });
 
-/** A header of epoch 0 above the block that ended it, certified by the members of epoch 0: as a receipt would link to it. */
+/** Returns receipt links to a header of epoch 0 above its last block, certified by the members of epoch 0. */
 function rivalAbove(world: EpochWorld): Pick<TransactionReceipt, 'links' | 'certificate'> {
   const entry = extended(world);
   const { epoch, view, height, hash, signatures } = entry.certificate;
@@ -334,7 +334,7 @@ t.test('[EPO-28] [WIRE-23] a stream of an epoch that has ended: by places, or up
 });
 
 t.test(
-  '[EPO-9] nothing stands above a block that ends its epoch, also if its own certificate is left out',
+  '[EPO-9] no block is accepted above the end of its epoch, even if the last certificate is omitted',
   async (t) => {
     const world = worldWith();
     const blocks = [
@@ -368,7 +368,7 @@ t.test('[EPO-30] blocks first and the end later: a history that was believed is 
     t.equal(codes[0] ?? 'history-fork', 'history-fork', name);
     t.equal(verifier.head?.height, count, 'and nothing is built on it');
   }
-  // The same in the right history is no fork.
+  // The same steps on the real history show no fork.
   const epochs = epochsOf(world);
   const verifier = verifierOf(world, epochs);
   for (const each of world.blocks.slice(0, 20)) verifier.feed(followed(each));
@@ -437,7 +437,7 @@ t.test('[WIRE-42] [EPO-28] a client completes a receipt that was made before the
   t.same(await client.complete(fileOf(world, world.blocks[9]!)), fileOf(world, world.blocks[9]!), 'nothing is missing');
   const forged = fileOf(rivalOf(world), rivalOf(world).blocks[3]!);
   await t.rejects(client.complete(forged), { code: 'history-fork' });
-  // Nodes that cannot prove the place yet are no liars; the stream goes on when one can.
+  // Nodes that cannot prove the place yet are not lying. The stream continues when one of them can.
   for (const node of nodes) node.places = false;
   const suspected: string[] = [];
   client.on('suspected', ({ code }) => suspected.push(code));
@@ -452,7 +452,7 @@ t.test('[WIRE-42] [EPO-28] a client completes a receipt that was made before the
   );
 });
 
-t.test('[EPO-30] a stream that continues a forged history ends, and says so', async (t) => {
+t.test('[EPO-30] a stream that continues a forged history ends with an error', async (t) => {
   const world = worldWith(20);
   const rival = rivalOf(world, { shared: 5, count: 12 });
   const nodes = await nodesOf(t, [world, 'a'], [world, 'b'], [world, 'c'], [world, 'd']);
@@ -498,7 +498,7 @@ t.test('[EPO-30] a node whose log holds another history than the known epochs do
   t.ok(readFileSync(path).length > 48);
 });
 
-t.test('[WIRE-17] a statement of view 1 is none, in crash-fault mode', (t) => {
+t.test('[WIRE-17] in crash-fault mode, a statement of view 1 is invalid', (t) => {
   const world = worldWith();
   const [entry] = world.blocks;
   const signers = { ...epochsOf(world).signersOf(asEpoch(0))!, protocol: 'multi-paxos' } as const;
@@ -529,7 +529,7 @@ t.test(
       t.teardown(() => made.close());
       world.onBundle = (bundle) => {
         if (world.height > 20) return;
-        // The last block but one of its epoch; the nodes tell of it when they know the end, and do not know its place yet.
+        // The second-last block of its epoch. The nodes report it when they know the end of the epoch, but not yet its place.
         for (const node of nodes) node.places = false;
         world.decide(bundle);
         world.end(window(4));
@@ -578,7 +578,7 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
   const run = (name: string, peers: readonly number[], until: 'member' | 'latest' | Epoch, ms = 60_000) =>
     observe({ config: config(name, peers), keys, until, logger, signal: AbortSignal.timeout(ms) });
   t.equal(await run('new', [0, 1, 2, 3], asEpoch(1)), true, 'three of the old members lie, and one does not');
-  // As long as the liars are all that it reaches, it cannot know.
+  // While the observer reaches only liars, it cannot detect the forgery.
   t.equal(await run('late', [0, 1, 2], 'member', 4_000), false);
   await t.rejects(run('late', [0, 1, 2, 3], 'member'), { code: 'history-fork' }, 'then it does, and says so');
 });
@@ -598,7 +598,7 @@ function synod(...args: readonly string[]) {
 }
 
 t.test(
-  '[WIRE-42] `synod verify`: old keys prove nothing with --epochs, and --complete puts in what is missing',
+  '[WIRE-42] `synod verify`: old keys prove nothing with --epochs, and --complete adds missing proofs',
   async (t) => {
     const world = worldWith();
     const rival = rivalOf(world);
@@ -624,7 +624,7 @@ t.test(
 );
 
 t.test(
-  '[EPO-30] a client that begins with the first members hears of the next epoch before it believes them',
+  '[EPO-30] a client that begins with the first members learns of the next epoch before it trusts them',
   async (t) => {
     // The network has grown since: three of its first four members are no more than f now, and still a quorum of epoch 0.
     const world = worldWith(12);
@@ -657,7 +657,7 @@ t.test('[EPO-28] several epochs that have ended: each by its own keys, and none 
     const isBelow = height < 15 && height % 5 !== 0;
     t.equal(verdict(entry, null), isBelow ? 'place-unproven' : 'ok', `${height}`);
     t.equal(verdict(entry, world.placeAt(height)), 'ok', `${height} with its place`);
-    // Another block of the same height, by the keys of its own epoch; and the same block by those of every other one.
+    // Try another block of this height signed by its own epoch, and the same block signed by every other epoch.
     const header = { ...entry.block.header, time: asWallTime(entry.block.header.time + 1) };
     const headerBytes = encodeHeader(header);
     const block = { ...entry.block, header, headerBytes, hash: asHash(sha256(headerBytes)) };

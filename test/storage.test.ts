@@ -1,6 +1,5 @@
-// storage/: the compliance suite over memory, RocksDB and LevelDB; what each does when the disk breaks, the latter two on real files
-// and with processes that are really killed; and random histories with crashes, compared with a model. Where Node cannot load
-// RocksDB, all of it but RocksDB.
+// Tests storage/. Runs the compliance suite on memory, RocksDB and LevelDB. Injects disk failures, for the last two with real files and
+// killed processes. Compares random histories with crashes against a model. If Node cannot load RocksDB, its tests are skipped.
 // Suite: short, every Node, 20 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -38,7 +37,7 @@ import {
 } from './support/storage-compliance.ts';
 import { randomHistories } from './support/storage-model.ts';
 
-// Real disks and processes: on a loaded machine they take their time.
+// Real disks and processes are slow on a loaded machine.
 t.setTimeout(0);
 
 async function directory(t: Test): Promise<string> {
@@ -82,9 +81,9 @@ t.test('LOG-2 one checksum, native and portable', async (t) => {
   );
 });
 
-// What the disk in memory can do to the log.
+// Faults of the in-memory disk.
 
-/** A log with something of every kind: 12 decided blocks, checkpoints at 4 and 8, one block accepted above. */
+/** Writes records of every kind: 12 decided blocks, checkpoints at 4 and 8, and one accepted block above them. */
 async function populate(log: LogStore): Promise<LogPosition> {
   const blocks = chain(12);
   for (const b of blocks) {
@@ -128,7 +127,7 @@ t.test('LOG-12 a failing sync or a full disk is final', async (t) => {
   t.equal(recovered.decided.length, floor.sequence);
 });
 
-t.test('[EPO-12] what a start would find can be read without one', async (t) => {
+t.test('[EPO-12] the state that a restart would find can be read without a restart', async (t) => {
   for (const records of [[], [hardState('later')], [chunk(12, 0), checkpoint(12)]]) {
     const disk = new MemoryDisk();
     const { log } = await openLogStore(disk.open(), options());
@@ -229,7 +228,7 @@ t.test('LOG-2 LOG-11 below the retained journal, damage is noticed when it is re
 
 t.test('random histories with crashes, against a model', (t) => randomHistories(t));
 
-// Which engine a directory has.
+// The storage engine of a directory.
 
 t.test('a directory keeps the engine it was made with', async (t) => {
   t.same(
@@ -310,15 +309,15 @@ onDisk('opening: locked, not writable', async (t, backend) => {
   await t.rejects(openStore(closed, { backend }), { code: 'storage-not-writable' });
 });
 
-/** A process that writes one block after the other, synced, and says on its output what it was told is durable. */
+/** A process that writes and syncs one block after another, and prints each position that was acknowledged as durable. */
 interface Writer {
-  /** The last line, once there are this many more. */
+  /** Waits for `more` further lines, and returns the last position. */
   acknowledged(more: number): Promise<LogPosition>;
   /** SIGKILL, at once; resolves to the last position it had acknowledged. */
   kill(): Promise<LogPosition>;
 }
 
-/** Arguments of node. */
+/** Returns the arguments for `node`. */
 function writerCall(path: string, bytes: number, backend: Backend): readonly string[] {
   const from = JSON.stringify(moduleUrl('test/support/storage-compliance.ts').href);
   const call = `writeUntilKilled(${JSON.stringify(path)}, ${bytes}, { backend: '${backend}' })`;
@@ -382,7 +381,7 @@ onDisk(
   'A22 a write that the file system refuses ends the process, and nothing acknowledged is lost',
   async (t, backend) => {
     const path = await directory(t);
-    // A limit on the size of a file is the full disk that a test may make: 3000 KiB, then EFBIG instead of a signal.
+    // A file size limit simulates a full disk: after 3000 KiB, writes fail with EFBIG instead of a signal.
     const limited = `trap '' XFSZ; ulimit -f 3000; exec "$0" "$@"`;
     const child = spawn('bash', ['-c', limited, process.execPath, ...writerCall(path, 50_000, backend)], {
       stdio: ['ignore', 'pipe', 'inherit'],
@@ -468,13 +467,13 @@ onDisk('A21 LOG-4 a bit flipped in the middle of the write-ahead log', async (t,
     const { path, floor } = await killed(t, backend, 60);
     const [wal] = await files(path, /\.log$/);
     await flip(wal!, Math.floor((await stat(wal!)).size * part));
-    // Both engines leave out the rest of the damaged 32 KiB of their log and go on behind it: a hole, which the journal shows
-    // even without a floor; or, where nothing comes behind it, an older log, which only the floor can show.
+    // Both engines skip the rest of the damaged 32 KiB of their log and continue after it. The journal reveals this hole even without a
+    // floor. If nothing follows the damage, the result is an older log, which only the floor reveals.
     const code = /^storage-(damaged|lost-writes)$/;
     await t.rejects(readThrough(backend, path, floor), { code }, `at ${part}`);
     const rest = await readThrough(backend, path, null).catch((error: unknown) => error);
     const cut =
-      !(rest instanceof StorageError) && // Cast: what is not an error is the position.
+      !(rest instanceof StorageError) && // Cast: any other result is the position.
       (rest as LogPosition).sequence < floor.sequence;
     t.ok(cut || (rest instanceof StorageError && rest.code === 'storage-damaged'), `at ${part}, without a floor`);
   }
@@ -517,7 +516,7 @@ onDisk('LOG-4 a restored backup is an older log', async (t, backend) => {
   const floor = await again.kill();
   await readThrough(backend, path, floor);
   await t.rejects(readThrough(backend, copy, floor), { code: 'storage-lost-writes' });
-  // And where it went on from the backup, the number is reached but the hash is another.
+  // If writing continued from the backup, the log reaches the sequence number with a different hash.
   const other = await writer(backend, copy, 50);
   await other.acknowledged(60);
   await other.kill();
@@ -528,7 +527,7 @@ onDisk('LOG-8 pruning gives disk space back', async (t, backend) => {
   const path = await directory(t);
   const kv = await openStore(path, { backend });
   const { log } = await openLogStore(kv, options({ retainBlocks: 20, recentBytesMax: 1 << 20 }));
-  // 250 MB in all, of which 10 MB are to stay.
+  // 250 MB in total, of which 10 MB must remain.
   const most = await fill(log, 500, 500_000);
   const mib = (bytes: number): number => Math.round(bytes / (1 << 20));
   t.comment(`disk: at most ${mib(most)} MiB, at the end ${mib(await log.sizeBytes())} MiB, of 238 MiB written`);
@@ -549,7 +548,7 @@ onDisk('a block is equal after a restart, byte for byte', async (t, backend) => 
   const path = await directory(t);
   const big = block(1, asHash(new Uint8Array(32)), { bytes: 700_000 });
   const { log } = await openLogStore(await openStore(path, { backend }), options());
-  // As it comes from a socket: a slice of something bigger.
+  // Like data from a socket: a slice of a larger buffer.
   const frame = new Uint8Array(2_000_000);
   frame.set(big.bytes.body, 1234);
   const body = frame.subarray(1234, 1234 + 700_000);

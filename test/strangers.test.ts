@@ -1,4 +1,5 @@
-// Strangers cost themselves more than they cost us: the budget of time, places for those who are known, and TLS between members.
+// An attack must cost a stranger more than it costs the node. Tests the time budget, connection slots for known keys, and TLS between
+// members.
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -45,7 +46,7 @@ function budgetWorld(named?: Uint8Array) {
   const clock = { now: 0, isBusy: true };
   const names = new Set(named === undefined ? [] : [toHex(named)]);
   const budget = new Budget({ prices, named: names, isBusy: () => clock.isBusy, now: () => clock.now });
-  /** Each takes all that it can get for five seconds, after a first one. Returns their percent of that time. */
+  /** Each account takes all it can for five seconds, after one second of warm-up. Returns each one's percentage of that time. */
   const percents = (takers: readonly (() => Account)[], how: 'charge' | 'surcharge' = 'charge') => {
     const got = takers.map(() => 0);
     for (let ms = 0; ms < 6_000; ms += 5, clock.now += 5)
@@ -85,7 +86,7 @@ t.test('BUD-3: new keys earn no time', async (t) => {
   t.equal(percents([stays('b'), ...crowd])[0], 30, 'many old keys are one address');
 });
 
-t.test('BUD-4: dear jobs of an account run one by one, and wait for its debt', async (t) => {
+t.test('BUD-4: expensive jobs of an account run one by one, and wait until its debt is paid', async (t) => {
   const { clock, stays } = budgetWorld();
   const keepsAlive = setInterval(nothing, 1_000);
   t.teardown(() => clearInterval(keepsAlive));
@@ -147,7 +148,7 @@ t.test('NET-4: a newcomer displaces the idlest stranger of the fullest address',
   t.ok(await squatters[0]!.ended, 'on real sockets');
 });
 
-t.test('NET-5: places follow the limit of open files', async (t) => {
+t.test('NET-5: connection slots follow the limit of open files', async (t) => {
   const config = { limits: { clientsMax: 1024, connectionsPerAddressMax: 512, clientBufferedBytesMax: 1 } };
   let warnings = 0;
   const socketsAt = (filesMax: number) => {
@@ -192,7 +193,7 @@ t.test('NET-3: a member gets in while strangers at its address have spent the bu
 
 // ---- TLS --------------------------------------------------------------------------------------------------------------------
 
-/** Member 0 dials member 1 through somebody in the middle. */
+/** Member 0 dials member 1 through a man in the middle. */
 async function through(t: Test, middleFor: (port: number) => Server) {
   const b = await Node.open(one, [], { behindProxy: false });
   const middle = middleFor(b.port).listen(0, '127.0.0.1');
@@ -230,7 +231,7 @@ t.test('NET-1: the path between members can neither read nor write', async (t) =
   t.equal(b.frames.length, frames, 'the frame that was put in never arrives');
 });
 
-t.test('NET-1: somebody in the middle who ends TLS is found out', async (t) => {
+t.test('NET-1: a man in the middle who terminates TLS is detected', async (t) => {
   const ways = {
     'handshake-transcript': (port: number) => connectTls({ port, host: '127.0.0.1', rejectUnauthorized: false }),
     'tls-required': (port: number) => connect(port, '127.0.0.1'),

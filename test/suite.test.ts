@@ -1,4 +1,4 @@
-// A test file chooses by its name and its header when it runs.
+// The name and the header of a test file determine when it runs.
 
 import t from 'tap';
 import { readMarks } from './support/suite.ts';

@@ -1,5 +1,5 @@
-// Guards of the tree: what reviewers would otherwise have to remember. Every rule of the specification stands in code and in a
-// test, imports follow the arrows of the architecture, one file alone can sign, and nothing is left over that should not be here.
+// Checks of the source tree that reviewers would otherwise have to remember. Every rule of the specification appears in code and in a test.
+// Imports follow the architecture, only keys/ can sign, and there are no leftovers.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
@@ -34,7 +34,7 @@ const sources = production.flatMap((folder) => sourcesIn(folder));
 const tests = sourcesIn('test');
 const byPath = new Map(sources.map((source) => [source.path, source]));
 
-t.test('every rule stands in the documentation, in code and in a test', async (t) => {
+t.test('every rule appears in the documentation, in code and in a test', async (t) => {
   const documented = new Set([...documentedRules('docs/spec.md'), ...documentedRules('docs/wire.md')]);
   const families = new Set([...documented].map(familyOf));
   const inCode = rulesIn(sources, families);
@@ -56,7 +56,7 @@ t.test('every rule stands in the documentation, in code and in a test', async (t
   );
 });
 
-t.test('every row of the adversary’s book has its test', async (t) => {
+t.test('every row of docs/adversary.md has its test', async (t) => {
   const page = readFileSync(join(root, 'docs/adversary.md'), 'utf8');
   const rows = [...page.matchAll(/^\| (A\d+) \|.*$/gm)].map(([line, row = '']) => ({ row, cells: line.split(' | ') }));
   t.strictSame(
@@ -74,7 +74,7 @@ t.test('every row of the adversary’s book has its test', async (t) => {
     if (named.length === 0) missing.push(`${row} names no test`);
     for (const { file, title } of named) {
       const text = testText.get(`test/${file}.test.ts`);
-      // A title begins like that, whatever quotes it stands in.
+      // A title must begin with this text, in any kind of quotes.
       const isThere = ['`', "'", '"'].some((quote) => text?.includes(`${quote}${title}`));
       if (!isThere) missing.push(`${row}: ${file}.test.ts has no test "${title}"`);
     }
@@ -82,7 +82,7 @@ t.test('every row of the adversary’s book has its test', async (t) => {
   t.strictSame(missing, []);
 });
 
-/** What a folder may import of ours, and which packages. Node's own modules are judged below. */
+/** The folders and packages that each folder may import. Node's own modules are checked below. */
 const arrows: Readonly<Record<string, { readonly own: readonly string[]; readonly packages: readonly string[] }>> = {
   crypto: { own: [], packages: ['@noble/ed25519', '@noble/hashes'] },
   protocol: { own: ['crypto'], packages: ['zod', 'msgpackr'] },
@@ -126,8 +126,8 @@ t.test('imports inside protocol/ run one way', async (t) => {
   t.strictSame(broken, [], 'a layer imports only the layers before it');
 });
 
-t.test('the folders of daemon/ import each other in no circle, not even for a type', async (t) => {
-  // The commands stand above demo/ and sim/. The other files of cli/ are tools for all three.
+t.test('the folders of daemon/ have no import cycle, not even for a type', async (t) => {
+  // The commands are a layer above demo/ and sim/. The other files of cli/ are tools for all three.
   const partOf = (path: string) =>
     /^daemon\/cli\/(commands\/|program\.ts)/.test(path) ? 'commands' : path.split('/')[1];
   let edges = sources
@@ -190,7 +190,7 @@ t.test('no test is left out', async (t) => {
   t.strictSame(found, [], 'tests that run alone or not at all');
 });
 
-t.test('files are small, and say first what they are', async (t) => {
+t.test('files are small, and begin with a description', async (t) => {
   const all = [...sources, ...tests];
   const length = (text: string) => text.split('\n').length;
   const long = all.filter(({ folder, text }) => length(text) > (folder === 'test' ? testLinesMax : linesMax));
@@ -206,8 +206,8 @@ t.test('files are small, and say first what they are', async (t) => {
   );
 });
 
-t.test('nothing of one machine stays in the tree', async (t) => {
-  // Put together here, so that this file does not find itself.
+t.test('the tree contains nothing specific to one machine', async (t) => {
+  // Built from parts, so that this file does not match.
   const places = new RegExp(
     `(?<![\\w.])/(${['wo' + 'rk', 'ro' + 'ot', 'Us' + 'ers', 'ho' + 'me/\\w+', 'tm' + 'p/\\w'].join('|')})/`,
   );
@@ -289,7 +289,7 @@ function familyOf(rule: string): string {
   return rule.replace(/-\d+$/, '');
 }
 
-/** Tags of a documented family anywhere; of any family where they stand in brackets, as in `[BLK-1]`. */
+/** Returns the tags of documented families, and all tags in brackets, as in `[BLK-1]`. */
 function rulesIn(files: readonly Source[], families: ReadonlySet<string>): Map<string, string> {
   const found = new Map<string, string>();
   for (const { path, text } of files) {
@@ -300,10 +300,12 @@ function rulesIn(files: readonly Source[], families: ReadonlySet<string>): Map<s
   return found;
 }
 
-/** Everything that a person wrote. */
+/** Returns all hand-written files. */
 function textFiles(): string[] {
   const top = readdirSync(root, { withFileTypes: true })
-    .filter((entry) => entry.isFile() && !['package-lock.json', '.git'].includes(entry.name) && !entry.name.endsWith('.log'))
+    .filter(
+      (entry) => entry.isFile() && !['package-lock.json', '.git'].includes(entry.name) && !entry.name.endsWith('.log'),
+    )
     .map((entry) => entry.name);
   const inFolders = [...production, 'docs', 'test', '.ci'].flatMap(filesIn);
   return [...top, ...inFolders].filter((path) => !/^test\/(vectors|fixtures)\//.test(path));
@@ -331,7 +333,7 @@ function isNodeModule(name: string): boolean {
   return name.startsWith('node:');
 }
 
-/** `@noble/hashes` of `@noble/hashes/sha2.js`. */
+/** Returns `@noble/hashes` for `@noble/hashes/sha2.js`. */
 function packageOf(name: string): string {
   return name.split('/', name.startsWith('@') ? 2 : 1).join('/');
 }

@@ -1,5 +1,5 @@
-// State transfer (PBFT-CU-3): a core that takes a checkpoint from its peers, chunk by chunk (protocol/engine/catch-up.ts), and a replica that gives
-// one from its log (loop/server.ts). Whole clusters do it in rules-cluster.test.ts.
+// State transfer (PBFT-CU-3): a core fetches a checkpoint from its peers, chunk by chunk (protocol/engine/catch-up.ts), and a replica
+// serves one from its log (loop/server.ts). rules-cluster.test.ts tests this on whole clusters.
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
@@ -37,11 +37,11 @@ import {
 
 t.setTimeout(0);
 
-/** The state at a checkpoint, as whoever has it gives it. */
+/** The state at a checkpoint, as a peer serves it. */
 class Snapshot {
   readonly place: CheckpointPlace;
   readonly block: Block;
-  /** What this checkpoint changed. */
+  /** The chunks that this checkpoint changed. */
   readonly changed: readonly { readonly chunk: number; readonly bytes: Bytes }[];
   readonly #chunks: ReadonlyMap<number, Bytes>;
   readonly #leaves: readonly Bytes[];
@@ -151,7 +151,7 @@ function transferring(): { solo: Solo; old: Snapshot; snapshot: Snapshot; ahead:
   return { solo, old, snapshot, ahead, fetches: fetchesOf(out) };
 }
 
-t.test('PBFT-CU-3, A16: a liar costs one chunk, and what else it was asked for is asked of others', async (t) => {
+t.test('PBFT-CU-3, A16: a liar costs one chunk, and its other requests go to other peers', async (t) => {
   const { solo, snapshot, ahead, fetches } = transferring();
   const owed = (peer: number) => fetches.filter(({ to }) => to === peer).map(({ chunk }) => chunk);
   const liar = fetches[0]!.to;
@@ -177,7 +177,7 @@ t.test('PBFT-CU-3, A16: a liar costs one chunk, and what else it was asked for i
 });
 
 t.test(
-  'PBFT-CU-3: a chunk counts from whom it was asked, of the checkpoint that was asked for, with its own proof',
+  'PBFT-CU-3: a chunk counts only from the requested peer, for the requested checkpoint, with its own proof',
   async (t) => {
     const { solo, old, snapshot, fetches } = transferring();
     const { to, chunk } = fetches.find((fetch) => fetch.chunk === 0)!;
@@ -202,7 +202,7 @@ t.test(
   },
 );
 
-t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothing that does not prove', async (t) => {
+t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothing without a valid proof', async (t) => {
   const solo = new Solo({ parameters: small });
   const blocks = history(solo, 16);
   const snapshots = snapshotsOf(solo, blocks);
@@ -219,7 +219,7 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
     if (answer !== null && answer.kind !== 'state-chunk') throw new Error(answer.kind);
     return answer;
   };
-  /** Chunks that are served; each of them must prove, with the bytes that stood there at that height. */
+  /** Returns the served chunks. Each must have a valid proof and the bytes that it had at that height. */
   const served = async (snapshot: Snapshot): Promise<number[]> => {
     const { height, stateDigest: root } = snapshot.place;
     const given: number[] = [];
@@ -274,14 +274,14 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
   ] as const)
     t.equal(await fetch(height, chunk), null, `chunk ${chunk} at ${height}`);
 
-  // Whoever began with the first may go on while the next ones come: it is given what is still there, and never a later state.
+  // A peer may keep fetching the first checkpoint while newer ones arrive. The peer receives the remaining chunks, never a later state.
   await write(second);
   t.strictSame(await served(first), all, 'while the second is written');
   await stabilise(second);
   t.strictSame([await served(first), await served(second)], [all, all], 'the last two are whole');
   await write(third);
   await stabilise(third);
-  // The server has the first one's hashes still, the log no longer its chunks.
+  // The server still has the hashes of the first checkpoint, but the log no longer has its chunks.
   const rest = await served(first);
   t.notOk(
     first.changed.some(({ chunk, bytes }) => bytes.length > 0 && rest.includes(chunk)),
@@ -289,7 +289,7 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
   );
   t.strictSame([await served(second), await served(third)], [all, all]);
 
-  // A state that is not what was signed: this replica's disk or memory is wrong, and it tells nobody.
+  // The state differs from the signed one: this replica's disk or memory is corrupt, so it serves nothing.
   const forged = { ...fourth.place, stateDigest: third.place.stateDigest };
   await write(fourth, forged);
   await stabilise(fourth, forged);

@@ -1,5 +1,5 @@
-// daemon/transport/ over real sockets: who gets in, what keeps its order, what one peer or stranger can do to the others (A14, A25,
-// A27 of the adversary's book). No fixed sleeps: every wait is for an event, with a deadline.
+// Tests daemon/transport/ over real sockets: admission, ordering, and the harm that one peer or stranger can do (docs/adversary.md, A14,
+// A25, A27). No fixed sleeps: every wait is for an event, with a deadline.
 // Suite: short, every Node, 20 s.
 
 import { fork, spawnSync } from 'node:child_process';
@@ -51,7 +51,7 @@ import {
 
 const childPort = process.env.SYNOD_TRANSPORT_TEST_PORT;
 if (childPort !== undefined) {
-  // Replica 1 in a process of its own: echoes every frame. Dials nobody: what comes back, comes because 0 dialled.
+  // Replica 1 runs in its own process and echoes every frame. Only replica 0 dials.
   const node = await Node.open(one, [], { port: Number(childPort) });
   node.onFrame = (from, bytes) => node.transport.send(from, bytes, 'vote');
   process.send?.({ port: node.port });
@@ -66,7 +66,7 @@ async function spawn(port: number): Promise<{ readonly port: number; kill(): voi
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     execArgv: process.execArgv,
   });
-  // The test runner may speak on the same channel.
+  // The test runner may write to the same channel.
   const found = await new Promise<number>((resolve) => {
     child.on('message', (message: unknown) => {
       if (typeof message === 'object' && message !== null && 'port' in message) resolve(Number(message.port));
@@ -83,7 +83,7 @@ async function spawn(port: number): Promise<{ readonly port: number; kill(): voi
 // ---- the tests --------------------------------------------------------------------------------------------------------------
 
 function tests(): void {
-  // Of the whole file, on a busy machine; alone it takes ten seconds.
+  // This limit covers the whole file, which takes ten seconds alone and longer on a busy machine.
   t.setTimeout(0);
 
   t.test('two replicas prove their keys to each other and exchange frames on both lanes, in order', async (t) => {
@@ -136,7 +136,7 @@ function tests(): void {
     );
     const settled = (node: Node): boolean => node.transport.connectedPeers().length === 3;
     await Promise.all(nodes.map((node) => node.until('three peers', () => settled(node))));
-    // A connection that lost may still be saying goodbye: 2 lanes to 3 peers, each counted where it came in.
+    // A redundant connection may still be closing. Expect 2 lanes to 3 peers, each counted at the accepting side.
     const incoming = (): number =>
       nodes.reduce((sum, node) => sum + (node.gauges.get('synod_transport_connections') ?? 0), 0);
     await nodes[0]!.until('12 connections in all', () => incoming() === 12 && nodes.every(settled));
@@ -174,7 +174,7 @@ function tests(): void {
     garbage.send(Uint8Array.of(1, 2, 3));
     t.equal((await garbage.ended).reason, 'frame-malformed');
 
-    // Every frame of a handshake that went well, once more.
+    // Replay every frame of a successful handshake.
     const good = new Stranger(node.port, '/peer/vote');
     await shake(good, { key });
     await node.until('1 up', () => node.seen('connected 1') === 1);
@@ -183,7 +183,7 @@ function tests(): void {
     for (const bytes of good.sent) replay.send(bytes);
     t.equal((await replay.ended).reason, 'handshake-transcript');
 
-    // Its own words, sent back: as the one who calls, and as the one who is called.
+    // Reflect the node's own messages, as the initiator and as the responder.
     const mirror = new Stranger(node.port, '/peer/vote');
     await mirror.open();
     mirror.send(good.sent[0]!);
@@ -199,7 +199,7 @@ function tests(): void {
   });
 
   t.test('a member in the middle cannot pass one replica off as itself, nor itself as another', async (t) => {
-    // 0 calls 2, whose address belongs to the man in the middle: he is member 1, and calls 3 with what he hears.
+    // 0 dials 2, whose address belongs to the attacker. The attacker is member 1, and relays the received messages to 3.
     const victim = await Node.open(three);
     const server = createHttpsServer(makeTlsIdentity()).listen(0, '127.0.0.1');
     t.teardown(() => void server.close());
@@ -208,7 +208,7 @@ function tests(): void {
     const address = middle.address();
     const port = typeof address === 'object' && address !== null ? address.port : 0;
 
-    // (a) He forwards everything: 0 hears 3 where it expects 2.
+    // (a) The attacker forwards everything: 0 expects 2, but receives from 3.
     middle.on('connection', (ws, request) => {
       if (request.url !== '/peer/vote') {
         ws.close();
@@ -229,11 +229,11 @@ function tests(): void {
     );
     await caller.close();
 
-    // (b) 0 calls him under his own name; he uses 0's hello and 0's auth on 3.
+    // (b) 0 dials the attacker as member 1. The attacker sends 0's hello and auth to 3.
     middle.removeAllListeners('connection');
     const him: Claim = { key: memberKey(one) };
     const verdict = new Promise<string>((resolve) => {
-      // One that (a) had dialled may still come, and says nothing.
+      // A connection that was dialled in (a) may still arrive, and sends nothing.
       middle.on('connection', (ws) => {
         const onward = new Stranger(victim.port, '/peer/vote');
         onward.ended.then(({ reason }) => {
@@ -249,7 +249,7 @@ function tests(): void {
           if ('refused' in decoded || decoded.kind !== 'hello') return;
           const step = own.receive(decoded);
           if ('refused' in step) return;
-          // 3's answer to "0" first; then his own hello makes 0 speak its auth.
+          // First comes 3's answer to "0". Then the attacker's hello makes 0 send its auth.
           await onward.receive();
           for (const message of step.send) ws.send(seal(message, him));
         });
@@ -261,7 +261,7 @@ function tests(): void {
     await Promise.all([caller2.close(), victim.close()]);
     middle.removeAllListeners('connection');
 
-    // (c) He sends 0's own hello back to it.
+    // (c) The attacker reflects 0's own hello.
     middle.on('connection', (ws) => ws.on('message', (data: Buffer) => ws.send(data)));
     const caller3 = await Node.open(zero, [[one, port]]);
     await caller3.until(
@@ -273,7 +273,7 @@ function tests(): void {
     middle.close();
   });
 
-  t.test('a difference of epochs is no reason to part: the one behind has to catch up', async (t) => {
+  t.test('replicas in different epochs stay connected, so that the one behind can catch up', async (t) => {
     const b = await Node.open(one, [], { epoch: 3 });
     const a = await Node.open(zero, [[one, b.port]], { epoch: 4 });
     await connectedAlive(a, b);
@@ -282,7 +282,7 @@ function tests(): void {
   });
 
   t.test(
-    '[EPO-22] another epoch: who stays keeps the connection under another number, who goes is cut off',
+    '[EPO-22] another epoch: remaining members keep their connections under new ids, others are cut off',
     async (t) => {
       const nodes = [await Node.open(zero), await Node.open(one), await Node.open(two)] as const;
       const [first, second, third] = nodes;
@@ -315,7 +315,7 @@ function tests(): void {
         ),
       });
       const all = [zero, one, two];
-      // They learn where the others are: whom they did not dial before is dialled.
+      // The nodes learn each other's addresses, and dial the new peers.
       for (const [i, node] of nodes.entries()) node.enter(epochOf(all[i]!, all));
       for (const node of nodes) await node.until('both others', () => node.transport.connectedPeers().length === 2);
       await third.until('settled', () => third.seen('connected 1') > 0);
@@ -323,7 +323,7 @@ function tests(): void {
       third.transport.broadcast(frame(1), 'vote');
       await second.until('it', () => second.frames.some(({ from }) => from === two));
 
-      // The first one goes, so the others' numbers fall. One of them is late.
+      // The first member leaves, so the ids of the others decrease. One node enters the epoch late.
       third.enter(epochOf(two, [one, two]));
       await first.until('cut off', () => first.seen('disconnected 2') > 0);
       third.transport.broadcast(frame(2), 'vote');
@@ -398,7 +398,7 @@ function tests(): void {
     await Promise.all([a.close(), impatient.close()]);
   });
 
-  t.test('a replica that stood still blames itself before its peers', async (t) => {
+  t.test('a replica that stalled blames itself before its peers', async (t) => {
     const [a, b] = await pair({ pingIntervalMs: 100, vote: { ...defaultOptions.vote, silenceMsMax: 400 } });
     const until = performance.now() + 1000;
     while (performance.now() < until);
@@ -414,14 +414,14 @@ function tests(): void {
     const b = await Node.open(one, [[zero, a.port]]);
     await a.until('up', () => a.seen('connected 1') === 1);
     await b.until('up', () => b.seen('connected 0') === 1);
-    // 1 dials once more: it would not, if its first one lived.
+    // 1 dials again, which implies that its first connection is dead.
     const again = new Stranger(a.port, '/peer/vote');
     await shake(again, { key: memberKey(one) });
     await a.until('replaced', () => a.seen('connected 1') === 2);
     t.same(a.events.slice(0, 3), ['connected 1', 'disconnected 1', 'connected 1']);
     await Promise.all([a.close(), b.close()]);
 
-    // Not as often as it likes.
+    // Reconnections are rate-limited.
     const e = await Node.open(zero, [], { options: { connectionMsMin: 60_000 } });
     const first = new Stranger(e.port, '/peer/vote');
     await shake(first, { key: memberKey(one) });
@@ -442,7 +442,7 @@ function tests(): void {
     await Promise.all([c.close(), d.close()]);
   });
 
-  t.test('an old connection that is dead without knowing makes room when its peer comes back', async (t) => {
+  t.test('an undetected dead connection is replaced when its peer comes back', async (t) => {
     const child = await spawn(0);
     const a = await Node.open(zero, [[one, child.port]], { options: { probeMsMax: 200 } });
     await a.until('up', () => a.seen('connected 1') === 1);
@@ -460,7 +460,7 @@ function tests(): void {
     await a.close();
   });
 
-  t.test('punish: out at once, refused for a while that grows, then back', async (t) => {
+  t.test('punish: a peer is disconnected at once, refused for a growing period, then admitted', async (t) => {
     const [a, b] = await pair({ punishMsMin: 300, backoffMsMin: 10, backoffMsMax: 50 });
     let since = performance.now();
     a.transport.punish(one, 'bad-signature\n\u001b[31m');
@@ -488,7 +488,7 @@ function tests(): void {
     await Promise.all([a.close(), b.close()]);
   });
 
-  t.test('clients: their key, their frames, both pressures', async (t) => {
+  t.test('clients: their key, their frames, and backpressure in both directions', async (t) => {
     const client0 = { ...defaultOptions.client, socketBytesMax: 4 << 20 };
     const node = await Node.open(zero, [], { options: { client: client0 } });
     const stranger = await client(node);
@@ -503,7 +503,7 @@ function tests(): void {
     door.socket.send(frame(7));
     t.equal(numberOf((await stranger.receive())!), 7);
 
-    // Not read while paused: what arrives is what had been read, not what was sent.
+    // A paused socket is not read: only frames that were already read arrive.
     door.socket.pause();
     for (let i = 0; i < 200; i++) stranger.send(new Uint8Array(100_000));
     await node.until('nothing more', () => true);
@@ -511,7 +511,7 @@ function tests(): void {
     door.socket.resume();
     await node.until('the rest', () => door.frames.length === 300);
 
-    // A reader that stalls costs the bound, and then its connection.
+    // A stalled reader uses memory up to the bound, and then loses its connection.
     stranger.ws.pause();
     let sent = 0;
     while (!door.closed && sent < 1000) {
@@ -529,13 +529,13 @@ function tests(): void {
     await node.close();
   });
 
-  t.test('a client that takes no answers is ended, though it is not read itself any more (A25)', async (t) => {
+  t.test('a client that reads no answers is disconnected, even while its own socket is paused (A25)', async (t) => {
     const node = await Node.open(zero, [], { options: { client: { ...defaultOptions.client, silenceMsMax: 300 } } });
     const stranger = await client(node);
     const door = node.clients[0]!;
     door.socket.pause();
     stranger.ws.pause();
-    // More than the system takes, less than the bound.
+    // More than the kernel buffers, less than the bound.
     for (let i = 0; i < 128; i++) door.socket.send(new Uint8Array(64 << 10));
     await node.until('ended', () => door.closed);
     t.ok(door.closed);
@@ -543,7 +543,7 @@ function tests(): void {
     await node.close();
   });
 
-  t.test('floods, half frames and stalls end the one connection, and the others do not feel it', async (t) => {
+  t.test('floods, half frames and stalls end the one connection, and do not affect the others', async (t) => {
     const options: Partial<TransportOptions> = {
       handshakeMsMax: 600,
       unauthenticatedMax: 32,
@@ -554,7 +554,7 @@ function tests(): void {
     };
     const [a, b] = await pair(options);
     const ended = async (name: string, attack: (s: Stranger) => void | Promise<void>): Promise<Ended> => {
-      // Its own pongs would end its half frames.
+      // Automatic pongs would complete the client's half frames.
       const stranger = await client(a, name, { autoPong: false });
       await attack(stranger);
       const outcome = await stranger.ended;
@@ -599,7 +599,7 @@ function tests(): void {
     t.match(await mute.ended, { code: 1006 }, 'no handshake in time');
     await a.until('counted', () => a.count('synod_transport_connections_refused_total handshake-timeout') > 0);
 
-    // A flood of sockets that say nothing, or half a request, from one other address.
+    // A flood of sockets that send nothing, or half a request, from one other address.
     const flood: Socket[] = [];
     const closed: Promise<void>[] = [];
     for (let i = 0; i < 400; i++) {
@@ -644,26 +644,22 @@ function tests(): void {
   });
 
   const skip = spawnSync('openssl', ['version']).status === 0 ? false : 'needs openssl to make a certificate';
-  t.test(
-    'TLS, where the operator wants it: the certificate is checked, the handshake is the same',
-    { skip },
-    async (t) => {
-      const folder = t.testdir();
-      const [key, cert] = [join(folder, 'key.pem'), join(folder, 'cert.pem')];
-      spawnSync('openssl', [
-        ...'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=synod'.split(' '),
-        ...['-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert],
-      ]);
-      const [keyText, certText] = [readFileSync(key, 'utf8'), readFileSync(cert, 'utf8')];
-      const b = await Node.open(one, [], { tls: { key: keyText, cert: certText } });
-      const a = await Node.open(zero, [[one, b.port]], { ca: certText });
-      await connectedAlive(a, b);
-      const distrustful = await Node.open(two, [[one, b.port]], { ca: '' });
-      await distrustful.until('refused', () => distrustful.logs.some((line) => line.includes('self-signed')));
-      t.same(b.events, ['connected 0']);
-      await Promise.all([a.close(), b.close(), distrustful.close()]);
-    },
-  );
+  t.test('optional TLS: the certificate is checked, the handshake is the same', { skip }, async (t) => {
+    const folder = t.testdir();
+    const [key, cert] = [join(folder, 'key.pem'), join(folder, 'cert.pem')];
+    spawnSync('openssl', [
+      ...'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=synod'.split(' '),
+      ...['-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert],
+    ]);
+    const [keyText, certText] = [readFileSync(key, 'utf8'), readFileSync(cert, 'utf8')];
+    const b = await Node.open(one, [], { tls: { key: keyText, cert: certText } });
+    const a = await Node.open(zero, [[one, b.port]], { ca: certText });
+    await connectedAlive(a, b);
+    const distrustful = await Node.open(two, [[one, b.port]], { ca: '' });
+    await distrustful.until('refused', () => distrustful.logs.some((line) => line.includes('self-signed')));
+    t.same(b.events, ['connected 0']);
+    await Promise.all([a.close(), b.close(), distrustful.close()]);
+  });
 
   t.test('a peer that floods waits in its own buffers; the other peers do not', async (t) => {
     const vote = { ...defaultOptions.vote, ingressFramesPerSecondMax: 2000 };
@@ -706,7 +702,7 @@ function tests(): void {
     await node.close();
   });
 
-  t.test('an address that is taken, an address that is none', async (t) => {
+  t.test('an address in use, and an invalid address', async (t) => {
     const holder = createServer();
     await new Promise<void>((resolve) => holder.listen(0, '127.0.0.1', resolve));
     const address = holder.address();

@@ -1,5 +1,5 @@
-// What ledgers believe: certificates, messages, chains, receipts, checkpoint notes. The sound ones pass, and each single change to
-// one of them is refused with the code of the rule that it breaks.
+// Tests the verification of certificates, messages, chains, receipts and checkpoint notes. Valid ones pass. Each single change is refused
+// with the code of the rule that it breaks.
 
 import t from 'tap';
 import { type Bytes, concat, equalBytes, toHex } from '../crypto/bytes.ts';
@@ -48,7 +48,7 @@ const blocks = fx.chain(6);
 const [b1, b2, b3] = blocks as [(typeof blocks)[0] & object, (typeof blocks)[0] & object, (typeof blocks)[0] & object];
 const codeOf = (result: object | null) => (result !== null && 'refused' in result ? String(result.refused) : 'ok');
 
-/** Every copy of the value with one leaf changed by a little, and the path of that leaf. */
+/** Yields every copy of the value with one leaf slightly changed, and the path of that leaf. */
 function* singleChanges(value: unknown, path = ''): Generator<readonly [path: string, changed: unknown]> {
   if (value instanceof Uint8Array) {
     for (const i of new Set([0, value.length >> 1, value.length - 1])) {
@@ -236,7 +236,7 @@ const messages: readonly ReplicaMessage[] = [
   standing(),
 ];
 
-t.test('WIRE-18 WIRE-19: a frame is believed only from its sender, on its chain, as its kind', async (t) => {
+t.test('WIRE-18 WIRE-19: a frame is accepted only from its sender, on its chain, as its kind', async (t) => {
   for (const message of messages) {
     const frame = fx.frameOf(message, fx.replicas[1]!);
     const verified = verifyFrame(frame, context);
@@ -267,7 +267,7 @@ t.test('WIRE-18 WIRE-19: a frame is believed only from its sender, on its chain,
       'signature-invalid',
       `${message.kind} on another chain`,
     );
-    // Every byte of the payload is under the signature, or the payload is no longer well formed.
+    // Changing any byte of the payload breaks either the signature or the format.
     for (let i = 0; i < frame.payload.length; i += frame.payload.length > 600 ? 11 : 1) {
       const payload = Uint8Array.from(frame.payload);
       payload[i]! ^= 1;
@@ -306,7 +306,7 @@ t.test('WIRE-18 WIRE-19: a frame is believed only from its sender, on its chain,
 });
 
 t.test(
-  'WIRE-18 CFT-W-2: where members are trusted a frame is its sender’s, and the bundles in it are taken from him',
+  'WIRE-18 CFT-W-2: in crash-fault mode a frame and its bundles are accepted on trust from the sender',
   async (t) => {
     const trusted: VerifyContext = { ...context, protocol: 'multi-paxos' };
     const [good] = b1.bundles as [SignedBundle];
@@ -356,7 +356,7 @@ t.test(
 const verdict = (message: ReplicaMessage, changes: Partial<VerifyContext> = {}) =>
   codeOf(verifyMessage(fx.signed(message), { ...context, ...changes }));
 
-t.test('WIRE-19: a value of another chain or epoch is refused, whatever brings it', async (t) => {
+t.test('WIRE-19: a value of another chain or epoch is refused in every kind of message', async (t) => {
   const at = { epoch: fx.epoch, ballot: asView(5) };
   const head = { epoch: fx.epoch, term: asView(9), prev: asHeight(0), prevTerm: asView(0), decided: asHeight(0) };
   for (const [changes, code] of [
@@ -372,7 +372,7 @@ t.test('WIRE-19: a value of another chain or epoch is refused, whatever brings i
   }
 });
 
-t.test('WIRE-20: bundles and what clients say', async (t) => {
+t.test('WIRE-20: bundles and client messages', async (t) => {
   const [good] = b1.bundles as [SignedBundle];
   const forged: SignedBundle = { ...good, signature: fx.replicas[0]!.sign(good.payload) };
   t.equal(verdict({ kind: 'forward', bundles: [good, forged] }), 'bundle-signature');
@@ -521,7 +521,7 @@ t.test('WIRE-22: view changes', async (t) => {
   t.equal(verdict(opens([v0, v1, hollow])), 'certificate-below-quorum', 'signed, and unsound inside');
 });
 
-t.test('WIRE-29: what a peer proves of its standing', async (t) => {
+t.test('WIRE-29: the proofs of a peer’s position', async (t) => {
   t.equal(verdict(standing()), 'ok');
   t.equal(verdict(standing({ commit: null, prepared: null, stable: null, asked: null })), 'ok');
   t.equal(verdict(standing({ commit: fx.certificate(b2, 'prepare') })), 'certificate-phase');
@@ -571,7 +571,7 @@ t.test('WIRE-23: a follower yields what is proven, and nothing else', async (t) 
   t.equal(fx.must(certified.feed({ block: b1, certificate: fx.certificate(b1) }))[0]?.bundles, b1.bundles);
 });
 
-t.test('WIRE-23: a follower refuses what does not fit, and stays as it was', async (t) => {
+t.test('WIRE-23: a follower refuses invalid blocks, and keeps its state', async (t) => {
   const bad = (
     name: string,
     block: FollowedBlock,
@@ -634,8 +634,8 @@ t.test('WIRE-23: a follower refuses what does not fit, and stays as it was', asy
   t.equal(codeOf(anchored.feed(followed(b3, fx.certificate(b3)))), 'chain-broken');
 });
 
-t.test('WIRE-27: a header of another epoch or member set is refused, whoever signed it', async (t) => {
-  // Certified by a quorum, as honest members never would: the certificate says epoch 0, since it is these members'.
+t.test('WIRE-27: a header of another epoch or member set is refused, regardless of its signers', async (t) => {
+  // Honest members would never certify this header. The certificate names epoch 0, the epoch of its signers.
   const certified = (of: typeof b1) => ({ ...fx.certificate({ ...of, header: { ...of.header, epoch: fx.epoch } }) });
   for (const [name, changes, field] of [
     ['another epoch', { epoch: 1 }, 'epoch'],
@@ -732,7 +732,7 @@ t.test('WIRE-24: receipts of bundles', async (t) => {
   t.ok(changes > 60, `${changes} single changes, all refused`);
 });
 
-t.test('one leaf’s proof out of a range’s', async (t) => {
+t.test('the proof of one leaf is derived from the proof of a range', async (t) => {
   for (let size = 1; size <= 17; size++) {
     const leaves = Array.from({ length: size }, (_, i) => leafHash(fx.sha256, Uint8Array.of(i)));
     for (let start = 0; start < size; start++)
@@ -758,7 +758,7 @@ t.test('one leaf’s proof out of a range’s', async (t) => {
   t.throws(() => inclusionFromRange({ sha256: fx.sha256, leaves, start: 0, size: 2, proof: [], index: 0 }));
 });
 
-t.test('WIRE-25 WIRE-26: receipts of transactions are files that stand for themselves', async (t) => {
+t.test('WIRE-25 WIRE-26: receipts of transactions are self-contained files', async (t) => {
   const made = fx.must(transactionReceipt(fx.receipt(base, 2, above), receiptContext, bundles[2]!.transactions, 5));
   const file = JSON.stringify(made);
   for (const crypto of [native, portable]) {
@@ -825,7 +825,7 @@ t.test('WIRE-25 WIRE-26: receipts of transactions are files that stand for thems
   );
 });
 
-t.test('CFT-PR-1 WIRE-26: a receipt says what one must believe of the members, no more and no less', async (t) => {
+t.test('CFT-PR-1 WIRE-26: a receipt states exactly how far the members must be trusted', async (t) => {
   const trusted = { ...receiptContext, genesis: { ...fx.genesis, protocol: 'raft' } } as const;
   const place = { epoch: fx.epoch, height: base.header.height, hash: base.hash };
   const signature = fx.replicas[2]!.sign(decidedSigningBytes(fx.chainId, place));

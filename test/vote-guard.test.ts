@@ -1,5 +1,5 @@
-// The vote guard's rules over a file in memory, in random order: what was signed is on the disk at that moment, whatever a write under way
-// becomes. Bugs of the guard are planted, and must be noticed.
+// Tests the vote guard with random operations on a file in memory. A vote must be durable when it is signed, even if a pending write is
+// lost. Planted bugs must be noticed.
 
 import t from 'tap';
 import { GuardRefusal } from '../keys/errors.ts';
@@ -28,7 +28,7 @@ const allowed = (ask: () => unknown): boolean => {
   }
 };
 
-/** A guard whose writes take as long as chance wants. */
+/** A guard whose writes take a random time. */
 class Play {
   readonly #dice: Dice;
   #file: SignState = firstState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false);
@@ -99,7 +99,7 @@ class Play {
   }
 }
 
-/** What goes wrong first, and in which seed; null: nothing. */
+/** Returns the first failure and its seed, or null. */
 function wrongIn(seeds: number): string | null {
   for (let seed = 1; seed <= seeds; seed++) {
     const play = new Play(seed);
@@ -111,7 +111,7 @@ function wrongIn(seeds: number): string | null {
   return null;
 }
 
-t.test('GRD-1, GRD-2, GRD-6, GRD-7: what is signed is durable, whatever a crash interrupts', async (t) => {
+t.test('GRD-1, GRD-2, GRD-6, GRD-7: every signed vote is durable, at every crash point', async (t) => {
   t.equal(wrongIn(200), null);
 });
 

@@ -1,5 +1,5 @@
-// `synod why` where members are trusted: the states of why.test.ts in every protocol of the family, in virtual time. The diagnosis must name
-// the faults that were injected and no others, and nobody's disk is one of them.
+// `synod why` in crash-fault mode: the states of why.test.ts in every protocol, in virtual time. The diagnosis must name exactly the
+// injected faults, and must not blame a healthy disk.
 
 import t from 'tap';
 import { hasLeader, isByzantine, mainsOf, type Protocol, protocols } from '../protocol/base/modes.ts';
@@ -12,7 +12,7 @@ t.setTimeout(0);
 
 const family = protocols.filter((protocol) => !isByzantine(protocol));
 
-/** A cluster that has ordered something, its client, and those whom clients talk to. */
+/** Returns a cluster that has ordered something, its client, and the replicas that serve clients. */
 function begin(protocol: Protocol, { n = 3, seed = 7 } = {}) {
   const { genesis } = settingOf(n, {}, { realSignatures: false, protocol });
   const mains: readonly number[] = mainsOf(genesis);
@@ -21,7 +21,7 @@ function begin(protocol: Protocol, { n = 3, seed = 7 } = {}) {
   return { cluster, client, mains };
 }
 
-/** Everything that is said now: of all together, and of each alone. */
+/** Returns the current diagnoses: of the whole cluster, and of each replica alone. */
 const said = (cluster: Cluster) => [
   ...network(cluster).causes.map(({ cause }) => cause),
   ...cluster.live().flatMap((id) => own(cluster, id).causes),
@@ -44,7 +44,7 @@ t.test('a healthy cluster has no cause, idle or under load, and each replica is 
     }
 });
 
-t.test('f + 1 are down, whoever is left: their names, how many are enough, and nobody’s disk', async (t) => {
+t.test('any f + 1 are down: reports their names and how many are needed, and blames no disk', async (t) => {
   for (const protocol of family)
     for (const [n, down, need] of [
       [3, [1, 2], 1],
@@ -74,7 +74,7 @@ t.test('f + 1 are down, whoever is left: their names, how many are enough, and n
     }
 });
 
-t.test('one is down: at no moment is anyone else named, and in the end it alone', async (t) => {
+t.test('one replica is down: it is eventually named, and no other ever is', async (t) => {
   for (const protocol of family)
     for (const [n, down] of [
       [3, 0],
@@ -99,7 +99,7 @@ t.test('one is down: at no moment is anyone else named, and in the end it alone'
     }
 });
 
-t.test('the leader is cut off: it, and nobody else', async (t) => {
+t.test('the leader is cut off: only the leader is named', async (t) => {
   for (const protocol of family) {
     const { cluster, client, mains } = begin(protocol);
     const { primary } = cluster;
@@ -131,7 +131,7 @@ t.test('the leader is cut off: it, and nobody else', async (t) => {
 
 const elect = family.filter((protocol) => hasLeader({ protocol }));
 
-t.test('one link to the leader is down: that link; who lacks its leader names nobody else, and no disk', async (t) => {
+t.test('one connection to the leader is down: that connection is named, and no other replica or disk', async (t) => {
   for (const protocol of elect) {
     const { cluster } = begin(protocol);
     const { primary } = cluster;
@@ -155,7 +155,7 @@ t.test('one link to the leader is down: that link; who lacks its leader names no
   }
 });
 
-t.test('an election that is not answered: who runs, with how many votes, and who has not given his', async (t) => {
+t.test('an unanswered election: reports the candidate, its votes, and the missing voters', async (t) => {
   for (const protocol of elect) {
     const { cluster } = begin(protocol);
     cluster.tamper = (_from, _to, message) => (['promise', 'vote'].includes(message.kind) ? null : message);
@@ -180,7 +180,7 @@ t.test('an election that is not answered: who runs, with how many votes, and who
   }
 });
 
-t.test('a disk that is slow in an election is named, by who has it, and nobody else is', async (t) => {
+t.test('a disk that is slow in an election is named by its owner, and nothing else is', async (t) => {
   for (const protocol of elect) {
     const { cluster } = begin(protocol);
     cluster.slowMs = (id) => (id === 1 ? 60_000 : 0);

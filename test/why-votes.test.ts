@@ -1,5 +1,5 @@
-// `synod why` counts who votes, not who answers: a member that withholds its votes, one in quarantine, one with a wrong clock and a primary that
-// proposes two blocks, in virtual time. The diagnosis must name the faults that were injected and no others.
+// `synod why` counts the members that vote, not those that answer. Tests withheld votes, quarantine, a wrong clock and a primary that
+// proposes two blocks, in virtual time. The diagnosis must name exactly the injected faults.
 
 import t from 'tap';
 import { asReplicaId } from '../protocol/base/types.ts';
@@ -16,7 +16,7 @@ t.setTimeout(0);
 
 const HOUR = 3_600_000;
 
-/** Blocks that are decided by all but some, with pauses between them. */
+/** Orders blocks with pauses between them. Some replicas need not decide. */
 function orderMany(
   cluster: Cluster,
   client: SimClient,
@@ -30,13 +30,13 @@ function orderMany(
   return true;
 }
 
-/** What everybody says: all together, then each of these alone. */
+/** Returns the diagnoses: of the whole cluster, then of each replica in `ids`. */
 const said = (cluster: Cluster, ids = cluster.live()) => [
   ...network(cluster).causes.map(({ cause }) => cause),
   ...ids.flatMap((id) => own(cluster, id).causes),
 ];
 
-/** Its votes of these kinds reach nobody. */
+/** Drops this replica's votes of these kinds. */
 const withholds = (cluster: Cluster, id: number, kinds: readonly ReplicaMessage['kind'][]) => {
   cluster.tamper = (from, _, message) => (from === id && kinds.includes(message.kind) ? null : message);
 };
@@ -59,7 +59,7 @@ t.test('[WHY-8] all vote: how many more may fail, idle and under load', async (t
   }
 });
 
-t.test('[WHY-8] a member that hears and does not vote is named, and no further one may fail', async (t) => {
+t.test('[WHY-8] a connected member that does not vote is named, and no further one may fail', async (t) => {
   for (const [kinds, pause] of [
     [['prepare', 'commit'], 0],
     [['prepare'], 50],
@@ -111,7 +111,7 @@ t.test('[WHY-8] some are down and some do not vote: they alone are named, at eve
   }
 });
 
-t.test('[WHY-8] votes that always come late are votes', async (t) => {
+t.test('[WHY-8] votes that always arrive late still count', async (t) => {
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n });
     for (const id of cluster.live()) if (id !== 2) cluster.setWeather(2, id, { ...fair, delayMs: 60 });
@@ -179,7 +179,7 @@ t.test(
         const cluster = new Cluster({ n, seed });
         const client = new SimClient(cluster.genesis, 'alice');
         let lying = false;
-        // From its first block on: its lies must extend the chain.
+        // The primary lies from its first block on, because its lies must extend the chain.
         lieIn(cluster, 0, (world) => {
           const liar = LIES.equivocates(world);
           return { says: (to, message) => (lying ? (liar.says?.(to, message) ?? null) : message) };
@@ -198,7 +198,7 @@ t.test(
             if (code !== 'catching-up' && code !== 'view-change') for (const id of who) named.add(id);
         }
         t.strictSame([...named], [0], `n = ${n}, seed ${seed}`);
-        // Of seven, three on each side: nobody ever holds both signatures (adversary's book, A1).
+        // With seven replicas, three are on each side, so none ever holds both signatures (docs/adversary.md, A1).
         if (n === 7 && cluster.evidence.length === 0) continue;
         t.strictSame(network(cluster).codes, ['proven-faulty 0'], `n = ${n}, seed ${seed}: in the end`);
         t.match(network(cluster).action, { code: 'replace', who: [0], count: 1 });
@@ -207,7 +207,7 @@ t.test(
   },
 );
 
-t.test('[WHY-8] [LOOP-1] a vote that only this count needs is wanted once, and hurries nobody', async (t) => {
+t.test('[WHY-8] [LOOP-1] a vote that only this count needs is wanted once, and is not urgent', async (t) => {
   const solo = new Solo().connect();
   const block = solo.block();
   const commit = vote('commit', block);

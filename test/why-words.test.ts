@@ -1,5 +1,5 @@
-// Every sentence of `synod why` and `synod explain`, the answers of /v1/explain, and what the two commands make of doors that lie,
-// are slow, or are not there (WHY-5). The stalled states themselves are made in why.test.ts.
+// Tests every sentence of `synod why` and `synod explain`, and the answers of /v1/explain. Also runs both commands against HTTP APIs that
+// lie, are slow, or are unreachable (WHY-5). why.test.ts creates the stalled states.
 
 import { readFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
@@ -147,7 +147,12 @@ const sentences: readonly (readonly [Cause, string])[] = [
         2,
         'no leader is elected: east is a candidate in view 6 and has 2 of 4 votes for 1.5 s, 3 are needed; west answers and has not voted',
       ],
-      ['vote', [], 1, 'no leader is elected: east is a candidate in view 6 and has 1 of 4 votes for 1.5 s, 3 are needed'],
+      [
+        'vote',
+        [],
+        1,
+        'no leader is elected: east is a candidate in view 6 and has 1 of 4 votes for 1.5 s, 3 are needed',
+      ],
       [
         'noted',
         [1],
@@ -385,12 +390,7 @@ t.test('each action in words', async (t) => {
     ['look', ids(2, 3), 1, 'look at the log of east or west'],
     ['disk', ids(1), 1, 'look at the disk of south: a vote is sent only when it is durable'],
     ['clock', ids(1), 1, 'set the clock of south (NTP)'],
-    [
-      'submit',
-      ids(1),
-      0,
-      'submit transactions if the network is idle: new blocks end the quarantine',
-    ],
+    ['submit', ids(1), 0, 'submit transactions if the network is idle: new blocks end the quarantine'],
     ['wait', ids(1), 0, 'nothing yet: this will resolve itself, or another cause will appear'],
   ];
   for (const [code, who, count, words] of cases) t.equal(actionWords({ code, who, count }, speech), words);
@@ -480,7 +480,7 @@ t.test('headlines, waits, peers, ages', async (t) => {
   t.equal(named([], speech), 'nobody');
 });
 
-t.test('WHY-5: names and kinds from elsewhere are printed as printable ASCII, within bounds', async (t) => {
+t.test('WHY-5: untrusted names and kinds are printed as printable ASCII, within bounds', async (t) => {
   const evil = `\u001b[31mred\r\n\u202eevil${'x'.repeat(500)}`;
   const { explanation } = report();
   const hostile = speechOf(explanation, [evil, evil, evil, evil]);
@@ -489,7 +489,7 @@ t.test('WHY-5: names and kinds from elsewhere are printed as printable ASCII, wi
   t.match(words, /^[\x20-\x7e]{1,400}$/);
 });
 
-t.test('WHY-2: who answers: connected, and heard within two timeouts', async (t) => {
+t.test('WHY-2: a peer answers if it is connected and sent a message within two timeouts', async (t) => {
   const peers = (change: Partial<Explanation['peers'][number]>) =>
     calm().peers.map((peer) => (peer.replica === 1 ? { ...peer, ...change } : peer));
   const away = (change: Partial<Explanation['peers'][number]>) => diagnose(report({ peers: peers(change) })).causes;
@@ -517,7 +517,7 @@ t.test('WHY-2: who answers: connected, and heard within two timeouts', async (t)
   );
 });
 
-t.test('WHY-3: what is waited for no longer than half a timeout is no cause', async (t) => {
+t.test('WHY-3: a wait of at most half a timeout is not a cause', async (t) => {
   const wait = (ms: number, missing: number[]): Wait => ({
     what: 'commit',
     height: h(1),
@@ -553,7 +553,7 @@ t.test('WHY-3: what is waited for no longer than half a timeout is no cause', as
   t.match(lacking.action, { code: 'start', who: [3], count: 1 });
 });
 
-t.test('WHY-4: what follows from what another one lacks is left out', async (t) => {
+t.test('WHY-4: a cause that follows from the problem of another replica is omitted', async (t) => {
   const asked = (reports: readonly (Report | null)[]) =>
     diagnoseNetwork({
       members: 4,
@@ -584,7 +584,7 @@ t.test('WHY-4: what follows from what another one lacks is left out', async (t) 
   t.strictSame(codes(report(), report(), null, report()), ['door-silent 2 by ']);
   t.match(asked([null, null, null, null]), { state: 'unreachable', action: { code: 'start' } });
 });
-/** Causes that more say come first. */
+/** Causes that more replicas report come first. */
 const byCount = (a: string, b: string) => b.split(' by ')[1]!.length - a.split(' by ')[1]!.length;
 
 // ---- places -----------------------------------------------------------------------------------------------------------------
@@ -611,7 +611,10 @@ const facts = (stage: Parameters<typeof heightWords>[0]['explanation']['stage'],
 });
 
 t.test('a height in words', async (t) => {
-  t.equal(heightWords(facts('pruned'), speech), 'block 7 is decided, but no longer stored: the lowest stored block is 3');
+  t.equal(
+    heightWords(facts('pruned'), speech),
+    'block 7 is decided, but no longer stored: the lowest stored block is 3',
+  );
   t.equal(heightWords(facts('unknown'), speech), 'block 7 is not proposed in view 1: the last decided one is 6');
   t.equal(
     heightWords(facts('proposed'), speech),
@@ -733,7 +736,7 @@ t.test('a bundle in words', async (t) => {
   );
 });
 
-t.test('refusals are remembered, the newest ones, until the bundle is taken', async (t) => {
+t.test('the newest refusals are remembered until the bundle is accepted', async (t) => {
   let admission: (digest: Hash, code: AdmissionCode) => void = () => undefined;
   const memory = new RecentRefusals({
     subscribe: (events) => {
@@ -753,7 +756,7 @@ t.test('refusals are remembered, the newest ones, until the bundle is taken', as
 
 // ---- the routes --------------------------------------------------------------------------------------------------------------
 
-/** A replica with what the routes ask of it. */
+/** Returns the routes over a minimal fake replica. */
 function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {}): Why {
   const replica = {
     genesis: { ...fx.genesis, name: 'x', parameters: fx.parameters },
@@ -766,7 +769,7 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
     writingMs: () => 0,
     head: () => ({ height: h(0), hash: fx.hashOf(9), certificate: null }),
     ...change,
-  } as unknown as ReplicaPort; // the rest of it is not asked
+  } as unknown as ReplicaPort; // the routes use nothing else
   return new Why({
     replica,
     tracker: { chain: async () => undefined, find: async () => null },
@@ -777,11 +780,11 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
 }
 
 async function explained(why: Why, place: string) {
-  const reply = await why.explain({ path: new Map([['place', place]]) } as never); // nothing else of it is read
+  const reply = await why.explain({ path: new Map([['place', place]]) } as never); // no other field is read
   return 'body' in reply ? { status: reply.status, ...JSON.parse(String(reply.body)) } : reply;
 }
 
-t.test('/v1/explain: what is no place is refused, and each stage has its answer', async (t) => {
+t.test('/v1/explain: an invalid place is refused, and each stage has its answer', async (t) => {
   for (const place of [
     '',
     '0',
@@ -855,7 +858,7 @@ t.test('/v1/explain: a decided block with its signers, and a decided transaction
   t.match(answer, { stage: 'decided', bundle: toHex(digest), transaction: 2, height: first.header.height, index: 2 });
 });
 
-// ---- the commands, against doors of the test -----------------------------------------------------------------------------------
+// ---- the commands, against fake HTTP APIs --------------------------------------------------------------------------------------
 
 const servers: Server[] = [];
 t.teardown(() => {
@@ -863,7 +866,7 @@ t.teardown(() => {
   for (const server of servers) server.close();
 });
 
-/** A door that answers everything so. */
+/** Starts an HTTP server that replies to every request with `answer()`. */
 async function door(answer: () => string | null): Promise<string> {
   const server = createServer((_, response) => {
     const body = answer();
@@ -906,7 +909,7 @@ t.test('[WHY-10] synod why: one healthy line, for one and for all; exit code 0',
   t.match(replicas, Array(4).fill({ ...told, words: String }));
 });
 
-t.test('WHY-5: doors that lie, are slow, or are not there: a code, and nothing of theirs unescaped', async (t) => {
+t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and their text is escaped', async (t) => {
   const evil = '\u001b[2Jgotcha\n';
   const cases: readonly (readonly [string, () => string | null])[] = [
     ['not-json', () => `<html>${evil}`],

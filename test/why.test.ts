@@ -1,5 +1,5 @@
-// `synod why` and `synod explain` without sockets: every stalled state is made in virtual time, on whole clusters, and the diagnosis must
-// name the faults that were injected and no others. Then every sentence by itself, and the two commands against doors of the test.
+// Tests `synod why` and `synod explain` without sockets. Every stalled state is created on a whole cluster in virtual time. The diagnosis
+// must name exactly the injected faults. why-words.test.ts tests the sentences and the commands.
 
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
@@ -61,7 +61,7 @@ t.test('f + 1 replicas are down: their names, and how many of them are enough', 
   }
 });
 
-t.test('f replicas are down: the network goes on, and it is said who is away', async (t) => {
+t.test('f replicas are down: the network continues, and they are named', async (t) => {
   const { cluster, client } = begin();
   cluster.crash(2);
   for (let i = 0; i < 20; i++) t.ok(order(cluster, client));
@@ -71,7 +71,7 @@ t.test('f replicas are down: the network goes on, and it is said who is away', a
   t.equal(own(cluster, 0).ready, true, 'a load balancer may go on');
 });
 
-t.test('at no moment is anyone blamed but those that are down, whoever they are', async (t) => {
+t.test('only replicas that are down are ever blamed', async (t) => {
   for (let seed = 1; seed <= 16; seed++) {
     const n = seed % 2 === 0 ? 7 : 4;
     const { cluster, client } = begin({ n, seed });
@@ -96,7 +96,7 @@ t.test('at no moment is anyone blamed but those that are down, whoever they are'
   }
 });
 
-t.test('the primary is cut off: it, and nobody else', async (t) => {
+t.test('the primary is cut off: only the primary is named', async (t) => {
   const { cluster, client } = begin();
   cluster.partition = [[0], [1, 2, 3]];
   give(cluster, client);
@@ -124,7 +124,7 @@ t.test('a silent primary is named before its view is given up', async (t) => {
   t.strictSame(network(cluster).codes, ['member-away 0'], 'of all together it is said that it is down');
 });
 
-t.test('a replica that is heard and hears nobody', async (t) => {
+t.test('a replica that can send but receives nothing', async (t) => {
   const { cluster, client } = begin();
   cluster.tamper = (_, to, message) => (to === 0 ? null : message);
   give(cluster, client, [1]);
@@ -164,7 +164,7 @@ t.test('a split quorum: the groups', async (t) => {
   }
 });
 
-t.test('one link is down: that link', async (t) => {
+t.test('one connection is down: that connection is named', async (t) => {
   const { cluster, client } = begin();
   cluster.partition = [
     [0, 1, 2],
@@ -176,7 +176,7 @@ t.test('one link is down: that link', async (t) => {
   t.ok(order(cluster, client, [1, 2], 20 * T));
 });
 
-t.test('a replica alone behind: catching up while it gains, behind when nothing comes', async (t) => {
+t.test('one lagging replica: catching up while it gains, behind when nothing arrives', async (t) => {
   const { cluster, client } = begin({ parameters: { window: 2 } });
   cluster.crash(3);
   for (let i = 0; i < 60; i++) t.ok(order(cluster, client, [0, 1, 2]));
@@ -195,11 +195,11 @@ t.test('a replica alone behind: catching up while it gains, behind when nothing 
     'there',
   );
 
-  // Until its last decision is on disk: it would come back with an undecided block, and ask for another view.
+  // Wait until the last decision is durable. Otherwise the replica would restart with an undecided block and ask for another view.
   cluster.run(T);
   cluster.crash(3);
   for (let i = 0; i < 60; i++) t.ok(order(cluster, client, [0, 1, 2]));
-  // Statuses come, and nothing that would help.
+  // Only status messages arrive, which do not help.
   const withheld: Tamper = (_, to, message) => (to === 3 && message.kind !== 'status' ? null : message);
   cluster.tamper = withheld;
   cluster.boot(3);
@@ -213,7 +213,7 @@ t.test('a replica alone behind: catching up while it gains, behind when nothing 
   t.ok(cluster.until(() => network(cluster).codes.length === 0, 60 * T));
 });
 
-t.test('REC-1: a replica in quarantine says so before anything else, and nobody is blamed for its votes', async (t) => {
+t.test('REC-1: a replica in quarantine reports that first, and nobody is blamed for its votes', async (t) => {
   const { cluster, client } = begin({ parameters: { window: 2 } });
   cluster.crash(1);
   wipe(cluster, 3);
@@ -249,7 +249,7 @@ t.test('REC-1: a replica in quarantine says so before anything else, and nobody 
   );
 });
 
-t.test('a slow disk: whose, and the votes that wait for it', async (t) => {
+t.test('a slow disk: its owner, and the votes that wait for it', async (t) => {
   for (const slow of [[1], [0, 1, 2, 3], [2, 3]]) {
     const { cluster, client } = begin();
     cluster.slowMs = (id) => (slow.includes(id) ? 60_000 : 0);
@@ -269,9 +269,9 @@ t.test('a slow disk: whose, and the votes that wait for it', async (t) => {
   }
 });
 
-t.test('a block is withheld by its primary: from whom it has not come', async (t) => {
+t.test('a block is withheld by its primary: the primary is named', async (t) => {
   const { cluster, client } = begin();
-  // From two of four, so that it is not prepared; a view change will mend it.
+  // Withhold the block from two of four, so that it is not prepared. A view change will repair that.
   cluster.tamper = (_, to, message) => (message.kind === 'pre-prepare' && to >= 2 ? null : message);
   give(cluster, client);
   cluster.run(T - 100);
@@ -297,7 +297,7 @@ t.test('a certified block is withheld from one: that block', async (t) => {
 t.test('votes are withheld: by whom', async (t) => {
   for (const phase of ['prepare', 'commit'] as const) {
     const { cluster, client } = begin();
-    // What they withhold from the others, they have themselves: so they decide, and would help the others.
+    // These replicas still have their own votes, so they decide and would help the others to catch up.
     cluster.tamper = (from, _, message) =>
       (from >= 2 && message.kind === phase) || message.kind === 'blocks' ? null : message;
     give(cluster, client, [0]);
@@ -350,7 +350,7 @@ t.test('[WHY-6] a clock that is off is named by its owner, and no other', async 
 
 t.test('a checkpoint without a quorum: who has not signed it', async (t) => {
   const { cluster, client } = begin({ parameters: { checkpointInterval: 16 } });
-  // With one signature of another each has two.
+  // Each replica has at most two signatures: its own and one other.
   cluster.tamper = (from, _, message) => (from >= 1 && message.kind === 'checkpoint' ? null : message);
   while (cluster.height(0) < 64) if (!order(cluster, client)) return t.fail(`stuck at ${cluster.height(0)}`);
   give(cluster, client);
@@ -360,7 +360,7 @@ t.test('a checkpoint without a quorum: who has not signed it', async (t) => {
   t.ok(network(cluster).causes.every(({ cause }) => cause.code === 'checkpoint-missing'));
 });
 
-t.test('WHY-1: to explain changes nothing: the same trace, asked at every moment or never', async (t) => {
+t.test('WHY-1: explaining changes nothing: the trace is the same with and without it', async (t) => {
   const run = (asks: boolean) => {
     const { cluster, client } = begin({ parameters: { checkpointInterval: 16 } });
     cluster.faults = { delayMs: [1, 30], loss: 0.05, repeat: 0.05, writeMs: [1, 9] };
@@ -406,7 +406,7 @@ t.test('a height, from unknown to decided, with who has voted', async (t) => {
   t.match(cluster.nodes[0]!.core!.explainBundle(bundle.digest), { digest: null, height: null, pool: null });
 });
 
-t.test('a height that is prepared: the commits of it', async (t) => {
+t.test('a prepared height: its commits', async (t) => {
   const { cluster, client } = begin();
   cluster.tamper = (from, _, message) => (from !== 1 && message.kind === 'commit' ? null : message);
   give(cluster, client, [0]);
@@ -429,7 +429,7 @@ t.test('a height that is committed and not here, and one that is pruned', async 
 });
 
 t.test(
-  'a bundle in the pool: since when, behind how many, after which of its session; by a transaction too',
+  'a bundle in the pool: its age, position and predecessor in its session; also found by transaction',
   async (t) => {
     const { cluster } = begin();
     cluster.partition = [[0], [1], [2], [3]];

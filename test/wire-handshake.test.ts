@@ -44,7 +44,7 @@ const seal = (message: HandshakeMessage, key: fx.TestKey, chainId = fx.chainId) 
 const outcome = (step: HandshakeStep | undefined) =>
   step === undefined ? 'waiting' : 'refused' in step ? step.refused : step.peer;
 
-/** Runs both to the end; what each of them believes at last. */
+/** Runs both sides to the end, and returns the result of each. */
 function run(a: Side, b: Side): { readonly initiator: unknown; readonly responder: unknown } {
   let toB = a.machine.start().map((message) => seal(message, a.key));
   b.machine.start();
@@ -121,7 +121,7 @@ t.test('WIRE-13 WIRE-14: the handshake', async (t) => {
   t.end();
 });
 
-t.test('WIRE-13 WIRE-14: nothing said in one handshake serves in another', async (t) => {
+t.test('WIRE-13 WIRE-14: no message of one handshake is valid in another', async (t) => {
   const [r0, r1, r2] = fx.replicas as [fx.TestKey, fx.TestKey, fx.TestKey];
   const begin = (changes: object = {}) => {
     const a = side('replica', 'initiator', r0);

@@ -1,5 +1,5 @@
-// The wire: the MessagePack subset, frames, payloads. What is written is read back as it was, what is not ours is refused
-// with a code, and no bytes make anything throw.
+// Tests the wire format: the MessagePack subset, frames and payloads. Values survive a round trip, invalid input is refused with a code,
+// and no input causes an exception.
 // Suite: short, every Node.
 
 import { readFileSync } from 'node:fs';
@@ -69,7 +69,7 @@ const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 
 // ---- MessagePack ------------------------------------------------------------------------------------------------------
 
-/** The subset's one encoding by a few lines of their own, to hold the codec against; undefined where there is none. */
+/** An independent encoder to compare the codec with. Returns the canonical encoding, or undefined if there is none. */
 function reference(value: unknown): string | undefined {
   const head = (steps: readonly (readonly [number, number, number])[], n: number) => {
     const step = steps.find(([max]) => n <= max)!;
@@ -279,7 +279,7 @@ t.test('WIRE-2: strings of every length keep their characters', async (t) => {
   t.pass('all as written');
 });
 
-t.test('WIRE-3: bins are plain views, whatever the bytes came in', async (t) => {
+t.test('WIRE-3: bins are plain views, for every type of input buffer', async (t) => {
   const bytes = encodeMsgpack([fx.filled(7, 40)]);
   const inBuffer = Buffer.concat([Buffer.alloc(3), bytes]).subarray(3);
   const decoded = decodeMsgpack(inBuffer, limits);
@@ -449,7 +449,7 @@ t.test('WIRE-7: every kind has one number, for ever', async (t) => {
 });
 
 t.test('WIRE-6: the fast readers accept exactly what the scan accepts', async (t) => {
-  // A frame by the generic codec: what decodeFrame must agree with.
+  // Decodes a frame with the generic codec. decodeFrame must agree.
   const generic = (bytes: Bytes): boolean => {
     const decoded = decodeMsgpack(bytes, { bytesMax: FRAME_BYTES_MAX, depthMax: 1, valuesMax: 6 });
     if ('refused' in decoded || !Array.isArray(decoded.value) || decoded.value.length !== 5) return false;
@@ -516,7 +516,7 @@ t.test('WIRE-6: the fast readers accept exactly what the scan accepts', async (t
 
 // ---- payloads ---------------------------------------------------------------------------------------------------------
 
-t.test('WIRE-8 WIRE-12: every kind comes back as it went, in the canonical subset', async (t) => {
+t.test('WIRE-8 WIRE-12: every kind survives a round trip, in the canonical subset', async (t) => {
   t.strictSame(
     [...new Set(samples.map(({ kind }) => kind))].sort(),
     Object.keys(kindNumbers).sort(),
@@ -536,7 +536,7 @@ t.test('WIRE-8 WIRE-12: every kind comes back as it went, in the canonical subse
   }
 });
 
-t.test('WIRE-5: what is kept does not pin the frame', async (t) => {
+t.test('WIRE-5: retained values do not pin the frame', async (t) => {
   // The bodies of blocks and of streams are views on purpose: they are most of their frames.
   const bodies = new Set<Kind>([
     'blocks',
@@ -944,7 +944,7 @@ t.test('WIRE-9: a known bundle is used again, by its digest, and only with its o
   t.same(other.leaves, pooled.leaves);
 });
 
-t.test('WIRE-2: what is written by hand is what the encoder writes, at every border of a length', async (t) => {
+t.test('WIRE-2: hand-written encodings match the encoder at every length boundary', async (t) => {
   const hash = asHash(new Uint8Array(32).fill(7));
   for (const a of [0, 0x7f, 0x80, 0xff, 0x100, 0xffff, 0x10000, 0xffffffff, 0x100000000, 2 ** 53 - 1])
     for (const count of [0, 1, 15, 16, 31, 32, 255, 256, 65_535, 65_536]) {
@@ -960,7 +960,7 @@ t.test('WIRE-2: what is written by hand is what the encoder writes, at every bor
     }
 });
 
-t.test('WIRE-10: a block is its header’s body or nothing', async (t) => {
+t.test('WIRE-10: a block is refused unless its body matches its header', async (t) => {
   const bundles = [fx.bundle(1, [fx.text('a'), fx.text('b')]), fx.bundle(2, [fx.text('c')])];
   const good = fx.block(bundles);
   const wire = (header: Bytes, list: readonly SignedBundle[]) =>
@@ -1007,7 +1007,7 @@ t.test('WIRE-10: a block is its header’s body or nothing', async (t) => {
   );
 });
 
-t.test('CFT-V-4: of a value the root is its proposer’s word, and everything else is looked at', async (t) => {
+t.test('CFT-V-4: the proposer is trusted for the root of a value, and everything else is checked', async (t) => {
   const bundles = [fx.bundle(1, [fx.text('a'), fx.text('b')]), fx.bundle(2, [fx.text('c')])];
   const good = fx.block(bundles);
   const changed = (change: object) => {
@@ -1042,7 +1042,7 @@ t.test('CFT-V-4: of a value the root is its proposer’s word, and everything el
   );
 });
 
-t.test('WIRE-10: the body of a followed block is the bytes that came', async (t) => {
+t.test('WIRE-10: the body of a followed block is the received bytes', async (t) => {
   const { headerBytes, bundles } = first;
   const payload = encodePayload({ kind: 'follow-blocks', blocks: [{ headerBytes, bundles, certificate: null }] });
   const decoded = decodePayload('follow-blocks', payload, fx.wire);
@@ -1062,7 +1062,7 @@ t.test('WIRE-10: the body of a followed block is the bytes that came', async (t)
   t.equal(toHex(bodyOf(followed.slice(0, 1))), toHex(encodeBody(bundles.slice(0, 1))), 'the first alone');
   t.equal(toHex(bodyOf(followed.slice(1))), toHex(encodeBody(bundles.slice(1))), 'without the first');
   t.equal(toHex(bodyOf([])), toHex(encodeBody([])));
-  // What lies between the bundles is no body any more.
+  // If the bytes between the bundles are changed, they no longer form a body.
   const start = views.byteOffset - payload.byteOffset;
   for (const at of [start, start + 1, start + 2]) {
     const spoilt = payload.slice();
@@ -1122,7 +1122,7 @@ t.test('WIRE-10 WIRE-11: stored forms', async (t) => {
   t.equal(certificateBytesMax(3) >= encodeCheckpointCertificate(checkpoint).length, true);
 });
 
-t.test('the sizes that senders count with are exact, and the largest messages fit into a frame', async (t) => {
+t.test('the sizes that senders compute are exact, and the largest messages fit into a frame', async (t) => {
   t.equal(blockBytesOnWire(first), encodePayload({ kind: 'block-data', block: first }).length);
   const certified = { block: first, certificate: fx.certificate(first) };
   t.equal(
@@ -1171,7 +1171,7 @@ t.test('WIRE-4: no bytes make the wire throw', async (t) => {
   };
   fc.assert(fc.property(fc.uint8Array({ maxLength: 400 }), run), { numRuns: 3000 });
   fc.assert(fc.property(mutated(fc.constantFrom(...encoded)), run), { numRuns: 6000 });
-  // Inside a sound frame, so that the payload's decoder is reached.
+  // Inside a valid frame, so that the payload's decoder is reached.
   const payloads = samples.map((each) => [each.kind, encodePayload(each)] as const);
   const kinds = Object.keys(kindNumbers) as Kind[];
   fc.assert(
@@ -1198,8 +1198,8 @@ t.test('WIRE-4: no bytes make the wire throw', async (t) => {
   t.ok(accepted > 500, `${accepted} accepted`);
 });
 
-t.test('WIRE-4: a frame of a megabyte never takes much more than it weighs', async (t) => {
-  // The worst that passes the scan of each kind with a large limit: as many values as the frame holds.
+t.test('WIRE-4: a frame of a megabyte never takes much more memory than its size', async (t) => {
+  // The worst input that passes the scan of each kind with a large limit: as many values as the frame holds.
   const worst = concat(bytesOf('91dd000cc000'), fx.filled(0x90, 0xcc000));
   for (const kind of [
     'blocks',
@@ -1223,7 +1223,7 @@ t.test('WIRE-4: a frame of a megabyte never takes much more than it weighs', asy
 
 // ---- the page ---------------------------------------------------------------------------------------------------------
 
-/** The genesis document of the worked example: everything that may be left out is. */
+/** The genesis document of the worked example, without any optional field. */
 const exampleGenesis = JSON.stringify({
   synod: 1,
   name: 'example',
@@ -1232,7 +1232,7 @@ const exampleGenesis = JSON.stringify({
   members: fx.members.map(({ name, publicKey }) => ({ name, publicKey: toHex(publicKey) })),
 });
 
-/** The worked example of docs/wire.md, made again. */
+/** Regenerates the worked example of docs/wire.md. */
 function workedExample(): string {
   const line = (name: string, bytes: Bytes | string) => {
     const hex = typeof bytes === 'string' ? bytes : toHex(bytes);
@@ -1280,7 +1280,7 @@ function workedExample(): string {
   ].join('\n');
 }
 
-t.test('docs/wire.md tells the truth', async (t) => {
+t.test('docs/wire.md matches the code', async (t) => {
   const page = read('docs/wire.md');
   const example = /<!-- example -->\n```\n([\s\S]*?)\n```\n<!-- end of example -->/.exec(page)?.[1];
   t.equal(example, workedExample(), 'the worked example is what the code makes');
@@ -1294,7 +1294,7 @@ t.test('docs/wire.md tells the truth', async (t) => {
     for (const [, code = ''] of read(`protocol/${file}.ts`).matchAll(/^ {2}\| '([a-z0-9-]+)'/gm)) codes.add(code);
   for (const code of codes) t.ok(page.includes(`\`${code}\``), `code ${code} is documented`);
   t.ok(codes.size > 50);
-  // With these reasons a replica closes connections.
+  // The reasons with which a replica closes connections.
   const closing =
     /(?:#end|close|terminate|refuse)\((?:closeCode\.\w+, |live, )?'([a-z-]+)'\)|\? '([a-z-]+)' : '([a-z-]+)'\)/g;
   const doors = [
@@ -1313,7 +1313,7 @@ t.test('docs/wire.md tells the truth', async (t) => {
   t.strictSame(rows.map(([, name = '']) => name).sort(), Object.keys(parameters).sort(), 'every parameter has a row');
   for (const [, name = '', low, high, fallback] of rows) {
     t.equal(Number(fallback), parameters[name as keyof typeof parameters], `the default of ${name}`);
-    // A value within its bounds may still not fit the others: then no bound is named.
+    // A value within its bounds may still conflict with other values. Then the refusal names no bound.
     const outside = (value: number) => {
       const document = JSON.stringify({ ...JSON.parse(exampleGenesis), parameters: { [name]: value } });
       const parsed = parseGenesis(native, fx.text(document), document);
