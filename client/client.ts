@@ -17,6 +17,7 @@ import type { ReplicaAddress } from './connect.ts';
 import { EpochLearner, learnProofs, learnTimeoutMs } from './epochs.ts';
 import { ClientError } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
+import { type Outcome, type Prepared, search, send, type Validity } from './find.ts';
 import { type FollowRequest, FollowStream } from './follow.ts';
 import type { Settings } from './options.ts';
 import { Pipeline } from './pipeline.ts';
@@ -233,6 +234,22 @@ export class Client {
     return options?.wait === 'accepted'
       ? this.#enqueueAccepted(push, bundleReceiptOf)
       : this.#enqueue((resolve, reject) => push(new CommittedWaiter(bundleReceiptOf, resolve, reject)));
+  }
+
+  /** Signs a transaction and sends nothing. Store the result, then `send` it. */
+  prepare(transaction: Bytes): Prepared {
+    if (!this.#maySubmit) throw new ClientError('no-key');
+    return this.#pipeline.prepare(transaction);
+  }
+
+  /** Sends the bundle until its outcome is no longer `pending`. Any process may repeat the call. */
+  send(prepared: Prepared): Promise<Outcome> {
+    return send(this, prepared, this.#links, this.#settings.retryMs);
+  }
+
+  /** Returns a bundle's outcome at the known head. Without `validity`, searches the whole log and cannot answer `never`. */
+  find(digest: string, validity: Validity = { signedAt: 0, validUntil: Infinity }): Promise<Outcome> {
+    return search(this, digest, validity, this.#chain.height);
   }
 
   /** Returns a promise that `run` settles. If `run` throws, the promise rejects. */

@@ -26,6 +26,9 @@ export type ClientErrorCode =
   | 'sequence-passed'
   // submit: the transaction may be in the log, but no replica has a receipt
   | 'outcome-unknown'
+  // outbox
+  | 'outbox-id-reused'
+  | 'outbox-storage'
   // complete
   | 'receipt-invalid'
   // follow, complete
@@ -58,9 +61,11 @@ const sentences: Record<ClientErrorCode, string> = {
   'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle',
   'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed',
   'receipt-invalid': 'the receipt does not name a block that the nodes could prove',
+  'outbox-id-reused': 'the id belongs to other bytes or to another chain; use a new id',
+  'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',
   pruned: 'no reachable replica has the block any more',
   'history-fork':
-    'a block that was verified earlier is not in the chain that ended its epoch: somebody has signed two histories',
+    'a block that was verified earlier is not in the certified chain: it is from another network, or somebody has signed two histories',
   closed: 'the client was closed',
 };
 

@@ -2,6 +2,7 @@
 // file adds the start and the end of the stream. A stream from height 1 is anchored by the genesis block, any other by its first
 // certificate.
 
+import { equalBytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { asEpoch, asHeight, type Height } from '../protocol/base/types.ts';
 import { decodeHeader } from '../protocol/chain/block.ts';
@@ -101,22 +102,30 @@ export class FollowChain {
     if ('refused' in proven) return { refused: proven.refused };
     const last = proven.at(-1);
     if (last === undefined) return [];
+    if (this.#contradicts(proven[0]?.header.parent)) return { refused: 'history-fork' };
     if (verifier.head !== null) this.#head = verifier.head;
     this.#began = true;
     return last.header.height <= to ? proven : proven.filter(({ header }) => header.height <= to);
+  }
+
+  /** True if the first block does not continue the caller's anchor. Only a proof of that block shows a fork. */
+  #contradicts(parent: Uint8Array | undefined): boolean {
+    const { trusted } = this.#options;
+    return !this.#began && trusted !== undefined && parent !== undefined && !equalBytes(parent, trusted.hash);
   }
 
   #anchor({ headerBytes }: door.FollowedBlock): ChainVerifier | { readonly refused: FollowRefusal } {
     const { hash, ...head } = this.#head;
     // Without a previous block the verifier accepts any first height, so check for the requested one.
     const header = decodeHeader(headerBytes);
-    if (hash === null && header?.height !== this.next) return { refused: 'follow-height' };
+    const isLoose = hash === null || this.#contradicts(header?.parent);
+    if (isLoose && header?.height !== this.next) return { refused: 'follow-height' };
     const epoch = header !== undefined && this.#epochs.at(header.epoch) !== undefined ? header.epoch : asEpoch(0);
     return new ChainVerifier({
       ...this.#epochs.signersOf(epoch)!, // checked above
       parameters: this.#epochs.at(epoch)!.parameters,
       epochs: this.#epochs,
-      trusted: hash === null ? null : { ...head, hash },
+      trusted: isLoose ? null : { ...head, hash },
       pendingMax: LINKS_MAX,
     });
   }

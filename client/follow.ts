@@ -2,7 +2,7 @@
 // If the replica withholds blocks, lies or disconnects, the stream continues from another one at the next height.
 
 import type { Crypto } from '../crypto/provider.ts';
-import { asHeight, type Height, type ReplicaId } from '../protocol/base/types.ts';
+import { asHash, asHeight, type Height, type ReplicaId } from '../protocol/base/types.ts';
 import { decodeHeader } from '../protocol/chain/block.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { EpochChain, TrustedHead } from '../protocol/verify/verify.ts';
@@ -15,12 +15,12 @@ import type { ConnectionEvents, ReplicaConnection } from './replica-connection.t
 
 export interface FollowRequest {
   /** `newest`: the highest certified block that is known now, and all after it. `oldest`: the first that is still kept. */
-  readonly from: 'oldest' | 'newest' | number;
+  readonly from?: 'oldest' | 'newest' | number;
   /** The last height wanted. If absent, the stream waits for new blocks forever. */
   readonly to?: number;
   readonly headersOnly?: boolean;
-  /** The block right below `from`, if the caller keeps it: the stream continues it, or ends with `history-fork`. */
-  readonly after?: TrustedHead;
+  /** The caller's last block, which makes `from` optional: the stream continues it, or ends with `history-fork`. */
+  readonly after?: { readonly height: number; readonly hash: Uint8Array; readonly epoch?: TrustedHead['epoch'] };
 }
 
 export interface FollowWorld {
@@ -78,14 +78,18 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #dialledAt = 0;
   #end: ClientError | 'done' | null = null;
 
-  constructor(world: FollowWorld, { from, to, headersOnly, after }: FollowRequest) {
+  constructor(
+    world: FollowWorld,
+    { after, from = after === undefined ? 0 : after.height + 1, to, headersOnly }: FollowRequest,
+  ) {
     this.#world = world;
     const first = from === 'oldest' ? 1 : from === 'newest' ? Math.max(1, world.chain.height) : from;
     const last = to ?? Number.MAX_SAFE_INTEGER;
     if (!Number.isSafeInteger(first) || first < 1) throw new ClientError('option-invalid', { option: 'from' });
-    if (after !== undefined && after.height !== first - 1) throw new ClientError('option-invalid', { option: 'after' });
+    if (after !== undefined && (after.height !== first - 1 || after.hash?.length !== 32))
+      throw new ClientError('option-invalid', { option: 'after' });
     if (!Number.isSafeInteger(last) || last < first) throw new ClientError('option-invalid', { option: 'to' });
-    this.#oldest = from === 'oldest';
+    this.#oldest = from === 'oldest' && after === undefined;
     this.#to = asHeight(last);
     this.#headersOnly = headersOnly ?? false;
     const { genesis, epochs, crypto } = world;
@@ -96,7 +100,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       from: asHeight(first),
       to: this.#to,
       headersOnly: this.#headersOnly,
-      trusted: after,
+      trusted: after && { ...after, height: asHeight(after.height), hash: asHash(after.hash) },
     });
     this.tick(performance.now());
   }

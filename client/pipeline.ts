@@ -3,7 +3,7 @@
 // The outcome is certain with a valid receipt, or when f+1 replicas answer that the bundle can never be ordered (doubts.ts). One of any f+1
 // replicas is honest. In all other cases the client asks again.
 
-import type { Bytes } from '../crypto/bytes.ts';
+import { type Bytes, toHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { ClientSigner } from '../keys/client-key.ts';
 import { asHeight, type Height, plus } from '../protocol/base/types.ts';
@@ -15,6 +15,7 @@ import type { ChainView } from './chain-view.ts';
 import type { BlockTrust } from './committed.ts';
 import { Doubts } from './doubts.ts';
 import { ClientError } from './errors.ts';
+import type { Prepared } from './find.ts';
 import { type Doubt, type DoubtCode, type InFlight, keyOf, signBundle, signedTransactions } from './in-flight.ts';
 import { Latency } from './latency.ts';
 import type { Settings } from './options.ts';
@@ -118,6 +119,21 @@ export class Pipeline {
       this.#pumping = false;
       this.#pump();
     });
+  }
+
+  /** Signs a bundle in its own session, so that its outcome depends on no other bundle. */
+  prepare(transaction: Bytes): Prepared {
+    this.queue.check(transaction);
+    if (isControl(transaction)) throw new ClientError('control-refused');
+    const { chain, signer, crypto } = this.#world;
+    const validity = { signedAt: chain.height, validUntil: plus.height(chain.height, this.#validBlocks(1)) };
+    const batch = { transactions: [transaction], waiters: [], bytes: transaction.length };
+    const { digest, frame } = signBundle(
+      { batch, session: randomSession(), sequence: 1, sentAt: 0, ...validity },
+      signer,
+      crypto,
+    );
+    return { digest: toHex(digest), frame: toHex(frame), ...validity };
   }
 
   #pump(): void {

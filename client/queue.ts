@@ -76,7 +76,7 @@ export class SubmitQueue {
 
   /** Throws ClientError: transaction-empty, transaction-too-large, client-queue-full. */
   push(transaction: Bytes, waiter: Waiter): void {
-    this.#check(transaction);
+    this.check(transaction);
     // [EPO-8] A control transaction gets its own bundle. Otherwise the rest of the bundle would be refused with it.
     if (isControl(transaction)) return this.pushBundle([transaction], waiter);
     this.#room(1, transaction.length);
@@ -98,7 +98,7 @@ export class SubmitQueue {
     if (transactions.length === 0) throw new ClientError('bundle-empty');
     let bytes = bundleOverheadBytes;
     for (const transaction of transactions) {
-      this.#check(transaction);
+      this.check(transaction);
       bytes += transaction.length + transactionOverheadBytes;
     }
     const { bundleBytesMax, bundleTransactionsMax } = this.#parameters;
@@ -140,7 +140,7 @@ export class SubmitQueue {
     }
   }
 
-  #check(transaction: Bytes): void {
+  check(transaction: Bytes): void {
     const { transactionBytesMax } = this.#parameters;
     if (transaction.length === 0) throw new ClientError('transaction-empty');
     if (transaction.length > transactionBytesMax)

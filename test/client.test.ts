@@ -1,8 +1,12 @@
 // The client SDK against replicas that are made up here: real sockets, the real handshake, real keys and certificates, and for every
 // lie that a replica can tell an honest one with that one answer replaced.
 
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
+import { fileURLToPath } from 'node:url';
+import { serialize } from 'node:v8';
 import t from 'tap';
 import { type WebSocket, WebSocketServer } from 'ws';
 import {
@@ -15,6 +19,8 @@ import {
   Receipt,
   verifyReceiptFile,
 } from '../client/index.ts';
+import { Outbox } from '../client/outbox.ts';
+import { FileStorage } from '../client/outbox-file.ts';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
@@ -1242,4 +1248,59 @@ t.test('what one replica has pruned another may have; what all have pruned is an
   t.match(error, { code: 'pruned', details: { height: 3, lowest: 5 } });
   await until(() => client.status()[3]?.lowest === 5);
   t.same(heights(await take(client.follow({ from: 'oldest', to: 12 }))), range(5, 12));
+});
+
+t.test('[SES-9] outbox: kills, torn records, expiry and rival processes', async (t) => {
+  const { log, replicas } = await cluster(t);
+  const path = `${t.testdir()}/outbox`;
+  const addresses = replicas.map(({ url }, i) => ({ name: members[i]!.name, url }));
+  const request = { genesis, key: seed, replicas: addresses, options: { validBlocks: 5 } };
+  const program = fileURLToPath(new URL('./support/outbox-process.js', import.meta.url));
+  const run = (round: number, killAt = -1) =>
+    once(
+      spawn(process.execPath, [program, serialize({ request, path, round, killAt }).toString('hex')], {
+        stdio: 'inherit',
+      }),
+      'exit',
+    );
+  for (const round of range(0, 3)) {
+    // The seed picks the transaction, and the round picks one of its four steps.
+    t.same(await run(round, 4 * (sha256(seed)[round]! % 3) + round), [null, 'SIGKILL']);
+    appendFileSync(path, `\n${'0'.repeat(64)}["torn`);
+    log.grow(6);
+    for (const [code] of await Promise.all([run(round), run(round)])) t.equal(code, 0);
+    t.same(
+      mine(log).slice(3 * round),
+      [...'abc'].map((name) => name + round),
+    );
+  }
+  t.match(readFileSync(path, 'utf8'), '["1:', 'an attempt has expired');
+  writeFileSync(path, readFileSync(path, 'utf8').replace('done', 'dome'));
+  t.equal(await codeOf(new FileStorage(path).get('a')), 'outbox-storage');
+});
+
+t.test('[SES-9] outbox, find and anchors never guess', async (t) => {
+  const { log, replicas, connect } = await cluster(t);
+  const client = await connect({ validBlocks: 3 });
+  const [sent, unsent] = [client.prepare(text('a')), client.prepare(text('a'))];
+  await client.send(sent);
+  t.same(await client.find(unsent.digest, unsent), { status: 'pending' });
+  const file = new FileStorage(`${t.testdir()}/outbox`);
+  const outbox = new Outbox(client, {
+    get: (key) => file.get(key),
+    putIfAbsent: async (key, value) => (key.startsWith('done') ? value : file.putIfAbsent(key, value)),
+  });
+  await outbox.submit('b', text('b'));
+  t.equal(await codeOf(outbox.submit('b', text('c'))), 'outbox-id-reused');
+  log.grow(4);
+  await until(() => client.head().height === 6);
+  replicas[1]!.lowest = 6;
+  t.same(await client.find(sent.digest, sent), { status: 'ordered', height: 1, index: 0 });
+  t.same(await client.find(unsent.digest, unsent), { status: 'never' });
+  const resume = (hash: Bytes) => take(client.follow({ after: { height: 1, hash }, to: 3 }));
+  t.same(heights(await resume(log.blocks[0]!.hash)), [2, 3]);
+  t.equal(await codeOf(resume(filled(1))), 'history-fork');
+  for (const replica of replicas) replica.lowest = 3;
+  t.equal(await codeOf(outbox.submit('b', text('b'))), 'outcome-unknown');
+  t.same(mine(log), ['a', 'b']);
 });
