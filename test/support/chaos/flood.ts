@@ -60,8 +60,8 @@ export class Flood {
         const { payload, signature } = client.bundle(tiny);
         ws.send(encodeFrame({ kind: 'submit', payload, signature, sender: key.publicKey }));
         this.sent += 1;
-        // Too large for any frame, now and then.
-        if (session % 512 === 1) ws.send(new Uint8Array(16 << 20));
+        // Too large for any frame. The first one comes early, since a replica reads a flood slowly.
+        if (session % 512 === 16) ws.send(new Uint8Array(16 << 20));
         do await pause(5);
         while (ws.bufferedAmount > bufferedBytesMax && ws.readyState === WebSocket.OPEN);
       }
