@@ -1,5 +1,5 @@
-// Every sentence of `synod why` and `synod explain`, the answers of /v1/explain, and what the two commands make of doors that lie,
-// are slow, or are not there (WHY-5). The stalled states themselves are made in why.test.ts.
+// Tests every sentence of `synod why` and `synod explain`, and the answers of /v1/explain. Also runs both commands against HTTP APIs that
+// lie, are slow, or are unreachable (WHY-5). why.test.ts creates the stalled states.
 
 import { readFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
@@ -485,7 +485,7 @@ t.test('headlines, waits, peers, ages', async (t) => {
   t.equal(named([], speech), 'nobody');
 });
 
-t.test('WHY-5: names and kinds from elsewhere are printed as printable ASCII, within bounds', async (t) => {
+t.test('WHY-5: untrusted names and kinds are printed as printable ASCII, within bounds', async (t) => {
   const evil = `\u001b[31mred\r\n\u202eevil${'x'.repeat(500)}`;
   const { explanation } = report();
   const hostile = speechOf(explanation, [evil, evil, evil, evil]);
@@ -494,7 +494,7 @@ t.test('WHY-5: names and kinds from elsewhere are printed as printable ASCII, wi
   t.match(words, /^[\x20-\x7e]{1,400}$/);
 });
 
-t.test('WHY-2: who answers: connected, and heard within two timeouts', async (t) => {
+t.test('WHY-2: a peer answers if it is connected and sent a message within two timeouts', async (t) => {
   const peers = (change: Partial<Explanation['peers'][number]>) =>
     calm().peers.map((peer) => (peer.replica === 1 ? { ...peer, ...change } : peer));
   const away = (change: Partial<Explanation['peers'][number]>) => diagnose(report({ peers: peers(change) })).causes;
@@ -522,7 +522,7 @@ t.test('WHY-2: who answers: connected, and heard within two timeouts', async (t)
   );
 });
 
-t.test('WHY-3: what is waited for no longer than half a timeout is no cause', async (t) => {
+t.test('WHY-3: a wait of at most half a timeout is not a cause', async (t) => {
   const wait = (ms: number, missing: number[]): Wait => ({
     what: 'commit',
     height: h(1),
@@ -558,7 +558,7 @@ t.test('WHY-3: what is waited for no longer than half a timeout is no cause', as
   t.match(lacking.action, { code: 'start', who: [3], count: 1 });
 });
 
-t.test('WHY-4: what follows from what another one lacks is left out', async (t) => {
+t.test('WHY-4: a cause that follows from the problem of another replica is omitted', async (t) => {
   const asked = (reports: readonly (Report | null)[]) =>
     diagnoseNetwork({
       members: 4,
@@ -589,7 +589,7 @@ t.test('WHY-4: what follows from what another one lacks is left out', async (t) 
   t.strictSame(codes(report(), report(), null, report()), ['door-silent 2 by ']);
   t.match(asked([null, null, null, null]), { state: 'unreachable', action: { code: 'start' } });
 });
-/** Causes that more say come first. */
+/** Causes that more replicas report come first. */
 const byCount = (a: string, b: string) => b.split(' by ')[1]!.length - a.split(' by ')[1]!.length;
 
 // ---- places -----------------------------------------------------------------------------------------------------------------
@@ -741,7 +741,7 @@ t.test('a bundle in words', async (t) => {
   );
 });
 
-t.test('refusals are remembered, the newest ones, until the bundle is taken', async (t) => {
+t.test('the newest refusals are remembered until the bundle is accepted', async (t) => {
   let admission: (digest: Hash, code: AdmissionCode) => void = () => undefined;
   const memory = new RecentRefusals({
     subscribe: (events) => {
@@ -761,7 +761,7 @@ t.test('refusals are remembered, the newest ones, until the bundle is taken', as
 
 // ---- the routes --------------------------------------------------------------------------------------------------------------
 
-/** A replica with what the routes ask of it. */
+/** Returns the routes over a minimal fake replica. */
 function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {}): Why {
   const replica = {
     genesis: { ...fx.genesis, name: 'x', parameters: fx.parameters },
@@ -774,7 +774,7 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
     writingMs: () => 0,
     head: () => ({ height: h(0), hash: fx.hashOf(9), certificate: null }),
     ...change,
-  } as unknown as ReplicaPort; // the rest of it is not asked
+  } as unknown as ReplicaPort; // the routes use nothing else
   return new Why({
     replica,
     tracker: { chain: async () => undefined, find: async () => null },
@@ -785,11 +785,11 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
 }
 
 async function explained(why: Why, place: string) {
-  const reply = await why.explain({ path: new Map([['place', place]]) } as never); // nothing else of it is read
+  const reply = await why.explain({ path: new Map([['place', place]]) } as never); // no other field is read
   return 'body' in reply ? { status: reply.status, ...JSON.parse(String(reply.body)) } : reply;
 }
 
-t.test('/v1/explain: what is no place is refused, and each stage has its answer', async (t) => {
+t.test('/v1/explain: an invalid place is refused, and each stage has its answer', async (t) => {
   for (const place of [
     '',
     '0',
@@ -863,7 +863,7 @@ t.test('/v1/explain: a decided block with its signers, and a decided transaction
   t.match(answer, { stage: 'decided', bundle: toHex(digest), transaction: 2, height: first.header.height, index: 2 });
 });
 
-// ---- the commands, against doors of the test -----------------------------------------------------------------------------------
+// ---- the commands, against fake HTTP APIs --------------------------------------------------------------------------------------
 
 const servers: Server[] = [];
 t.teardown(() => {
@@ -871,7 +871,7 @@ t.teardown(() => {
   for (const server of servers) server.close();
 });
 
-/** A door that answers everything so. */
+/** Starts an HTTP server that replies to every request with `answer()`. */
 async function door(answer: () => string | null): Promise<string> {
   const server = createServer((_, response) => {
     const body = answer();
@@ -914,7 +914,7 @@ t.test('[WHY-10] synod why: one healthy line, for one and for all; exit code 0',
   t.match(replicas, Array(4).fill({ ...told, words: String }));
 });
 
-t.test('WHY-5: doors that lie, are slow, or are not there: a code, and nothing of theirs unescaped', async (t) => {
+t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and their text is escaped', async (t) => {
   const evil = '\u001b[2Jgotcha\n';
   const cases: readonly (readonly [string, () => string | null])[] = [
     ['not-json', () => `<html>${evil}`],
