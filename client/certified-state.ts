@@ -8,7 +8,15 @@ import { asHash } from '../protocol/base/types.ts';
 import { parseGenesis } from '../protocol/chain/genesis.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
 import { ClientError } from './errors.ts';
-import { bytesOf, confirming, hexSchema, parseAs, type Statement, stateSchema, statementSchema } from './state-statement.ts';
+import {
+  bytesOf,
+  confirming,
+  hexSchema,
+  parseAs,
+  type Statement,
+  statementSchema,
+  stateSchema,
+} from './state-statement.ts';
 
 const answerSchema = stateSchema.extend({ value: hexSchema.nullable(), proof: hexSchema.nullable() });
 const servedSchema = statementSchema.extend({ epochs: z.array(hexSchema) });
@@ -78,7 +86,14 @@ export function verifyState(text: string, genesis: Bytes, known: KnownHistory = 
   if (have < need) throw new ClientError('state-uncertified', { epoch, have, need });
   const { height, blockHash, hash, value, proof } = file;
   const unverified = { value: value === null ? null : bytesOf(value), proof: proof === null ? null : bytesOf(proof) };
-  return { height, blockHash: bytesOf(blockHash), hash: bytesOf(hash), epoch, trust: chain.trustUpTo(epoch), unverified };
+  return {
+    height,
+    blockHash: bytesOf(blockHash),
+    hash: bytesOf(hash),
+    epoch,
+    trust: chain.trustUpTo(epoch),
+    unverified,
+  };
 }
 
 /** Asks one node after another, and returns the first certified answer as JSON. @throws ClientError state-uncertified, epoch-fork */
@@ -106,7 +121,12 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
 }
 
 /** Returns the statements that confirm a state, from the latest epoch that any node proves. */
-async function gather(chain: EpochChain, state: z.output<typeof stateSchema>, urls: readonly string[], timeoutMs: number) {
+async function gather(
+  chain: EpochChain,
+  state: z.output<typeof stateSchema>,
+  urls: readonly string[],
+  timeoutMs: number,
+) {
   const ending = new AbortController();
   const timers = [setTimeout(() => ending.abort(), timeoutMs)];
   const found = new Map<string, Statement>();

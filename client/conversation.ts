@@ -6,7 +6,13 @@ import type { Crypto } from '../crypto/provider.ts';
 import type { ClientSigner } from '../keys/client-key.ts';
 import type { Hash } from '../protocol/base/types.ts';
 import type { EpochChain } from '../protocol/verify/verify.ts';
-import type { GatewayMessage, QueryApp, QueryCheckpoint, QueryEpochs, QueryState } from '../protocol/wire/client-messages.ts';
+import type {
+  GatewayMessage,
+  QueryApp,
+  QueryCheckpoint,
+  QueryEpochs,
+  QueryState,
+} from '../protocol/wire/client-messages.ts';
 import {
   decodeFrame,
   decodePayload,

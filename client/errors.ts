@@ -64,8 +64,10 @@ const sentences: Record<ClientErrorCode, string> = {
   'sequence-passed': 'another bundle has used this sequence number of the session',
   'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle',
   'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed',
-  'app-refused': 'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction',
-  'state-uncertified': 'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
+  'app-refused':
+    'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction',
+  'state-uncertified':
+    'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
   'receipt-invalid': 'the receipt does not name a block that the nodes could prove',
   'outbox-id-reused': 'the id belongs to other bytes or to another chain; use a new id',
   'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',

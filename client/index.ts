@@ -3,7 +3,13 @@
 export { isFiller } from '../protocol/engine/filler.ts';
 export type { ProvenTransaction, TransactionReceipt } from '../protocol/verify/verify.ts';
 export type * from './application.ts';
-export { type CertifiedQuery, type CertifiedState, certifiedQuery, type KnownHistory, verifyState } from './certified-state.ts';
+export {
+  type CertifiedQuery,
+  type CertifiedState,
+  certifiedQuery,
+  type KnownHistory,
+  verifyState,
+} from './certified-state.ts';
 export { type Accepted, Client, type ClientHead } from './client.ts';
 export { type ConnectRequest, connect, type ReplicaAddress } from './connect.ts';
 export { ClientError, type ClientErrorCode, type ErrorDetails } from './errors.ts';

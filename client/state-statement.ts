@@ -8,8 +8,16 @@ import type { EpochDocument } from '../protocol/epoch/document.ts';
 import { encodePayload, frameSigningBytes } from '../protocol/wire/codec.ts';
 
 export const hexSchema = z.string().refine((text) => text.length % 2 === 0 && !/[^0-9a-f]/.test(text));
-export const stateSchema = z.object({ height: z.int().min(0), blockHash: hexSchema.length(64), hash: hexSchema.length(64) });
-export const statementSchema = stateSchema.extend({ epoch: z.int().min(0), key: hexSchema.length(64), signature: hexSchema.length(128) });
+export const stateSchema = z.object({
+  height: z.int().min(0),
+  blockHash: hexSchema.length(64),
+  hash: hexSchema.length(64),
+});
+export const statementSchema = stateSchema.extend({
+  epoch: z.int().min(0),
+  key: hexSchema.length(64),
+  signature: hexSchema.length(128),
+});
 export type State = z.output<typeof stateSchema>;
 export type Statement = z.output<typeof statementSchema>;
 
@@ -26,15 +34,28 @@ export function parseAs<Value>(schema: z.ZodType<Value>, text: string): Value | 
 }
 
 export const statementPayload = (epoch: number, { height, blockHash, hash }: State): Bytes =>
-  encodePayload({ kind: 'app-statement', epoch: asEpoch(epoch), height: asHeight(height), blockHash: asHash(bytesOf(blockHash)), hash: asHash(bytesOf(hash)) });
+  encodePayload({
+    kind: 'app-statement',
+    epoch: asEpoch(epoch),
+    height: asHeight(height),
+    blockHash: asHash(bytesOf(blockHash)),
+    hash: asHash(bytesOf(hash)),
+  });
 
 /** [APP-6] Returns the statements by which members of this epoch confirm the state, one for each member. */
-export function confirming(crypto: Crypto, document: EpochDocument, state: State, statements: readonly Statement[]): Statement[] {
+export function confirming(
+  crypto: Crypto,
+  document: EpochDocument,
+  state: State,
+  statements: readonly Statement[],
+): Statement[] {
   const { chainId, epoch, members, start } = document;
   if (state.height < start.height) return [];
   const signed = frameSigningBytes(chainId, 'app-statement', statementPayload(epoch, state));
   return members.flatMap(({ publicKey }) => {
     const own = toHex(publicKey);
-    return statements.find(({ key, signature }) => key === own && crypto.verify(publicKey, signed, bytesOf(signature))) ?? [];
+    return (
+      statements.find(({ key, signature }) => key === own && crypto.verify(publicKey, signed, bytesOf(signature))) ?? []
+    );
   });
 }

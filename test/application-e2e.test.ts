@@ -7,6 +7,10 @@ import t from 'tap';
 import { certifiedQuery, connect, verifyState } from '../client/index.ts';
 import { AppProcess } from '../daemon/app/app-process.ts';
 import { restoreSnapshot } from '../daemon/app/snapshots.ts';
+import { orComplain } from '../daemon/cli/errors.ts';
+import { loadConfig } from '../daemon/config.ts';
+import { loadKeys } from '../daemon/epochs/node-keys.ts';
+import { observe } from '../daemon/epochs/observe.ts';
 import { modulePath } from '../daemon/own-files.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { asHeight } from '../protocol/base/types.ts';
@@ -19,6 +23,7 @@ const optionsIn = (directory: string) => ({
   chain: { chainId: new Uint8Array(32), name: 'test', directory },
   output: () => {},
 });
+const logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 t.setTimeout(0);
 
 t.test('APP-1: the process gets no passphrase, survives a query that throws, and is killed if it hangs', async (t) => {
@@ -42,7 +47,7 @@ t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
     restoreSnapshot({
       options: optionsIn(directory),
       replica: { log: { lowest: asHeight(5), head: asHeight(9), retainFrom: () => {} } },
-      logger: { info: () => {}, warn: () => {} },
+      logger,
       peers: {
         urls: ['peer'],
         stateAt: async (height) => ({ height, blockHash: '', hash: hashOf(7).toString('hex') }),
@@ -56,7 +61,7 @@ t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
 
 t.test('a network with an application', async (t) => {
   const net = new EpochNet(t, t.testdir());
-  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000');
+  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
   const file = (path: string) => join(net.dir, 'net', path);
   const configure = (name: string, more: object) =>
     writeFileSync(file(`${name}/config.json`), JSON.stringify({ ...net.config(name), ...more }));
@@ -116,17 +121,27 @@ t.test('a network with an application', async (t) => {
   await submit('more');
   t.throws(() => verifyState(text, genesis, { epochs: client.epochs.links }), uncertified, 'APP-6: an ended epoch');
 
-  // Without an application, this observer skips to a checkpoint.
   let height = 0;
-  while (height < 1_030) height = await submit('more');
+  while (height < 20) height = await submit('more');
+  // Without an application and with a short retention, an observer skips to a checkpoint.
   await net.observer('node-4', {
-    retainBlocks: 1_024,
+    app: module,
     peers: Object.fromEntries(replicas.map(({ name, url }) => [name, url])),
+  });
+  await net.stop('node-4');
+  const config = { ...orComplain(loadConfig(file('node-4/config.json'))), app: undefined, retainBlocks: 1 };
+  const ending = new AbortController();
+  const skipping = observe({
+    config,
+    keys: await loadKeys(config, logger),
+    until: 'member',
+    logger,
+    signal: ending.signal,
   });
   await net.isClose('node-4', 'node-0');
   t.ok((await net.status('node-4'))!.lowest > 1);
-  await net.stop('node-4');
-  configure('node-4', { app: module });
+  ending.abort();
+  await skipping;
   net.start('node-4', '--observe');
   await net.isClose('node-4', 'node-0');
   await net.eventually('restored', async () => 'hash' in (await get('node-4', `query/count?height=${height}`)));

@@ -47,7 +47,10 @@ async function execute({ height, hash, time, packed }: CallOf<'execute'>) {
   position = checked(executed, height);
   const { results } = executed;
   demand(results === undefined || results.length === length, 'return one result for each transaction');
-  return { ...position, codes: results && JSON.stringify(results.map((each) => (each === 'applied' ? 0 : codeOf(each)))) };
+  return {
+    ...position,
+    codes: results && JSON.stringify(results.map((each) => (each === 'applied' ? 0 : codeOf(each)))),
+  };
 }
 
 async function admit({ packed }: CallOf<'admit'>) {
@@ -63,7 +66,10 @@ async function query({ path, data }: CallOf<'query'>) {
   const found = app.query === undefined ? { refused: 'no-queries' } : await app.query(path, data);
   if ('refused' in found) return { refused: codeOf(found) };
   const { value, proof } = found;
-  demand((value === null || isSmall(value)) && (proof === undefined || isSmall(proof)), 'return 1 MiB of bytes at most');
+  demand(
+    (value === null || isSmall(value)) && (proof === undefined || isSmall(proof)),
+    'return 1 MiB of bytes at most',
+  );
   return { ...position, value, proof };
 }
 
@@ -87,11 +93,16 @@ function threw(error: unknown) {
 
 async function answer(call: Call): Promise<unknown> {
   switch (call.method) {
-    case 'open': return open(call);
-    case 'execute': return execute(call);
-    case 'admit': return admit(call).catch(threw);
-    case 'query': return query(call).catch(threw);
-    case 'restore': return restore(call);
+    case 'open':
+      return open(call);
+    case 'execute':
+      return execute(call);
+    case 'admit':
+      return admit(call).catch(threw);
+    case 'query':
+      return query(call).catch(threw);
+    case 'restore':
+      return restore(call);
     case 'take': {
       const taken = await snapshots().take();
       return { ...checked(taken, position.height), chunks: taken.chunks };

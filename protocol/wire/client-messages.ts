@@ -74,7 +74,8 @@ export type ClientMessage =
   | QueryBundle
   | QueryEpochs
   | QueryCheckpoint
-  | QueryState | QueryApp;
+  | QueryState
+  | QueryApp;
 
 /** The admission results of one turn of the replica's loop: 1 to 1024, under one signature. */
 export interface Admissions {
@@ -215,7 +216,9 @@ export type GatewayMessage =
   | Head
   | Epochs
   | CheckpointHere
-  | StateHere | AppHere | AppStatement;
+  | StateHere
+  | AppHere
+  | AppStatement;
 
 /**
  * [WIRE-18] True if the message needs no signature: it carries its own proof, or is a hint whose loss or forgery costs only time. Signing a

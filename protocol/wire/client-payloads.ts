@@ -1,6 +1,5 @@
 // The payloads of the client API (client-messages.ts), field by field as in docs/wire.md, "The client API".
 
-import { APP_PART_BYTES } from './client-messages.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeMsgpack, encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
 import { HEADER_BYTES, LOG_LEAF_BYTES, type Place } from '../chain/block.ts';
@@ -32,6 +31,7 @@ import type {
   StateHere,
   Submit,
 } from './client-messages.ts';
+import { APP_PART_BYTES } from './client-messages.ts';
 import { arrayBytes, binBytes, Scribe } from './cursor.ts';
 import { bodyBytes, readBundleItem, writeBody } from './encode-block.ts';
 import { type BundleBytes, decodeBundle, type WireContext } from './encode-bundle.ts';
@@ -88,9 +88,12 @@ export function encodeGatewayPayload(message: ClientMessage | GatewayMessage): B
       return encodeMsgpack([message.question, message.digest]);
     case 'query-epochs':
       return encodeMsgpack([message.from]);
-case 'query-app': return encodeMsgpack([message.what, message.height, message.part]);
-case 'app-here': return encodeMsgpack([message.found]);
-case 'app-statement': return encodeMsgpack([message.epoch, message.height, message.blockHash, message.hash]);
+    case 'query-app':
+      return encodeMsgpack([message.what, message.height, message.part]);
+    case 'app-here':
+      return encodeMsgpack([message.found]);
+    case 'app-statement':
+      return encodeMsgpack([message.epoch, message.height, message.blockHash, message.hash]);
     case 'epochs':
       return encodeMsgpack([message.from, message.links]);
     case 'query-checkpoint':
@@ -186,8 +189,8 @@ function limitsOf(kind: Exclude<GatewayKind, 'submit'>): ScanLimits {
     case 'query-epochs':
     case 'query-checkpoint':
     case 'query-state':
-case 'query-app':
-case 'app-statement':
+    case 'query-app':
+    case 'app-statement':
     case 'follow-end':
       return { bytesMax: 128, depthMax: 1, valuesMax: 5 };
     case 'admissions':
@@ -196,7 +199,8 @@ case 'app-statement':
       return { bytesMax: 16_384, depthMax: 5, valuesMax: 3 + CERTIFICATE_VALUES_MAX };
     case 'state-here':
       return { bytesMax: STATE_CHUNK_BYTES_MAX + 2048, depthMax: 3, valuesMax: 6 + PROOF_HASHES_MAX };
-case 'app-here': return { bytesMax: APP_PART_BYTES + 16, depthMax: 1, valuesMax: 2 };
+    case 'app-here':
+      return { bytesMax: APP_PART_BYTES + 16, depthMax: 1, valuesMax: 2 };
     case 'epochs':
       return {
         bytesMax: EPOCH_PROOFS_BYTES_MAX + EPOCHS_OVERHEAD_BYTES_MAX,
@@ -250,11 +254,27 @@ function read(
       return readQuery(fields(2));
     case 'query-epochs':
       return { kind, from: fields(1).epoch('from', 1) };
-case 'query-app': { const f = fields(3);
-return { kind, what: f.word('what', ['statement', 'snapshot', 'part']), height: f.height('height'), part: f.uint('part') }; }
-case 'app-here': return { kind, found: fields(1).nullable((f) => own(f.bytes('found', 0, APP_PART_BYTES))) };
-case 'app-statement': { const f = fields(4);
-return { kind, epoch: f.epoch('epoch'), height: f.height('height'), blockHash: f.hash('blockHash'), hash: f.hash('hash') }; }
+    case 'query-app': {
+      const f = fields(3);
+      return {
+        kind,
+        what: f.word('what', ['statement', 'snapshot', 'part']),
+        height: f.height('height'),
+        part: f.uint('part'),
+      };
+    }
+    case 'app-here':
+      return { kind, found: fields(1).nullable((f) => own(f.bytes('found', 0, APP_PART_BYTES))) };
+    case 'app-statement': {
+      const f = fields(4);
+      return {
+        kind,
+        epoch: f.epoch('epoch'),
+        height: f.height('height'),
+        blockHash: f.hash('blockHash'),
+        hash: f.hash('hash'),
+      };
+    }
     case 'epochs':
       return readEpochs(fields(2));
     case 'query-checkpoint':

@@ -36,10 +36,10 @@ export function encodePayload(message: Message): Bytes {
     case 'head':
     case 'epochs':
     case 'checkpoint-here':
-case 'state-here':
-case 'query-app':
-case 'app-here':
-case 'app-statement':
+    case 'state-here':
+    case 'query-app':
+    case 'app-here':
+    case 'app-statement':
       return encodeGatewayPayload(message);
     default:
       return encodeReplicaPayload(message);
