@@ -29,7 +29,7 @@ import {
 } from './support/cluster-world.ts';
 import { LIES, type LieName, lieIn, NEW_VIEW_FORGERIES } from './support/liars.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer on a busy one.
 t.setTimeout(0);
 
 /** Asserts that the time bound was met, and reports the margin. */
@@ -47,7 +47,7 @@ const prepared = (cluster: Cluster, view: number) =>
 
 const heights = (cluster: Cluster, ids: readonly number[]) => ids.map((id) => Number(cluster.height(id)));
 
-/** A bundle that these must order, given to one of them. */
+/** Submits a bundle to replica `at`, and asserts that the replicas `ids` order it within the bound. */
 function ordered(
   t: Test,
   cluster: Cluster,
@@ -73,7 +73,7 @@ function ordered(
 // ---- primaries ------------------------------------------------------------------------------------------------------------
 
 t.test(
-  'A1 two blocks to two halves: at most one is prepared, the primary is replaced; who is shown both has evidence',
+  'A1 two blocks to two halves: at most one is prepared, the primary is replaced; a replica that sees both has evidence',
   async (t) => {
     // PBFT-PP-4, ACC-1. Each half gets one block, so no replica sees both at first. Replicas wait 2 T for the decision of an accepted
     // block.
@@ -95,7 +95,8 @@ t.test(
         `n = ${n}: another primary`,
       );
       t.ok(orders(cluster, client, { at: 1, ids }), `n = ${n}: and it goes on`);
-      // Of four, the upper half and the liar prepare their block, and its certificate meets the other proposal. Of seven, neither half can.
+      // If n = 4, the upper half and the liar prepare their block, and its certificate conflicts with the other proposal. If n = 7, neither
+      // half can prepare.
       t.strictSame(culprits(cluster), n === 4 ? [0] : [], `n = ${n}: who is proved guilty`);
     }
   },
@@ -105,7 +106,7 @@ t.test('A1 both blocks to everybody: the evidence ends the view at once', async 
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n, realSignatures: true });
     const { VC } = boundsOf(cluster);
-    // The first block is not decided before the second one comes: after that it is history, and still evidence.
+    // Keep the first block undecided until the second arrives. After a decision, the second would only be evidence.
     cluster.tamper = (_, __, message) => (message.kind === 'commit' && message.view === 0 ? null : message);
     lieIn(cluster, 0, LIES.contradicts);
     const ids = others(cluster, 0);
@@ -148,7 +149,7 @@ t.test('A2 a silent primary is replaced, idle or loaded', async (t) => {
     }
 });
 
-t.test('A2 a primary that is heard and proposes nothing is replaced', async (t) => {
+t.test('A2 a primary that sends heartbeats but proposes nothing is replaced', async (t) => {
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n });
     const { T, VC } = boundsOf(cluster);
@@ -176,7 +177,7 @@ t.test('A3 f faulty primaries in a row, silent or opening no view', async (t) =>
     }
 });
 
-t.test('A6 a proposal kept from f replicas is fetched from those who have it', async (t) => {
+t.test('A6 a proposal kept from f replicas is fetched from the others', async (t) => {
   // PBFT-NV-4, PBFT-CU-1. A replica first waits two heartbeats, because a missing block is usually only late.
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n, realSignatures: true });
@@ -195,7 +196,7 @@ t.test('A6 a proposal kept from f replicas is fetched from those who have it', a
   }
 });
 
-t.test('A6 a proposal kept from f + 1 replicas is nobody’s: the view changes', async (t) => {
+t.test('A6 a proposal kept from f + 1 replicas causes a view change', async (t) => {
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n, realSignatures: true });
     const { T, VC } = boundsOf(cluster);
@@ -237,7 +238,7 @@ t.test('A8 a new-view that leaves out, cherry-picks or invents is refused, and t
         `${what}: nobody enters`,
       );
       if (n === 4) {
-        // The first primary is back: without it two are left, and no quorum.
+        // The first primary returns, because the two remaining replicas are no quorum.
         const { tamper } = cluster;
         cluster.tamper = (from, to, message) => (from === 0 ? message : tamper!(from, to, message));
       }
@@ -282,7 +283,7 @@ t.test('A8 a primary that hides what it prepared itself cannot undo what was dec
       );
       return { ...message, viewChanges };
     };
-    // Of four, the one that has decided is needed for a quorum; of seven, it is away.
+    // If n = 4, the replica that has decided is needed for a quorum. If n = 7, it is absent.
     if (n === 7) cluster.partition = [[only], others(cluster, only)];
     const ids = others(cluster, 0, 1, only);
     within(
@@ -324,7 +325,7 @@ t.test('A18 a clock that is an hour off: as primary it is replaced, as backup it
     }
 });
 
-t.test('A18 a block whose time runs back is refused by everybody, and costs the view', async (t) => {
+t.test('A18 a block whose time goes backwards is refused by all replicas, and ends the view', async (t) => {
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n });
     const { VC } = boundsOf(cluster);
@@ -350,13 +351,13 @@ t.test('A18 a block whose time runs back is refused by everybody, and costs the 
   }
 });
 
-// ---- what was prepared, what was decided ------------------------------------------------------------------------------------
+// ---- prepared and decided blocks
 
 t.test("A7 of two prepared certificates the later view's wins", async (t) => {
   // PBFT-VC-2, PBFT-NV-2
   const { cluster, client } = begin({ n: 7, realSignatures: true });
   const { T, VC } = boundsOf(cluster);
-  // View 0 prepares a block at replicas 0 and 2 alone; view 1, not knowing, another one at 3 and 4 alone.
+  // View 0 prepares a block only at replicas 0 and 2. View 1 does not know that block, and prepares another only at 3 and 4.
   const bundle = client.bundle([text('x')]);
   cluster.tamper = (_, to, message) => {
     if (message.kind === 'commit') return null;
@@ -394,14 +395,14 @@ t.test("A7 of two prepared certificates the later view's wins", async (t) => {
   t.equal(cluster.chain.get(1), toHex(later), "the later view's");
 });
 
-t.test('A9 what one honest replica has decided stays the block of its height, over f view changes', async (t) => {
+t.test('A9 a block that one honest replica has decided keeps its height through f view changes', async (t) => {
   // PBFT-NV-3, PBFT-C-3
   for (const n of [4, 7]) {
     const f = faultsOf(n);
     const { cluster, client } = begin({ n, realSignatures: true });
     const { VC } = boundsOf(cluster);
     const only = n - 1;
-    // A lost commit phase: everyone is prepared, only the last one hears the commits, and then it is gone.
+    // All replicas prepare the block. Only the last one receives the commits, and then it fails.
     cluster.tamper = (_, to, message) => (message.kind === 'commit' && to !== only ? null : message);
     const bundle = client.bundle([text('x')]);
     cluster.submit(0, bundle);
@@ -409,7 +410,7 @@ t.test('A9 what one honest replica has decided stays the block of its height, ov
     const decided = cluster.chain.get(1);
     t.ok(heights(cluster, others(cluster, only)).every((height) => height === 0));
     cluster.crash(only);
-    // The commits of f views are lost on the way: each ends by its timeout, and hands on what it prepared.
+    // The commits of f views are lost. Each view times out, and passes its prepared block to the next.
     cluster.tamper = (_, __, message) => (message.kind === 'commit' && message.view < f ? null : message);
     const ids = cluster.live();
     const bound = 2 * VC(f);
@@ -431,14 +432,14 @@ t.test('A9 what one honest replica has decided stays the block of its height, ov
   }
 });
 
-t.test('A24 a replica locked in an old view is unlocked by what the new-view shows', async (t) => {
+t.test('A24 a replica locked in an old view is unlocked by the certificate in the new-view', async (t) => {
   // PBFT-NV-5, PBFT-VC-2
   for (const n of [4, 7]) {
     const f = faultsOf(n);
     const { cluster, client } = begin({ n, realSignatures: true });
     const { VC } = boundsOf(cluster);
     t.ok(orders(cluster, client));
-    // Prepared at f of them alone, then the others move on without these.
+    // Only f replicas prepare the block. Then the others continue without them.
     const locked = Array.from({ length: f }, (_, i) => n - 1 - i);
     const rest = others(cluster, ...locked);
     cluster.tamper = (_, to, message) =>
@@ -469,14 +470,14 @@ t.test('A24 a replica locked in an old view is unlocked by what the new-view sho
 
 // ---- senders and recipients
 
-t.test('A12 a bundle whose signature not everybody could check is refused by everybody alike', async (t) => {
+t.test('A12 a bundle with an invalid signature is refused by all replicas alike', async (t) => {
   // REQ-3, PBFT-PP-3: signatures are public, so there is nothing that is valid for some replicas only.
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n, realSignatures: true });
     const { VC } = boundsOf(cluster);
     const good = client.bundle([text('good')]);
     const bad: SignedBundle = { ...good, signature: good.signature.map((byte, i) => (i === 5 ? byte ^ 1 : byte)) };
-    // Handed on by a faulty backup, to everybody.
+    // A faulty backup forwards the bundle to all replicas.
     for (const to of others(cluster, 2)) cluster.inject(2, to, { kind: 'forward', bundles: [bad] });
     cluster.run(50);
     t.equal(
@@ -484,7 +485,7 @@ t.test('A12 a bundle whose signature not everybody could check is refused by eve
       n - 1,
     );
     t.strictSame(started(cluster), [], 'nobody is blamed for not ordering it');
-    // Put into a block by a faulty primary.
+    // A faulty primary puts the bundle into a block.
     cluster.tamper = (from, _, message) =>
       from === 0 && message.kind === 'pre-prepare'
         ? { ...message, block: { ...message.block, bundles: [bad] } }
@@ -528,7 +529,7 @@ t.test('A13 a replayed bundle executes once, before and after its session is for
   };
   more(9);
   more(11);
-  more(33); // two checkpoints on: the session is forgotten
+  more(33); // two checkpoints later, the session is forgotten
   cluster.run(2 * T);
   t.equal(started(cluster).length, 0, 'and nobody is blamed for not ordering it');
   t.ok(
@@ -537,7 +538,7 @@ t.test('A13 a replayed bundle executes once, before and after its session is for
   );
 });
 
-t.test('A14 a client that floods leaves the others at least half of what they had, within all bounds', async (t) => {
+t.test('A14 a client that floods leaves the others at least half their throughput; all bounds hold', async (t) => {
   // REQ-4, REQ-5
   for (const n of [4, 7]) {
     const count = (flooding: boolean) => {
@@ -572,7 +573,7 @@ t.test('A14 a client that floods leaves the others at least half of what they ha
 
 // ---- replicas that fall behind
 
-t.test('A16 catch-up by checkpoint past peers that lie or withhold', async (t) => {
+t.test('A16 catch-up by checkpoint skips peers that lie or withhold data', async (t) => {
   // PBFT-CU-3, PBFT-CP-3, A13
   const parameters = { checkpointInterval: 16, window: 4 };
   const { cluster, client } = begin({ realSignatures: true, parameters, n: 7 });
@@ -627,7 +628,7 @@ t.test('A17 f wrong checkpoint votes change nothing', async (t) => {
 // ---- power and disks -----------------------------------------------------------------------------------------------------------------
 
 t.test(
-  'A22 a replica whose disk fails ends before it speaks; the others go on; with a disk again it returns',
+  'A22 a replica whose disk fails exits before it sends; the others continue; it returns when the disk works',
   async (t) => {
     // PBFT-P-1, GRD-14
     for (const n of [4, 7])
@@ -658,7 +659,7 @@ t.test(
   },
 );
 
-t.test('A23 a power cut everywhere at once: what was decided stays, and they go on', async (t) => {
+t.test('A23 a power cut everywhere at once: decided blocks survive, and ordering continues', async (t) => {
   for (const n of [4, 7])
     for (const all of [true, false]) {
       const f = faultsOf(n);
@@ -672,7 +673,7 @@ t.test('A23 a power cut everywhere at once: what was decided stays, and they go 
       const height = cluster.chain.size;
       for (let id = 0; id < n; id++) cluster.crash(id);
       cluster.run(1_000);
-      // A quorum comes up, the first primaries not among it; or everybody.
+      // Either a quorum without the first primaries restarts, or all replicas do.
       for (let id = all ? 0 : f; id < n; id++) cluster.boot(id);
       cluster.submit(n - 1, pending);
       const bound = VC(all ? 1 : f);
@@ -705,7 +706,7 @@ t.test('A20 one key on two hosts: safe while the faulty are at most f, and the p
       2 * T,
       `n = ${n}: evidence`,
     );
-    // They go on, both of them wrong.
+    // Ordering continues although both twins keep running.
     for (const bundle of [x, y]) cluster.submit(1, bundle);
     const bound = 2 * T + VC(1);
     within(
@@ -749,7 +750,7 @@ t.test('A20 twins that are kept apart, each with a half of the others: one chain
 
 // ---- every lie at once ------------------------------------------------------------------------------------------------------------------
 
-t.test('A8 A10 A16 whatever one replica says, with its own signature, breaks nobody: GEN-1', async (t) => {
+t.test('A8 A10 A16 no message that one replica signs can break another replica: GEN-1', async (t) => {
   for (const seed of [1, 2, 3, 4, 5, 6]) {
     const { cluster, client } = begin({ seed, realSignatures: true, parameters: { checkpointInterval: 16 } });
     const bad = seed % 4;
@@ -770,12 +771,12 @@ t.test('A8 A10 A16 whatever one replica says, with its own signature, breaks nob
   }
 });
 
-t.test('every lie, by each of f liars for itself, while links lose some: one chain, and all is ordered', async (t) => {
+t.test('f independent liars use every lie on a lossy network: one chain, and everything is ordered', async (t) => {
   for (const [index, name] of (Object.keys(LIES) as LieName[]).entries()) {
     for (const n of [4, 7]) {
       const { cluster, client } = begin({ n, seed: index + n, parameters: { checkpointInterval: 16 } });
       cluster.faults = { ...calm, delayMs: [1, 20], loss: 0.02 };
-      // The primary among them: it has most to lie about.
+      // The primary is one of the liars, because it has the most ways to lie.
       const liars = Array.from({ length: faultsOf(n) }, (_, i) => 2 * i);
       for (const id of liars) lieIn(cluster, id, LIES[name]);
       const ids = others(cluster, ...liars);

@@ -38,7 +38,7 @@ function ended(after = 2): EpochWorld {
   return world.idle(after);
 }
 
-/** A block on this one that no ledger would build. */
+/** Returns a child of this block that no ledger would build. */
 function forged(world: EpochWorld, parent: Block, text: string | Uint8Array): Block {
   const bundles = [world.bundle(text)];
   const { header } = parent;
@@ -119,14 +119,14 @@ const named = (json: { culprits: { epoch: number; name: string; proofs: { offenc
 const afterEnd = (...names: string[]) => names.map((name) => `${name} 0 vote-after-end`);
 
 t.test(
-  'EVD-5, EVD-6: old keys that go on after the end of their epoch are named, whatever files show it',
+  'EVD-5, EVD-6: old keys that keep signing after their epoch ends are named, from any kind of file',
   async (t) => {
     const world = ended();
     const files = new Files(t.testdir(), world);
     const first = world.documents[0]!;
     const trunk = world.blocks.slice(0, 3);
     const more = goingOn(world, 3);
-    // One view or another, each block certified or the last one alone.
+    // Tries different views, with a certificate for each block or only for the last.
     const each = more.map((block, i) => ({ block, certificate: certified(first, block, 7 + i, ['b', 'c', 'd']) }));
     const last = each.map(({ block, certificate }, i) => ({ block, certificate: i === 2 ? certificate : null }));
     const bare = trunk.map(({ block }) => ({ block, certificate: null }));
@@ -153,7 +153,7 @@ t.test(
     await found('beside the end', atEnd, above);
     await found('beside links', late, above);
     await found('beside the file of epochs', above, '--epochs', files.path('net.epochs'));
-    // A file that holds the end convicts by itself.
+    // A file that contains the end is enough evidence.
     t.strictSame(named((await files.audit(lies['without the certificate of the end']!)).json), afterEnd('b', 'c', 'd'));
 
     const words = await files.words(truth, files.path('above.chain'), '--out', files.path('guilty.witness'));
@@ -188,7 +188,7 @@ t.test(
       'of an epoch of their own',
     );
     const lies = [next!, again].map((block) => ({ block, certificate: certified(first, block, 3, ['b', 'c', 'd']) }));
-    // Nobody can know the members of what follows: the file counts up to there.
+    // The members after that point are unknown, so the rest of the file does not count.
     const beyond = { block: stranger, certificate: certified(world.documents[1]!, stranger, 0, ['a', 'b', 'c', 'd']) };
     const trunk = world.blocks.slice(0, 3);
     const bare = trunk.map(({ block }) => ({ block, certificate: null }));
@@ -239,7 +239,7 @@ t.test('EVD-5: another block of an ended epoch, signed by old keys', async (t) =
     t.match({ code, json }, { code: 5, json: { epoch: 0, fork: { height: 3 } } });
     t.strictSame(named(json), ['b 0 two-commits', 'c 0 two-commits']);
   }
-  // Below an end that is known by a link alone, nobody can tell the two histories apart.
+  // If only an epoch proof shows the end, the audit cannot tell the two histories apart below it.
   const below = forged(world, world.blocks[0]!.block, 'another block 2');
   const certificate = certified(first, below, 0, ['b', 'c', 'd']);
   const low = await files.chain('low.chain', [{ block: below, certificate }]);
@@ -248,13 +248,13 @@ t.test('EVD-5: another block of an ended epoch, signed by old keys', async (t) =
   t.strictSame(unknown.json.needs, [{ file: low, what: 'blocks', epoch: 0, from: 2, to: 3 }]);
   t.match((await files.words(late, low)).stdout, /give a chain file that holds the blocks 2 to 3\n$/);
   t.strictSame(named((await files.audit(late, low, truth)).json), ['b 0 two-commits', 'c 0 two-commits']);
-  // In a view of the forger's own making nothing but its new-views could show who hid the block that was decided.
+  // If the forger invents a view, only its new-views could show which members hid the decided block.
   const { code, json } = await files.audit(truth, await inView(4));
   t.match({ code, json }, { code: 6, json: { epoch: 0, fork: { height: 3 }, culprits: [] } });
   t.strictSame(json.needs, [{ what: 'new-views', epoch: 0, from: 1, to: 4, given: [] }]);
 });
 
-t.test('EVD-6: a vote is evidence only if its block stands on a block that may end the epoch', async (t) => {
+t.test('EVD-6: a vote is evidence only if its block extends a block that may end the epoch', async (t) => {
   const world = ended();
   const { genesis, document } = { genesis: world.genesis, document: world.documents[0]! };
   const epochs = new EpochChain({ genesis, crypto: native });
@@ -281,7 +281,7 @@ t.test('EVD-6: a vote is evidence only if its block stands on a block that may e
   t.equal(verdict(voteFor(more[64]!), [end, ...more.slice(0, 65)]), 'vote-after-end', 'as far as a certificate may be');
   t.throws(() => verdict(voteFor(more[65]!), [end, ...more]), /headers/, 'and no farther');
 
-  // A vote in flight: in view 0 another block stood at the height that ended the epoch in a later view.
+  // A vote in flight: view 0 had another block at the height at which a later view ended the epoch.
   const rival = forged(world, world.blocks[1]!.block, 'in flight');
   const above = forged(world, rival, 'above it');
   const innocent: readonly (readonly [string, string])[] = [
@@ -294,10 +294,10 @@ t.test('EVD-6: a vote is evidence only if its block stands on a block that may e
   for (const [name, code] of innocent) t.equal(code, 'evidence-no-conflict', name);
   t.equal(verdict(voteFor(above), [rival, above]), 'epoch-control control', 'the block under it ended nothing');
   t.equal(verdict(voteFor(next), [end, next], Uint8Array.of(1)), 'epoch-control control', 'another transaction');
-  // The first block of the next epoch stands on the end as well.
+  // The first block of the next epoch also extends the end.
   const successor = world.blocks[3]!.block;
   t.equal(verdict(voteFor(successor, { epoch: asEpoch(1) }), [end, successor]), 'certificate-epoch links.epoch');
-  // A control transaction that too few operators have signed ends nothing, whoever certifies it.
+  // A control transaction with too few operator signatures ends nothing, even with a certificate.
   const few = controlFor(document, { changes: [adding('f')], by: ['a'], joins: { f: 0 } });
   const junk = forged(world, world.blocks[1]!.block, few);
   const onJunk = forged(world, junk, 'on it');

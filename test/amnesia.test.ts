@@ -24,7 +24,7 @@ const phaseOf = (cluster: Cluster, id: number) => cluster.nodes[id]?.core?.expla
 const votesOf = (watching: Witness, id: number) => watching.said.get(id)?.length ?? 0;
 
 t.test(
-  'REC-1 REC-2 REC-3 REC-4 REC-5: wiped, it says nothing that binds, is readmitted by itself, and then carries its part',
+  'REC-1 REC-2 REC-3 REC-4 REC-5: a wiped replica sends no pledge, ends its quarantine by itself, and then votes',
   async (t) => {
     const cluster = new Cluster({ parameters, seed: 5, realSignatures: true });
     const watching = witness(cluster);
@@ -67,7 +67,7 @@ t.test(
 );
 
 t.test(
-  'REC-2 REC-3: it waits for a quorum of answers, to its own question, and not for one that lies in quarantine itself',
+  'REC-2 REC-3: a replica waits for a quorum of answers to its own request, from peers that are not in quarantine',
   async (t) => {
     const cluster = new Cluster({ parameters, seed: 6 });
     load(cluster, { clients: 3, everyMs: 120, untilMs: 60_000 });
@@ -99,7 +99,7 @@ t.test(
 );
 
 t.test(
-  'REC-4: one that asked for a view far ahead before its memory was lost is not in any view below it afterwards',
+  'REC-4: a replica that asked for a distant view before it lost its memory joins no lower view afterwards',
   async (t) => {
     const cluster = new Cluster({ parameters, seed: 7 });
     load(cluster, { clients: 3, everyMs: 120, untilMs: 90_000 });
@@ -121,36 +121,31 @@ t.test(
   },
 );
 
-t.test(
-  'REC-4 REC-5: readmitted while nobody hears its votes, and forgotten again: never two words at one place',
-  async (t) => {
-    const cluster = new Cluster({ parameters, seed: 9 });
-    load(cluster, { clients: 3, everyMs: 120, untilMs: 200_000 });
-    let isHeard = true;
-    const watching = witness(cluster, (from, _to, message) => {
-      const binds = ['prepare', 'commit', 'view-change', 'new-view', 'checkpoint', 'pre-prepare'].includes(
-        message.kind,
-      );
-      return from === 3 && binds && !isHeard ? null : message;
-    });
-    cluster.until(() => cluster.height(0) >= 10, 20_000);
-    for (let round = 0; round < 3; round++) {
-      isHeard = false;
-      const guard = wipe(cluster, 3);
-      t.ok(
-        cluster.until(() => !guard.quarantined, 90_000),
-        `round ${round}: readmitted`,
-      );
-      const { view } = cluster.nodes[3]!.core!.explain();
-      // Only a liar receives the messages that the replica signs now.
-      cluster.run(300);
-      isHeard = true;
-      t.ok(Number(guard.abstained.view) < view);
-    }
-    t.ok(votesOf(watching, 3) > 0);
-    t.strictSame(watching.doubles, []);
-  },
-);
+t.test('REC-4 REC-5: readmitted while its votes are lost, then wiped again: no conflicting signatures', async (t) => {
+  const cluster = new Cluster({ parameters, seed: 9 });
+  load(cluster, { clients: 3, everyMs: 120, untilMs: 200_000 });
+  let isHeard = true;
+  const watching = witness(cluster, (from, _to, message) => {
+    const binds = ['prepare', 'commit', 'view-change', 'new-view', 'checkpoint', 'pre-prepare'].includes(message.kind);
+    return from === 3 && binds && !isHeard ? null : message;
+  });
+  cluster.until(() => cluster.height(0) >= 10, 20_000);
+  for (let round = 0; round < 3; round++) {
+    isHeard = false;
+    const guard = wipe(cluster, 3);
+    t.ok(
+      cluster.until(() => !guard.quarantined, 90_000),
+      `round ${round}: readmitted`,
+    );
+    const { view } = cluster.nodes[3]!.core!.explain();
+    // Only a liar receives the messages that the replica signs now.
+    cluster.run(300);
+    isHeard = true;
+    t.ok(Number(guard.abstained.view) < view);
+  }
+  t.ok(votesOf(watching, 3) > 0);
+  t.strictSame(watching.doubles, []);
+});
 
 t.test('REC-4: a restart in quarantine, and one right after it', async (t) => {
   const cluster = new Cluster({ parameters, seed: 8 });
@@ -175,7 +170,7 @@ t.test('REC-4: a restart in quarantine, and one right after it', async (t) => {
   t.strictSame(watching.doubles, []);
 });
 
-t.test('REC-1 PBFT-PP-9: in quarantine it leaves no view, whatever contradicts what it follows', async (t) => {
+t.test('REC-1 PBFT-PP-9: a replica in quarantine leaves no view, even if its chain is contradicted', async (t) => {
   const nonce = new Uint8Array(32);
   const solo = new Solo({
     recovery: {
@@ -232,7 +227,7 @@ t.test('REC-4: a replica comes back only with both certificates above the bound'
   }
 });
 
-t.test('REC-9: shown its own signature where its marks know of none, a replica stops', async (t) => {
+t.test('REC-9: a replica stops if it sees its own signature without a matching mark', async (t) => {
   for (const changeView of [false, true]) {
     const cluster = new Cluster({ parameters, seed: 9 });
     load(cluster, { clients: 3, everyMs: 120, untilMs: 90_000 });
@@ -266,7 +261,7 @@ t.test('REC-9, ACC-1: the step that stops a replica still returns its evidence a
   t.match(solo.core.found, [{ culprit: 0 }]);
 });
 
-t.test('A20: one key on two hosts: the others stay together, and hold evidence against it alone', async (t) => {
+t.test('A20: one key on two hosts: the others agree, and hold evidence only against that key', async (t) => {
   const culprits = new Set<number>();
   // In few runs does one peer receive both messages. adversary.test.ts forces that case.
   for (const seed of only === null ? [1, 2, 10, 12] : [only]) {
@@ -286,10 +281,10 @@ t.test('A20: one key on two hosts: the others stay together, and hold evidence a
     for (let round = 0; round < 40; round++) {
       cluster.run(cluster.between([50, 600]));
       move(cluster.between([0, 2]));
-      // Views change, since it is there that the two hosts differ: in what they hold, and ask for, and open.
+      // Force view changes, because the two hosts then differ in their blocks, view-changes and new-views.
       if (round % 4 === 1) cluster.crash((round >> 2) % 3);
       if (round % 4 === 3) cluster.boot((round >> 2) % 3);
-      // A host that finds out ends (REC-9), and its operator starts it again.
+      // A host that detects its twin exits (REC-9), and its operator restarts it.
       if (cluster.nodes[3]!.core === null) cluster.boot(3);
       if (second.core === null) cluster.boot(3, second);
     }
@@ -356,7 +351,7 @@ function simulate(seed: number, { n, quarantine }: { n: number; quarantine: bool
 }
 
 t.test(
-  'REC-1 REC-3 REC-4, A19: random faults, f liars and late words: never two words at one place, and it comes back',
+  'REC-1 REC-3 REC-4, A19: random faults, f liars and late messages: no conflicting signatures, and the replica returns',
   async (t) => {
     for (const seed of seeds(Number(process.env.SEEDS ?? 12))) {
       const life = simulate(seed, { n: seed % 3 === 0 ? 7 : 4, quarantine: true });

@@ -135,7 +135,7 @@ interface Report {
 }
 const named = ({ culprits }: Report) => culprits.map(({ name, proofs }) => `${name} ${proofs[0]?.offence}`);
 
-t.test('EVD-5: a fork in one view names whoever is in both certificates: f+1 at least', async (t) => {
+t.test('EVD-5: a fork in one view names the members that signed both certificates: at least f+1', async (t) => {
   const forger = new Forger(t.testdir());
   const trunk = forger.grow([], 'a', 'b');
   const [left, right] = [forger.grow(trunk, 'c', 'd'), forger.grow(trunk, 'e', 'f')];
@@ -162,7 +162,7 @@ t.test('EVD-5: a fork in one view names whoever is in both certificates: f+1 at 
   t.match(verified.stdout, /^proved, .*\n {2}node-1 signed commits of two blocks.*\n {2}node-2 signed commits/);
   t.match(await forger.words(a, b, '--out', proofs), { code: 2, stderr: /\[usage\]/ }, 'never overwritten');
 
-  // The same from higher up, and with a third file that agrees with one of them.
+  // The same from a greater height, and with a third file that agrees with one chain.
   const part = await forger.chain('part.chain', right, { 4: at(right, 4, 3, [1, 2, 3]) }, 3);
   t.match(await forger.audit(a, part), { code: 5, json: { fork: { height: 3 } } });
   t.match((await forger.audit(a, part, b)).json.fork!.branches.length, 2);
@@ -178,7 +178,7 @@ t.test('EVD-5: a fork in one view names whoever is in both certificates: f+1 at 
   );
 });
 
-t.test('EVD-5: a fork over a view change needs the new-views, and names with them who hid a commit', async (t) => {
+t.test('EVD-5: for a fork across a view change, the new-views show which members hid a commit', async (t) => {
   const forger = new Forger(t.testdir());
   const [left, right] = [forger.grow([], 'c'), forger.grow([], 'e', 'f')];
   const a = await forger.chain('a.chain', left, { 1: forger.certificate(left[0]!.block, 1, [0, 1, 2]) });
@@ -193,7 +193,7 @@ t.test('EVD-5: a fork over a view change needs the new-views, and names with the
     /0 of 4 members can be named; a fork takes at least 2. To name them:\n {2}the signers .* of views 2 to 3/,
   );
 
-  // View 2 led nowhere; its view-changes show the commit. Those of view 3 do not.
+  // View 2 decided nothing, and its view-changes show the commit. The view-changes of view 3 do not.
   const prepared = forger.certificate(left[0]!.block, 1, [0, 1, 2], 'prepare');
   const two = forger.newView('two.witness', 2, [
     [0, prepared],
@@ -212,7 +212,7 @@ t.test('EVD-5: a fork over a view change needs the new-views, and names with the
   t.equal(code, 5);
   t.strictSame(named(json), ['node-1 commit-denied', 'node-2 commit-denied'], 'node-3 signed no commit of view 1');
 
-  // One of the two shows it: that one is not guilty, and one alone makes no fork.
+  // One of the two members reports the commit, and is not guilty. The other cannot cause a fork alone.
   const half = forger.newView('half.witness', 3, [
     [1, prepared],
     [2, null],
@@ -225,7 +225,7 @@ t.test('EVD-5: a fork over a view change needs the new-views, and names with the
   t.match(said.stdout, /1 of 4 members can be named.*\n.*at hand: 2, 3, which do not lead to the later block/);
 });
 
-t.test('EVD-5: a fork in one view, by votes that never meet at one height', async (t) => {
+t.test('EVD-5: a fork in one view, with votes at different heights', async (t) => {
   const forger = new Forger(t.testdir());
   const names = (of: string, count: number) => Array.from({ length: count }, (_, i) => `${of}${i}`);
   const [left, right] = [forger.grow([], 'c'), forger.grow([], ...names('e', 65))];
@@ -267,7 +267,7 @@ t.test('EVD-5: a view-change that shows another chain of the same view, against 
   t.strictSame(named(json), ['node-1 two-chains', 'node-2 two-chains']);
 });
 
-t.test('EVD-5: chains that agree, evidence alone, and files that do not hold', async (t) => {
+t.test('EVD-5: chains that agree, evidence alone, and invalid files', async (t) => {
   const forger = new Forger(t.testdir());
   const { genesis } = forger.network;
   const chain = forger.grow([], 'a', 'b');
@@ -333,7 +333,7 @@ async function lateChain(path: string, world: EpochWorld, from: number, links: r
   return path;
 }
 
-t.test('EVD-5, EPO-11: a fork in a later epoch names members of that one, under their keys of that time', async (t) => {
+t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of that epoch', async (t) => {
   const directory = t.testdir();
   const path = (name: string) => join(directory, name);
   // b has another key in epoch 1, and there are five members: f is 1 and a quorum 4.
@@ -378,11 +378,11 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names members of that one, under 
   t.match(words.stdout, /the chains fork at height 5, in epoch 1:/);
   t.match(words.stdout, new RegExp(`  b \\(epoch 1, key ${key('b2')}\\) signed commits of two blocks`));
   t.match(words.stdout, /4 of 5 members are named; f is 1, and a fork takes at least 2\n$/);
-  // The proofs bring their epoch with them.
+  // The evidence includes the proof of its epoch.
   const verified = await synod(['verify', path('guilty.witness'), '--genesis', path('genesis.json')]);
   t.match(verified, { code: 0, stdout: /b signed commits of two blocks/ });
 
-  // Files without links need the file of epochs; whole archives need nothing.
+  // Files without epoch proofs need the file of epochs. Complete archives need nothing else.
   const bare = await lateChain(path('bare.chain'), right, 4, []);
   t.match(await audit(a, bare), { code: 3, stderr: /bare\.chain.*\[certificate-epoch\]/ });
   t.match(await audit(a, bare, '--epochs', path('net.epochs')), { code: 5, json: { fork: { height: 5 } } });
@@ -421,7 +421,7 @@ t.test('EVD-5, EPO-11: an epoch that ends twice is a fork, wherever the files be
   };
   const names = (json: { culprits: { epoch: number; name: string }[] }) =>
     json.culprits.filter(({ epoch: when }) => when === 0).map(({ name }) => name);
-  // No block in common: the links alone show it.
+  // The files share no block, so only the epoch proofs show the fork.
   const a = await lateChain(path('a.chain'), left, 8, left.links);
   const b = await lateChain(path('b.chain'), same, 5, same.links);
   const twice = await audit(a, b, '--out', path('guilty.witness'));
@@ -439,7 +439,7 @@ t.test('EVD-5, EPO-11: an epoch that ends twice is a fork, wherever the files be
   const named = await audit(a, wholeLater);
   t.match(named, { code: 5, json: { epoch: 0, fork: { height: 3 } } });
   t.strictSame(names(named.json), by);
-  // One history goes on in epoch 1 where the other has ended it.
+  // One history continues epoch 1 after the other has ended it.
   const long = ended(2, 'e');
   const ending = new EpochWorld();
   ending.idle(2).end({ changes: [adding('e')], by, joins: { e: 0 } });
@@ -485,7 +485,7 @@ t.test('EVD-5: a pool of statements accuses nobody for what others have signed',
 // ---- a real replica ---------------------------------------------------------------------------------------------------------
 
 async function freePorts(count: number): Promise<number> {
-  // Eight in a row, tried until they are free.
+  // Searches for eight consecutive free ports.
   for (;;) {
     const base = 20_000 + Math.floor(Math.random() * 20_000);
     const servers = await Promise.all(
@@ -513,7 +513,7 @@ async function eventually(condition: () => Promise<boolean>, msMax = 30_000): Pr
   return true;
 }
 
-t.test('ACC-1, ACC-2: a replica keeps what a member signed twice, shows it, and still does after a kill', async (t) => {
+t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, also after a kill', async (t) => {
   const net = join(t.testdir(), 'net');
   const base = await freePorts(8);
   const { genesis, configs } = await createNetwork({

@@ -16,7 +16,7 @@ const transactionBytes = 16_384;
 const transactions = 256;
 const heap = '--max-old-space-size=32 --max-semi-space-size=1';
 
-t.test('CHP-1 CHP-6: an auxiliary needs next to no disk, memory or network, and stands in for a main', async (t) => {
+t.test('CHP-1 CHP-6: an auxiliary needs almost no disk, memory or network, and replaces a failed main', async (t) => {
   const directory = join(t.testdir(), 'net');
   const stage = await ChaosStage.create({
     directory,

@@ -43,7 +43,7 @@ const [hash, headerBytes] = [fx.hashOf(1), fx.filled(1, 256)];
 const limits = storedParameters(fx.parameters);
 const hashes = (count: number) => Array.from({ length: count }, () => hash);
 
-/** As many bytes as a block may have, in as many bundles: nobody looks into them here. */
+/** The most bytes and bundles that a block may have. Their content is not checked here. */
 const bundles = (count: number, bytes: number): SignedBundle[] => {
   const sample = fx.bundle(1, [fx.filled(1)]);
   return Array.from({ length: count }, () => ({ ...sample, payload: fx.filled(1, bytes / count) }));
@@ -51,7 +51,7 @@ const bundles = (count: number, bytes: number): SignedBundle[] => {
 const full = bundles(limits.blockBundlesMax, limits.blockBytesMax);
 const block = { ...fx.block([]), headerBytes, bundles: full };
 
-/** The largest of each kind that an honest member of such a chain makes, or answers with. */
+/** The largest message of each kind that an honest member of such a chain sends. */
 function largestOf(n: number, protocol: Protocol): Message[] {
   const { quorum } = quorumsAmong(protocol, n);
   const signedBy = (count: number) =>
@@ -137,7 +137,7 @@ t.test('[PBFT-B-1] the largest message of every kind fits a frame, whatever the 
   t.strictSame(refused, []);
 });
 
-t.test('[PBFT-B-1] what does not depend on the members fits a frame as well', async (t) => {
+t.test('[PBFT-B-1] messages whose size does not depend on the members also fit a frame', async (t) => {
   const chunk = { bytes: fx.filled(1, STATE_CHUNK_BYTES_MAX), proof: hashes(53) };
   const admission = { digest: hash, code: 'valid-until-too-far', height } as const;
   const messages: Message[] = [
@@ -165,7 +165,7 @@ t.test('[PBFT-B-1] what does not depend on the members fits a frame as well', as
     t.ok(defaultOptions[lane].queueBytesMax >= FRAME_BYTES_MAX, `the largest frame finds room in the ${lane} queue`);
 });
 
-t.test('[PBFT-B-1] what a member forwards is read in an epoch whose blocks hold few bundles', async (t) => {
+t.test('[PBFT-B-1] a forward can be decoded in an epoch whose blocks hold few bundles', async (t) => {
   const parameters = { ...fx.parameters, blockBundlesMax: 3 };
   const waiting = Array.from({ length: 8 }, (_, i) => fx.bundle(i + 1, [fx.filled(i + 1)]));
   const sent: Outgoing<Forward>[] = [];

@@ -119,7 +119,7 @@ onDisk(
   },
 );
 
-t.test('LOG-14 a file of bodies is the same where the system refuses writes around its page cache', async (t) => {
+t.test('LOG-14 a file of bodies is the same if the system refuses direct I/O', async (t) => {
   const values = [1, 5_000, 0, 3 << 20, 2 << 20, 77].map((length, i) => new Uint8Array(length).fill(i + 1));
   // This memory is not page-aligned, so systems that require alignment refuse it.
   const unfit = new Uint8Array((1 << 20) + 8).subarray(8);
@@ -226,7 +226,7 @@ onDisk(
   },
 );
 
-/** Arguments of node: block after block, until it is killed. */
+/** Arguments for a Node process that writes blocks until it is killed. */
 function writerCall(path: string, bytes: number, backend: Backend): readonly string[] {
   const from = JSON.stringify(moduleUrl('test/support/storage-compliance.ts').href);
   const store = JSON.stringify({ backend, bulkBytesMin: always });
@@ -234,7 +234,7 @@ function writerCall(path: string, bytes: number, backend: Backend): readonly str
   return ['--input-type=module', '-e', `import { writeUntilKilled } from ${from}; await ${call};`];
 }
 
-/** The last position that it acknowledged, at least `more` after its first. */
+/** Returns the last position that the process acknowledged, at least `more` after its first. */
 async function killedWriter(path: string, backend: Backend, of: { bytes: number; more: number }): Promise<LogPosition> {
   const child = spawn(process.execPath, writerCall(path, of.bytes, backend), { stdio: ['ignore', 'pipe', 'inherit'] });
   const exited = once(child, 'exit');
@@ -299,7 +299,7 @@ onDisk('LOG-8 LOG-14 pruning gives the files of bodies back', async (t, backend)
 onDisk('LOG-8 LOG-14 a node that is started again and again keeps no more', async (t, backend) => {
   const path = await directory(t);
   let [parent, height] = [genesis, 0];
-  // Less than the log has compacted for: what is dropped here is dropped by the next file.
+  // Too little data for a compaction, so only the start of the next file deletes anything.
   for (let life = 0; life < 6; life++) {
     const { log } = await openLogStore(
       await openStore(path, { backend, bulkBytesMin: always }),
@@ -319,7 +319,7 @@ onDisk('LOG-8 LOG-14 a node that is started again and again keeps no more', asyn
 onDisk('LOG-14 a file that is written to while others go stays', async (t, backend) => {
   const path = await directory(t);
   const engine = await (backend === 'rocksdb' ? openRocks(path) : openClassic(path));
-  // A slow disk: the first look for bodies that are left waits for the test.
+  // Simulates a slow disk: the first search for remaining bodies waits for the test.
   const [reached, goOn] = [deferred<void>(), deferred<void>()];
   let isSlow = false;
   const slow: KeyValueStore = {

@@ -27,7 +27,7 @@ import { fillOtherBuckets } from './support/full-table.ts';
 import { saidByHonest } from './support/said.ts';
 import { load, torment } from './support/torment.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer on a busy one.
 t.setTimeout(0);
 
 const text = (value: string) => Buffer.from(value);
@@ -75,7 +75,7 @@ class Puppet {
     this.#ledger = newLedger(cluster.genesis);
   }
 
-  /** A block with one bundle of its own on top of these undecided ones, sound in every way. */
+  /** Returns a valid block with one new bundle, on top of these undecided blocks. */
   block(chain: readonly Extension[], name: string): Extension {
     const bundles = [new SimClient(this.#cluster.genesis, name).bundle([text(name)])];
     const time = asWallTime(Math.floor(this.#cluster.now));
@@ -131,7 +131,7 @@ t.test(
   async (t) => {
     const cluster = begin({ realSignatures: true });
     const [ahead, liar, behind, restarted] = [0, 1, 2, 3] as const;
-    // Block 1 is prepared in view 0 and decided nowhere: the base of view 1, whose primary is the liar.
+    // Block 1 is prepared in view 0, but not decided. It becomes the base of view 1, whose primary is the liar.
     cluster.tamper = (_from, _to, message) =>
       message.kind === 'commit' || (message.kind === 'prepare' && message.view === 1) ? null : message;
     cluster.submit(0, new SimClient(cluster.genesis, 'alice').bundle([text('one')]));
@@ -170,7 +170,7 @@ t.test(
     cluster.run(15);
     t.equal(explain(cluster, restarted).inFlight, 2, 'and still does after its restart');
 
-    // The other chain, to those who do not know of the decision: with the liar they are a quorum.
+    // The other chain goes to the replicas that do not know the decision. With the liar they are a quorum.
     puppet.propose([behind, restarted], 1, z2, z3);
     cluster.run(40);
     puppet.vote([behind, restarted], 'commit', 1, z3);
@@ -189,11 +189,11 @@ t.test(
   },
 );
 
-t.test('PBFT-NV-2, GEN-1: two sound new-views of one primary stop no honest replica', async (t) => {
+t.test('PBFT-NV-2, GEN-1: two valid new-views of one primary stop no honest replica', async (t) => {
   const cluster = begin({ realSignatures: true });
   const [a, liar, b, misled] = [0, 1, 2, 3] as const;
   const honest = [a, b, misled];
-  // Blocks 1 and 2 of view 0 get prepares that nobody hears but the liar; one replica never sees the blocks.
+  // Only the liar receives the prepares for blocks 1 and 2 of view 0. One replica never sees the blocks.
   cluster.crash(liar);
   cluster.tamper = (_from, to, message) => {
     if (message.kind === 'prepare' || message.kind === 'forward') return null;
@@ -224,7 +224,7 @@ t.test('PBFT-NV-2, GEN-1: two sound new-views of one primary stop no honest repl
     'all take the new-view they were shown',
   );
 
-  // Two of them decide another block 1, the third learns it, and then gets the block that its own new-view starts from.
+  // Two replicas decide another block 1. The third learns this, and then receives the base of its own new-view.
   const y1 = puppet.block([], 'y1');
   cluster.tamper = (_from, to, message) => (to === misled && message.kind === 'block-data' ? null : message);
   puppet.propose([a, b], 1, y1);
@@ -257,7 +257,7 @@ t.test('REQ-5, SES-5: no client breaks a primary by filling the session table', 
   const bundles = sessions.map((session) =>
     new SimClient(cluster.genesis, 'mallory', session).bundle([text('x')], { validUntil: 4_000 }),
   );
-  // All but one place taken, and three bundles at once that each want it.
+  // One entry of the table is free, and three bundles compete for it.
   const room = bundles.slice(0, BUCKET_SESSIONS_MAX - 1);
   for (let from = 0; from < room.length; from += 1_024) {
     submitTo(cluster, [0], ...room.slice(from, from + 1_024));
@@ -312,7 +312,7 @@ t.test('REQ-4: bundles behind a gap do not fill the pool', async (t) => {
 });
 
 t.test(
-  'REQ-4, REQ-5: a client that floods one of its sessions costs no view, and its other one is ordered',
+  'REQ-4, REQ-5: a client that floods one session causes no view change, and its other session is served',
   async (t) => {
     const cluster = begin({ parameters: { blockBundlesMax: 16 } });
     const flooding = new SimClient(cluster.genesis, 'mallory', 1);
@@ -360,7 +360,7 @@ t.test('REQ-5, A5: a primary that leaves out one client is replaced at a low rat
 
 // ---- small requests, large answers --------------------------------------------------------------------------------------------
 
-t.test('PBFT-NV-5: a new-view is shown now and then, not for each request', async (t) => {
+t.test('PBFT-NV-5: a new-view is retransmitted at intervals, not for each request', async (t) => {
   const cluster = begin();
   cluster.crash(0);
   cluster.submit(1, new SimClient(cluster.genesis, 'alice').bundle([text('1')]));
@@ -379,7 +379,7 @@ t.test('PBFT-NV-5: a new-view is shown now and then, not for each request', asyn
 });
 
 t.test(
-  'PBFT-CU-2, BLK-7: a run of blocks without certificates that no frame holds is served all the same',
+  'PBFT-CU-2, BLK-7: consecutive blocks without certificates are served even if they do not fit one frame',
   async (t) => {
     const cluster = begin();
     const { genesis } = cluster;
@@ -466,7 +466,7 @@ t.test(
   },
 );
 
-t.test('PBFT-VC-6: a replica that gave its view up alone is followed after 8 T, on an idle chain', async (t) => {
+t.test('PBFT-VC-6: on an idle chain, the others follow a replica that left its view alone after 8 T', async (t) => {
   const cluster = begin();
   forgetful(cluster, 2, 1);
   const client = new SimClient(cluster.genesis, 'alice');
@@ -478,7 +478,7 @@ t.test('PBFT-VC-6: a replica that gave its view up alone is followed after 8 T, 
   t.ok(cluster.until(together, 8 * T + 4 * HEARTBEAT), 'followed');
   t.ok(cluster.now - since > 8 * T, 'not sooner');
   t.match(started(cluster)[1]!.detail, /alone for long/);
-  // It counts again: without another one they still go on.
+  // The replica votes again: ordering continues when another replica is down.
   cluster.crash(3);
   const bundle = client.bundle([text('2')]);
   cluster.submit(2, bundle);
@@ -513,11 +513,11 @@ interface Outcome {
   readonly height: number;
   readonly views: readonly number[];
   readonly divided: number;
-  /** Pieces of evidence against liars; against honest ones there must be none. */
+  /** Pieces of evidence against liars. There must be none against honest replicas. */
   readonly evidence: number;
 }
 
-/** Crashes, splits and loss with liars at work; then all honest ones are up, and must order everything in spite of them. */
+/** Runs crashes, partitions and loss with active liars. Then all honest replicas are up, and must order everything despite the liars. */
 function outlives(seed: number): Outcome {
   const n = seed % 3 === 0 ? 7 : 4;
   const members = n === 4 ? [seed % 4] : [seed % 7, (seed + 2) % 7];
@@ -533,7 +533,7 @@ function outlives(seed: number): Outcome {
   cluster.run(100);
   cluster.faults = calm;
   cluster.partition = null;
-  // Silence is the other thing they can do.
+  // In half of the runs the liars now fall silent.
   if (seed % 4 < 2) conspiracy.end();
   for (const { id, core } of cluster.nodes) if (core === null && !members.includes(id)) cluster.boot(id);
   const honest = cluster.nodes.map(({ id }) => Number(id)).filter((id) => !members.includes(id));
@@ -562,7 +562,7 @@ function outlives(seed: number): Outcome {
   };
 }
 
-t.test('PBFT-C-3, PBFT-Q-1, ACC-3: f liars together fork nothing and stop nobody for good', async (t) => {
+t.test('PBFT-C-3, PBFT-Q-1, ACC-3: f colluding liars cause no fork and stop no replica permanently', async (t) => {
   const only = process.env.SEED === undefined ? null : [Number(process.env.SEED)];
   const seeds = only ?? Array.from({ length: Number(process.env.SEEDS ?? 20) }, (_, i) => i + 1);
   let divided = 0;

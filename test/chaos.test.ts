@@ -1,5 +1,5 @@
 // Chaos with real processes, sockets, disks and keys: replicas are killed, frozen and stopped at any moment, again and again, under
-// load. No acknowledged transaction is missing, none stands twice, all chains are the same byte for byte, and progress has a bound.
+// load. No acknowledged transaction is lost or duplicated, all chains are identical, and progress has a time bound.
 // Then damaged files: a replica that cannot know what it has signed does not start. A2, A19, A21, A22, A23.
 //
 // CHAOS_SEED=7 one seed instead of the fixed ones; CHAOS_SECONDS=300 of faults for each seed; CHAOS_PART=faults, damage or memory, one of
@@ -26,13 +26,13 @@ const seconds = Number(process.env.CHAOS_SECONDS ?? 25);
 const part = process.env.CHAOS_PART;
 const keep = process.env.CHAOS_KEEP !== undefined;
 
-/** Besides the faults: starting, reading the chains, a slow machine. */
+/** Extra time for starting, for reading the chains, and for a slow machine. */
 tap.setTimeout((seeds.length * (seconds + 300) + 300) * 1_000);
 
-/** Four replicas, their clients and perhaps another test share two cores: a primary is given up later than on a machine of its own. */
+/** The timeout is longer than usual, because four replicas, their clients and perhaps another test share two cores. */
 const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200 };
 
-/** A running network with clients at work; nothing of it is left when this resolves. */
+/** Runs a network under client load, and removes it before resolving. */
 async function play(
   t: Test,
   { habits, random, ...options }: Omit<StageOptions, 'directory'> & { habits: readonly Habit[]; random: () => number },
@@ -95,7 +95,7 @@ const patient = 'node-3';
 tap.test('damaged files, a long absence, a full disk', { skip: part !== undefined && part !== 'damage' }, async (t) => {
   // Few, so that there are many small blocks.
   const habits: Habit[] = ['bundles', 'stream'];
-  // As little as there can be, so that a replica is soon below everything that the others keep.
+  // The minimum, so that a replica soon falls behind the oldest block that the others keep.
   const options = { habits, config: { retainBlocks: 1024 } };
   await play(t, { ...options, random: randomFrom(2) }, async (play) => {
     const { stage } = play;
@@ -121,7 +121,7 @@ tap.test('damaged files, a long absence, a full disk', { skip: part !== undefine
 
     await checkFullDisk(play, 'node-2');
 
-    // Without node-0 nothing is decided unless the one that was away votes again.
+    // Without node-0, nothing is decided unless the returning replica votes again.
     await stage.kill('node-0');
     await progress(play, 'with the vote of the one that was away');
     stage.start('node-0');
@@ -206,7 +206,7 @@ async function readmitted(play: Settling, seen: () => boolean | Promise<boolean>
 
 const isReady = async (stage: ChaosStage) => (await stage.status(patient))?.ready === true;
 
-/** Of four, three are needed: without another one, the patient's vote counts. */
+/** A quorum is three of four, so the repaired replica must vote if another one is down. */
 async function votes(play: Settling, what: string): Promise<void> {
   const { stage } = play;
   await stage.kill('node-0');

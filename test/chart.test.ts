@@ -50,7 +50,7 @@ const decisions: Readonly<Record<Protocol, string>> = {
 };
 
 for (const protocol of protocols)
-  t.test(`${protocol}: a decision, a crash, and the way back, the same every time`, async (t) => {
+  t.test(`${protocol}: the chart of a decision, a crash and a restart is deterministic`, async (t) => {
     const [once, again] = [0, 1].map(() => {
       const lines: string[] = [];
       explainProtocol({ protocol }, (line) => void lines.push(line));

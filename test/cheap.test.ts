@@ -52,7 +52,7 @@ function listen(cluster: Cluster): Map<number, ReplicaMessage[]> {
   return heard;
 }
 
-t.test('CHP-1: the first f+1 members are mains, and while they are well nobody else is told anything', async (t) => {
+t.test('CHP-1: the first f+1 members are mains, and auxiliaries stay idle while the mains are healthy', async (t) => {
   for (const [n, count] of [
     [3, 2],
     [4, 3],
@@ -78,7 +78,7 @@ t.test('CHP-1: the first f+1 members are mains, and while they are well nobody e
           `n = ${n}, auxiliary ${id}: zero messages and zero bytes but keep-alives`,
         );
     }
-    // Checkpoints are signed and stable all the same, and an auxiliary takes no bundle.
+    // Checkpoints still become stable, and an auxiliary accepts no bundle.
     t.ok(cluster.nodes[0]!.core!.explain().stable >= 32, 'CHP-7');
     const late = client.bundle([Buffer.from('to an auxiliary')]);
     cluster.submit(n - 1, late);
@@ -90,7 +90,7 @@ t.test('CHP-1: the first f+1 members are mains, and while they are well nobody e
 });
 
 t.test(
-  'CHP-3 CHP-5 CHP-6: a main fails, the auxiliaries complete what is open and go idle; the main returns',
+  'CHP-3 CHP-5 CHP-6: a main fails, the auxiliaries complete the open slots and go idle; the main returns',
   async (t) => {
     for (const n of [3, 5]) {
       const { cluster, client, mains } = begin({ n });
@@ -98,7 +98,7 @@ t.test(
       const leader = cluster.primary;
       const failed = mains.find((id) => id !== leader)!;
       const others = mains.filter((id) => id !== failed);
-      // Something is open as it fails: the leader has it, and the failed one's acceptance never comes.
+      // A slot is open when the main fails: the leader has accepted, and the main's acceptance never arrives.
       const open = client.bundle([Buffer.from('open')]);
       cluster.crash(failed);
       const heard = listen(cluster);
@@ -143,7 +143,7 @@ t.test('CHP-5: f mains fail one after the other, the leader among them, and the 
   t.same([heard.get(3), heard.get(4)], [[], []], 'and the auxiliaries are told nothing');
 });
 
-t.test('CHP-5: a main whose disk never ends a write is dropped, though it is heard', async (t) => {
+t.test('CHP-5: a main whose disk hangs is dropped, although it still sends messages', async (t) => {
   const { cluster, client, mains } = begin();
   const leader = cluster.primary;
   const slow = mains.find((id) => id !== leader)!;
@@ -153,7 +153,7 @@ t.test('CHP-5: a main whose disk never ends a write is dropped, though it is hea
   t.same(workingOf(cluster, leader)?.members, [leader]);
 });
 
-/** The one main that is left chooses, and crashes as the one that was dropped returns. */
+/** The last main chooses a value, and crashes when the dropped main returns. */
 function leftAlone(Replica = SimReplica) {
   const { cluster, client, mains } = begin({ Replica });
   const left = cluster.primary;
@@ -179,7 +179,7 @@ t.test('CHP-2: without a member of the latest working set nobody leads: only it 
     cluster.until(() => cluster.height(dropped) > height && cluster.height(left) > height, 60 * T),
     'until the one that was left is back',
   );
-  // The same with the rule taken out: auxiliaries answer with no main of the set, and what was chosen is chosen again.
+  // Without the rule, auxiliaries answer without a main of the set, and a decided slot is chosen again.
   const restore = answersWithNoMain();
   try {
     t.throws(() => leftAlone().cluster.run(40 * T), CheckFailure, 'two blocks at one height');
@@ -189,7 +189,7 @@ t.test('CHP-2: without a member of the latest working set nobody leads: only it 
 });
 
 t.test(
-  'CHP-2: why says that nothing can be ordered without it, and what to start; auxiliaries are left out',
+  'CHP-2: why reports that ordering needs the missing main, and which node to start; it omits auxiliaries',
   async (t) => {
     const tally = newTally();
     const { cluster, left, dropped } = leftAlone(twinned(tally, { seed: 1, every: 20 }));
@@ -230,7 +230,7 @@ t.test(
   },
 );
 
-t.test('CHP-2: a member of the latest working set that answers and does not promise is to be looked at', async (t) => {
+t.test('CHP-2: a member of the latest working set that answers but does not promise is reported', async (t) => {
   const { cluster, left, dropped } = leftAlone();
   cluster.tamper = (from, _to, message) =>
     from === left && ['promise', 'paxos-prepare'].includes(message.kind) ? null : message;
@@ -262,7 +262,7 @@ t.test('CHP-4: above the floor of its ballot all of a working set must accept', 
   );
 });
 
-t.test('CHP-3: a working set is as durable as a promise, and an acceptor says what it has noted', async (t) => {
+t.test('CHP-3: a working set is as durable as a promise, and an acceptor reports the set it has noted', async (t) => {
   const working: WorkingSet = { ballot: asView(7), floor: asHeight(40), members: [asReplicaId(0), asReplicaId(2)] };
   t.same(decodeHardState(encodeHardState({ epoch: asEpoch(3), promised: asView(9), working })), {
     epoch: 3,
@@ -273,7 +273,7 @@ t.test('CHP-3: a working set is as durable as a promise, and an acceptor says wh
     decodeHardState(encodeHardState({ epoch: asEpoch(3), promised: asView(9), working }).subarray(0, 20)),
     undefined,
   );
-  // Every process ends at every point of every write, and the set that is in force is still known to a majority.
+  // After a crash of any process at any point of a write, a majority still knows the current working set.
   const { cluster, client, mains } = begin({ seed: 5 });
   const promises: PaxosPromise[] = [];
   cluster.tamper = (_from, _to, message) => {
@@ -301,18 +301,15 @@ t.test('CHP-3: a working set is as durable as a promise, and an acceptor says wh
   t.ok(promises.some((promise) => promise.working !== null && promise.decided >= promise.working.floor));
 });
 
-t.test(
-  'CHP-6: an auxiliary that has followed its epoch, being away for the change, begins to vote in it',
-  async (t) => {
-    const { failure } = simulate({
-      seed: 33,
-      n: null,
-      ms: 30_000,
-      realSignatures: null,
-      protocol,
-      changes: true,
-      only: [8, 24],
-    });
-    t.equal(failure, null, failure?.message ?? '');
-  },
-);
+t.test('CHP-6: an auxiliary that missed an epoch change catches up, and votes in the new epoch', async (t) => {
+  const { failure } = simulate({
+    seed: 33,
+    n: null,
+    ms: 30_000,
+    realSignatures: null,
+    protocol,
+    changes: true,
+    only: [8, 24],
+  });
+  t.equal(failure, null, failure?.message ?? '');
+});

@@ -296,7 +296,7 @@ tap.test('the Bitcoin block folds to its Merkle root, and only in its order', as
 });
 
 tap.test(
-  'REC-6 REC-7 REC-8: repair says what is there, moves aside and never deletes; a backup holds no marks',
+  'REC-6 REC-7 REC-8: repair reports the state, moves files aside and never deletes; a backup holds no marks',
   async (t) => {
     const net = join(t.testdir(), 'net');
     t.equal((await synod(['init', net, '--unsealed'])).code, 0);
@@ -473,7 +473,7 @@ tap.test(
     t.match(await ok('repair', config, '--readmit'), { stdout: /replica\.key\.sign-state: made in quarantine/ });
     t.notOk(existsSync(join(late, 'data', 'sign-state')));
 
-    // The first key is at hand, and another one is to follow.
+    // The config has the first key and a next key.
     const home = join(net, 'node-3');
     const own = join(home, 'config.json');
     await ok('keys', 'generate', join(home, 'new.key'), '--unsealed', '--sign-state', genesis);
@@ -488,13 +488,13 @@ tap.test(
     });
     t.equal(JSON.parse(readFileSync(join(both, 'config.json'), 'utf8')).nextKey, 'next.key');
     t.equal(statSync(join(both, 'next.key')).mode & 0o777, 0o600);
-    // One of the two is lost: nobody can say that the other is the newest.
+    // One of the two sign-states is lost, so the other may be out of date.
     rmSync(join(home, 'data', 'sign-state'));
     await ok('repair', own, '--readmit', '--force');
     t.match(await ok('repair', own), {
       stdout: /^sign-state of replica\.key: in quarantine.*\nsign-state of new\.key: in quarantine/,
     });
-    // It has become the key, and its file is lost: that of the first key is not taken for it.
+    // The next key is now current, and its sign-state is lost. The first key's sign-state must not be used instead.
     const { nextKey: _, ...rest } = JSON.parse(readFileSync(own, 'utf8'));
     writeFileSync(own, JSON.stringify({ ...rest, key: 'new.key' }));
     rmSync(join(home, 'new.key.sign-state'));
@@ -505,7 +505,7 @@ tap.test(
   },
 );
 
-/** A start that is refused; its log on standard output is not looked at. */
+/** Expects a refused start. Ignores the log on standard output. */
 async function quietStart(config: string): Promise<Run> {
   return { ...(await synod(['start', config])), stdout: '' };
 }

@@ -33,7 +33,7 @@ const windows = (world: EpochWorld, count: number) => {
     world.end({ changes: [{ change: 'set-parameter', parameter: 'window', value: 1 + (i % 7) }], by: abc });
 };
 
-/** A key by their own operators' and everybody's word; `name2` is its name among the keys. */
+/** Ends the epoch by replacing this member's key with the key `<name>2`. */
 const rekey = (world: EpochWorld, name: string) =>
   world.end({
     changes: [{ change: 'replace-replica-key', name, publicKey: replicaKey(`${name}2`).publicKey }],
@@ -71,13 +71,13 @@ t.test('[EPO-18] [WIRE-35] any node serves epoch proofs, under any key, in sever
   t.same(epochs.links, world.links);
   t.strictSame(node.heard, ['query-epochs', 'query-epochs', 'query-epochs']);
   t.strictSame(await learn(node, epochs), { epochs: 0, code: null, fork: null }, 'nothing new is no harm');
-  // One that knows less than the client.
+  // This node knows fewer epochs than the client.
   node.epoch = 2;
   t.strictSame(await learn(node, epochs), { epochs: 0, code: null, fork: null });
 });
 
 t.test(
-  '[EPO-18] links that are forged, cut, out of order, missing or endless: what held before them stays',
+  '[EPO-18] forged, truncated, reordered, missing or endless epoch proofs: the valid ones before them are kept',
   async (t) => {
     const world = new EpochWorld();
     windows(world, 4);
@@ -108,17 +108,17 @@ t.test(
       t.match(result.code, code, what);
       t.same(epochs.links, links.slice(0, learnt), what);
     }
-    // The same again and again: it is not asked for ever.
+    // If a node repeats the same answer, the client stops asking.
     node.answer = ({ from }) => ({ kind: 'epochs', from, links: [links[0]] });
     node.heard.length = 0;
     t.strictSame(await learn(node, chainOf(world)), { epochs: 1, code: null, fork: null });
     t.equal(node.heard.length, 2);
-    // More than an answer may hold, and bytes that are none.
+    // An oversized answer, and malformed bytes.
     node.answer = () => encodePayload({ kind: 'epochs', from: asEpoch(1), links: Array(65).fill(links[0]) } as Epochs);
     t.match(await learn(node, chainOf(world)), { epochs: 0, code: 'payload-malformed', fork: null });
     node.answer = () => new Uint8Array(400_000);
     t.match(await learn(node, chainOf(world)), { epochs: 0, code: 'payload-malformed', fork: null });
-    // It never answers.
+    // The node never answers.
     node.answer = () => null;
     t.match(await learn(node, chainOf(world), 200), { epochs: 0, code: 'silent', fork: null });
     await node.stop();
@@ -130,7 +130,7 @@ t.test('[EPO-11] a client that knows one end of an epoch refuses a second', asyn
   const world = new EpochWorld();
   world.idle(1);
   windows(world, 1);
-  // By the very keys of the members: they were retired, and somebody has a quorum of them.
+  // An attacker holds a quorum of the members' retired keys.
   const rival = new EpochWorld();
   rival.idle(2);
   rival.end({ changes: [{ change: 'set-parameter', parameter: 'window', value: 5 }], by: abc });
@@ -147,7 +147,7 @@ t.test('[EPO-11] a client that knows one end of an epoch refuses a second', asyn
 interface Network {
   readonly world: EpochWorld;
   readonly nodes: ReadonlyMap<string, EpochNode>;
-  /** The members' nodes, as the history is now, have their keys. */
+  /** Gives each member's node its key of the current epoch. */
   settle(): void;
   decide(): void;
 }
@@ -199,53 +199,50 @@ const connectTo = async (
   return client;
 };
 
-t.test(
-  '[EPO-18] a client that lives through changes goes on: submits, receipts and streams of both sorts',
-  async (t) => {
-    const net = await network(t, ['a', 'b', 'c', 'd']);
-    const { world } = net;
-    const client = await connectTo(t, net);
-    const epochs: number[] = [];
-    client.on('epoch', ({ epoch }) => epochs.push(epoch));
-    const suspected: string[] = [];
-    client.on('suspected', ({ replica, code }) => suspected.push(`${replica} ${code}`));
-    const bodies = client.follow({ from: 1 });
-    const headers = client.follow({ from: 1, headersOnly: true });
-    const receipts = [await client.submit(text('in the first epoch'))];
-    const rekeyed = ['a', 'b', 'c', 'd'];
-    for (const name of rekeyed) {
-      rekey(world, name);
-      net.settle();
-      receipts.push(await client.submit(text(`after ${name}`)));
+t.test('[EPO-18] a client works across epoch changes: submissions, receipts and both kinds of streams', async (t) => {
+  const net = await network(t, ['a', 'b', 'c', 'd']);
+  const { world } = net;
+  const client = await connectTo(t, net);
+  const epochs: number[] = [];
+  client.on('epoch', ({ epoch }) => epochs.push(epoch));
+  const suspected: string[] = [];
+  client.on('suspected', ({ replica, code }) => suspected.push(`${replica} ${code}`));
+  const bodies = client.follow({ from: 1 });
+  const headers = client.follow({ from: 1, headersOnly: true });
+  const receipts = [await client.submit(text('in the first epoch'))];
+  const rekeyed = ['a', 'b', 'c', 'd'];
+  for (const name of rekeyed) {
+    rekey(world, name);
+    net.settle();
+    receipts.push(await client.submit(text(`after ${name}`)));
+  }
+  t.equal(client.epochs.last.epoch, 4);
+  t.same(client.epochs.last.hash, world.epoch.hash);
+  t.same(client.genesis.members, world.epoch.members);
+  t.strictSame(epochs.at(-1), 4);
+  t.strictSame(suspected, [], 'nobody is blamed for being ahead');
+  for (const stream of [bodies, headers]) {
+    const heights: number[] = [];
+    for await (const { header } of stream) {
+      heights.push(header.height);
+      if (header.height === world.height) break;
     }
-    t.equal(client.epochs.last.epoch, 4);
-    t.same(client.epochs.last.hash, world.epoch.hash);
-    t.same(client.genesis.members, world.epoch.members);
-    t.strictSame(epochs.at(-1), 4);
-    t.strictSame(suspected, [], 'nobody is blamed for being ahead');
-    for (const stream of [bodies, headers]) {
-      const heights: number[] = [];
-      for await (const { header } of stream) {
-        heights.push(header.height);
-        if (header.height === world.height) break;
-      }
-      t.strictSame(
-        heights,
-        Array.from({ length: world.height }, (_, i) => i + 1),
-      );
-    }
-    // Each can be verified with the genesis document alone.
-    for (const receipt of receipts)
-      t.notOk(
-        'refused' in verifyReceiptFile(JSON.stringify(receipt), { genesis: world.genesis, crypto: native }),
-        `height ${receipt.height}`,
-      );
-    const open = () => client.status().filter(({ state }) => state === 'open').length;
-    while (open() < 4) await new Promise((resolve) => setTimeout(resolve, 5));
-  },
-);
+    t.strictSame(
+      heights,
+      Array.from({ length: world.height }, (_, i) => i + 1),
+    );
+  }
+  // Each can be verified with the genesis document alone.
+  for (const receipt of receipts)
+    t.notOk(
+      'refused' in verifyReceiptFile(JSON.stringify(receipt), { genesis: world.genesis, crypto: native }),
+      `height ${receipt.height}`,
+    );
+  const open = () => client.status().filter(({ state }) => state === 'open').length;
+  while (open() < 4) await new Promise((resolve) => setTimeout(resolve, 5));
+});
 
-t.test('[EPO-8] a change of the epoch is a bundle of its own, whatever is submitted beside it', async (t) => {
+t.test('[EPO-8] an epoch change gets its own bundle, even if other transactions are submitted with it', async (t) => {
   const net = await network(t, ['a', 'b', 'c', 'd']);
   const { world } = net;
   const client = await connectTo(t, net, { options: { ...quick, bundleDelayMs: 20 } });
@@ -267,7 +264,7 @@ t.test('[EPO-8] a change of the epoch is a bundle of its own, whatever is submit
   t.equal(client.epochs.last.epoch, 1);
 });
 
-t.test('[EPO-2] [EPO-7] a change that another one has overtaken ends, and what comes later is ordered', async (t) => {
+t.test('[EPO-2] [EPO-7] a change that another has overtaken fails, and later transactions are ordered', async (t) => {
   const net = await network(t, ['a', 'b', 'c', 'd']);
   const { world } = net;
   const client = await connectTo(t, net);
@@ -275,7 +272,7 @@ t.test('[EPO-2] [EPO-7] a change that another one has overtaken ends, and what c
     controlFor(world.epoch, { changes: [{ change: 'set-parameter', parameter: 'window', value }], by: abc });
   const overtaken = change(3);
   const decide = world.onBundle!;
-  // As every replica does: it is not for the epoch at hand.
+  // Like a real replica, refuse a change that is not for the current epoch.
   let arrived = () => {};
   const submitted = new Promise<void>((resolve) => {
     arrived = resolve;
@@ -311,7 +308,7 @@ async function until(holds: () => boolean): Promise<void> {
 
 const allOpen = (client: Client) => until(() => client.status().every(({ state }) => state === 'open'));
 
-t.test('[EPO-23] the replicas have other keys, one after the other, and every connection goes on', async (t) => {
+t.test('[EPO-23] the replicas change their keys one by one, and every connection stays open', async (t) => {
   const names = ['a', 'b', 'c', 'd'];
   const net = await network(t, names);
   const { world, nodes } = net;
@@ -357,7 +354,7 @@ t.test('[EPO-23] the replicas have other keys, one after the other, and every co
 });
 
 t.test(
-  '[EPO-23] the others tell first: the member has a while to prove its key, and is nobody until then',
+  '[EPO-23] if others announce a new key first, the member has limited time to prove it, and does not count until then',
   async (t) => {
     const net = await network(t, ['a', 'b', 'c', 'd']);
     const { world, nodes } = net;
@@ -375,7 +372,7 @@ t.test(
     await until(() => client.status().find(({ name }) => name === 'a')?.claimedHeight === world.height);
     t.strictSame(lost, []);
 
-    // Another one never does.
+    // Another member never proves its new key.
     rekey(world, 'b');
     nodes.get('c')!.tellLinks();
     await until(() => lost.length > 0);
@@ -402,7 +399,7 @@ t.test('[EPO-16] [EPO-23] a thief with a stolen key announces a new key', async 
   });
   t.notOk(claims.has(world.height));
   t.strictSame(suspected, []);
-  // Then they name another key.
+  // The epoch proofs then name a different key.
   const c = nodes.get('c')!;
   c.prove(stranger, 'nothing');
   rekey(world, 'c');
@@ -418,7 +415,7 @@ t.test('[EPO-16] [EPO-23] a thief with a stolen key announces a new key', async 
   t.ok((await client.submit(text('the others'))).height > 0);
 });
 
-t.test('[EPO-23] eight keys on one connection are taken, and none is anybody’s; the ninth ends it', async (t) => {
+t.test('[EPO-23] a connection may announce eight unconfirmed keys; the ninth closes it', async (t) => {
   const net = await network(t, ['a', 'b', 'c', 'd']);
   const { world, nodes } = net;
   const client = await connectTo(t, net);
@@ -445,7 +442,7 @@ t.test('[EPO-23] eight keys on one connection are taken, and none is anybody’s
   t.ok((await client.submit(text('the others'))).height > 0);
 });
 
-t.test('[EPO-18] a client that knows nobody’s key any more finds the members at their old addresses', async (t) => {
+t.test('[EPO-18] a client that knows no current key finds the members at their old addresses', async (t) => {
   const net = await network(t, ['a', 'b', 'c', 'd']);
   net.world.idle(3);
   for (const name of ['a', 'b', 'c', 'd']) rekey(net.world, name);
@@ -456,7 +453,7 @@ t.test('[EPO-18] a client that knows nobody’s key any more finds the members a
   t.equal(receipt.height, net.world.height);
 });
 
-t.test('[EPO-18] one old address is enough, where the next epochs name the others', async (t) => {
+t.test('[EPO-18] one old address is enough if later epochs name the others', async (t) => {
   const net = await network(t, ['a', 'b', 'c', 'd', 'e']);
   const { world, nodes } = net;
   world.idle(2);
@@ -467,7 +464,7 @@ t.test('[EPO-18] one old address is enough, where the next epochs name the other
   }));
   world.end({ changes: addresses, by: abc });
   net.settle();
-  // An address of before is not used where the epoch names another.
+  // An old address is not used if the epoch names a new one.
   const old = await nodeOf(t, world);
   const client = await connectTo(t, net, {
     replicas: [
@@ -482,7 +479,7 @@ t.test('[EPO-18] one old address is enough, where the next epochs name the other
   );
 });
 
-t.test('[EPO-18] a name that only a later epoch has is learnt of before it is refused', async (t) => {
+t.test('[EPO-18] the client looks for an unknown name in later epochs before refusing it', async (t) => {
   const net = await network(t, ['a', 'b', 'c', 'd', 'e']);
   net.world.idle(2);
   net.world.end({
@@ -508,7 +505,7 @@ t.test('[EPO-18] a name that only a later epoch has is learnt of before it is re
   await t.rejects(unknown, new ClientError('unknown-replica', { name: 'ax' }));
 });
 
-t.test('[EPO-16] a removed primary that goes on talking as if nothing had happened', async (t) => {
+t.test('[EPO-16] a removed primary keeps serving as if it were still a member', async (t) => {
   const net = await network(t, ['a', 'b', 'c', 'd', 'e']);
   const { world, nodes } = net;
   const client = await connectTo(t, net, {
@@ -529,7 +526,7 @@ t.test('[EPO-16] a removed primary that goes on talking as if nothing had happen
     joins: { e: 1 },
   });
   world.end({ changes: [{ change: 'remove-member', name: 'a' }], by: [...abc, 'd'] });
-  // It serves the first epoch as if nothing had happened.
+  // The node still serves the first epoch.
   nodes.get('a')!.epoch = 0;
   for (const [name, node] of nodes) if (name !== 'a') node.dropAll();
   const receipt = await client.submit(text('after'));
@@ -541,7 +538,7 @@ t.test('[EPO-16] a removed primary that goes on talking as if nothing had happen
   t.equal(nodes.get('a')!.submitted.length <= 2, true);
 });
 
-t.test('[EPO-20] [WIRE-36] a certified checkpoint from anybody, and the log that goes on from it', async (t) => {
+t.test('[EPO-20] [WIRE-36] any node can serve a certified checkpoint, and the log continues from it', async (t) => {
   const world = new EpochWorld();
   world.idle(20);
   windows(world, 2);
@@ -567,7 +564,7 @@ t.test('[EPO-20] [WIRE-36] a certified checkpoint from anybody, and the log that
   const fetched = await fetchIt();
   if ('refused' in fetched) throw new Error(fetched.refused);
   t.equal(fetched.certificate.height, state.certificate.height);
-  // An observer with an empty log, and one that has come some way in an earlier epoch.
+  // One observer has an empty log, and one has some blocks of an earlier epoch.
   for (const blocks of [0, 5]) {
     const observer = new Observer({ sha256: native.sha256, genesis }, null);
     for (const { block, certificate } of world.blocks.slice(0, blocks)) observer.take(block, certificate);
@@ -603,7 +600,7 @@ t.test('[EPO-20] [WIRE-36] a certified checkpoint from anybody, and the log that
   t.match(await fetchIt(), { refused: 'checkpoint-none' });
 });
 
-t.test('[EPO-16] [WIRE-14] a key that was a member’s is told so, and one that never was is not', async (t) => {
+t.test('[EPO-16] [WIRE-14] a retired key is told that it is retired, and an unknown key is not', async (t) => {
   const world = new EpochWorld();
   world.idle(1);
   rekey(world, 'a');

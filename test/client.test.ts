@@ -44,7 +44,7 @@ import {
   text,
 } from './support/wire-fixtures.ts';
 
-// All of the file, on a busy machine.
+// The timeout for the whole file, on a busy machine.
 t.setTimeout(0);
 
 const genesis: Genesis = {
@@ -62,7 +62,7 @@ const genesisHash = genesisBlock({
   memberSetHash: memberSetHash(sha256, asEpoch(0), members),
 }).hash;
 
-// ---- replicas made up -------------------------------------------------------------------------------------------------
+// ---- fake replicas
 
 /** The decided blocks and waiting bundles, which all honest replicas share. */
 class Log {
@@ -70,7 +70,7 @@ class Log {
   readonly pool: SignedBundle[] = [];
   readonly places = new Map<string, { readonly block: Block; readonly index: number }>();
   readonly #sessions = new Map<string, number>();
-  /** Off: bundles wait for `order`. */
+  /** If false, bundles wait for `order`. */
   automatic = true;
   view = 0;
   /** Heights whose certificate is left to the next block. */
@@ -105,7 +105,7 @@ class Log {
     for (const tell of this.onBlock) tell();
   }
 
-  /** Blocks of somebody else. */
+  /** Appends blocks with another client's bundles. */
   grow(count: number): void {
     for (let i = 0; i < count; i++) this.order([foreignBundle(this.height + 1)]);
   }
@@ -129,7 +129,7 @@ class Door {
   follow: { next: number; to: number; headersOnly: boolean; credit: number; sent: number } | null = null;
   /** Bundles this client waits for. */
   readonly waiting = new Set<string>();
-  /** Stays connected and says nothing any more. */
+  /** Stays connected, but sends nothing more. */
   silent = false;
 
   constructor(socket: WebSocket, replica: Replica) {
@@ -235,7 +235,7 @@ class Replica {
   #port = 0;
   lowest = 1;
   withholdsAbove = Number.POSITIVE_INFINITY;
-  /** After the block of this height a stream's connection is silent for good. */
+  /** A stream's connection sends nothing after the block of this height. */
   silentAbove = Number.POSITIVE_INFINITY;
   fellSilent = 0;
   /** If false, the replica does not answer handshakes. */
@@ -243,7 +243,7 @@ class Replica {
   changesBlock: (block: door.FollowedBlock, made: Block) => door.FollowedBlock = (same) => same;
   changesReceipt: (receipt: door.BundleReceipt, bundle: SignedBundle | undefined) => door.BundleReceipt = (same) =>
     same;
-  /** False: the receipts of decided bundles are kept back. */
+  /** If false, the replica withholds the receipts of decided bundles. */
   answers = true;
   onSubmit: (door: Door, bundle: SignedBundle) => void = (door, bundle) => this.admit(door, bundle);
   onHead: (door: Door) => void = (door) => door.send(this.head());
@@ -408,7 +408,7 @@ async function cluster(
   };
 }
 
-/** Waits for it; a test that waits in vain is ended by the runner. */
+/** Waits until the condition is true. Only the runner's timeout limits the wait. */
 async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise<void>((resolve) => setTimeout(resolve, 1));
 }
@@ -470,7 +470,7 @@ t.test('a replica that cannot prove its key is refused, and the others are enoug
   t.not(client.status()[3]?.state, 'open');
 });
 
-t.test('connect says what is wrong', async (t) => {
+t.test('connect reports why it fails', async (t) => {
   const { replicas } = await cluster(t);
   const addresses = replicas.map(({ name, url }) => ({ name, url }));
   const one = addresses.slice(0, 1);
@@ -489,7 +489,7 @@ t.test('connect says what is wrong', async (t) => {
   t.equal(await codeOf(connect({ genesis, replicas: wrong, options })), 'connect-timeout');
 });
 
-t.test('without a key it only reads', async (t) => {
+t.test('a client without a key is read-only', async (t) => {
   const { replicas } = await cluster(t);
   const client = await connect({ genesis, replicas: replicas.map(({ name, url }) => ({ name, url })), options: quick });
   t.equal(await codeOf(client.submit(text('a'))), 'no-key');
@@ -499,7 +499,7 @@ t.test('without a key it only reads', async (t) => {
 
 // ---- submitting -------------------------------------------------------------------------------------------------------
 
-t.test('many at once share bundles, in order', async (t) => {
+t.test('concurrent transactions share bundles, in order', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect();
   const names = range(1, 3000).map((i) => `tx ${i}`);
@@ -541,7 +541,7 @@ t.test('the first transaction leaves at once, and later ones are batched while i
   t.same(mine(log), ['first', 'second', 'third']);
 });
 
-t.test('a short delay ends the waiting, and a full bundle needs none', async (t) => {
+t.test('a batch is sent after a short delay, or at once if it is full', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.automatic = false;
   const client = await connect({ bundleDelayMs: 5, bundleTransactionsMax: 2 });
@@ -556,7 +556,7 @@ t.test('a short delay ends the waiting, and a full bundle needs none', async (t)
   t.same(mine(log), ['a', 'b', 'c', 'd', 'e', 'f']);
 });
 
-t.test('a bundle of its own stands in one piece', async (t) => {
+t.test('an explicit bundle is ordered in one piece', async (t) => {
   const { log, connect } = await cluster(t);
   const client = await connect();
   const [before, whole, after] = await Promise.all([
@@ -594,7 +594,7 @@ t.test('no replica is blamed for bytes that the caller changes too early', async
   t.notOk(events.some((event) => event.startsWith('suspected')));
 });
 
-t.test('accepted is a claim, committed the proof', async (t) => {
+t.test('accepted is only a claim, and committed has a proof', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.automatic = false;
   const client = await connect();
@@ -605,7 +605,7 @@ t.test('accepted is a claim, committed the proof', async (t) => {
   t.equal((await accepted.committed).height, 1);
 });
 
-t.test('the queue is bounded, and says when there is room again', async (t) => {
+t.test('the queue is bounded, and signals when there is room again', async (t) => {
   const { log, connect } = await cluster(t);
   log.automatic = false;
   const client = await connect({ queueTransactionsMax: 4, bundlesInFlightMax: 1, bundleTransactionsMax: 2 });
@@ -624,7 +624,7 @@ t.test('the queue is bounded, and says when there is room again', async (t) => {
   t.same(mine(log), ['0', '1', '2', '3', '4', '6']);
 });
 
-t.test('[EPO-7] what no replica would ever order is refused before it is sent, and holds nobody up', async (t) => {
+t.test('[EPO-7] a transaction that no replica would order is refused locally, and delays no other', async (t) => {
   const { log, connect } = await cluster(t);
   const client = await connect();
   const reserved = text('synod-v1:controlled burn');
@@ -638,7 +638,7 @@ t.test('[EPO-7] what no replica would ever order is refused before it is sent, a
   t.same(mine(log), ['pay bob 5']);
 });
 
-t.test('no room is an answer: the client waits and keeps its order', async (t) => {
+t.test('if the pool is full, the client waits and keeps the order of its bundles', async (t) => {
   for (const code of ['pool-full', 'client-quota', 'busy', 'sessions-full'] as const) {
     const { log, replicas, connect } = await cluster(t);
     const client = await connect({ bundleTransactionsMax: 1 });
@@ -674,7 +674,7 @@ t.test('a session that replicas will soon forget is not continued', async (t) =>
   t.ok(events.includes('session'));
 });
 
-t.test('a session of the caller begins where the caller says', async (t) => {
+t.test('the caller can choose the session and its first sequence number', async (t) => {
   const { replicas, connect } = await cluster(t);
   const client = await connect({ session: { id: 77, firstSequence: 1 } });
   await client.submit(text('a'));
@@ -686,7 +686,7 @@ t.test('a session of the caller begins where the caller says', async (t) => {
 
 // ---- faults -----------------------------------------------------------------------------------------------------------
 
-t.test('the connection to the primary breaks: the others get what is in flight', async (t) => {
+t.test('if the connection to the primary breaks, the bundles in flight go to the other replicas', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
   const client = await connect();
   replicas[0]!.onSubmit = () => {
@@ -716,7 +716,7 @@ t.test('a silent primary is bypassed', async (t) => {
   t.same(mine(log), ['a', 'b']);
 });
 
-t.test('PACE-1: what stays the oldest in flight goes to f+1 others once, so that they time the primary', async (t) => {
+t.test('PACE-1: the oldest waiting bundle goes to f+1 others once, so that they time the primary', async (t) => {
   const { replicas, connect } = await cluster(t);
   const client = await connect({ witnessMs: 250 });
   await client.submit(text('quick'));
@@ -734,7 +734,7 @@ t.test('BUD-8: a retry spares the replicas that hold the bundle, and still repai
   await until(() => replicas.every(({ heard }) => heard.length > 0));
   for (const replica of replicas)
     replica.onSubmit = (door, bundle) => {
-      // The last replica is told at the second retry, and again at the third. Until then every pool loses the bundle.
+      // The last replica receives the bundle at the second and third retries. Until then every pool loses the bundle.
       if (replica.id === 3 && replica.submitted.length === 2) replica.admit(door, bundle);
       else door.admission(bundle, 'pooled');
     };
@@ -767,7 +767,7 @@ t.test('BUD-8: a bundle that the pool reports as dropped is sent again without a
 t.test('if every receipt is slow, nothing is sent twice', async (t) => {
   const { replicas, connect } = await cluster(t);
   const client = await connect({ witnessMs: 20, retryMs: 60 });
-  // The answers wait until the client has looked at its bundle twice: the network is busy, and nobody withholds anything.
+  // Delay the answers until the client has checked its bundle twice. The network is only busy: no replica withholds anything.
   const { onSubmit } = replicas[0]!;
   replicas[0]!.onSubmit = (...submitted) => void setTimeout(() => onSubmit(...submitted), 150);
   for (const name of ['a', 'b', 'c', 'd']) await client.submit(text(name));
@@ -779,7 +779,7 @@ t.test('if every receipt is slow, nothing is sent twice', async (t) => {
   );
 });
 
-t.test('one replica does not move the view', async (t) => {
+t.test('one replica cannot change the view that the client assumes', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect();
   const honest = replicas[2]!.head();
@@ -830,7 +830,7 @@ function only(whole: Certificate, signers: number): Certificate {
   return { ...whole, signatures: whole.signatures.slice(0, signers) };
 }
 
-t.test('a lying primary is found out and passed by', async (t) => {
+t.test('a lying primary is detected and bypassed', async (t) => {
   for (const [lie, told] of Object.entries(liars)) {
     const { log, replicas, events, connect } = await cluster(t);
     log.grow(1);
@@ -847,7 +847,7 @@ t.test('a lying primary is found out and passed by', async (t) => {
   }
 });
 
-t.test('a forged head moves nothing', async (t) => {
+t.test('a forged head has no effect', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
   log.grow(2);
   const client = await connect();
@@ -896,7 +896,7 @@ t.test('a refusal by f+1 replicas is final', async (t) => {
   t.same(mine(log), ['d']);
 });
 
-t.test('a bundle whose time has passed is rejected when that is certain', async (t) => {
+t.test('an expired bundle is rejected only when its expiry is certain', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ validBlocks: 3, bundleTransactionsMax: 1 });
   const session = client.session;
@@ -907,7 +907,7 @@ t.test('a bundle whose time has passed is rejected when that is certain', async 
   }
   const codes = Promise.all(['a', 'b'].map((name) => codeOf(client.submit(text(name)))));
   await until(() => replicas[0]!.submitted.length >= 2);
-  // One that claims to be there and is not: alone it decides nothing.
+  // One replica's false claim to have reached that height is not enough.
   log.grow(3);
   t.same(await codes, ['expired', 'session-ended']);
   await client.submit(text('c'));
@@ -988,7 +988,7 @@ t.test('a replica that has pruned the blocks cannot deny that a bundle was order
   t.equal(await code, 'outcome-unknown', 'though one replica, which may lie, has shown more');
 });
 
-t.test('a receipt that was kept back is found at the others', async (t) => {
+t.test('a withheld receipt is fetched from other replicas', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ retryMs: 60 });
   replicas[0]!.answers = false;
@@ -1011,7 +1011,7 @@ t.test('a retry after the answer was lost gets the stored reply', async (t) => {
   t.same(mine(log), ['once']);
 });
 
-t.test('garbage ends a connection, and only that', async (t) => {
+t.test('garbage closes its connection, and has no other effect', async (t) => {
   const { replicas, events, connect } = await cluster(t);
   const client = await connect();
   for (const door of replicas[1]!.doors) door.socket.send(Uint8Array.of(1, 2, 3));
@@ -1024,7 +1024,7 @@ t.test('garbage ends a connection, and only that', async (t) => {
   await until(() => client.status().every(({ state }) => state === 'open'));
 });
 
-t.test('close() in the middle', async (t) => {
+t.test('close() with work in progress', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.automatic = false;
   const client = await connect({ bundlesInFlightMax: 1 });
@@ -1047,7 +1047,7 @@ t.test('close() in the middle', async (t) => {
 
 // ---- following --------------------------------------------------------------------------------------------------------
 
-t.test('follows from anywhere to anywhere, and waits for what is not there yet', async (t) => {
+t.test('follow covers any range of heights, and waits for future blocks', async (t) => {
   const { log, connect } = await cluster(t);
   log.grow(10);
   const client = await connect();
@@ -1080,7 +1080,7 @@ t.test('follows from anywhere to anywhere, and waits for what is not there yet',
   t.throws(() => client.follow({ from: 5, to: 4 }), { code: 'option-invalid' });
 });
 
-t.test('blocks without a certificate wait for the one that covers them, beyond the end if need be', async (t) => {
+t.test('blocks without a certificate wait for a later certificate, even beyond the end of the range', async (t) => {
   const { log, connect } = await cluster(t);
   log.uncertified = (height) => height % 4 !== 0;
   log.grow(12);
@@ -1098,7 +1098,7 @@ t.test('a consumer that stops is not sent more than it granted', async (t) => {
     replicas.flatMap(({ doors }) => [...doors].map(({ follow }) => follow?.sent ?? 0)).reduce((a, b) => a + b, 0);
   await until(() => sent() === 16);
   const asked = replicas.map(({ heard }) => heard.length);
-  // Heads go on being asked, on the stream's connection too, while nothing more is sent there.
+  // The client keeps asking for heads, also on the stream's connection, but receives no more blocks.
   await until(() => replicas.every(({ heard }, i) => heard.length >= asked[i]! + 3));
   t.equal(sent(), 16);
   t.notOk(replicas.some(({ heard }) => heard.some(({ kind }) => kind === 'credit')));
@@ -1109,7 +1109,7 @@ t.test('a consumer that stops is not sent more than it granted', async (t) => {
   );
 });
 
-t.test('the connection of a stream breaks: it goes on at the next height', async (t) => {
+t.test('if its connection breaks, a stream resumes at the next height', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.grow(40);
   const client = await connect({ followBlocksMax: 16 });
@@ -1126,7 +1126,7 @@ t.test('the connection of a stream breaks: it goes on at the next height', async
 const source = (replicas: readonly Replica[]) =>
   replicas.find(({ doors }) => [...doors].some(({ follow }) => follow !== null));
 
-t.test('a replica that withholds is noticed by the heads of the others, and left', async (t) => {
+t.test('a replica that withholds is noticed from the heads of the others, and replaced', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
   log.grow(5);
   const client = await connect({ withholdMs: 100 });
@@ -1139,7 +1139,7 @@ t.test('a replica that withholds is noticed by the heads of the others, and left
   t.ok(events.includes(`suspected ${silent.name} withholding`));
 });
 
-t.test('a replica that does not answer the connection of a stream is left for another', async (t) => {
+t.test('if a replica does not answer the connection of a stream, the client tries another', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
   log.grow(20);
   const client = await connect({ withholdMs: 100 });
@@ -1157,7 +1157,7 @@ t.test('a replica that does not answer the connection of a stream is left for an
   t.ok(client.status().every(({ state }) => state === 'open'));
 });
 
-t.test('a replica that falls silent in a stream is left: no gap, and no block twice', async (t) => {
+t.test('a replica that falls silent in a stream is replaced, without a gap or a duplicate', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   // When the stream stops, some blocks have been sent but not proved.
   log.uncertified = (height) => height % 4 !== 0;
@@ -1205,7 +1205,7 @@ const streamLies: Readonly<Record<string, (honest: door.FollowedBlock, made: Blo
   },
 };
 
-t.test('a replica that lies in a stream is left, and nothing of it is delivered', async (t) => {
+t.test('a replica that lies in a stream is replaced, and no false block is delivered', async (t) => {
   for (const [lie, told] of Object.entries(streamLies)) {
     const { log, replicas, events, connect } = await cluster(t);
     log.grow(9);
@@ -1213,7 +1213,7 @@ t.test('a replica that lies in a stream is left, and nothing of it is delivered'
     const client = await connect();
     for (const replica of replicas.slice(0, 3))
       replica.changesBlock = (honest, made) => (made.header.height === at ? told(honest, made) : honest);
-    // A fork here is signed by a quorum, so only the links can tell: three of four are liars, and the fourth is found.
+    // A quorum signs this fork, so only the parent hashes reveal it. Three of four replicas lie, and the client finds the fourth.
     const blocks = await take(client.follow({ from: 1, to: 9 }));
     t.same(
       blocks.map(({ hash }) => toHex(hash)),
@@ -1229,7 +1229,7 @@ t.test('a replica that lies in a stream is left, and nothing of it is delivered'
   }
 });
 
-t.test('what one replica has pruned another may have; what all have pruned is an error', async (t) => {
+t.test('pruned blocks are fetched from another replica; if all have pruned them, follow fails', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.grow(12);
   for (const replica of replicas.slice(0, 3)) replica.lowest = 7;

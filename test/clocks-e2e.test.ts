@@ -1,5 +1,5 @@
-// Real replicas on hosts whose clocks were an hour ahead and are put right, and then a rolling restart: all is ordered all the while. A preload moves
-// `Date.now` of each process by what a file says. No assertion here has a clock.
+// The clocks of real replicas are an hour ahead and are then corrected. A rolling restart follows, and ordering must never stop. A preload
+// shifts `Date.now` in each process by the offset in a file. No assertion depends on timing.
 // Suite: short, every Node, 20 s.
 
 import { renameSync, writeFileSync } from 'node:fs';
@@ -22,7 +22,7 @@ Date.now = () => {
 };
 `;
 
-t.test('[BLK-4] [WHY-7] clocks that were an hour ahead, put right, and a rolling restart', async (t) => {
+t.test('[BLK-4] [WHY-7] clocks that were an hour ahead are corrected, then a rolling restart', async (t) => {
   const dir = t.testdir({ 'ahead.mjs': PRELOAD });
   const net = new EpochNet(t, dir);
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];

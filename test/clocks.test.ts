@@ -16,7 +16,7 @@ import { parameters } from './support/wire-fixtures.ts';
 t.setTimeout(0);
 const HOUR_MS = 3_600_000;
 
-/** The clocks of these replicas, or of all, are off by so much from now on. */
+/** Sets the clock offset of these replicas, or of all. */
 function setClocks(cluster: Cluster, offsetMs: number, ids: readonly number[] = cluster.nodes.map(({ id }) => id)) {
   for (const id of ids) cluster.nodes[id]!.clock.offsetMs = offsetMs;
 }
@@ -26,7 +26,7 @@ function restart(cluster: Cluster, id: number): void {
   cluster.boot(id);
 }
 
-/** One after the other, as for an upgrade. */
+/** Restarts the replicas one by one, as in an upgrade. */
 function rollingRestart(cluster: Cluster): void {
   for (const id of cluster.live()) {
     restart(cluster, id);
@@ -51,7 +51,7 @@ const all: readonly Protocol[] = ['pbft', 'raft', 'multi-paxos', 'basic-paxos', 
 const now = 1_000_000;
 const drift = parameters.timeDriftMsMax;
 
-/** A replica of four, or of seven, whose wall clock is so far ahead of `now`, and what it has heard of the others'; null: nothing. */
+/** A replica of four or seven, with the offsets of its own and its peers' wall clocks from `now`. Null means unknown. */
 function clocksOf(own: number, others: readonly (number | null)[], connected = true): Clocks {
   const peers = others.map((ahead, i) => [asReplicaId(i + 1), { connected, wallAheadMs: ahead }] as const);
   const quorums = byzantineQuorums(others.length + 1);
@@ -81,7 +81,7 @@ t.test('[WHY-6] no clock is named if half of all clocks differ from the other ha
 });
 
 t.test('[BLK-4] a time is voted for from E - D to L + D, and f clocks widen nothing', async (t) => {
-  /** The earliest and the latest time that a voter takes, by how far they are from `now`. */
+  /** Returns the earliest and the latest time that a voter accepts, relative to `now`. */
   const taken = (clocks: Clocks, parent: number, heldUpMs = 0) => {
     const problem = (ms: number) =>
       timeProblem(clocks, asWallTime(now + ms), { parent: asWallTime(now + parent), heldUpMs });
@@ -109,7 +109,7 @@ t.test('[BLK-4] a time is voted for from E - D to L + D, and f clocks widen noth
 
 // ---- whole clusters -----------------------------------------------------------------------------------------------------
 
-t.test('[BLK-4] clocks that were an hour ahead, put right, and a rolling restart', async (t) => {
+t.test('[BLK-4] clocks that were an hour ahead are corrected, then a rolling restart', async (t) => {
   for (const protocol of all) {
     const { cluster, client } = begin({ protocol });
     setClocks(cluster, HOUR_MS);
@@ -123,8 +123,8 @@ t.test('[BLK-4] clocks that were an hour ahead, put right, and a rolling restart
   }
 });
 
-t.test('[BLK-9] hosts that start with wrong clocks, which are put right at once', async (t) => {
-  // After a power cut, before the time server has answered: each of them is off by something else.
+t.test('[BLK-9] hosts that start with wrong clocks, which are corrected at once', async (t) => {
+  // After a power cut, each clock has a different error until the time server answers.
   const { cluster, client } = begin();
   for (const [id, hours] of [-3, 1, 0, 2].entries()) setClocks(cluster, hours * HOUR_MS, [id]);
   for (const id of cluster.live()) restart(cluster, id);
@@ -155,7 +155,7 @@ t.test('[BLK-4] a single leader whose clock was ahead, before the chain changed 
   t.ok(goesOn(cluster, client), 'PBFT orders');
 });
 
-t.test('[BLK-9] clocks that are put right one after the other, each with a restart', async (t) => {
+t.test('[BLK-9] clocks that are corrected one by one, each with a restart', async (t) => {
   for (const offsetMs of [HOUR_MS, -HOUR_MS]) {
     const { cluster, client } = begin();
     setClocks(cluster, offsetMs);
@@ -182,7 +182,7 @@ t.test('[BLK-9] clocks that leap while blocks are in flight, as when machines ar
   t.equal(Math.round(chainAheadMs(cluster) / HOUR_MS), 30 * 24, 'the chain goes on at its own time');
 });
 
-t.test('[BLK-9] a single wrong clock: no block is dated by it, whoever leads, and it blames nobody', async (t) => {
+t.test('[BLK-9] a single wrong clock dates no block under any leader, and its replica blames no peer', async (t) => {
   for (const protocol of all)
     for (const offsetMs of [HOUR_MS, -HOUR_MS]) {
       const { cluster, client } = begin({ protocol });
@@ -210,7 +210,7 @@ t.test('[BLK-4] half of the clocks are wrong, and a connection is broken', async
     ]) {
       const { cluster, client } = begin();
       setClocks(cluster, offsetMs, wrong);
-      // The two that do not hear each other know three clocks each, and may take the wrong ones for right.
+      // The two disconnected replicas know three clocks each, and may trust the wrong ones.
       cluster.disconnect(0, 1);
       cluster.run(2 * boundsOf(cluster).T);
       const { T, VC } = boundsOf(cluster);
@@ -220,7 +220,7 @@ t.test('[BLK-4] half of the clocks are wrong, and a connection is broken', async
     }
 });
 
-t.test('[BLK-4] a primary cannot hold the time back, and lies about its own clock move nobody', async (t) => {
+t.test('[BLK-4] a primary cannot hold the time back, and lies about its clock have no effect', async (t) => {
   const { cluster, client } = begin();
   t.ok(goesOn(cluster, client));
   // Its core believes that all clocks are behind.

@@ -1,4 +1,4 @@
-// The compliance suite of the cores: one set of scenarios that every protocol passes, on whole clusters in virtual time. A new one is on the list when it is in base/modes.ts.
+// Scenarios that every protocol must pass, on whole clusters in virtual time. The list of protocols comes from base/modes.ts.
 
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
@@ -22,7 +22,7 @@ for (const protocol of protocols) {
   const begin = (options: ClusterOptions = {}) => {
     const cluster = new Cluster({ seed: 5, n, protocol, ...options });
     cluster.run(2_000);
-    /** Those that keep the log. */
+    /** The replicas that keep the log. */
     const mains = mainsOf(cluster.genesis).map(Number);
     const client = new SimClient(cluster.genesis, 'alice');
     const bundle = (what: string) => client.bundle([text(what)], { validUntil: 4_000 });
@@ -59,7 +59,7 @@ for (const protocol of protocols) {
     );
   });
 
-  t.test(`${protocol}: any replica ends at any point of any write, and comes back`, async (t) => {
+  t.test(`${protocol}: any replica crashes at any point of any write, and recovers`, async (t) => {
     for (const [index, point] of POINTS.entries())
       for (let victim = 0; victim < n; victim++) {
         const { cluster, orders, bundle, agree } = begin();
@@ -99,7 +99,7 @@ for (const protocol of protocols) {
     }
   });
 
-  t.test(`${protocol}: the power goes everywhere, and nothing that was acknowledged is lost`, async (t) => {
+  t.test(`${protocol}: a power cut on all replicas loses nothing that was acknowledged`, async (t) => {
     const { cluster, mains, orders, bundle, agree } = begin();
     const sent = Array.from({ length: 5 }, (_, i) => bundle(`${i}`));
     t.ok(sent.every(orders));

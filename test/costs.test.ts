@@ -89,7 +89,7 @@ t.test('[EPO-4] [EPO-8] a stranger cannot make a replica check what a control tr
   t.strictSame(verdict(Buffer.from('a payment')), ['sound', 0]);
 });
 
-t.test('[EPO-7] what is refused without a height is refused at every height', async (t) => {
+t.test('[EPO-7] a change that is refused without a height is refused at every height', async (t) => {
   const { epoch } = new EpochWorld();
   const drafts = [
     { changes, by: strangers, joins },
@@ -170,7 +170,7 @@ t.test('[WHY-1] looking for a transaction costs a bounded number of hashes, howe
   }
 });
 
-t.test('[REQ-1] bundles are handed on in messages that are cheap to take', async (t) => {
+t.test('[REQ-1] bundles are forwarded in messages that are cheap to check', async (t) => {
   const { genesis, epoch: document } = new EpochWorld();
   const context = { sha256: native.sha256, parameters: genesis.parameters };
   const client = new SimClient(genesis, 'alice');

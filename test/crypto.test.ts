@@ -64,8 +64,8 @@ function verdict(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
 }
 
 /**
- * Newer Nodes (24.21 does, 22.23 over the same OpenSSL does not) refuse small-order keys and R by themselves, as our rule does:
- * then there is less that the rule alone keeps out. Asked with the identity as key and as R, which any equation accepts.
+ * Newer Nodes refuse small-order keys and R by themselves (24.21 does; 22.23 with the same OpenSSL does not). Fewer vectors then depend on
+ * our rule alone. The probe uses the identity as key and as R, which any equation accepts.
  */
 const rawRefusesSmallOrder = !opensslVerify(
   null,
@@ -131,7 +131,7 @@ interface Cctv {
   readonly flags: readonly string[] | null;
 }
 
-t.test('CCTV: accepted is the one vector without a flag, and admission follows the flags', async (t) => {
+t.test('CCTV: only the vector without a flag is accepted, and admission follows the flags', async (t) => {
   const cases = vectors<readonly Cctv[]>('cctv_ed25519vectors.json');
   t.equal(cases.length, 914);
   let accepted = 0;
@@ -165,7 +165,7 @@ t.test('parts of the published edge cases, mixed at random: the same verdict on 
   const from = (pool: readonly Bytes[]) => fc.constantFrom(...pool);
   fc.assert(
     fc.property(from(points), message, from(points), from(scalars), (key, m, R, S) => {
-      verdict(key, m, concat(R, S)); // throws where they differ
+      verdict(key, m, concat(R, S)); // throws if the implementations differ
       return native.admitKey(key) === portable.admitKey(key);
     }),
     { numRuns: 500 },
@@ -833,7 +833,7 @@ t.test('a published note verifies', async (t) => {
   t.throws(() => noteVerifierKey(sha256, 'Peter Neumann', publicKey));
 });
 
-t.test('a checkpoint with a quorum of signatures, there and back', async (t) => {
+t.test('a checkpoint with a quorum of signatures survives a round trip', async (t) => {
   const text = checkpointText({
     origin: 'example.org/log',
     size: 2 ** 53 - 1,
@@ -1097,7 +1097,7 @@ function bits(n: number): number {
   return n.toString(2).replaceAll('0', '').length;
 }
 
-/** The sides on which the siblings stand on the way up: the shape that an inclusion proof depends on. */
+/** Returns the side of each sibling on the path to the root. An inclusion proof depends on this shape. */
 function sides(index: number, size: number): string {
   if (size === 1) return '';
   const k = split(size);
@@ -1125,7 +1125,7 @@ function timesL(point: Point): Point {
   return point.multiplyUnsafe(L - 1n).add(point);
 }
 
-/** Every different 32 bytes that stand in a file of vectors, cut from the start and the end of each string of hex. */
+/** Returns the distinct 32-byte values at the start and the end of each hex string in a file of vectors. */
 function hexIn(value: unknown): Bytes[] {
   const found = new Set<string>();
   JSON.stringify(value, (_, item: unknown) => {

@@ -7,7 +7,7 @@ import { z } from 'zod';
 import { protocols } from '../protocol/base/modes.ts';
 import { synod } from './support/program.ts';
 
-// Real processes, on a machine that has other things to do.
+// Real processes are slow on a busy machine.
 t.setTimeout(0);
 
 const resultSchema = z.object({

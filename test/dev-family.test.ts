@@ -8,7 +8,7 @@ import t from 'tap';
 import { isByzantine, protocols } from '../protocol/base/modes.ts';
 import { Program, synod } from './support/program.ts';
 
-// Real processes, on a machine that has other things to do.
+// Real processes are slow on a busy machine.
 t.setTimeout(0);
 
 for (const protocol of protocols.filter((name) => !isByzantine(name)))

@@ -35,7 +35,7 @@ import * as fixture from './support/wire-fixtures.ts';
 const { parameters, sha256, text, keyOf, filled } = fixture;
 type TestKey = fixture.TestKey;
 
-// A busy machine is slow, not wrong.
+// Allow for a busy machine.
 t.setTimeout(0);
 
 // ---- the pieces -----------------------------------------------------------------------------------------------------------
@@ -74,7 +74,7 @@ t.test('a block is covered by its own certificate or the next one (BLK-7)', asyn
   t.equal(rest.length, 1);
 });
 
-t.test('metrics: every series is in the table, and a name that is not throws', async (t) => {
+t.test('metrics: every series is in the table, and an unknown name throws', async (t) => {
   const metrics = new Metrics();
   t.teardown(() => metrics.close());
   for (const [name, shape] of Object.entries(seriesTable)) {
@@ -169,7 +169,7 @@ t.test('500 bundles of one block: each receipt verifies', async (t) => {
 });
 
 t.test(
-  'a retry of a decided bundle gets its stored receipt (SES-6), durable or not, by submit or by question',
+  'a retry of a decided bundle gets its stored receipt (SES-6), durable or not, by submit or by query',
   async (t) => {
     const { replica, client } = await world(t);
     const bundle = bundleOf('retry');
@@ -269,7 +269,7 @@ t.test('limits: bundles in flight and even shares (A14)', async (t) => {
   t.equal(await greedyCodes(greedy, 6, fixture.client), 'busy,busy,busy,busy,busy,busy');
 });
 
-t.test('questions under overload: each has its answer, or the connection its end (A14)', async (t) => {
+t.test('queries under overload: each is answered, or the connection is closed (A14)', async (t) => {
   const { queriesMax } = defaultGatewayLimits;
   t.equal(queriesMax, 64, 'as docs/wire.md says');
   const { replica, client } = await world(t);
@@ -306,7 +306,7 @@ t.test('questions under overload: each has its answer, or the connection its end
   for (const other of others) t.equal((await other.next('receipts')).receipts.length, 1, 'nobody is left out');
   t.equal(lookups.most, 8);
 
-  // Answered, so as many may be asked again; one more than that may not.
+  // After the answers, the same number of queries is allowed again, but no more.
   lookups.held = new Gate();
   for (let question = 1; question <= queriesMax; question++) ask(asker, question);
   await asker.settled();
@@ -353,7 +353,7 @@ t.test('BUD-2: a client that has spent its time waits, also on a new connection 
   }
 });
 
-t.test('what an honest client never sends (A12, A26): a code, never a crash', async (t) => {
+t.test('frames that an honest client never sends (A12, A26) get a code, and cause no crash', async (t) => {
   const { client, replica, metrics } = await world(t);
   const good = bundleOf('good');
   const bad = { ...good, signature: filled(7, 64) };
@@ -554,7 +554,7 @@ t.test('follow: credit, headers only, the end, and a second follow', async (t) =
   t.equal(mine.blocks.length, 8, 'the first stream was replaced, and credit without a stream does nothing');
 });
 
-t.test('follow: the last block of a stream is proved, by headers above it where it must be', async (t) => {
+t.test('follow: the last block of a stream is proved, if necessary by later headers', async (t) => {
   const { replica, client } = await world(t);
   await replica.decide(
     Array.from({ length: 10 }, () => [bundleOf('p')]),
@@ -576,7 +576,7 @@ t.test('follow: the last block of a stream is proved, by headers above it where 
   }
 });
 
-t.test('follow: below what is kept is pruned; beyond the head waits; the oldest is asked for by 0', async (t) => {
+t.test('follow: an old height is pruned, a future height waits, and 0 means the oldest block', async (t) => {
   const { replica, client } = await world(t);
   await replica.resetTo(100);
   const mine = await client();
@@ -595,32 +595,29 @@ t.test('follow: below what is kept is pruned; beyond the head waits; the oldest 
   t.equal(checkStream(ahead.blocks, replica.blocks, 103), null);
 });
 
-t.test(
-  'follow: a reader that stalls holds a bounded amount of memory, feels it alone, and misses nothing (A25)',
-  async (t) => {
-    const { replica, client, sockets } = await world(t);
-    const blocks = 80;
-    for (let i = 0; i < blocks; i++) await replica.decide([[bundleOf('big', { count: 4, bytes: 60_000 })]]);
-    const slow = await client();
-    slow.ws.pause();
-    slow.send(follow(1));
-    const quick = await client(keyOf(filled(0x72)));
-    quick.send(follow(1));
-    let worst = 0;
-    await quick.until('all blocks', () => {
-      worst = Math.max(worst, ...sockets.map(({ bufferedBytes }) => bufferedBytes));
-      return quick.blocks.length === blocks ? true : undefined;
-    });
-    t.ok(worst < 4 << 20, `at most ${worst} bytes were held, of ${blocks * 240_000}`);
-    t.ok(sockets[0]!.bufferedBytes > 0, 'the slow one has stalled');
-    slow.ws.resume();
-    await slow.until('all blocks', () => (slow.blocks.length === blocks ? true : undefined));
-    t.equal(checkStream(slow.blocks, replica.blocks, 1), null);
-  },
-);
+t.test('follow: a reader that stalls uses bounded memory, delays no other, and misses nothing (A25)', async (t) => {
+  const { replica, client, sockets } = await world(t);
+  const blocks = 80;
+  for (let i = 0; i < blocks; i++) await replica.decide([[bundleOf('big', { count: 4, bytes: 60_000 })]]);
+  const slow = await client();
+  slow.ws.pause();
+  slow.send(follow(1));
+  const quick = await client(keyOf(filled(0x72)));
+  quick.send(follow(1));
+  let worst = 0;
+  await quick.until('all blocks', () => {
+    worst = Math.max(worst, ...sockets.map(({ bufferedBytes }) => bufferedBytes));
+    return quick.blocks.length === blocks ? true : undefined;
+  });
+  t.ok(worst < 4 << 20, `at most ${worst} bytes were held, of ${blocks * 240_000}`);
+  t.ok(sockets[0]!.bufferedBytes > 0, 'the slow one has stalled');
+  slow.ws.resume();
+  await slow.until('all blocks', () => (slow.blocks.length === blocks ? true : undefined));
+  t.equal(checkStream(slow.blocks, replica.blocks, 1), null);
+});
 
 t.test(
-  'a client that takes no answers is not asked for questions, and one that floods delays nobody (A14)',
+  'the gateway stops reading from a client that reads no answers, and a flood delays no other client (A14)',
   async (t) => {
     const { client, sockets, gateway } = await world(t);
     const flood = await client();
@@ -636,7 +633,7 @@ t.test(
   },
 );
 
-t.test('drain: streams end, bundles are put off, receipts still come', async (t) => {
+t.test('drain: streams end, bundles are deferred, receipts still arrive', async (t) => {
   const { replica, client, gateway } = await world(t);
   const mine = await client();
   const waiting = bundleOf('w');

@@ -128,7 +128,7 @@ tap.test('a network under every command', async (t) => {
     t.match(other, { code: 3, stdout: '', stderr: /\[chain-mismatch\]/ });
   });
 
-  await t.test('follow: in order, and on from where it stopped', async (t) => {
+  await t.test('follow: delivers in order, and resumes where it stopped', async (t) => {
     const blockSchema = z.object({
       height: z.int(),
       bundles: z.array(z.object({ transactions: z.array(z.string()) })),
@@ -186,7 +186,7 @@ tap.test('a network under every command', async (t) => {
   first.child.kill('SIGTERM');
   t.equal((await first.ended).code, 0, 'SIGTERM stops all of them in order');
   t.equal((first.stdout.match(/\| .*info +stopped/g) ?? []).length, 4, 'every replica has drained');
-  // Down: each one's own chain, from its log; and they are one.
+  // With the replicas stopped, export each chain from its log. All must be equal.
   for (const name of ['node-0', 'node-1']) {
     const own = await synod(['export', '--config', `net/${name}/config.json`, '--out', `${name}.chain`], dir);
     t.match(own, { code: 0, stdout: new RegExp(`^${name}\\.chain: blocks 1 to \\d+, 302 transactions`) }, own.stderr);

@@ -105,7 +105,7 @@ t.test("CFT-V-4: the proposer's marks of a body count only if no bundle is left 
   t.same([rootOf(bundle), rootOf(bundle, bundle)], [stranger, own.transactionRoot]);
 });
 
-t.test('SES-6: a session remembers where the transactions of its last bundle stand', async (t) => {
+t.test('SES-6: a session remembers the positions of the transactions of its last bundle', async (t) => {
   const world = new World();
   const bundle = world.bundle('z');
   world.decide(world.bundle('x', 'y'), bundle);
@@ -215,7 +215,7 @@ t.test('SES-8: a control transaction is ordered although the table is full', asy
   t.equal(world.build([control])?.next?.epoch, 1);
 });
 
-t.test('EPO-7, EPO-8: a control transaction that may not stand is left out, or makes its block invalid', async (t) => {
+t.test('EPO-7, EPO-8: an invalid control transaction is left out, or makes its block invalid', async (t) => {
   const world = new World();
   const [plain, control] = [world.bundle('x'), world.control()];
   const bad = [world.bundle(control, 'x'), world.bundle(control.subarray(0, 20)), world.bundle(world.control(['a']))];

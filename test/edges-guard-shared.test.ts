@@ -214,7 +214,7 @@ t.test('CFT-PR-1: only the decision of a delivered block gets the proof', async 
   t.same(records, [{ ...decided, certificate: encodeCertificate(deliver[0]!.certificate!) }, ...others]);
 });
 
-t.test('CFT-PR-1, EPO-11: the link to the next epoch gets the proof of the last block', async (t) => {
+t.test('CFT-PR-1, EPO-11: the epoch proof gets the proof of the last block', async (t) => {
   const host = new Host();
   const [first, last] = [host.decide(), host.decide()];
   for (const block of [first, last]) host.out.deliver.push({ block, certificate: null });

@@ -46,7 +46,7 @@ t.test('CHP-1: an auxiliary starts no election, learns nothing and has no read p
 });
 
 t.test(
-  'CHP-1, CHP-4: with a working set in force, only mains hear of values and all of them are awaited',
+  'CHP-1, CHP-4: with a working set in force, only mains receive values and all of them are awaited',
   async (t) => {
     const r = leader();
     t.equal(r.submit('a'), 'accept 5 a1 to 1,2; accepted 5 a1 to 1,2');

@@ -55,7 +55,7 @@ t.test('LOOP-2, WHY-9: a vote is wanted up to a quorum, and if it contradicts wh
 });
 
 t.test(
-  'LOOP-1: a vote presses if it completes a quorum, contradicts a counted one, or is not of the active view',
+  'LOOP-1: a vote is urgent if it completes a quorum, contradicts a counted one, or is not of the active view',
   async (t) => {
     const solo = replica();
     const block = solo.block();
@@ -202,7 +202,7 @@ t.test('WHY-8: every vote of the view is wanted at the next height that nobody h
 });
 
 t.test(
-  'EPO-12: a core says nothing after the decision that ends its epoch, even if that contradicts its chain',
+  'EPO-12: a core sends nothing after the decision that ends its epoch, even if that contradicts its chain',
   async (t) => {
     const world = new EpochWorld();
     const control = controlFor(world.epoch, { changes: [adding('e')], by: ['a', 'b', 'c'], joins: { e: 0 } });

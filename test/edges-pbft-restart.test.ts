@@ -178,7 +178,7 @@ t.test('EPO-12: a hard state of version 1 is of epoch 0, and one of an unknown v
   t.equal(decodeHardState(solo.disk.hardState!)?.viewChange, null, 'an active view has no request');
 });
 
-t.test('EPO-22: connections that go on count at once, and hear nothing before the next heartbeat', async (t) => {
+t.test('EPO-22: inherited connections count at once, and receive nothing before the next heartbeat', async (t) => {
   const guard = { view: asView(0), led: null, lock: null };
   const solo = new Solo({ recovery: { log: null, guard, connected: [0, 1].map(asReplicaId) } });
   t.strictSame(solo.all().send, []);

@@ -214,7 +214,7 @@ t.test('STALL-6: only an active primary that sees a quorum transfers leadership'
   t.strictSame([replica(), new Solo({ self: 0 }).connect([1]), between].flatMap(transfer), []);
 });
 
-t.test('BLK-10: a replica that was cut off takes an old proposal for 2 T, and a later cut starts anew', async (t) => {
+t.test('BLK-10: a replica that was cut off takes an old proposal for 2 T, again after each later cut', async (t) => {
   for (const [after, isCutAgain, isTaken] of [
     [2 * T, false, true],
     [2 * T + 50, false, false],

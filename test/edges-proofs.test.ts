@@ -1,4 +1,4 @@
-// The edges of epochs, links, streams, receipts and evidence. Each input breaks one condition, or meets a bound exactly.
+// The edges of epochs, epoch proofs, streams, receipts and evidence. Each input breaks one condition, or meets a bound exactly.
 
 import t from 'tap';
 import { type Bytes, concat, toHex } from '../crypto/bytes.ts';
@@ -106,7 +106,7 @@ function altered(height: number, changes: Partial<BlockHeader>): Block {
   return { ...block(height), header, headerBytes, hash: blockHash(sha256, headerBytes) };
 }
 
-/** A block of epoch 0 that stands on the end of epoch 0. */
+/** A block of epoch 0 that extends the end of epoch 0. */
 const pastEnd = altered(5, { epoch: epoch0.epoch, memberSetHash: epoch0.hash });
 const certify = (of: Block) => world.certify(of, epoch0);
 const weakened = (certificate: Certificate) => ({ ...certificate, signatures: certificate.signatures.slice(1) });
@@ -124,7 +124,7 @@ const recoveryAt = ({ headerBytes: header }: Block, draft: Partial<Draft> = {}) 
 const recovery = recoveryAt(block(2));
 const recoveryProof = linkOf(block(2), recovery, prepared2);
 
-/** A chain that accepts `recovery` and knows these links. */
+/** A chain that accepts `recovery` and knows these epoch proofs. */
 function chainOf(...links: Bytes[]): EpochChain {
   const epochs = new EpochChain({ genesis: { ...genesis, recoveries: [opened(recovery).digest] }, crypto: native });
   for (const link of links) must(epochs.add(link));
@@ -322,7 +322,7 @@ t.test('[WIRE-32] an epoch document has one encoding, which keeps every field', 
   t.has(decodeEpoch(sha256, noMsgpack), { msgpack: 'msgpack-type' });
 });
 
-t.test('[WIRE-34] a link needs a header of a known epoch, and the commit certificate of that header', async (t) => {
+t.test('[WIRE-34] an epoch proof needs a header of a known epoch, and its commit certificate', async (t) => {
   const add = (link: Bytes) => codeOf(chainOf().add(link));
   const under = (certificate: Certificate) => add(linkOf(block(4), ending, certificate));
   t.has(chainOf().add(noMsgpack), { msgpack: 'msgpack-type' });
@@ -335,7 +335,7 @@ t.test('[WIRE-34] a link needs a header of a known epoch, and the commit certifi
   t.equal(under(weakened(entry(4).certificate)), 'certificate-below-quorum');
 });
 
-t.test('[WIRE-34] [EPO-8] a certificate does not excuse the control transaction of a link', async (t) => {
+t.test('[WIRE-34] [EPO-8] an epoch proof needs a valid control transaction, even with a certificate', async (t) => {
   const add = (link: Bytes) => codeOf(chainOf().add(link));
   const holding = (control: Bytes) =>
     add(linkOf(altered(4, { transactionRoot: asHash(leafHash(sha256, control)) }), control));
@@ -375,7 +375,7 @@ t.test('[EPO-30] an end rules out its rivals and every greater height', async (t
   t.ok(epochs.rulesOut({ ...headAt(4), height: asHeight(5) }));
 });
 
-t.test('[EPO-31] a link is known only if its block is a known end', async (t) => {
+t.test('[EPO-31] an epoch proof is known only if its block is a known end', async (t) => {
   const epochs = chainOf(link1);
   t.ok(epochs.knows(link1));
   for (const link of [link2, recoveryProof, noMsgpack, linkOf({ ...block(4), headerBytes: noHeader }, ending)])
@@ -456,7 +456,7 @@ t.test('[WIRE-19] the checkpoint at the start of an epoch has a header of the ep
   t.equal(verifyCheckpointProof({ kind: 'checkpoint-proof', checkpoint, headerBytes }, context), null);
 });
 
-/** Begins in epoch 0, knows these links, and lets two blocks wait. */
+/** Begins in epoch 0, knows these epoch proofs, and lets two blocks wait. */
 function follower(links: Bytes[], options: Partial<ChainOptions> = {}): ChainVerifier {
   const epochs = chainOf(...links);
   const { parameters } = epoch0;
@@ -618,7 +618,7 @@ t.test('[EPO-29] a certificate inside the span proves no header at the start of 
   t.equal(codeOf(verifyDecided(receipt, knowing(link1))), 'certificate-span');
 });
 
-t.test('[WIRE-40] a receipt has exactly the links to its epoch, in order, or none', async (t) => {
+t.test('[WIRE-40] a receipt has exactly the epoch proofs up to its epoch, in order, or none', async (t) => {
   const file = fileAt(8);
   const withProofs = (...links: Bytes[]) => ({ ...file, epochs: links.map(toHex) });
   t.equal(checkFile(file), 'ok');

@@ -211,7 +211,7 @@ t.test('CFT-RP-2: a second question waits for the next millisecond, and only tha
 });
 
 t.test(
-  'CFT-RP-1, CFT-RP-3: a follower waits until it has decided the read point, and asks a new leader anew',
+  'CFT-RP-1, CFT-RP-3: a follower waits until it has decided the read point, and asks again if the leader changes',
   async (t) => {
     const reader = new Reader(following());
     t.same(reader.read(1).at(0), ['0: read-query 0']);

@@ -498,7 +498,7 @@ t.test('RAFT-L-4: the durable end of the log moves with a fetched block', async 
 });
 
 t.test(
-  'PBFT-CU-2: a Paxos leader takes a fetched block in place of its own, and proposes its bundle anew',
+  'PBFT-CU-2: a Paxos leader takes a fetched block in place of its own, and proposes its bundle again',
   async (t) => {
     const solo = new CrashSolo(chainOf('multi-paxos'), 0);
     solo.electionAt();
@@ -606,7 +606,7 @@ function ending(solo: CrashSolo) {
   return bundleOf(solo, 1, controlFor(new Ledger(solo.options).document, draft));
 }
 
-t.test('EPO-12: a leader tells its followers of the decision that ends the epoch, and then says nothing', async (t) => {
+t.test('EPO-12: a leader announces the decision that ends the epoch, and then sends nothing', async (t) => {
   const solo = leader();
   solo.take({ type: 'bundle', bundle: ending(solo) });
   t.same(solo.step(holds(0, 2, 2)), ['all: decided 2']);

@@ -1,4 +1,4 @@
-// Changes of the epoch as operators handle them: files that travel, the plan, the command line; and what `synod verify` makes of later epochs.
+// Tests epoch changes as operators handle them: change files, the plan and the command line. Also tests `synod verify` on later epochs.
 // Suite: long, 60 s.
 
 import { spawn } from 'node:child_process';
@@ -105,7 +105,7 @@ t.test('[KEY-5] operators and joining replicas sign layouts of their own, and no
   t.same(joinSigningBytes(chainId, digest, height).subarray(0, 16), Buffer.from('synod-v1:join\0\0\0'));
 });
 
-t.test('copies that were signed apart are combined; another change is not', async (t) => {
+t.test('separately signed copies of a change are merged, and different changes are not', async (t) => {
   const { epoch } = new EpochWorld();
   const changes = [adding('e')];
   const copy = (by: string[], joins: Record<string, number> = {}) => opened(controlFor(epoch, { changes, by, joins }));
@@ -124,7 +124,7 @@ t.test('copies that were signed apart are combined; another change is not', asyn
   t.same(inOrder(combined), combined);
 });
 
-t.test('a plan says what comes of a change before anybody signs', async (t) => {
+t.test('a plan shows the result of a change before anybody signs', async (t) => {
   const { epoch } = new EpochWorld();
   const plan = (draft: Parameters<typeof controlFor>[1], height = 1, standings: Parameters<typeof planOf>[3] = null) =>
     planOf(epoch, opened(controlFor(epoch, draft)), asHeight(height), standings);
@@ -218,7 +218,7 @@ t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses
   t.strictSame(planOf(epoch, quiet, asHeight(1), standingsOf({ a: 1 })).catchUp, [], 'nobody comes');
 });
 
-t.test('a plan says how many operators a change needs, then and now, and what is too few', async (t) => {
+t.test('a plan shows how many operators must sign, before and after, and when they are too few', async (t) => {
   const policy = (signatures: number | 'quorum'): Change => ({ change: 'set-policy', policy: { signatures } });
   const plan = (names: string, from: number | 'quorum', changes: readonly Change[], by = [...names]) => {
     const { epoch } = new EpochWorld([...names], from === 'quorum' ? {} : { policy: { signatures: from } });
@@ -268,7 +268,7 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
   world.end({ changes: [{ change: 'set-parameter', parameter: 'window', value: 4 }], by: abc });
   const { chainId } = world.genesis;
   writeFileSync(at('genesis.json'), world.document);
-  /** Answers as a replica that has come so much farther each time that it is asked. */
+  /** Answers like a replica that advances by this much with each request. */
   const door = async (name: string, from: number, step: number, chain: Uint8Array = chainId) => {
     const named = { replica: 0, name };
     let height = from - step;
@@ -347,7 +347,7 @@ t.test('[EPO-11] the file of epochs proves itself from the genesis document', as
   t.not(code(bent), 'epoch 2');
 });
 
-t.test('[EPO-11] links that the file has not got yet are in the log', async (t) => {
+t.test('[EPO-11] epoch proofs that the file still lacks are read from the log', async (t) => {
   const world = new EpochWorld();
   world.idle(3).end({ changes: [adding('e')], by: abc, joins: { e: 0 } });
   world.end({ changes: [{ change: 'remove-member', name: 'a' }], by: ['b', 'c', 'd', 'e'] });
@@ -408,7 +408,7 @@ t.test('[EPO-25] the address of a config is good until an epoch names another on
   t.match(places(), { b: tunnel.b }, 'whoever was a member may know of the next ones');
 });
 
-t.test('[EVD-2] [EVD-4] evidence and statements of a later epoch hold where its members are known', async (t) => {
+t.test('[EVD-2] [EVD-4] evidence and statements of a later epoch verify if its members are known', async (t) => {
   const world = new EpochWorld();
   world.end({
     changes: [{ change: 'replace-replica-key', name: 'b', publicKey: replicaKey('b2').publicKey }],
@@ -446,7 +446,7 @@ t.test('[EVD-2] [EVD-4] evidence and statements of a later epoch hold where its 
   t.match(held.statements[0]?.signed, { sender: 1, message: { kind: 'prepare', epoch: 1 } });
   t.match(readWitness(file, world.genesis, native), { refused: 'evidence-epoch' });
 
-  // With its own links the genesis document is enough.
+  // If the file includes its epoch proofs, the genesis document is enough.
   const records = [
     { sort: 'evidence', bytes: piece },
     { sort: 'frame', bytes: frame },
@@ -495,7 +495,7 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
   const late = await verify(at('late.chain'), '--epochs', at('net.epochs'));
   t.match(JSON.parse(late.stdout), { valid: true, from: 4, to: 5, epoch: 1 });
 
-  // With the links in it, the genesis document is enough.
+  // If the file includes the epoch proofs, the genesis document is enough.
   const [link] = world.links;
   const withProofs = async (name: string, links: readonly Uint8Array[], more: readonly Uint8Array[] = []) => {
     const writer = await ChainFileWriter.create(at(name), world.genesis);
@@ -562,7 +562,7 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
   t.equal((await verify(at('bad.receipt'))).code, 3);
 });
 
-t.test('from a plan to a change that is signed by all who must: no cluster, no network', async (t) => {
+t.test('from a plan to a fully signed change, without a cluster or a network', async (t) => {
   const directory = t.testdir();
   const at = (name: string) => join(directory, name);
   t.equal((await synod('init', at('net'), '--unsealed')).code, 0);
@@ -641,7 +641,7 @@ t.test('from a plan to a change that is signed by all who must: no cluster, no n
   t.equal(asEpoch(0), bent.epoch);
 });
 
-t.test('a change that was not taken is not reported as if it were', async (t) => {
+t.test('a change that was not applied is not reported as applied', async (t) => {
   const directory = t.testdir();
   const at = (name: string) => join(directory, name);
   const world = new EpochWorld();
@@ -662,7 +662,7 @@ t.test('a change that was not taken is not reported as if it were', async (t) =>
   const submit = (name: string, http: string) =>
     synod('control', 'submit', at(name), '--genesis', at('genesis.json'), '--http', http);
 
-  // Before it came, and while it waited.
+  // The epoch ends before the change arrives, or while the change waits.
   const over = await fakeDoor(t, { epochs: () => encodeEpochsFile(chainId, world.links) });
   let isTaken = false;
   const posted = () => {
@@ -713,7 +713,7 @@ t.test('a plan is for the last epoch that any HTTP API of the network can prove'
   world.end({ changes: [{ change: 'remove-member', name: 'b' }], by: [...abc, 'd'] });
   const [first, second] = world.links;
   const known = encodeEpochsFile(chainId, [first!, second!]);
-  // One that has ended on the way, one that knows it all, and one that has its own idea.
+  // One node is behind, one knows all epochs, and one serves a forged proof.
   const bent = Uint8Array.from(second!, (byte, i) => (i === second!.length - 100 ? byte ^ 1 : byte));
   const told = { a: encodeEpochsFile(chainId, []), b: known, c: encodeEpochsFile(chainId, [first!, bent, first!]) };
   let isSilent = false;

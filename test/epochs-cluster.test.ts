@@ -66,7 +66,7 @@ function submitUntilTaken(cluster: Cluster, operators: Operators, bundle: Signed
   again();
 }
 
-t.test('[EPO-12] a change of the limits: every replica begins the next epoch, and orders go on', async (t) => {
+t.test('[EPO-12] a change of the limits: every replica begins the next epoch, and ordering continues', async (t) => {
   for (const realSignatures of [false, true]) {
     const { cluster, operators, order, everywhere, inEpoch } = begin({ realSignatures });
     cluster.run(20);
@@ -86,7 +86,7 @@ t.test('[EPO-12] a change of the limits: every replica begins the next epoch, an
   }
 });
 
-t.test('[EPO-9] blocks in flight are decided with the change or after it, none is lost, none is doubled', async (t) => {
+t.test('[EPO-9] blocks in flight are decided with the change or after it, without loss or duplicates', async (t) => {
   const { cluster, operators, client, inEpoch } = begin({ parameters: { window: 8, blockBundlesMax: 2 } });
   cluster.faults = { ...calm, delayMs: [5, 60], writeMs: [1, 20] };
   cluster.run(20);
@@ -107,7 +107,7 @@ t.test('[EPO-9] blocks in flight are decided with the change or after it, none i
 });
 
 t.test(
-  '[EPO-14] a replica that was away for the change takes the rest of its epoch, and goes on in the next',
+  '[EPO-14] a replica that missed the change fetches the rest of its epoch, and continues in the next',
   async (t) => {
     const { cluster, operators, order, everywhere, inEpoch, epochs } = begin();
     cluster.run(20);
@@ -150,7 +150,7 @@ t.test('[EPO-16] a key is replaced while the others order: the old one is refuse
     t.ok(inEpoch(1));
     t.notSame(cluster.keyOf(2).publicKey, old.publicKey);
     t.ok(everywhere(order('after')));
-    // Another replica away: the one with the new key must vote.
+    // With another replica down, the replica with the new key must vote.
     cluster.crash(1);
     t.ok(everywhere(order('with the new key')));
     cluster.boot(1);
@@ -172,7 +172,7 @@ t.test('[EPO-16] a key is replaced while the others order: the old one is refuse
   }
 });
 
-t.test('[EPO-16] each key in turn, the primary’s among them, with orders going on', async (t) => {
+t.test('[EPO-16] each key is replaced in turn, including the primary’s, while ordering continues', async (t) => {
   const { cluster, operators, order, everywhere, inEpoch } = begin();
   cluster.run(20);
   for (const member of [0, 1, 2, 3]) {
@@ -183,7 +183,7 @@ t.test('[EPO-16] each key in turn, the primary’s among them, with orders going
   t.equal(new Set(cluster.nodes.map(({ id }) => toHex(cluster.keyOf(id).publicKey))).size, 4);
 });
 
-t.test('[EPO-15] what waits in the pool goes on under the new limits, or its client is told', async (t) => {
+t.test('[EPO-15] a waiting bundle stays in the pool under the new limits, or its client is told', async (t) => {
   const { cluster, operators, client, inEpoch } = begin();
   cluster.faults = { ...calm, writeMs: [30, 60] };
   cluster.run(20);
@@ -191,7 +191,7 @@ t.test('[EPO-15] what waits in the pool goes on under the new limits, or its cli
   const other = new SimClient(cluster.genesis, 'bob');
   const small = other.bundle([text('small')], { validUntil: 4_000 });
   cluster.submit(0, operators.bundle([set('bundleBytesMax', 2_600), set('transactionBytesMax', 2_000)]));
-  // They come when the change is proposed already.
+  // The bundles arrive after the change is proposed.
   cluster.run(3);
   for (const bundle of [large, small]) cluster.submit(0, bundle);
   t.ok(inEpoch(1));
@@ -199,7 +199,7 @@ t.test('[EPO-15] what waits in the pool goes on under the new limits, or its cli
   t.equal(cluster.placeOf(toHex(large.digest)), undefined);
 });
 
-t.test('[EPO-17] from four to seven and back to four under load: every one of the first four goes', async (t) => {
+t.test('[EPO-17] from four to seven and back to four under load: all original members leave', async (t) => {
   for (const realSignatures of [false, true]) {
     const { cluster, operators } = begin({ spare: 4, realSignatures });
     cluster.run(20);
@@ -229,7 +229,7 @@ t.test('[EPO-17] from four to seven and back to four under load: every one of th
     };
     for (const node of [4, 5, 6]) changed(operators.add(node));
     t.strictSame(operators.members, [0, 1, 2, 3, 4, 5, 6]);
-    // The primary first; the numbers of all behind it fall.
+    // Remove the primary first, which lowers the numbers of all later members.
     for (const node of [0, 2, 1]) changed(operators.remove(node));
     t.strictSame(operators.members, [3, 4, 5, 6]);
     changed(operators.add(7));
@@ -246,63 +246,57 @@ t.test('[EPO-17] from four to seven and back to four under load: every one of th
   }
 });
 
-t.test(
-  '[EPO-3] what the operators of a life hand in: each kind of change, signed by no more than it takes',
-  async (t) => {
-    const { cluster } = begin({ spare: 3, parameters: { checkpointInterval: 16 } });
-    const changes = new Changes(cluster, { broken: new Set(), realSignatures: false });
-    load(cluster, { clients: 2, everyMs: 25, untilMs: Number.POSITIVE_INFINITY });
-    cluster.run(500);
-    const kinds = new Set<string>();
-    const policies = new Set<number | 'quorum'>();
-    const first = new Set(cluster.operators.map(({ publicKey }) => toHex(publicKey)));
-    let [alone, exact, renewed, without] = [0, 0, 0, 0];
-    for (let pick = 0; pick < 63; pick++) {
-      const what = CHANGE_KINDS[pick % CHANGE_KINDS.length]!;
-      const { epoch } = cluster.nodes[changes.members[0]!]!;
-      changes.submit({ kind: 'change', what, pick: 7919 * pick });
-      const ended = () => changes.members.every((id) => cluster.nodes[id]!.epoch.epoch > epoch.epoch);
-      // A change is refused if it has no effect, or if no later change could be signed.
-      if (!cluster.until(ended, 600)) continue;
-      // Time for an epoch in which one operator alone is enough.
-      cluster.run(400);
-      const next = cluster.nodes[changes.members[0]!]!.epoch;
-      const { block } = cluster.delivered[0]!.concat(...cluster.delivered).find(
-        (each) => each.block.header.height === next.start.height,
-      )!;
-      const control = decodeControl(native.sha256, block.bundles[0]!.transactions[0]!);
-      if ('refused' in control) throw new Error(control.refused);
-      const { need } = signaturesNeeded(epoch);
-      if (control.signatures.length === need) exact += 1;
-      else {
-        t.equal(control.signatures.length, 1);
-        t.ok(what === 'rekey' || what === 'address', what);
-        alone += 1;
-      }
-      if (control.signatures.some(({ operatorKey }) => !first.has(toHex(operatorKey)))) renewed += 1;
-      if (next.members.some(({ operatorKey }) => operatorKey === undefined)) without += 1;
-      for (const { change } of control.body.changes) kinds.add(change);
-      const { signatures } = next.policy;
-      policies.add(signatures);
-      if (what === 'policy' && signatures !== 'quorum')
-        t.ok(signatures > quorumsOf(next).f, `${signatures} signatures`);
+t.test('[EPO-3] simulated operators submit each kind of change, with no more signatures than needed', async (t) => {
+  const { cluster } = begin({ spare: 3, parameters: { checkpointInterval: 16 } });
+  const changes = new Changes(cluster, { broken: new Set(), realSignatures: false });
+  load(cluster, { clients: 2, everyMs: 25, untilMs: Number.POSITIVE_INFINITY });
+  cluster.run(500);
+  const kinds = new Set<string>();
+  const policies = new Set<number | 'quorum'>();
+  const first = new Set(cluster.operators.map(({ publicKey }) => toHex(publicKey)));
+  let [alone, exact, renewed, without] = [0, 0, 0, 0];
+  for (let pick = 0; pick < 63; pick++) {
+    const what = CHANGE_KINDS[pick % CHANGE_KINDS.length]!;
+    const { epoch } = cluster.nodes[changes.members[0]!]!;
+    changes.submit({ kind: 'change', what, pick: 7919 * pick });
+    const ended = () => changes.members.every((id) => cluster.nodes[id]!.epoch.epoch > epoch.epoch);
+    // A change is refused if it has no effect, or if no later change could be signed.
+    if (!cluster.until(ended, 600)) continue;
+    // Time for an epoch in which one operator alone is enough.
+    cluster.run(400);
+    const next = cluster.nodes[changes.members[0]!]!.epoch;
+    const { block } = cluster.delivered[0]!.concat(...cluster.delivered).find(
+      (each) => each.block.header.height === next.start.height,
+    )!;
+    const control = decodeControl(native.sha256, block.bundles[0]!.transactions[0]!);
+    if ('refused' in control) throw new Error(control.refused);
+    const { need } = signaturesNeeded(epoch);
+    if (control.signatures.length === need) exact += 1;
+    else {
+      t.equal(control.signatures.length, 1);
+      t.ok(what === 'rekey' || what === 'address', what);
+      alone += 1;
     }
-    t.same(
-      kinds,
-      new Set([
-        ...['add-member', 'remove-member', 'replace-replica-key', 'replace-operator-key'],
-        ...['change-address', 'set-parameter', 'set-policy'],
-      ]),
-    );
-    t.ok(policies.size > 2, [...policies].join());
-    t.ok(exact > 25 && alone > 3 && renewed > 15 && without > 0, `${exact}, ${alone}, ${renewed}, ${without}`);
-    t.comment(
-      `${exact} signed by as many as needed, ${alone} by one, ${renewed} with new keys, ${without} without all`,
-    );
-  },
-);
+    if (control.signatures.some(({ operatorKey }) => !first.has(toHex(operatorKey)))) renewed += 1;
+    if (next.members.some(({ operatorKey }) => operatorKey === undefined)) without += 1;
+    for (const { change } of control.body.changes) kinds.add(change);
+    const { signatures } = next.policy;
+    policies.add(signatures);
+    if (what === 'policy' && signatures !== 'quorum') t.ok(signatures > quorumsOf(next).f, `${signatures} signatures`);
+  }
+  t.same(
+    kinds,
+    new Set([
+      ...['add-member', 'remove-member', 'replace-replica-key', 'replace-operator-key'],
+      ...['change-address', 'set-parameter', 'set-policy'],
+    ]),
+  );
+  t.ok(policies.size > 2, [...policies].join());
+  t.ok(exact > 25 && alone > 3 && renewed > 15 && without > 0, `${exact}, ${alone}, ${renewed}, ${without}`);
+  t.comment(`${exact} signed by as many as needed, ${alone} by one, ${renewed} with new keys, ${without} without all`);
+});
 
-t.test('[EPO-17] a member comes while another is down', async (t) => {
+t.test('[EPO-17] a member joins while another is down', async (t) => {
   const { cluster, operators, order, everywhere } = begin({ spare: 1 });
   cluster.run(20);
   t.ok(everywhere(order('four')));
@@ -317,7 +311,7 @@ t.test('[EPO-17] a member comes while another is down', async (t) => {
 
 const points: readonly CrashPoint[] = ['write-begun', 'log-written', 'guard-written', 'spoken', 'epoch-ended'];
 
-t.test('[EPO-12] over a crash at every point of a write, of every replica, around the end of an epoch', async (t) => {
+t.test('[EPO-12] any replica crashes at any point of a write around the end of an epoch', async (t) => {
   for (const point of points)
     for (const victim of [0, 2])
       for (const kept of ['lost', 'kept'] as const)
@@ -347,69 +341,72 @@ t.test('[EPO-12] over a crash at every point of a write, of every replica, aroun
             )
           )
             t.fail(`${where}: ${cluster.nodes.map(({ epoch }) => epoch.epoch)}`);
-          // It may strike after that.
+          // The crash may come later.
           cluster.run(2_000);
           t.ok(inEpoch(1) && everywhere(order('after', 3), 20_000), where);
         }
 });
 
-t.test('[EPO-9] [EPO-12] the last block is prepared when the primary goes, and decided in the next view', async (t) => {
-  // One other holds it prepared, or all of them do; or the one that goes had decided it, alone.
-  for (const how of ['one', 'all', 'decided'] as const)
-    for (const realSignatures of [false, true]) {
-      const { cluster, operators, order, everywhere, inEpoch } = begin({ realSignatures });
-      cluster.run(20);
-      t.ok(everywhere(order('before')));
-      // Blocks in flight below it are held up like it.
-      cluster.tamper = (_, to, message) => {
-        if (message.kind === 'commit' && message.view === 0) return how === 'decided' && to === 0 ? message : null;
-        return message.kind === 'prepare' && message.view === 0 && how === 'one' && to !== 3 ? null : message;
-      };
-      const inFlight = order('in flight');
-      const proposed = () => cluster.nodes[1]!.core?.explainBundle(inFlight.digest).height ?? null;
-      t.ok(cluster.until(() => proposed() !== null, 100));
-      const change = operators.bundle([set('window', 4)]);
-      cluster.submit(0, change);
-      const heldBy = (id: number) => {
-        const { core } = cluster.nodes[id]!;
-        const at = core?.explainBundle(change.digest).height ?? null;
-        return core === null || at === null ? null : core.explainHeight(at);
-      };
-      const prepared = () => [1, 2, 3].filter((id) => heldBy(id)?.stage === 'prepared');
-      const gone = () => how !== 'decided' || cluster.nodes[0]!.epoch.epoch === 1;
-      t.ok(
-        cluster.until(() => prepared().length >= (how === 'one' ? 1 : 3) && gone(), 400),
-        how,
-      );
-      t.strictSame(prepared(), how === 'one' ? [3] : [1, 2, 3]);
-      t.strictSame(
-        [1, 2, 3].map((id) => Number(cluster.nodes[id]!.epoch.epoch)),
-        [0, 0, 0],
-        'nobody else has decided it',
-      );
-      const last = heldBy(3)!;
-      t.equal(last.view, 0);
-      cluster.crash(0);
-      t.ok(inEpoch(1), 'the others end the epoch without it');
-      t.ok(cluster.viewChanges > 0);
-      for (const id of [1, 2, 3]) {
-        const { start } = cluster.nodes[id]!.epoch;
-        t.strictSame(
-          [start.height, toHex(start.hash)],
-          [last.height, toHex(last.candidates[0]!.hash)],
-          'that very block',
+t.test(
+  '[EPO-9] [EPO-12] the last block is prepared when the primary fails, and decided in the next view',
+  async (t) => {
+    // Three cases: one backup has prepared the block, all have, or only the failing primary has decided it.
+    for (const how of ['one', 'all', 'decided'] as const)
+      for (const realSignatures of [false, true]) {
+        const { cluster, operators, order, everywhere, inEpoch } = begin({ realSignatures });
+        cluster.run(20);
+        t.ok(everywhere(order('before')));
+        // This also delays the earlier blocks in flight.
+        cluster.tamper = (_, to, message) => {
+          if (message.kind === 'commit' && message.view === 0) return how === 'decided' && to === 0 ? message : null;
+          return message.kind === 'prepare' && message.view === 0 && how === 'one' && to !== 3 ? null : message;
+        };
+        const inFlight = order('in flight');
+        const proposed = () => cluster.nodes[1]!.core?.explainBundle(inFlight.digest).height ?? null;
+        t.ok(cluster.until(() => proposed() !== null, 100));
+        const change = operators.bundle([set('window', 4)]);
+        cluster.submit(0, change);
+        const heldBy = (id: number) => {
+          const { core } = cluster.nodes[id]!;
+          const at = core?.explainBundle(change.digest).height ?? null;
+          return core === null || at === null ? null : core.explainHeight(at);
+        };
+        const prepared = () => [1, 2, 3].filter((id) => heldBy(id)?.stage === 'prepared');
+        const gone = () => how !== 'decided' || cluster.nodes[0]!.epoch.epoch === 1;
+        t.ok(
+          cluster.until(() => prepared().length >= (how === 'one' ? 1 : 3) && gone(), 400),
+          how,
         );
-        const end = cluster.delivered[id]!.find(({ block }) => block.header.height === last.height);
-        t.ok((end?.certificate?.view ?? 0) > 0, 'and in a later view');
+        t.strictSame(prepared(), how === 'one' ? [3] : [1, 2, 3]);
+        t.strictSame(
+          [1, 2, 3].map((id) => Number(cluster.nodes[id]!.epoch.epoch)),
+          [0, 0, 0],
+          'nobody else has decided it',
+        );
+        const last = heldBy(3)!;
+        t.equal(last.view, 0);
+        cluster.crash(0);
+        t.ok(inEpoch(1), 'the others end the epoch without it');
+        t.ok(cluster.viewChanges > 0);
+        for (const id of [1, 2, 3]) {
+          const { start } = cluster.nodes[id]!.epoch;
+          t.strictSame(
+            [start.height, toHex(start.hash)],
+            [last.height, toHex(last.candidates[0]!.hash)],
+            'that very block',
+          );
+          const end = cluster.delivered[id]!.find(({ block }) => block.header.height === last.height);
+          t.ok((end?.certificate?.view ?? 0) > 0, 'and in a later view');
+        }
+        t.ok(cluster.placeOf(toHex(inFlight.digest))! < last.height);
+        cluster.boot(0);
+        t.ok(inEpoch(1), 'all of them');
+        t.ok(everywhere(order('after', 2)));
       }
-      t.ok(cluster.placeOf(toHex(inFlight.digest))! < last.height);
-      cluster.boot(0);
-      t.ok(inEpoch(1), 'all of them');
-      t.ok(everywhere(order('after', 2)));
-    }
-});
+  },
+);
 
-t.test('[REC-10] a quarantine goes on in the next epoch, and ends there', async (t) => {
+t.test('[REC-10] a quarantine continues in the next epoch, and ends there', async (t) => {
   for (const log of ['kept', 'wiped'] as const) {
     const { cluster, operators, order, everywhere, inEpoch } = begin();
     load(cluster, { clients: 2, everyMs: 40, untilMs: 60_000 });
@@ -429,7 +426,7 @@ t.test('[REC-10] a quarantine goes on in the next epoch, and ends there', async 
       'it ends by the terms of the new one',
     );
     t.ok(node.guard.marks.abstainedHeight >= height + 4 * 4, 'which lie above the block that it starts from');
-    // It has ended: the next epoch finds it like any other.
+    // The quarantine has ended, and does not return in the next epoch.
     cluster.submit(0, operators.bundle([set('window', 2)]));
     t.ok(inEpoch(2));
     t.notOk(node.guard.quarantined);
@@ -440,7 +437,7 @@ t.test('[REC-10] a quarantine goes on in the next epoch, and ends there', async 
   }
 });
 
-t.test('[REC-10] a lost log in a later epoch: no vote until the log is of the epoch of the marks again', async (t) => {
+t.test('[REC-10] a lost log in a later epoch: no vote until the log reaches the epoch of the marks', async (t) => {
   const { cluster, operators, order, everywhere, inEpoch } = begin();
   t.ok(everywhere(order('before')));
   cluster.submit(0, operators.bundle([set('window', 4)]));
@@ -469,9 +466,10 @@ t.test('[REC-3] [REC-10] seeds in which the bound left out the block that the ep
 });
 
 t.test(
-  '[EPO-19] the block that ends the epoch is proved by one that lies, and nobody else has counted its votes',
+  '[EPO-19] a liar proves the block that ends the epoch, and no other replica has counted its votes',
   async (t) => {
-    // Three of five have sent their commits and stopped voting there; the liar has the fourth, and the others follow what it proves.
+    // Three of five have sent their commits and stopped voting in that epoch. The liar has the fourth commit, and the others follow its
+    // proof.
     const { failure } = simulate({ seed: 135, n: null, ms: 60_000, realSignatures: null, changes: true });
     t.equal(failure, null);
   },
@@ -511,7 +509,7 @@ t.test('[EPO-12] everybody crashes at the end of the epoch', async (t) => {
   }
 });
 
-t.test('[EPO-17] members come and go with faults of all kinds, from seeds', async (t) => {
+t.test('[EPO-17] members join and leave under faults of all kinds, from seeds', async (t) => {
   let epochs = 0;
   let crashes = 0;
   for (const seed of seeds(1, Number(process.env.SEEDS ?? 30))) {

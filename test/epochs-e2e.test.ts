@@ -1,5 +1,5 @@
-// A network of real processes through several epochs: a limit and a key are changed, one replica sleeps through both, a fifth joins, and the first
-// primary leaves; orders go on all the time, and everything is proved from the genesis document at the end.
+// Real processes go through several epochs. A limit and a key change while one replica is down, a fifth joins, and the first primary
+// leaves. Ordering never stops, and at the end everything is verified from the genesis document.
 // Suite: long, 160 s.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -40,7 +40,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   const operators = [0, 1, 2, 3].map((i) => `net/operators/node-${i}.key`);
   const four = [0, 1, 2, 3].map((i) => `node-${i}`);
 
-  // The key that will follow node-2's is there from the start.
+  // The next key of node-2 exists from the start.
   await ok('keys', 'generate', 'net/node-2/new.key', '--unsealed', '--sign-state', 'net/genesis.json');
   writeFileSync(join(dir, 'net/node-2/config.json'), JSON.stringify({ ...config('node-2'), nextKey: 'new.key' }));
   for (const name of four) start(name);
@@ -54,7 +54,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   t.teardown(() => client.close());
   const lost: string[] = [];
   client.on('disconnected', ({ replica }) => lost.push(replica));
-  // Those who dialled each other at once have given up one of two connections.
+  // Replicas that dialled each other at the same time have closed one of their two connections.
   const disconnects = async (names = four) => {
     const metrics = names.map(async (name) => await (await fetch(`${door(name)}/metrics`)).text());
     return (await Promise.all(metrics)).map((text) => text.match(/^synod_transport_disconnects_total.*$/gm));
@@ -68,12 +68,12 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   t.strictSame(lost, [], '[EPO-22] the doors have stayed open');
   t.strictSame(await disconnects(), before, 'and so have the links between them');
 
-  // Asleep through two changes.
+  // This replica misses two changes.
   const asleep = nodes.get('node-3')!;
   asleep.child.kill('SIGTERM');
   t.equal((await asleep.ended).code, 0);
   const three = four.slice(0, 3);
-  // Of those that are awake: the end of the other one may not have been counted yet.
+  // Count only among the running replicas: the disconnect of the stopped one may not be counted yet.
   const between = async () =>
     (await disconnects(three)).map((lines) => lines?.filter((line) => !line.includes('peer="3"')) ?? []);
   const awake = await between();
@@ -126,7 +126,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   });
   await order('from another place');
 
-  // A log is lost: its marks are of a later epoch than an empty one, and it comes back there.
+  // A replica loses its log. Its marks are of a later epoch than the empty log, and it rejoins in that epoch.
   await stop('node-1');
   const repaired = await ok('repair', 'net/node-1/config.json', '--log');
   t.match(repaired.stdout, /log: none yet\nnothing to repair; next: synod start \S+\n$/);
@@ -139,7 +139,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   start('node-1');
   await inEpoch(4, four);
 
-  // A fifth follows until it is a member.
+  // A fifth node observes until it becomes a member.
   mkdirSync(join(dir, 'net/node-4'));
   await ok('keys', 'generate', 'net/node-4/replica.key', '--unsealed', '--sign-state', 'net/genesis.json');
   await ok('keys', 'generate', 'fifth.key', '--unsealed');
@@ -174,7 +174,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   await inEpoch(5, five);
   await order('five of them');
 
-  // The first primary goes; its process ends, and says why.
+  // The first primary is removed. Its process exits and reports why.
   await change('node-1', [...operators.slice(1), 'fifth.key'], ['member', 'remove', 'node-0']);
   await inEpoch(6, five.slice(1));
   const gone = await nodes.get('node-0')!.ended;
@@ -199,7 +199,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   const followed = await ok('follow', '--network', 'net', '--from', `${height}`, '--to', `${height}`, '--json');
   t.match(JSON.parse(followed.stdout), { height, epoch: 6, proposer: /^node-[1-4]$/ });
 
-  // Everything, from the genesis document.
+  // Verify everything from the genesis document.
   for (let i = 1; i <= receipts; i++) await ok('verify', `${i}.receipt`, ...genesis);
   const newest = nodes.get('node-4')!;
   newest.child.kill('SIGTERM');

@@ -1,5 +1,5 @@
-// A real network that grows from four to seven and shrinks to four again while clients order without a pause, until none of the members that it began
-// with is left: a backup is down during one change, the primary of the moment goes first, and the limits of a batch are others on the way.
+// A real network grows from four to seven members and shrinks to four under constant load, until no original member is left. A backup is
+// down during one change, the current primary leaves first, and the batch limits change too.
 // Suite: long, 270 s.
 
 import { readFileSync } from 'node:fs';
@@ -34,7 +34,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
     t.teardown(() => client.close());
     return client;
   };
-  // They are never told an address but those of the first four.
+  // The clients are given only the addresses of the first four members.
   const clients = await Promise.all([0, 1, 2, 3].map(() => join_(originals)));
   const load = new SteadyLoad(clients);
   const more = (count: number) => {
@@ -43,7 +43,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   };
 
   const primaryOf = async (by: string) => (await fetchStatus(door(by), 2_000))?.primary.name;
-  /** Signed by as few operators as are enough, and by those of the newest members first. */
+  /** Signs with as few operators as needed, preferring those of the newest members. */
   const change = async (by: string, args: readonly string[], joining?: readonly string[]) => {
     const { quorum } = byzantineQuorums(members.length);
     const operators = members.slice(-quorum).map((name) => operatorKeys.get(name)!);
@@ -53,7 +53,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
     t.equal(Number(began), ++epoch, args.join(' '));
     return Number(height);
   };
-  /** Made, followed until it is close, promoted. */
+  /** Creates a node, lets it observe until it has nearly caught up, and promotes it. */
   const grow = async (name: string, down: readonly string[] = []) => {
     operatorKeys.set(name, `${name}.key`);
     await ok('keys', 'generate', `${name}.key`, '--unsealed');
@@ -96,7 +96,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   await grow('node-6');
   t.equal(members.length, 7, 'seven');
 
-  // Each epoch begins under the member that is the first of those that are left: as a rule each of these is the primary of the moment.
+  // The first remaining member leads each new epoch, so each removal usually hits the current primary.
   const removed: string[] = [];
   const led: string[] = [];
   const shrinkFirst = async () => {
@@ -114,7 +114,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   t.same(removed.toSorted(), originals, 'all of the first');
   t.ok(led.length > 0, `the primary of the moment was removed: ${led}`);
 
-  // Nobody is left at any address that its config names.
+  // No member is left at any address in this node's config.
   await stop('node-5');
   start('node-5');
   await inEpoch(epoch, members);

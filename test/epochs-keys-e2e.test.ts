@@ -1,5 +1,5 @@
-// Keys of a real network are replaced in every way there is: a replica's by its own operator alone, an operator's, and one that is lost, by the others. And
-// what a node without a vote answers to those who ask it for more than blocks.
+// Replaces keys in a real network: a replica key by its own operator, an operator key, and a lost key by the other operators. Also tests
+// what an observer serves besides blocks.
 // Suite: long, 100 s.
 
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
@@ -43,7 +43,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   await net.observer('node-4', { peers });
   await order();
 
-  // By its own operator alone: too soon in the first blocks of an epoch.
+  // The replica's own operator signs alone, which is refused in the first blocks of an epoch.
   const own = ['--key', 'net/node-2/new.key'];
   const alone = await change('node-2', [operatorOf(2)], ['member', 'rotate', 'node-2', ...own], [...own, '--at', '1']);
   const soon = await synod('control', 'submit', alone, ...GENESIS, '--http', door('node-2'));
@@ -60,7 +60,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   t.match(shown.stdout, /control-unauthorised/, 'one of another member does not do');
   t.equal(shown.code, 3);
 
-  // Another operator, whose key counts from then on, and not the one before.
+  // An operator key is replaced. From then on only the new key counts.
   await ok('keys', 'generate', 'operator.key', '--unsealed');
   const operator = ['member', 'operator', 'node-1', '--key', 'operator.key'];
   t.match(
@@ -98,7 +98,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   start('node-3');
   await inEpoch(4, four);
 
-  // What an observer serves beside blocks: the receipts of every epoch that it has followed, and headers.
+  // Besides blocks, an observer serves headers, and the receipts of every epoch that it has followed.
   await order();
   await isClose('node-4', 'node-0');
   const ask = async (path: string) => {

@@ -57,7 +57,7 @@ t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members
   await rotate('node-2', 'net/node-2/new.key');
   await inEpoch(1, four);
 
-  /** As a member, whether it votes again or not. */
+  /** Waits until the node is a member of the current epoch. It may not vote yet. */
   const isBack = (name: string) =>
     eventually(`${name} is in epoch ${epoch}`, async () => {
       const now = await status(name);
@@ -76,7 +76,7 @@ t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members
   };
   await comeBack('node-2', 'once');
 
-  // Replaced once more; the key of the genesis document is gone for good.
+  // The key is replaced again, and the key of the genesis document no longer exists.
   await stop('once');
   await newKey('net/once/third.key');
   const { nextKey, ...rest } = JSON.parse(readFileSync(join(dir, 'net/once/config.json'), 'utf8'));

@@ -45,7 +45,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
     clients.push(client);
     return client;
   };
-  // It lives through all that follows, and its stream with it.
+  // This client and its stream stay open through all later changes.
   const lasting = await join_();
   const heights: number[] = [];
   const streamed = (async () => {
@@ -53,7 +53,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   })().catch(() => undefined);
   const first = await lasting.submit(Buffer.from('first'));
 
-  // Asleep while the three others change their keys, one after the other.
+  // This replica is down while the other three change their keys, one by one.
   await stop('node-3');
   for (const [index, name] of four.slice(0, 3).entries()) {
     const key = `net/${name}/new.key`;
@@ -64,7 +64,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   }
   t.equal(lasting.epochs.last.epoch, 3, 'the client has crossed all three');
 
-  // It knows nobody's key, and nobody needs to tell it how: no flag, no file.
+  // The replica knows no current key, and returns without a flag or a file.
   start('node-3');
   await inEpoch(3, four);
   await stop('node-0');
@@ -89,7 +89,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
     for (let i = 0; i < 100; i++) await late.submit(Buffer.from(`block ${i}`));
   await eventually('blocks are forgotten', async () => (await status('node-1'))!.lowest > 1);
 
-  // A fifth that is no member: it begins at a checkpoint, and serves.
+  // A fifth node, an observer, starts from a checkpoint and serves clients.
   const members = Object.fromEntries(old.map(({ name, url }) => [name, url]));
   const fifthUrl = await net.observer('node-4', { peers: members, retainBlocks: 1_024 });
   await isClose('node-4', 'node-1');
@@ -106,7 +106,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
     'it takes none',
   );
 
-  // A sixth follows the fifth alone, and a client the sixth.
+  // A sixth node follows only the fifth, and a client follows the sixth.
   const sixthUrl = await net.observer('node-5', { peers: {}, sources: { 'node-4': fifthUrl }, retainBlocks: 1_024 });
   await isClose('node-5', 'node-1');
   const reader = await connect({
@@ -121,7 +121,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
     break;
   }
 
-  // Promoted when it is close: a height of long ago is refused with the distance.
+  // A node is promoted only when it has nearly caught up. An old height is refused, and the error gives the distance.
   await ok('keys', 'generate', 'fifth.key', '--unsealed');
   const add = ['member', 'add', 'node-4', '--key', 'net/node-4/replica.key', '--operator', 'fifth.key'];
   const address = ['--address', fifthUrl];

@@ -131,7 +131,7 @@ t.test('[WIRE-32] no bytes make the reader of documents throw, and what it accep
   t.equal(codeOf(decodeEpoch(sha256, new Uint8Array(200_000))), 'payload-malformed');
 });
 
-t.test('[EPO-2] a control transaction is good for one epoch, by number and hash, and up to its height', async (t) => {
+t.test('[EPO-2] a control transaction is valid for one epoch, by number and hash, and up to its height', async (t) => {
   const world = new EpochWorld();
   const { epoch } = world;
   const draft = { changes: [set('blockBytesMax', 300_000)], by: abc };
@@ -148,7 +148,7 @@ t.test('[EPO-2] a control transaction is good for one epoch, by number and hash,
   t.equal(codeOf(judgeControl(world.epoch, opened(used), asHeight(2))), 'control-epoch', 'it cannot be used twice');
 });
 
-t.test('[EPO-3] the policy of the epoch at hand decides who may end it', async (t) => {
+t.test('[EPO-3] the policy of the current epoch decides who may end it', async (t) => {
   const { epoch } = new EpochWorld();
   const changes = [set('blockBytesMax', 300_000)];
   t.same(signaturesNeeded(epoch), { need: 3, operators: 4 }, 'by default a quorum of the operators');
@@ -160,7 +160,7 @@ t.test('[EPO-3] the policy of the epoch at hand decides who may end it', async (
   t.equal(verdict(two, { changes, by: ['a', 'd'] }), 'ok');
   t.equal(verdict(two, { changes, by: ['d'] }), 'control-unauthorised');
 
-  // Its own replica key and address a member changes alone, but not as often as it likes.
+  // A member may change its own replica key and address alone, but only at a limited rate.
   const soon = epoch.start.height + epoch.parameters.checkpointInterval;
   const own = { changes: [rekey('b', 'b2')], by: ['b'], joins: { b2: soon } };
   t.equal(verdict(epoch, own, soon - 1), 'control-too-soon');
@@ -189,7 +189,7 @@ t.test('[EPO-3] the policy of the epoch at hand decides who may end it', async (
   );
 });
 
-t.test('[EPO-4] new replica keys have signed for the change, and are close behind', async (t) => {
+t.test('[EPO-4] new replica keys must sign the change, and must have nearly caught up', async (t) => {
   const { epoch } = new EpochWorld();
   const far = JOIN_INTERVALS_MAX * epoch.parameters.checkpointInterval;
   const draft = (joins: Draft['joins']): Draft => ({ changes: [adding('e')], by: abc, joins: joins! });
@@ -225,7 +225,7 @@ t.test('[EPO-4] new replica keys have signed for the change, and are close behin
   ];
   for (const [code, control] of wrong) t.equal(codeOf(controlFlaw(native, epoch.chainId, control)), code);
 
-  // A bundle with such a one is refused like one with a wrong signature of its own, before a core hears of it.
+  // Such a bundle is refused before it reaches a core, like a bundle with an invalid signature.
   const world = new EpochWorld();
   const good = controlFor(world.epoch, draft({ e: 1 }));
   const body = opened(good);
@@ -239,7 +239,7 @@ t.test('[EPO-4] new replica keys have signed for the change, and are close behin
   t.notOk(verifyBundle(world.bundle('before', bad), context), 'wherever in the bundle it stands');
 });
 
-t.test('[EPO-5] the next epoch is one that can run, and be ended again', async (t) => {
+t.test('[EPO-5] the next epoch must be able to run, and to end', async (t) => {
   const { epoch } = new EpochWorld(['a', 'b', 'c', 'd', 'e', 'f', 'g']);
   const by = ['a', 'b', 'c', 'd', 'e'];
   const code = (changes: readonly Change[], joins: Draft['joins'] = {}) =>
@@ -363,7 +363,7 @@ function careless(world: EpochWorld, bundles: Block['bundles']): Block {
 }
 
 t.test(
-  '[EPO-7] what may not end the epoch is refused: at the pool, in a proposal, before a vote; and nothing halts',
+  '[EPO-7] an invalid control transaction is refused at the pool, in a proposal and before a vote; nothing halts',
   async (t) => {
     const world = new EpochWorld();
     const { ledger } = world;
@@ -407,7 +407,7 @@ t.test(
   },
 );
 
-t.test('[EPO-8] a control transaction stands alone in its block, and first among what waits', async (t) => {
+t.test('[EPO-8] a control transaction is alone in its block, and goes before other waiting bundles', async (t) => {
   const world = new EpochWorld();
   const { ledger } = world;
   const plain = world.bundle('plain');
@@ -433,7 +433,7 @@ t.test('[EPO-9] nothing extends a block that ends the epoch, decided or not', as
   t.notOk(ledger.endsEpoch([before]));
   t.equal(ledger.build([before, end], { ...at, bundles: [world.bundle('after')] }), null, 'none is proposed');
 
-  // One that a faulty primary proposes on top of it: sound in everything else.
+  // A faulty primary proposes an otherwise valid block on top of the end.
   const other = new Ledger({ sha256, genesis: world.genesis });
   const twin = other.build([], { ...at, bundles: [world.bundle('before')] })!;
   const after = other.build([twin], { ...at, bundles: [world.bundle('after')] })!.block;
@@ -532,7 +532,7 @@ t.test('[EPO-11] [WIRE-34] from the genesis document alone to the members of any
   t.equal(codeOf(verifyDecided(decided, { genesis: world.genesis, crypto: native })), 'certificate-epoch');
 });
 
-t.test('[EPO-11] a link with anything changed in it proves nothing', async (t) => {
+t.test('[EPO-11] any change makes an epoch proof invalid', async (t) => {
   const world = new EpochWorld();
   world.idle(1).end({ changes: [adding('e')], by: abc, joins: { e: 1 } });
   const [link] = world.links as [Bytes];
@@ -551,7 +551,7 @@ t.test('[EPO-11] a link with anything changed in it proves nothing', async (t) =
     t.equal(codeOf(decodeEpochProof(link.subarray(0, length))), 'payload-malformed');
 });
 
-t.test('[EPO-11] the members of one epoch cannot speak for another; two ends of one epoch are a fork', async (t) => {
+t.test('[EPO-11] the members of one epoch cannot sign for another; two ends of one epoch are a fork', async (t) => {
   const world = new EpochWorld();
   const rival = new EpochWorld();
   world.idle(1).end({ changes: [adding('e')], by: abc, joins: { e: 1 } });
@@ -576,7 +576,7 @@ t.test('[EPO-11] the members of one epoch cannot speak for another; two ends of 
   );
 });
 
-t.test('[EPO-11] a follower crosses epochs by the blocks themselves; without bodies, by the links', async (t) => {
+t.test('[EPO-11] a follower crosses epochs by the blocks, or by epoch proofs if it has no bodies', async (t) => {
   const world = longWorld();
   const verifierOf = (epochs: EpochChain | undefined) =>
     new ChainVerifier({
@@ -615,7 +615,7 @@ t.test('[EPO-11] a follower crosses epochs by the blocks themselves; without bod
 const operatorsOf = ({ members }: EpochDocument) =>
   members.flatMap((m) => (m.operatorKey === undefined ? [] : [m.name]));
 
-t.test('whatever operators sign, the verdict is one, and every epoch that comes of it can run', async (t) => {
+t.test('any signed change has a single verdict, and every resulting epoch can run', async (t) => {
   const names = fc.constantFrom(...'abcdefgh');
   const change: fc.Arbitrary<Change> = fc.oneof(
     names.map(adding),
@@ -659,7 +659,7 @@ t.test('whatever operators sign, the verdict is one, and every epoch that comes 
           const { members, parameters, policy } = world.epoch;
           t.equal(world.epoch.epoch, before + 1);
           t.ok(members.every(({ id }, i) => id === i));
-          // It is a genesis document that would be accepted, and it has a policy that can be met.
+          // The epoch would be valid as a genesis document, and its policy can be met.
           const text = JSON.stringify({
             synod: 1,
             name: 'x',
@@ -687,7 +687,7 @@ t.test('whatever operators sign, the verdict is one, and every epoch that comes 
   t.ok(ended > 20, `${ended} epochs ended`);
 });
 
-t.test('a genesis document names operators, addresses and a policy, or says which of them is wrong', async (t) => {
+t.test('operators, addresses and the policy of a genesis document are checked, and errors name them', async (t) => {
   const { document } = genesisWith(['a', 'b', 'c', 'd'], { policy: { signatures: 2 } });
   const sound = JSON.parse(new TextDecoder().decode(document));
   const parsed = (json: object) => {
@@ -747,7 +747,7 @@ t.test('[EPO-17] an observer keeps the log that a member starts from, through ev
   );
 });
 
-t.test('[EPO-12] [FLR-1] what a core inherits is what the log gives back', async (t) => {
+t.test('[EPO-12] [FLR-1] a core inherits the same state that it would read from the log', async (t) => {
   const world = new EpochWorld();
   world.idle(3).end({ changes: [{ change: 'set-parameter', parameter: 'window', value: 5 }], by: abc });
   const disk = new SimDisk();

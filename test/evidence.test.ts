@@ -47,7 +47,7 @@ import { EverythingSaid } from './support/said.ts';
 import { load, torment } from './support/torment.ts';
 import * as fx from './support/wire-fixtures.ts';
 
-// Seconds on an idle machine; on a busy one a whole suite runs beside it.
+// These tests take seconds on an idle machine, but much longer on a busy one.
 t.setTimeout(0);
 
 const T = 500;
@@ -63,7 +63,7 @@ const genesis: Genesis = {
 };
 const context = { genesis, crypto: native };
 
-// ---- what proves something ----------------------------------------------------------------------------------------------
+// ---- valid and invalid evidence
 
 const vote = (kind: Vote['kind'], view: number, height: number, hash: number): Vote => ({
   kind,
@@ -94,7 +94,7 @@ const opening = (view: number, senders: readonly number[], of: Block | null = nu
   viewChanges: senders.map((sender) => fx.viewChange(view, sender, of)),
 });
 
-/** Votes for blocks of fx.chain, and of another chain that parts from it at height 1. */
+/** Votes for blocks of fx.chain, and of another chain that forks from it at height 1. */
 const blocks = fx.chain(4);
 const voteOn = (kind: Vote['kind'], of: Block): Vote => ({ ...vote(kind, 4, of.header.height, 0), hash: of.hash });
 const headersUp = (from: number, to: number) => blocks.slice(from - 1, to).map(({ headerBytes }) => headerBytes);
@@ -173,7 +173,7 @@ t.test('EVD-1, EVD-2, EVD-3: each pair that no honest replica signs proves its k
   t.strictSame(conflict, { offence: 'two-prepares', epoch: 0, view: 4, height: 1 });
 });
 
-t.test('EVD-3: what an honest replica does sign proves nothing', async (t) => {
+t.test('EVD-3: messages that an honest replica may sign are not evidence', async (t) => {
   const prepared = fx.certificate(one, 'prepare', 4);
   const innocent: readonly (readonly [string, ReplicaMessage, ReplicaMessage])[] = [
     ['another view', vote('prepare', 4, 1, 1), vote('prepare', 5, 1, 2)],
@@ -206,7 +206,7 @@ t.test('EVD-3: what an honest replica does sign proves nothing', async (t) => {
     t.equal(codeOf(encodeEvidence(pieceOf(a, b, links))), 'evidence-no-conflict', name);
   const same = pieceOf(cases[1]!.a, cases[1]!.a);
   t.equal(codeOf(encodeEvidence(same)), 'evidence-order second', 'the same twice');
-  // A message that has a place of its own is not a statement of this kind.
+  // Only pledges and proposals can be evidence.
   t.throws(() => pieceOf({ kind: 'fetch-checkpoint' }, cases[0]!.a), /pledges and proposals/);
 });
 
@@ -236,7 +236,7 @@ t.test('EVD-3: a view-change denies exactly the commits that its sender could no
 t.test('EVD-1, EVD-2: any change makes a piece of evidence invalid', async (t) => {
   for (const { name, a, b, links } of cases) {
     const bytes = encodeEvidence(pieceOf(a, b, links));
-    // Every byte of the small ones; of those with certificates inside, enough of them.
+    // Changes every byte of small pieces, and a sample of the bytes of pieces with certificates.
     const step = bytes.length > 2_000 ? 13 : 1;
     for (let at = 0; at < bytes.length; at += step)
       for (const change of [1, 0x80]) {
@@ -249,7 +249,7 @@ t.test('EVD-1, EVD-2: any change makes a piece of evidence invalid', async (t) =
       t.match(verifyEvidence(bytes.subarray(0, cut), context), { refused: String });
     t.match(verifyEvidence(Uint8Array.of(...bytes, 0), context), { refused: 'payload-malformed' }, `${name}: a rest`);
   }
-  // Each field by itself, and what it is refused for.
+  // Changes each field separately, and checks the reason for the refusal.
   const [first, second] = [fx.signed(vote('commit', 4, 1, 1)), fx.signed(vote('commit', 4, 1, 2))];
   const number = { commit: 18, prepare: 17, status: 1, 'pre-prepare': 16 } as const;
   const parts = (changes: Partial<Record<string, WireValue>> = {}): Bytes => {
@@ -304,7 +304,7 @@ t.test('EVD-1, EVD-2: any change makes a piece of evidence invalid', async (t) =
   for (const [name, changes, code] of fields) t.equal(codeOf(parts(changes)), code, name);
 });
 
-t.test('EVD-4: a witness file holds as a whole or not at all', async (t) => {
+t.test('EVD-4: one invalid part makes a whole witness file invalid', async (t) => {
   const piece = encodeEvidence(pieceOf(cases[0]!.a, cases[0]!.b));
   const message = opening(4, [0, 1, 2], one);
   const frame = encodeFrame(fx.frameOf(message, fx.replicas[0]!));
@@ -335,7 +335,7 @@ t.test('EVD-4: a witness file holds as a whole or not at all', async (t) => {
 
 type Seen = Evidence & { readonly at: number };
 
-/** A cluster whose evidence is looked at whole: both messages, as they were signed. Replicas that are started later as well. */
+/** Returns a cluster that records its evidence with both signed messages, also from replicas that start later. */
 function watched(options: ConstructorParameters<typeof Cluster>[0] = {}): { cluster: Cluster; seen: Seen[] } {
   const cluster = new Cluster({ seed: 3, realSignatures: true, ...options });
   const seen: Seen[] = [];
@@ -366,7 +366,7 @@ function provenBy(cluster: Cluster, { first, second }: Pick<Seen, 'first' | 'sec
 const offencesIn = (cluster: Cluster, seen: readonly Seen[]) =>
   seen.map((each) => `${each.at}: ${each.culprit} ${provenBy(cluster, each).conflict.offence}`);
 
-/** Two blocks that could stand at height 1, by the primary of a view. */
+/** Two valid blocks for height 1, from the primary of a view. */
 function rivals(cluster: Cluster, proposer: number): [Block, Block] {
   const ledger = new Ledger({ sha256: native.sha256, genesis: cluster.genesis });
   const block = (name: string) => {
@@ -413,7 +413,7 @@ function certified(cluster: Cluster, place: Vote, signers: readonly number[]): C
   return { phase, ...rest, signatures };
 }
 
-t.test('ACC-1: two votes of one replica are evidence, whichever phase, also beyond what is counted', async (t) => {
+t.test('ACC-1: two votes of one replica are evidence in any phase, even if they are no longer counted', async (t) => {
   for (const kind of ['prepare', 'commit'] as const) {
     const { cluster, seen } = watched();
     cluster.crash(3);
@@ -424,7 +424,7 @@ t.test('ACC-1: two votes of one replica are evidence, whichever phase, also beyo
     letsRead(cluster);
     t.strictSame(offencesIn(cluster, seen), [`1: 3 two-${kind}s`]);
   }
-  // Prepares of a block that is prepared already are not counted any more; one that contradicts another is looked at all the same.
+  // Once a block is prepared, further prepares are not counted. A conflicting prepare is still checked.
   const { cluster, seen } = watched();
   cluster.crash(3);
   cluster.tamper = (_from, _to, message) => (message.kind === 'commit' ? null : message);
@@ -438,7 +438,7 @@ t.test('ACC-1: two votes of one replica are evidence, whichever phase, also beyo
   t.strictSame(offencesIn(cluster, seen), ['1: 3 two-prepares']);
 });
 
-t.test('ACC-1, PBFT-VC-1, PBFT-PP-4: a proposal beside a prepare or another proposal ends the view', async (t) => {
+t.test('ACC-1, PBFT-VC-1, PBFT-PP-4: a proposal that contradicts a prepare or a proposal ends the view', async (t) => {
   for (const firstWord of ['proposal', 'prepare'] as const) {
     const { cluster, seen } = watched();
     cluster.crash(0);
@@ -487,7 +487,7 @@ t.test('ACC-1: two view-changes of one view, by themselves or in a new-view', as
   cluster.crash(1);
   cluster.crash(3);
   const [x] = rivals(cluster, 0);
-  // Not the observer's own vote: it would stop at it (REC-9).
+  // Avoid the observer's own vote, which would stop it (REC-9).
   const prepared = certified(cluster, voteFor('prepare', 0, x), [1, 2, 3]);
   says(cluster, 3, 0, asking(1, null));
   const viewChanges = [
@@ -500,7 +500,7 @@ t.test('ACC-1: two view-changes of one view, by themselves or in a new-view', as
 });
 
 t.test('ACC-1: two new-views of one view', async (t) => {
-  // So many that two quorums do without the observer: at its own view-change it would stop (REC-9).
+  // Enough members for two quorums without the observer, which would stop on seeing its own view-change (REC-9).
   const { cluster, seen } = watched({ n: 7 });
   cluster.crash(1);
   cluster.crash(3);
@@ -536,12 +536,12 @@ t.test('ACC-1: a commit that its signer hides, and a vote inside a certificate',
   cluster.crash(3);
   const [x, y] = rivals(cluster, 0);
   says(cluster, 3, 2, voteFor('prepare', 0, x));
-  // Another replica's certificate holds the other vote; the colluders 0 and 1 have said nothing to this one.
+  // Another replica's certificate holds the other vote. The colluders 0 and 1 have sent nothing to this replica.
   says(cluster, 1, 2, asking(1, certified(cluster, voteFor('prepare', 0, y), [0, 1, 3])));
   t.strictSame(offencesIn(cluster, seen), ['2: 3 two-prepares']);
 });
 
-t.test('PBFT-PP-9: a replica whose chain is not what was decided votes no more in that view', async (t) => {
+t.test('PBFT-PP-9: a replica whose chain contradicts a decision stops voting in that view', async (t) => {
   const { cluster, seen } = watched();
   cluster.crash(0);
   const [x, y] = rivals(cluster, 0);
@@ -561,7 +561,7 @@ t.test('PBFT-PP-9: a replica whose chain is not what was decided votes no more i
   );
   t.equal(cluster.nodes[3]!.core!.explain().inFlight, 1);
   cluster.partition = null;
-  // At once the next proposal of the same view: its parent is what was decided, not what this replica voted for.
+  // The next proposal of the view follows at once. Its parent is the decided block, not the block that this replica voted for.
   const bundles = [new SimClient(cluster.genesis, 'z').bundle([text('z')])];
   const ledger = new Ledger({ sha256: native.sha256, genesis: cluster.genesis });
   const above = ledger.extend([], y);
@@ -578,7 +578,7 @@ t.test('PBFT-PP-9: a replica whose chain is not what was decided votes no more i
   t.strictSame(seen, []);
 });
 
-// ---- kept ---------------------------------------------------------------------------------------------------------------
+// ---- stored evidence
 
 const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 
@@ -598,7 +598,7 @@ function bookIn(directory: string, of: Pick<Cluster, 'genesis'>, lines: string[]
 }
 
 t.test(
-  'ACC-2, PBFT-PP-4: an equivocating primary is on the disk of an honest replica, and proved offline',
+  'ACC-2, PBFT-PP-4: an honest replica stores evidence against an equivocating primary, which verifies offline',
   async (t) => {
     const { cluster, seen } = watched();
     const directory = join(t.testdir(), 'evidence');
@@ -630,13 +630,13 @@ t.test(
     t.equal(lines.length, book.pieces.length, 'and logged once');
     t.match(lines[0], /^error a replica signed two blocks for height 1 in view 0/);
 
-    // A restart: from the files, with the genesis document alone.
+    // After a restart, the files and the genesis document are enough.
     const again = await open();
     const byId = (kept: typeof book.pieces) => [...kept].sort((a, b) => (a.id < b.id ? -1 : 1));
     t.strictSame(byId(again.pieces), byId(book.pieces));
     const { members } = cluster.genesis;
     t.strictSame(again.guiltyAmong(members), [0], '[WHY-9] it is named as long as it is a member');
-    // The cast: nothing else of a replica is asked here.
+    // The cast is safe: no other part of a replica is used here.
     const restarted = { genesis: cluster.genesis, subscribe() {}, explain: () => ({ proven: [asReplicaId(2)] }) };
     const { proven } = new CurrentReplica(restarted as unknown as Replica, again).explain();
     t.strictSame(proven, [0, 2], '[WHY-9] beside those that the core has caught since its start');
@@ -654,7 +654,7 @@ t.test(
   },
 );
 
-t.test('ACC-2: what is kept is bounded, the oldest stay; damage is told and harms nothing', async (t) => {
+t.test('ACC-2: stored evidence is bounded, and the oldest is kept; damage is reported and harmless', async (t) => {
   const directory = join(t.testdir(), 'evidence');
   const made = settingOf(4);
   const { open, lines, counts } = bookIn(directory, made);
@@ -675,7 +675,7 @@ t.test('ACC-2: what is kept is bounded, the oldest stay; damage is told and harm
   t.equal(lines.filter((line) => line.startsWith('warn more evidence')).length, 3);
   t.equal(counts.get('synod_evidence_total node-1'), piecesPerMemberMax + 3);
 
-  // Not both of one key, or no conflict: a bug of ours; reported, never kept.
+  // A pair from two keys, or without a conflict, is our own bug. Such a pair is reported, and never stored.
   const wrong = { ...pair(3, 1), second: pair(3, 2).second };
   book.found(wrong);
   t.equal(lines.at(-1), 'error invalid evidence was reported');
@@ -725,7 +725,7 @@ t.test('ACC-2: what is kept is bounded, the oldest stay; damage is told and harm
   t.ok(Object.keys(records).length > piecesPerMemberMax);
 });
 
-// ---- honest replicas never give any ---------------------------------------------------------------------------------------
+// ---- no evidence against honest replicas
 
 t.test('ACC-3: the check that watches honest replicas detects two conflicting signatures', async (t) => {
   const heard = (...messages: ReplicaMessage[]) => {

@@ -34,8 +34,8 @@ function begin(protocol: Protocol, options: ClusterOptions = {}) {
 }
 
 /**
- * E of docs/adversary.md, from the moment at which nobody leads any more: T until all have noticed, a quarter for those who must notice too, half of T for each place after the
- * last leader, a heartbeat for the statuses that say so, and the messages.
+ * E of docs/adversary.md, counted from the loss of the leader. E is T to detect the loss, T/4 for the other voters, T/2 for each position
+ * after the last leader, a heartbeat, and the message delays.
  */
 function electionMs(cluster: Cluster): number {
   const { T: timeout, delta, heartbeat } = boundsOf(cluster);
@@ -47,7 +47,7 @@ const ids = (cluster: Cluster) => cluster.nodes.map(({ id }) => Number(id));
 const placeOf = (cluster: Cluster, { digest }: SignedBundle) => cluster.placeOf(toHex(digest));
 const planted = (bugs: readonly PlantedBug[], name: RegExp) => bugs.find((bug) => name.test(bug.name))!.plant!;
 
-/** Twice, and the second time with the rule taken out, which a check must notice. */
+/** Runs a scenario twice. The second run lacks the rule, and must fail. */
 function holdsBy(t: Test, play: () => void, takeOutRule: () => () => void, what: string): void {
   play();
   const restore = takeOutRule();
@@ -60,7 +60,7 @@ function holdsBy(t: Test, play: () => void, takeOutRule: () => () => void, what:
 
 // ---- A28 ------------------------------------------------------------------------------------------------------------------
 
-/** Only these hear each other, both ways. */
+/** Connects only these replicas, in both directions. */
 function links(cluster: Cluster, pairs: readonly (readonly [number, number])[]): void {
   const open = new Set(pairs.flatMap(([a, b]) => [`${a} ${b}`, `${b} ${a}`]));
   cluster.tamper = (from, to, message) => (open.has(`${from} ${to}`) ? message : null);
@@ -79,7 +79,7 @@ t.test('A28 partly connected: a replica that reaches a majority leads within thr
     cluster.submit(hub, bundle);
     const took = msUntil(cluster, () => ids(cluster).every((id) => cluster.has(id, bundle)), 3 * electionMs(cluster));
     t.ok(took !== null, `${protocol}: ${took} ms of ${3 * electionMs(cluster)}`);
-    // In Fast Paxos the hub's own values need no leader; one that is needed is there by then.
+    // In Fast Paxos the hub's own values need no leader, so wait for the election.
     cluster.run(3 * electionMs(cluster));
     const { primary, phase } = cluster.nodes[hub]!.core!.explain();
     t.same([Number(primary), phase === 'view-change'], [hub, false], protocol);
@@ -126,7 +126,7 @@ t.test('A28 a chain: a replica that is cut off from the leader alone, or returns
 
 t.test('A29 a vote or a promise not synced, then a crash: one vote a term, and no promise is broken', async (t) => {
   const points: readonly CrashPoint[] = ['write-begun', 'log-written', 'guard-written', 'spoken'];
-  /** Elections in which everybody that writes is struck, now and then, with each of the two files kept or lost. */
+  /** Runs elections in which replicas sometimes crash during a write. The write to each of the two files may survive or be lost. */
   const play = (protocol: Protocol, Replica?: typeof SpeaksTooSoon) => {
     for (const [seed, point] of points.entries()) {
       const { cluster } = begin(protocol, { n: 3, seed, ...(Replica === undefined ? {} : { Replica }) });
@@ -204,9 +204,10 @@ const hasChanged = ({ nodes, genesis }: Cluster) =>
 const documents = ({ nodes }: Cluster) =>
   new Set(nodes.flatMap(({ epoch }) => (epoch.epoch >= 1 ? [toHex(epoch.hash)] : []))).size;
 
-t.test("A31 two changes of the members, by two leaders, the first of which is not yet anybody's", async (t) => {
-  // The schedule of the bug in Raft's single-server changes (Ongaro, raft-dev, July 2015). S1 appends "add S5" and nobody hears it; S2 is elected and has "remove S1" on one log more,
-  // which is a majority of the three that would be left; then S1 comes back. Here a change counts when it is decided by the members before it, so it is neither's.
+t.test('A31 two changes of the members, by two leaders, while the first is still undecided', async (t) => {
+  // The schedule of the bug in Raft's single-server changes (Ongaro, raft-dev, July 2015). S1 appends "add S5", which no peer receives. S2
+  // is elected and copies "remove S1" to one more log: a majority of the remaining three. Then S1 returns. Here a change counts only when
+  // the old members have decided it, so neither counts yet.
   for (const protocol of ['raft', 'multi-paxos'] as const) {
     const { cluster, leader: s1 } = begin(protocol, { n: 4, spare: 1, operators: true });
     const operators = new Operators(cluster);
@@ -345,7 +346,7 @@ function laterBallot(t: Test, protocol: 'multi-paxos' | 'basic-paxos'): void {
   t.ok(rest.every((id) => cluster.has(id, bundle)));
 }
 
-t.test('PXS-P-2: Paxos Made Simple, section 2.2, what was chosen binds every later ballot', async (t) => {
+t.test('PXS-P-2: Paxos Made Simple, section 2.2, a chosen value binds every later ballot', async (t) => {
   for (const protocol of ['multi-paxos', 'basic-paxos'] as const)
     holdsBy(
       t,
@@ -360,7 +361,7 @@ t.test('PXS-P-2: Paxos Made Simple, section 2.2, what was chosen binds every lat
 const everybodyHas = (cluster: Cluster, bundle: SignedBundle) =>
   mainsOf(cluster.genesis).every((id) => cluster.has(Number(id), bundle));
 
-t.test('A32 CFT-T-1: a replica that hangs unseats nobody, and one that leads is missed once', async (t) => {
+t.test('A32 CFT-T-1: a replica that hangs unseats no leader, and a leader that hangs is replaced once', async (t) => {
   for (const protocol of [...ELECTED, 'cheap-paxos'] as const) {
     const follower = begin(protocol);
     const other = (follower.leader + 1) % 3;
@@ -393,29 +394,26 @@ t.test('A32 CFT-T-1: a replica that hangs unseats nobody, and one that leads is 
   }
 });
 
-t.test(
-  'A32 RAFT-L-3 PXS-L-1: the disk of a leader hangs, and what a majority of the others has is decided',
-  async (t) => {
-    for (const protocol of ELECTED) {
-      const { cluster, client, leader } = begin(protocol);
-      const before = elections(cluster);
-      const until = cluster.now + 8 * T;
-      cluster.slowMs = (id) => (id === leader ? Math.max(0, until - cluster.now) : 0);
-      const bundle = client.bundle([text('not on the disk of the leader')]);
-      cluster.submit(leader, bundle);
-      t.ok(
-        cluster.until(
-          () =>
-            ids(cluster)
-              .filter((id) => id !== leader)
-              .every((id) => cluster.has(id, bundle)),
-          2 * T,
-        ),
-        protocol,
-      );
-      cluster.run(8 * T + 300);
-      t.equal(elections(cluster), before, 'and nobody is elected for it');
-      t.ok(everybodyHas(cluster, bundle));
-    }
-  },
-);
+t.test('A32 RAFT-L-3 PXS-L-1: if the disk of a leader hangs, a majority of the others still decides', async (t) => {
+  for (const protocol of ELECTED) {
+    const { cluster, client, leader } = begin(protocol);
+    const before = elections(cluster);
+    const until = cluster.now + 8 * T;
+    cluster.slowMs = (id) => (id === leader ? Math.max(0, until - cluster.now) : 0);
+    const bundle = client.bundle([text('not on the disk of the leader')]);
+    cluster.submit(leader, bundle);
+    t.ok(
+      cluster.until(
+        () =>
+          ids(cluster)
+            .filter((id) => id !== leader)
+            .every((id) => cluster.has(id, bundle)),
+        2 * T,
+      ),
+      protocol,
+    );
+    cluster.run(8 * T + 300);
+    t.equal(elections(cluster), before, 'and nobody is elected for it');
+    t.ok(everybodyHas(cluster, bundle));
+  }
+});

@@ -1,4 +1,4 @@
-// docs/family.md: its figures are measured here, in simulated delays and writes, and the page must say the same. FAMILY_PAGE=write puts them there.
+// Measures the figures of docs/family.md in simulated delays and writes, and compares them with the page. FAMILY_PAGE=write updates it.
 // Suite: long.
 
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -69,7 +69,7 @@ function measure(protocol: Protocol, n: number, what: 'delays' | 'writes', at: '
   return { steps, messages, toAuxiliary };
 }
 
-/** From the crash of the leader until a bundle that another one was given then is decided there, in view timeouts. */
+/** Returns how many view timeouts a follower needs to decide a bundle that it receives when the leader crashes. */
 function failover(protocol: Protocol, n: number): number {
   const cluster = new Cluster({ n, protocol, seed: 5 });
   const client = new SimClient(cluster.genesis, 'alice');
@@ -126,7 +126,7 @@ t.test('docs/family.md says what the simulator measures', async (t) => {
   t.ok(join(page, '..').endsWith('docs'));
 });
 
-t.test('CHP-1: an auxiliary hears nothing of a decision while the mains are well', async (t) => {
+t.test('CHP-1: an auxiliary receives no message of a decision while the mains are healthy', async (t) => {
   t.equal(measure('cheap-paxos', 3, 'delays', 'leader').toAuxiliary, 0);
   t.equal(measure('cheap-paxos', 5, 'delays', 'leader').toAuxiliary, 0);
 });

@@ -1,5 +1,5 @@
-// The crash-fault family with real processes, sockets and disks: a network of each protocol orders, loses its leader to SIGKILL, goes on, takes it back, and
-// hands out receipts that say what they are worth.
+// Tests each crash-fault protocol with real processes, sockets and disks. The network orders, loses its leader to SIGKILL, continues, and
+// lets it rejoin. Receipts state that they rely on trust.
 // Suite: long, 120 s.
 
 import { execFile } from 'node:child_process';
@@ -11,7 +11,7 @@ import { modulePath } from '../daemon/own-files.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { ChaosStage } from './support/chaos/stage.ts';
 
-// Real processes, on a machine that has other things to do.
+// Real processes are slow on a busy machine.
 t.setTimeout(0);
 
 const program = modulePath('daemon/main.ts');
@@ -46,14 +46,14 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
       const lines = await submit('--lines', '--file', join(folder, 'lines.txt'));
       t.equal(lines.code, 0, lines.stderr);
       t.equal(lines.stdout.trim().split('\n').length, 500, 'two of three order everything');
-      // In basic Paxos nobody leads, and member 0 stands in that place.
+      // Basic Paxos has no leader, so the test uses member 0.
       if (protocol !== 'basic-paxos') t.not(await stage.primary(), leader, 'under another leader');
       stage.start(leader);
       await stage.allUp();
       t.equal((await submit('last')).code, 0);
       t.ok((await stage.allEqual()) >= 3);
 
-      // CFT-PR-1: the proof says what it is worth, and is nothing elsewhere.
+      // CFT-PR-1: the proof states that it relies on trust, and is not valid elsewhere.
       const genesis = join(directory, 'genesis.json');
       const verified = await synod('verify', receipt, '--genesis', genesis);
       t.equal(verified.code, 0, verified.stderr);

@@ -27,7 +27,7 @@ t.test('FST-Q-1: two fast quorums and a majority share a replica, for any n', as
   for (let n = 3; n <= 128; n++) t.ok(2 * fastQuorum(n) + crashQuorums(n).quorum > 2 * n, `n = ${n}`);
 });
 
-t.test('FST-P-1: what binds after a fast round is what a fast quorum may have accepted', async (t) => {
+t.test('FST-P-1: after a fast round, a value binds if a fast quorum may have accepted it', async (t) => {
   const { genesis } = settingOf(5, {}, { realSignatures: false, protocol });
   const options = { genesis, epoch: asEpoch(0), self: asReplicaId(0), sha256: native.sha256 };
   const core = new FastPaxos(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(0));
@@ -45,7 +45,7 @@ t.test('FST-P-1: what binds after a fast round is what a fast quorum may have ac
       })),
       asked,
     ).hash[0];
-  // Five acceptors: four are a fast quorum, so of three that were asked two may be in one with the two that were not.
+  // A fast quorum is four of five. So two of the three that answered may form one with the two that were not asked.
   t.equal(bound(3, [0, 8, 1], [1, 8, 2], [2, 8, 2]), 2);
   t.equal(bound(3, [0, 8, 2], [1, 8, 1], [2, 8, 2]), 2, 'whoever says it');
   t.equal(bound(4, [0, 8, 1], [1, 8, 2], [2, 8, 2], [3, 8, 2]), 2, 'of four three may');
@@ -70,7 +70,7 @@ function ways(of: Protocol, n: number): number {
 
 t.test('FST-A-1 FST-A-2: from another replica than the leader it takes one message delay less', async (t) => {
   t.same([ways('fast-paxos', 5), ways('multi-paxos', 5)], [2, 3], 'to the acceptors and back; and first to the leader');
-  // Of three the leader and the replica itself are a majority, and the leader's acceptance comes with its proposal.
+  // If n = 3, the leader and the replica are a majority, and the leader's acceptance comes with its proposal.
   t.same([ways('fast-paxos', 3), ways('multi-paxos', 3)], [2, 2], 'of three nothing is saved');
 });
 
@@ -78,7 +78,7 @@ t.test('FST-A-1: a leader opens its ballot above all that it has proposed in it'
   const { cluster, client } = begin();
   const away = (cluster.primary + 1) % 3;
   cluster.crash(away);
-  // Of three all three are a fast quorum: the leader orders by itself.
+  // If n = 3, a fast quorum needs all replicas, so the leader orders by itself.
   const before = client.bundle([Buffer.from('with two')]);
   const ids = cluster.live();
   for (const id of ids) cluster.submit(id, before);
@@ -143,7 +143,7 @@ t.test(
     cluster.submit(1, last);
     t.ok(cluster.until(() => cluster.has(1, last), 2 * T));
     t.ok(fast.length > before, 'and values go straight again');
-    // Of three all three are a fast quorum: with one gone everything goes on in classic rounds.
+    // If n = 3, a fast quorum needs all replicas. With one down, ordering continues in classic rounds.
     cluster.crash((cluster.primary + 1) % 3);
     const [first, other] = cluster.live();
     for (let i = 0; i < 5; i++) {

@@ -79,11 +79,11 @@ interface Outcome {
   readonly liars: readonly number[];
   readonly forks: number;
   readonly stopped: number;
-  /** Named by the audit of all that the honest ones keep. */
+  /** The members that an audit of all honest replicas' data accuses. */
   readonly named: readonly number[];
   readonly verdict: string;
   readonly accused: readonly number[];
-  /** Contradictions of honest keys, over all that they said. */
+  /** Contradictions among all messages that honest keys signed. */
   readonly contradictions: readonly string[];
 }
 

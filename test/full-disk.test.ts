@@ -38,7 +38,7 @@ interface Case {
 
 const cases: readonly Case[] = [
   { name: 'neither can be written', limitBytes: 0, says: /guard-poisoned|storage-write-failed/ },
-  // Every other generation stands behind the first slot; the log has only begun.
+  // Every second generation is written beyond the first slot. The log is still small.
   { name: 'the sign-state alone', limitBytes: SLOT_BYTES, says: /guard-poisoned/ },
   { name: 'the log alone', limitBytes: 2 * FILE_BYTES, says: /storage-write-failed/ },
 ];
@@ -85,7 +85,7 @@ for (const protocol of ['raft', 'multi-paxos', 'basic-paxos', 'fast-paxos'] as c
     try {
       for (const name of stage.names) stage.start(name);
       await stage.allUp();
-      // Of three two are needed: what the other one decides this one has accepted.
+      // A quorum is two of three, so this replica has accepted every block that the other decides.
       await stage.kill(away);
       const ended = stage.ended(full);
       await stage.limit(full, `--fsize=${2 * FILE_BYTES}`);
@@ -140,7 +140,7 @@ async function checkSilence(t: Test, stage: ChaosStage): Promise<void> {
 /** Reads the replica's files, which no process holds any more. */
 async function durableAt(configFile: string) {
   const { config, keys } = await ownFilesOf(configFile);
-  const { owner } = keys[0]!; // its key at hand
+  const { owner } = keys[0]!; // its current key
   const slot = decodeFile(readFileSync(config.signState));
   const state = slot === undefined ? undefined : decodeSignState(slot.content);
   if (state === undefined) throw new Error('no whole sign-state');

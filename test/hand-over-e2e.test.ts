@@ -10,7 +10,7 @@ import { synod } from './support/program.ts';
 
 const LED = ['pbft', 'raft', 'multi-paxos', 'cheap-paxos', 'fast-paxos'] as const satisfies readonly Protocol[];
 
-// Real processes, on a machine that has other things to do.
+// Real processes are slow on a busy machine.
 t.setTimeout(0);
 
 /** The reasons that a replica may give for leaving a leader during a transfer. A silent leader is not among them. */
@@ -21,7 +21,7 @@ const HANDED_OVER: ReadonlySet<unknown> = new Set([
 ]);
 
 for (const protocol of LED)
-  t.test(`CFT-H-1 STALL-6: ${protocol}, a rolling restart that leaves no leader to be missed`, async (t) => {
+  t.test(`CFT-H-1 STALL-6: ${protocol}, a rolling restart causes no leader timeout`, async (t) => {
     const directory = join(t.testdir(), 'net');
     // Long enough that a busy machine causes no timeout.
     const stage = await ChaosStage.create({ directory, protocol, parameters: { viewTimeoutMs: 5_000 } });

@@ -39,7 +39,7 @@ const leads = (cluster: Cluster, id: number) => {
 
 for (const protocol of LED)
   for (const n of [membersMin(protocol), membersMin(protocol) + 2])
-    t.test(`CFT-H-1 CFT-H-2 CFT-H-3 STALL-6: ${protocol}, ${n} replicas, no silence to be noticed`, async (t) => {
+    t.test(`CFT-H-1 CFT-H-2 CFT-H-3 STALL-6: ${protocol}, ${n} replicas, a transfer needs no timeout`, async (t) => {
       const { cluster, client, leader, mains } = begin(protocol, n);
       const before = started(cluster).length;
       const others = mains.filter((id) => id !== leader);
@@ -64,7 +64,7 @@ for (const protocol of LED)
           runs.map(({ at, detail }) => [Number(at), JSON.parse(detail).reason]),
           [[successor, 'the leader hands over']],
         );
-      // It is taken away, as it was to be.
+      // The old leader stops, as planned.
       cluster.crash(leader);
       const last = client.bundle([text('last')]);
       cluster.submit(others[0]!, last);
@@ -103,7 +103,7 @@ function behind(protocol: 'raft' | 'multi-paxos'): boolean {
   const { cluster, client, leader } = begin(protocol);
   const before = started(cluster).length;
   const successor = (leader + 1) % 3;
-  // In Multi-Paxos nobody else: what anybody had accepted would be chosen.
+  // In Multi-Paxos drop all accepts, because one more acceptance would choose the value.
   cluster.tamper = (_from, to, message) => {
     if (message.kind === 'accept') return null;
     return message.kind === 'append-entries' && message.entry !== null && to === successor ? null : message;
@@ -178,7 +178,7 @@ t.test('CFT-H-3: a take-over message that is lost, late or of another ballot', a
   }
 });
 
-t.test('FLR-2: it is recorded like every input', async (t) => {
+t.test('FLR-2: a leadership transfer is recorded like every input', async (t) => {
   const { cluster } = begin('raft');
   const [step, ...large] = encodeStep({ now: asMillis(7), inputs: [{ type: 'hand-over' }] });
   t.same(large, []);

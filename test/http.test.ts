@@ -17,7 +17,7 @@ import { bundleOf, context, deadlineMs, Gate, genesisDocument, turn, world } fro
 import { fc } from './support/property.ts';
 import { chainId, text } from './support/wire-fixtures.ts';
 
-// A busy machine is slow, not wrong.
+// Allow for a busy machine.
 t.setTimeout(0);
 
 const hex = (...values: string[]) =>
@@ -28,7 +28,7 @@ const jsonType = typed('application/json');
 interface Answer {
   readonly status: number;
   readonly headers: Headers;
-  // Whatever JSON came: the assertions say what it must be.
+  // Any JSON: the assertions check its shape.
   readonly body: Readonly<Record<string, never>>;
 }
 
@@ -61,7 +61,7 @@ function rawHttp(port: number, bytes: string, then: (socket: Socket) => void = (
   });
 }
 
-t.test('HTTP: transactions in, a verifiable receipt for each out', async (t) => {
+t.test('HTTP: each submitted transaction gets a verifiable receipt', async (t) => {
   const { replica, url, errors } = await world(t);
   const bodies: readonly (readonly [string | Uint8Array, Record<string, string>, readonly string[]])[] = [
     [hex('one', 'two', 'three'), jsonType, ['one', 'two', 'three']],
@@ -105,18 +105,15 @@ t.test('HTTP: transactions in, a verifiable receipt for each out', async (t) => 
   t.strictSame(errors, []);
 });
 
-t.test(
-  'A14, WIRE-26: receipts that each prove many epochs are in one answer only where that is not too large',
-  async (t) => {
-    const epochs = { links: Array.from({ length: 3 }, () => new Uint8Array(2048)) };
-    t.ok(receiptsFit(asEpoch(2), 2048, epochs));
-    t.notOk(receiptsFit(asEpoch(2), 2049, epochs));
-    t.notOk(receiptsFit(asEpoch(3), 2048, epochs));
-    t.ok(receiptsFit(asEpoch(0), 1 << 20, epochs));
-  },
-);
+t.test('A14, WIRE-26: receipts that each prove many epochs share one answer only if it is not too large', async (t) => {
+  const epochs = { links: Array.from({ length: 3 }, () => new Uint8Array(2048)) };
+  t.ok(receiptsFit(asEpoch(2), 2048, epochs));
+  t.notOk(receiptsFit(asEpoch(2), 2049, epochs));
+  t.notOk(receiptsFit(asEpoch(3), 2048, epochs));
+  t.ok(receiptsFit(asEpoch(0), 1 << 20, epochs));
+});
 
-t.test('HTTP: requests of one moment share bundles; accepted, pending, refused, taken back', async (t) => {
+t.test('HTTP: concurrent requests share bundles; accepted, pending, refused, withdrawn', async (t) => {
   const { replica, url, metrics } = await world(t);
   const many = Array.from({ length: 30 }, (_, i) => post(`${url}/v1/transactions?receipts=none`, hex(`m${i}`)));
   // Nothing is decided before every session has a bundle in flight: the other requests wait, and then go together.
@@ -161,7 +158,7 @@ t.test('HTTP: requests of one moment share bundles; accepted, pending, refused, 
   replica.takes = false;
   t.equal(codeOf(await post(`${url}/v1/transactions`, hex('b'))), 'busy');
   replica.takes = true;
-  // The session is gone: what was refused goes into a new one, and is not lost.
+  // The session has ended. The refused transactions move to a new session, and are not lost.
   let gaps = 0;
   replica.verdict = ({ sequence }) => (sequence > 1 && gaps++ < 2 ? 'sequence-gap' : 'pooled');
   const before = replica.submitted.length;
@@ -195,9 +192,9 @@ const textsOf = (bundles: readonly SignedBundle[]) =>
 const sessionOf = ({ session, sequence }: SignedBundle) => `${session}/${sequence}`;
 const outcomeOf = ({ status, body }: Answer) => [status, (body as { status?: string }).status];
 
-t.test('HTTP: what was ordered in blocks that are not here is never sent again (SES-6)', async (t) => {
+t.test('HTTP: a bundle ordered in blocks that this replica lacks is never sent again (SES-6)', async (t) => {
   const { replica, url, metrics } = await world(t);
-  // One more than there are sessions, and one that joins it: they wait for a place.
+  // There are two more requests than sessions. These two wait together for a free session.
   replica.verdict = () => undefined;
   const names = Array.from({ length: 10 }, (_, i) => `o${i}`);
   const posts: Promise<Answer>[] = [];
@@ -215,7 +212,7 @@ t.test('HTTP: what was ordered in blocks that are not here is never sent again (
     t.strictSame(outcomeOf(answer), [202, i === 1 ? 'accepted' : 'pending'], 'at once, and not refused');
     t.equal((answer.body as { bundle?: string }).bundle, toHex(first[i]!.digest), 'with where to ask for it');
   }
-  // The sessions are free again, and those that waited go.
+  // The sessions are free again, and the waiting requests are sent.
   await replica.waits.until('the others', () => (textsOf(replica.submitted).length >= 10 ? true : undefined));
   const more = replica.submitted.slice(8);
   t.notOk(
@@ -227,7 +224,7 @@ t.test('HTTP: what was ordered in blocks that are not here is never sent again (
   t.strictSame(textsOf(replica.submitted).sort(), names, 'each was sent once');
 });
 
-t.test('HTTP: a request that was taken back is over, for its Idempotency-Key as well', async (t) => {
+t.test('HTTP: a withdrawn request also releases its Idempotency-Key', async (t) => {
   const { replica, url } = await world(t);
   replica.verdict = () => undefined;
   const open: Promise<Answer>[] = [];
@@ -250,33 +247,30 @@ t.test('HTTP: a request that was taken back is over, for its Idempotency-Key as 
   t.equal(textsOf(replica.submitted).filter((each) => each === 'late').length, 1);
 });
 
-t.test(
-  'HTTP: where nobody could look whether it was ordered, it is not refused, and its sequence is not used again',
-  async (t) => {
-    const { replica, url } = await world(t);
-    const { log } = replica;
-    const find = log.findBundle.bind(log);
-    for (const code of ['sequence-passed', 'expired'] as const) {
-      log.findBundle = () => Promise.reject(new Error('no look-ups'));
-      replica.verdict = () => code;
-      const headers = { ...jsonType, 'idempotency-key': code };
-      t.strictSame(outcomeOf(await post(`${url}/v1/transactions?timeout=60000`, hex(code), headers)), [202, 'pending']);
-      t.strictSame(outcomeOf(await post(`${url}/v1/transactions`, hex(code), headers)), [202, 'pending'], 'by its key');
-      log.findBundle = find;
-      replica.verdict = () => 'pooled';
-      const next = post(`${url}/v1/transactions`, hex(`after ${code}`));
-      await replica.waits.until('the next one', () =>
-        textsOf(replica.submitted).includes(`after ${code}`) ? true : undefined,
-      );
-      await replica.decide([replica.submitted.slice(-1)]);
-      t.strictSame(outcomeOf(await next), [200, 'committed']);
-    }
-    t.equal(new Set(replica.submitted.map(sessionOf)).size, replica.submitted.length, 'every place was used once');
-    t.strictSame(textsOf(replica.submitted), ['sequence-passed', 'after sequence-passed', 'expired', 'after expired']);
-  },
-);
+t.test('HTTP: a bundle whose outcome is unknown is not refused, and its sequence number is not reused', async (t) => {
+  const { replica, url } = await world(t);
+  const { log } = replica;
+  const find = log.findBundle.bind(log);
+  for (const code of ['sequence-passed', 'expired'] as const) {
+    log.findBundle = () => Promise.reject(new Error('no look-ups'));
+    replica.verdict = () => code;
+    const headers = { ...jsonType, 'idempotency-key': code };
+    t.strictSame(outcomeOf(await post(`${url}/v1/transactions?timeout=60000`, hex(code), headers)), [202, 'pending']);
+    t.strictSame(outcomeOf(await post(`${url}/v1/transactions`, hex(code), headers)), [202, 'pending'], 'by its key');
+    log.findBundle = find;
+    replica.verdict = () => 'pooled';
+    const next = post(`${url}/v1/transactions`, hex(`after ${code}`));
+    await replica.waits.until('the next one', () =>
+      textsOf(replica.submitted).includes(`after ${code}`) ? true : undefined,
+    );
+    await replica.decide([replica.submitted.slice(-1)]);
+    t.strictSame(outcomeOf(await next), [200, 'committed']);
+  }
+  t.equal(new Set(replica.submitted.map(sessionOf)).size, replica.submitted.length, 'every place was used once');
+  t.strictSame(textsOf(replica.submitted), ['sequence-passed', 'after sequence-passed', 'expired', 'after expired']);
+});
 
-t.test('HTTP: out of date is refused only where every block was looked into in which it could stand', async (t) => {
+t.test('HTTP: an expired bundle is refused only if every block that could contain it was checked', async (t) => {
   // A bundle is valid for seven eighths of what the chain allows.
   const horizon = 56;
   const { replica, url } = await world(t, { parameters: { validUntilHorizon: 64 } });
@@ -324,7 +318,7 @@ t.test('HTTP: out of date is refused only where every block was looked into in w
   t.strictSame(textsOf(replica.submitted), ['never', 'late', 'ahead', 'away'], 'each was sent once');
 });
 
-t.test('[EPO-8] HTTP: a change of the epoch goes alone, and a refused one is refused with its code', async (t) => {
+t.test('[EPO-8] HTTP: an epoch change gets its own bundle, and a refusal keeps its code', async (t) => {
   const { replica, url } = await world(t);
   const body = typed('application/octet-stream');
   const { epoch } = new EpochWorld();
@@ -348,14 +342,14 @@ t.test('[EPO-8] HTTP: a change of the epoch goes alone, and a refused one is ref
   await replica.decide([replica.submitted.filter((bundle) => bundle !== alone)]);
   for (const i of [0, 2]) t.equal((await answers[i]!).status, 200);
 
-  // With a signature that is not valid it is not even handed on: peers would blame this replica.
+  // A change with an invalid signature is not forwarded, because peers would blame this replica.
   const sound = opened(control);
   const bent = sound.signatures.map((each) => ({ ...each, signature: new Uint8Array(64) }));
   const wrong = await post(`${url}/v1/transactions`, encodeControl({ ...sound, signatures: bent }), body);
   t.strictSame([wrong.status, codeOf(wrong)], [422, 'control-refused']);
 });
 
-t.test('[EPO-15] HTTP: at the end of the epoch a request is told where its bundle is to be asked for', async (t) => {
+t.test('[EPO-15] HTTP: at the end of the epoch, the response tells where to query the bundle', async (t) => {
   const { replica, url } = await world(t);
   const answer = post(`${url}/v1/transactions`, text('in flight'), typed('application/octet-stream'));
   await replica.waits.until('a bundle', () => (replica.submitted.length === 1 ? true : undefined));
@@ -438,7 +432,7 @@ t.test('HTTP: reads', async (t) => {
   t.strictSame([pruned.status, codeOf(pruned)], [410, 'block-pruned']);
 });
 
-t.test('HTTP: /readyz says why not, /v1/status says where', async (t) => {
+t.test('HTTP: /readyz reports why the node is not ready, and /v1/status reports its position', async (t) => {
   const { replica, url, http } = await world(t);
   const calm = replica.explanation;
   t.match((await ask(`${url}/readyz`)).body, { ready: true, height: 0 });
@@ -573,7 +567,7 @@ t.test('HTTP: hostile bodies get a code, and nothing is submitted (A26)', async 
   t.strictSame(errors, []);
 });
 
-t.test('[DOOR-1] [DOOR-2] HTTP: a page of a stranger gets nothing, whatever name leads here (A41)', async (t) => {
+t.test('[DOOR-1] [DOOR-2] HTTP: a page of another site is refused, under any host name (A41)', async (t) => {
   const { http, replica } = await world(t, { listen: { names: ['node-0', 'synod.example'] } });
   const say = async (headers: string, method = 'GET /v1/status') => {
     const answer = await rawHttp(http.port, `${method} HTTP/1.1\r\n${headers}connection: close\r\n\r\n`);
@@ -620,7 +614,7 @@ t.test('[DOOR-3] HTTP: probes find room when every connection is taken, idle one
   const get = (path: string) =>
     rawHttp(http.port, `GET ${path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n`);
   t.match(await get('/v1/status'), /^HTTP\/1.1 200 /, 'who waits for nothing makes room');
-  // Four that wait for their decision.
+  // Four requests wait for their decision.
   const body = hex('x');
   const head = `POST /v1/transactions HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-type: application/json\r\ncontent-length: ${body.length}\r\n\r\n`;
   const posts = Array.from({ length: 4 }, () => rawHttp(http.port, head + body));
@@ -688,7 +682,7 @@ t.test('HTTP: methods, malformed requests, slow ones, and floods (A25)', async (
   const after = post(`${url}/v1/transactions?wait=accepted`, hex('after'));
   t.equal((await after).status, 202, 'the memory came back');
 
-  // A client that goes away in the middle.
+  // A client disconnects during its request.
   await rawHttp(http.port, `${head}content-length: 100\r\n\r\n{`, (socket) => socket.destroy());
   t.equal((await ask(`${url}/healthz`)).status, 200);
   t.equal(replica.submitted.length, 1);
@@ -709,7 +703,7 @@ function postFrom(host: string, port: number, body: string | Uint8Array, query =
   );
 }
 
-t.test('BUD-6 HTTP: submissions are charged, and only the address that owes waits', twoAddresses, async (t) => {
+t.test('BUD-6 HTTP: submissions are charged, and only an address in debt waits', twoAddresses, async (t) => {
   let now = 0;
   const { http, gateway, replica } = await world(t, { now: () => now });
   const charges = t.capture(Account.prototype, 'charge', Account.prototype.charge);
@@ -775,7 +769,7 @@ t.test('HTTP: an internal error returns a code and hides its cause', async (t) =
   t.match(String(errors[0]), /storage-closed/);
 });
 
-t.test('HTTP: closing answers what is open, then ends', async (t) => {
+t.test('HTTP: the server answers open requests before it closes', async (t) => {
   const { url, http, replica } = await world(t, { http: { closeMsMax: 5_000 } });
   const open = post(`${url}/v1/transactions`, hex('last'));
   const bundle = await replica.waits.until('the bundle', () => replica.submitted[0]);

@@ -59,7 +59,7 @@ import { fc } from './support/property.ts';
 // Real syncs and real processes: on a busy machine they take several times as long as on an idle one.
 t.setTimeout(0);
 
-t.test('KEY-1: a secret key signs as RFC 8032 says, and shows its public half alone', async (t) => {
+t.test('KEY-1: a secret key signs as RFC 8032 specifies, and exposes only its public half', async (t) => {
   t.equal(toHex(secret.publicKey), 'd75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a');
   t.throws(() => SecretKey.fromSeed(new Uint8Array(31)), { code: 'key-seed-invalid' });
   t.notOk(equalBytes(SecretKey.generate().publicKey, SecretKey.generate().publicKey));
@@ -146,7 +146,7 @@ t.test('KEY-2: a sealed file holds no plain secret and opens with its passphrase
   const moved = newPath();
   await writeFile(moved, JSON.stringify(other), { mode: 0o600 });
   await t.rejects(loadKey({ path: moved, passphrase: ask('correct horse') }), { code: 'key-passphrase' });
-  // A cost that makes guessing cheap is not a key file of ours.
+  // A key file is refused if its cost makes guessing cheap.
   other.sealed.kdf.n = 2;
   await writeFile(moved, JSON.stringify(other), { mode: 0o600 });
   await t.rejects(loadKey({ path: moved, passphrase: ask('correct horse') }), { code: 'key-file-invalid' });
@@ -209,7 +209,7 @@ async function rejection(promise: Promise<unknown>): Promise<unknown> {
 }
 
 t.test('KEY-1: a seed is not left in the heap once a key was loaded and used', async (t) => {
-  // In a process of its own, which never holds the seed but through the key file.
+  // Uses a separate process, which gets the seed only from the key file.
   const path = newPath();
   const file = newPath();
   const other = SecretKey.generate();
@@ -250,7 +250,7 @@ t.test('KEY-4: a client signs bundles and statements of its chain', async (t) =>
 });
 
 t.test(
-  'GRD-1: a pledge is signed only after exactly it was promised and is durable; a batch is all or nothing',
+  'GRD-1: a pledge is signed only after that exact pledge is promised and durable; a batch is atomic',
   async (t) => {
     const path = newPath();
     let guard = await freshGuard(path);
@@ -289,7 +289,7 @@ t.test(
     await promise(guard, prepare(0, 3, B));
     t.strictSame(held(), ['1 aa', '2 bb', '3 bb'], 'the place that the conflict came with was not taken');
 
-    // Many at once: each waits for a write that carries it, and they share writes.
+    // Concurrent pledges share writes. Each waits for the write that contains it.
     const many = Array.from({ length: 20 }, (_, i) => prepare(0, 10 + i, A));
     const waits = many.map((pledge) => promise(guard, pledge));
     await Promise.all(waits);
@@ -298,7 +298,7 @@ t.test(
     guard = await reopened(guard, path);
     t.equal(guard.state.marks.length, 23);
 
-    // In one batch the votes of a view may stand before the change that ends it, and all are signed.
+    // In one batch, the votes of a view may precede the view-change that ends it. All are signed.
     const batch = [commit(0, 1, A), viewChange(1, A)];
     await promise(guard, ...batch);
     for (const pledge of batch) t.equal(sign(guard, pledge).length, 64);
@@ -308,7 +308,7 @@ t.test(
   },
 );
 
-t.test('GRD-1: a pledge that comes during a write is durable with the next one only', async (t) => {
+t.test('GRD-1: a pledge that arrives during a write is durable only after the next write', async (t) => {
   const guard = await freshGuard();
   for (let height = 1; height < 40; height += 2) {
     const first = promise(guard, prepare(0, height, A));
@@ -350,7 +350,7 @@ t.test('GRD-2: at one view, height and phase a key signs one hash', async (t) =>
   await guard.close();
 });
 
-t.test('GRD-3 and GRD-4: marks are kept for the highest view, and below it nothing is voted for', async (t) => {
+t.test('GRD-3 and GRD-4: marks are kept for the highest view, and votes in lower views are refused', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   await promise(guard, prepare(2, 5, A));
@@ -370,7 +370,7 @@ t.test('GRD-3 and GRD-4: marks are kept for the highest view, and below it nothi
   await guard.close();
 });
 
-t.test('GRD-5: marks are bounded, and what is forgotten is refused', async (t) => {
+t.test('GRD-5: marks are bounded, and votes at forgotten heights are refused', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   for (let height = 1; height <= heightsMax + 3; height++)
@@ -388,7 +388,7 @@ t.test('GRD-5: marks are bounded, and what is forgotten is refused', async (t) =
   await guard.close();
 });
 
-t.test('GRD-5: what the log holds as decided is forgotten, and refused, across a restart too', async (t) => {
+t.test('GRD-5: heights that are decided in the log are forgotten and refused, also after a restart', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   for (let height = 1; height <= 9; height++) await promise(guard, prepare(1, height, A), commit(1, height, A));
@@ -426,7 +426,7 @@ t.test('GRD-6: a proposal is signed at once in a view whose lead is durable, at 
   guard.signProposal(proposal(0, 5, A));
   t.throws(() => guard.signProposal(proposal(0, 4, A)), { code: 'guard-height-passed' });
   t.throws(() => guard.signProposal(proposal(1, 6, A)), { code: 'guard-not-leading' });
-  // The primary's own prepare says what its proposal said, and the other way round.
+  // The primary's prepare and its proposal must agree, in either order.
   await t.rejects(promise(guard, prepare(0, 4, B)), { code: 'guard-height-passed' });
   await promise(guard, prepare(0, 5, A));
   t.ok(equalBytes(await promiseAndSign(guard, prepare(0, 1, A)), signature));
@@ -513,7 +513,7 @@ t.test('GRD-7: a view that was led is burned at the next start', async (t) => {
   await guard.close();
 });
 
-t.test('GRD-8: one checkpoint digest a height, rising', async (t) => {
+t.test('GRD-8: one checkpoint digest per height, at rising heights', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   const text = checkpointSigningBytes(checkpoint(64, A).pledge);
@@ -533,7 +533,7 @@ t.test('GRD-8: one checkpoint digest a height, rising', async (t) => {
   }
 });
 
-t.test('GRD-9: one payload of a view-change and of a new-view a view', async (t) => {
+t.test('GRD-9: one view-change payload and one new-view payload per view', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   for (const [kind, pledge] of [
@@ -581,7 +581,7 @@ t.test('GRD-10: marks belong to one key, one chain and one epoch', async (t) => 
   await guard.close();
 });
 
-t.test('GRD-10: a guard that goes on in the next epoch is one that was opened there', async (t) => {
+t.test('GRD-10: a guard that enters the next epoch equals a guard that was opened in that epoch', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   await guard.lead(asView(3));
@@ -602,13 +602,13 @@ t.test('GRD-10: a guard that goes on in the next epoch is one that was opened th
   await guard.lead(asView(0));
   guard.signProposal({ ...proposal(0, 1, B), epoch: asEpoch(2) });
   await guard.close();
-  // The file of a guard that has ended in the middle of it all.
+  // A guard that reopens the file finds the same state.
   guard = await openGuard(optionsFor(path, { epoch: null }));
   t.strictSame({ ...guard.state, burned: null, led: null }, state, 'durable');
   await guard.close();
 });
 
-t.test('GRD-10, GRD-12: of one epoch the next one keeps what is abstained from, and no lead', async (t) => {
+t.test('GRD-10, GRD-12: the next epoch inherits the abstention, but no lead', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   await guard.abstain({ view: asView(1), height: asHeight(50) });
@@ -629,7 +629,7 @@ t.test('GRD-10, GRD-12: of one epoch the next one keeps what is abstained from, 
   await guard.close();
 });
 
-t.test('GRD-10: what a guard will say of itself in a later epoch is known before it goes there', async (t) => {
+t.test('GRD-10: a guard can report its state for a later epoch before it enters that epoch', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   await guard.abstain({ view: asView(1), height: asHeight(2) });
@@ -655,7 +655,7 @@ t.test('GRD-10: what a guard will say of itself in a later epoch is known before
   await guard.close();
 });
 
-t.test('GRD-11: a statement binds nobody', async (t) => {
+t.test('GRD-11: a statement does not restrict later signatures', async (t) => {
   const guard = await freshGuard();
   t.ok(verifies(frameSigningBytes(chainId, 'status', A), guard.signStatement('status', A)));
   for (const kind of ['prepare', 'commit', 'checkpoint', 'view-change', 'new-view', 'pre-prepare', 'submit']) {
@@ -750,7 +750,7 @@ t.test('GRD-14: after a failed write nothing is signed, until the process starts
   await t.rejects(promise(guard, prepare(0, 1, A)), { code: 'guard-closed' });
 });
 
-/** Closes the descriptor of a file behind the back of its owner, so that its next write fails. */
+/** Closes a file's descriptor without its owner's knowledge, so that the next write fails. */
 function closeUnder(path: string): void {
   for (const name of readdirSync('/proc/self/fd')) {
     const fd = Number(name);
@@ -796,7 +796,7 @@ t.test('GRD-15: a missing or damaged file is not replaced and not guessed at', a
 });
 
 t.test(
-  'GRD-15: a slot from before is newest only if the write after it was cut off, never if a disk lost it',
+  'GRD-15: the older slot counts only if the next write was torn, never if the disk lost that write',
   async (t) => {
     const fileOf = (...generations: { number: number; content: Bytes }[]): Buffer => {
       const file = Buffer.alloc(FILE_BYTES);
@@ -832,7 +832,7 @@ t.test(
       if (got?.number !== expected.number || !equalBytes(got.content, expected.content)) t.fail(`sectors ${subset}`);
     }
     t.pass(`${2 ** sectors} torn writes`);
-    // A second attempt at a generation that was torn before, torn again: sectors of one number and two contents.
+    // A torn generation is written again and torn again, so its sectors have one number but two contents.
     const first = encodeSlot({ number: 10, content: content(3300, 1) });
     for (let i = 1; i < sectors; i++) {
       const torn = fileOf(old);
@@ -841,7 +841,7 @@ t.test(
       t.equal(read(torn), 9);
     }
 
-    // A flipped bit anywhere: the newest content or none, never the one before.
+    // After any bit flip, a read gives the newest content or nothing, never the previous content.
     const sound = fileOf(old, fresh);
     for (let at = 0; at < FILE_BYTES; at += at % SLOT_BYTES < written.length ? 3 : 997) {
       const rotten = Buffer.from(sound);
@@ -852,7 +852,7 @@ t.test(
       if (!right) t.fail(`a flipped bit at ${at} gives ${got?.number}`);
     }
     t.pass('flipped bits');
-    // A sector of another place is not a sector of this one.
+    // A sector from another position is not valid here.
     const misplaced = Buffer.from(sound);
     misplaced.copyWithin(512 * 2, 512 * 3, 512 * 4);
     t.equal(read(misplaced), undefined);
@@ -863,7 +863,7 @@ t.test(
   },
 );
 
-t.test('GRD-15: the content comes back as it was written, at its largest too', async (t) => {
+t.test('GRD-15: the content is read back unchanged, also at its largest size', async (t) => {
   const path = newPath();
   const guard = await freshGuard(path);
   const pledges: PledgePayload[] = [viewChange(9, A), newView(9, B)];
@@ -914,7 +914,7 @@ t.test('GRD-17: after a vote that contradicts a mark no vote of its view is prom
     t.equal(guard.state.marks.length, 2);
     t.ok(equalBytes(before, await readFile(path)), 'nothing was written');
 
-    // The way out: the next view, as a follower and as its primary. Checkpoints are of no view.
+    // The key can vote again in the next view, as backup or primary. Checkpoints belong to no view.
     t.ok(verifies(frameSigningBytes(chainId, 'view-change', A), await promiseAndSign(guard, viewChange(4, A))));
     await promiseAndSign(guard, checkpoint(64, A));
     await promiseAndSign(guard, newView(4, A));
@@ -1096,7 +1096,7 @@ t.test(
               model.restart();
               break;
             case 'power cut': {
-              // The write is cut off, so the process never hears that it is durable, and signs nothing of it.
+              // The write is torn, so the process never learns that it is durable, and signs none of its pledges.
               const image = await readFile(path);
               await settled(promise(guard, ...step.pledges.map((of) => of(view))));
               await guard.close();
@@ -1126,7 +1126,7 @@ t.test(
   },
 );
 
-/** The place of a pledge as its peers see it, and what it says there. */
+/** Returns the place and the content of a pledge, as peers see them. */
 function placeOf({ pledge, payload }: PledgePayload): [string, Bytes] {
   switch (pledge.kind) {
     case 'prepare':
@@ -1170,7 +1170,7 @@ type VoteCode =
   | 'guard-not-leading'
   | `guard-view-${'burned' | 'passed'}`;
 
-/** GRD-2, GRD-4, GRD-6, GRD-7 and GRD-17 once more, for a guard that forgets no height: which votes it refuses, and as what. */
+/** A model of GRD-2, GRD-4, GRD-6, GRD-7 and GRD-17 for a guard that forgets no height. Predicts refused votes and their codes. */
 class VoteModel {
   /** How often a conflict burned a view that was not burned yet. */
   burns = 0;
@@ -1281,7 +1281,7 @@ class VoteModel {
     return held !== undefined && !equalBytes(held, hash);
   }
 
-  /** In the led view: what was proposed, or below all of it, or above. */
+  /** In the led view, a vote must match its proposal, or lie below or above all proposals. */
   #agrees(height: number, hash: Hash): VoteCode {
     const proposed = this.#proposed.get(height);
     if (proposed !== undefined) return equalBytes(proposed, hash) ? 'none' : 'guard-conflict';
@@ -1434,7 +1434,7 @@ t.test('GRD-1: a process killed at any moment of a stream of promises is bound b
     }
     await voter.kill();
     let guard = await openGuard(optionsFor(path));
-    // The child may have gone on after the last line that was read.
+    // The child may have continued after the last line that was read.
     next = Math.max(next, (guard.state.marks.at(-1)?.height ?? 0) + 1);
     const lowest = guard.state.marks[0]?.height ?? 0;
     const held = new Map(guard.state.marks.map(({ height, hash }) => [Number(height), toHex(hash)]));
@@ -1446,7 +1446,7 @@ t.test('GRD-1: a process killed at any moment of a stream of promises is bound b
       t.equal(held.get(height), toHex(filled(height % 251)));
       t.equal(toHex(await promiseAndSign(guard, prepare(1, height, filled(height % 251)))), signature);
     }
-    // A conflict burns the view, so each is asked of a guard of its own.
+    // A conflict burns the view, so each check uses a new guard.
     for (const height of signed.keys()) {
       if (height < Math.max(first, lowest)) continue;
       guard = await reopened(guard, path);
@@ -1456,7 +1456,7 @@ t.test('GRD-1: a process killed at any moment of a stream of promises is bound b
   }
 });
 
-t.test('GRD-1: what the guard throws holds no secret', async (t) => {
+t.test('GRD-1: the errors of the guard contain no secret', async (t) => {
   const guard = await freshGuard();
   const errors: unknown[] = [];
   const pledges: ReplicaPledge[] = [prepare(0, 1, A).pledge, checkpoint(1, A).pledge];
