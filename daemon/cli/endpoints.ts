@@ -26,10 +26,10 @@ export interface Endpoints {
   /** From local files; null if only addresses were given. */
   readonly members: readonly string[] | null;
   readonly chainId: string | null;
-  readonly doors: readonly Endpoint[];
+  readonly endpoints: readonly Endpoint[];
 }
 
-const doorMax = 128;
+const endpointMax = 128;
 
 export function addEndpointOptions(command: Command): Command {
   return command
@@ -49,7 +49,7 @@ function httpUrl(text: string, before: readonly string[] = []): readonly string[
   const url = URL.canParse(text) ? new URL(text) : null;
   if (url === null || (url.protocol !== 'http:' && url.protocol !== 'https:'))
     throw new InvalidArgumentError('an address such as http://127.0.0.1:8000.');
-  if (before.length >= doorMax) throw new InvalidArgumentError(`at most ${doorMax} of them.`);
+  if (before.length >= endpointMax) throw new InvalidArgumentError(`at most ${endpointMax} of them.`);
   return [...before, text.replace(/\/+$/, '')];
 }
 
@@ -57,16 +57,16 @@ export function findEndpoints({ config: file, network, http }: EndpointOptions):
   if (file !== undefined) {
     const config = orComplain(loadConfig(file));
     const { genesis } = orComplain(loadGenesis(native, config.genesis));
-    const door = { name: config.member, http: httpOf(config, 'ws://127.0.0.1') };
-    return { ...known(genesis), doors: [door] };
+    const endpoint = { name: config.member, http: httpOf(config, 'ws://127.0.0.1') };
+    return { ...known(genesis), endpoints: [endpoint] };
   }
   if (network !== undefined) {
     const { genesis, replicas } = findNetwork({ network });
-    return { ...known(genesis), doors: replicas.map(({ name, http: door }) => ({ name, http: door })) };
+    return { ...known(genesis), endpoints: replicas.map(({ name, http: endpoint }) => ({ name, http: endpoint })) };
   }
   if (http === undefined)
     throw usageError('which replica?', 'Give --config FILE, --network DIR, or --http URL for each replica.');
-  return { members: null, chainId: null, doors: http.map((url) => ({ name: null, http: url })) };
+  return { members: null, chainId: null, endpoints: http.map((url) => ({ name: null, http: url })) };
 }
 
 const known = (genesis: { readonly members: readonly { readonly name: string }[]; readonly chainId: Uint8Array }) => ({

@@ -13,9 +13,9 @@ const askMs = 2_000;
 const APART_MS = 1_000;
 
 /** Omits replicas without a known HTTP address, because they may not be down. */
-export async function askStandings(doors: readonly Endpoint[], genesis: Genesis): Promise<readonly Standing[]> {
+export async function askStandings(endpoints: readonly Endpoint[], genesis: Genesis): Promise<readonly Standing[]> {
   const standings = await Promise.all(
-    doors.map(async ({ name, http }): Promise<Standing | null> => {
+    endpoints.map(async ({ name, http }): Promise<Standing | null> => {
       if (http === null) return null;
       const status = await fetchStatus(http, askMs);
       const isOurs = status === null || status.chain.chainId === toHex(genesis.chainId);
@@ -32,19 +32,19 @@ export async function askStandings(doors: readonly Endpoint[], genesis: Genesis)
 
 /** `later` is a second sample if the holder of a new key answers, otherwise null. */
 export async function askTwice(
-  doors: readonly Endpoint[],
+  endpoints: readonly Endpoint[],
   genesis: Genesis,
   changes: readonly Change[],
 ): Promise<{ readonly standings: readonly Standing[]; readonly later: Later | null }> {
   const began = performance.now();
-  const standings = await askStandings(doors, genesis);
+  const standings = await askStandings(endpoints, genesis);
   const comes = (name: string) => changes.some((change) => 'publicKey' in change && change.name === name);
   if (!standings.some(({ name, height }) => height !== null && comes(name))) return { standings, later: null };
   await new Promise((resolve) => setTimeout(resolve, Math.max(0, began + APART_MS - performance.now())));
   const seconds = (performance.now() - began) / 1000;
-  return { standings, later: { seconds, standings: await askStandings(doors, genesis) } };
+  return { standings, later: { seconds, standings: await askStandings(endpoints, genesis) } };
 }
 
 /** Returns the epochs that each replica proves; null for a missing or invalid answer. */
-export const askEpochs = (doors: readonly Endpoint[], genesis: Genesis): Promise<readonly (EpochChain | null)[]> =>
-  Promise.all(doors.map(({ http }) => (http === null ? null : fetchEpochs(http, genesis, askMs))));
+export const askEpochs = (endpoints: readonly Endpoint[], genesis: Genesis): Promise<readonly (EpochChain | null)[]> =>
+  Promise.all(endpoints.map(({ http }) => (http === null ? null : fetchEpochs(http, genesis, askMs))));

@@ -164,7 +164,7 @@ function linksOf({
   const up = all.length - down.length;
   const count = { have: up, need: quorum, of: all.length };
   const causes: Cause[] = [];
-  const silentDoors = hidden.filter((id) => asked.some(({ replica }) => replica === id));
+  const silentEndpoints = hidden.filter((id) => asked.some(({ replica }) => replica === id));
   const inQuorum = new Set(witnesses.filter(({ hears }) => hears.size >= quorum).map(({ replica }) => replica));
   const stranded = witnesses.filter(({ replica }) => !inQuorum.has(replica));
   const out = new Set([...down, ...stranded.map(({ replica }) => replica)]);
@@ -186,7 +186,7 @@ function linksOf({
   }
   if (up >= quorum && down.length > 0)
     causes.push({ code: 'member-away', who: down, since: silentSince(down, witnesses, 1), ...count });
-  if (silentDoors.length > 0) causes.push({ code: 'door-silent', who: silentDoors, since: null });
+  if (silentEndpoints.length > 0) causes.push({ code: 'door-silent', who: silentEndpoints, since: null });
   const pairs = up < quorum || isSplit ? [] : brokenPairs(witnesses.filter(({ replica }) => inQuorum.has(replica)));
   if (pairs.length > 0)
     causes.push({ code: 'link-down', who: [...new Set(pairs.flat())].sort(byId), since: null, pairs });

@@ -72,12 +72,12 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
   const asked: Endpoint[] = http.map((url) => ({ name: null, http: url }));
   const found = network === undefined ? null : findNetwork({ network });
   const { genesis } = found ?? orComplain(loadGenesis(native, file ?? ''));
-  const doors = [...(found?.replicas ?? []), ...asked];
+  const endpoints = [...(found?.replicas ?? []), ...asked];
   const known = loadEpochs(genesis, epochs);
-  if (doors.length === 0) return { genesis, epoch: known.last, standings: null, later: null };
+  if (endpoints.length === 0) return { genesis, epoch: known.last, standings: null, later: null };
   const [told, { standings, later }] = await Promise.all([
-    askEpochs(doors, genesis),
-    askTwice(doors, genesis, changes),
+    askEpochs(endpoints, genesis),
+    askTwice(endpoints, genesis, changes),
   ]);
   const { last: epoch } = longestOf(known, told);
   if (told.every((each) => each === null))
@@ -224,19 +224,19 @@ interface SubmitOptions extends NetworkOptions {
 /** Needs no client key: a replica signs the bundle, and the change carries the operators' signatures. */
 async function submit(file: string, options: SubmitOptions): Promise<void> {
   const control = readControlFile(file);
-  const { genesis, doors } = doorsOf(options);
+  const { genesis, endpoints } = endpointsOf(options);
   const deadline = performance.now() + options.timeout;
   let last = 'no replica answers';
   for (;;) {
-    for (const door of doors) {
-      const epochs = await fetchEpochs(door, genesis, askMs);
+    for (const endpoint of endpoints) {
+      const epochs = await fetchEpochs(endpoint, genesis, askMs);
       if (epochs !== null && epochs.last.epoch > control.body.epoch) return reportEnd(epochs, control);
-      const answer = await postTransaction(door, encodeControl(control), askMs);
+      const answer = await postTransaction(endpoint, encodeControl(control), askMs);
       if (answer === null) continue;
       last = answer.code === null ? 'accepted, but not decided yet' : `${answer.message} [${answer.code}]`;
       if (answer.code !== 'control-refused') continue;
       // Trust a refusal only if the replica was in this epoch both before and after the request.
-      const after = await fetchEpochs(door, genesis, askMs);
+      const after = await fetchEpochs(endpoint, genesis, askMs);
       const stays = epochs?.last.epoch === control.body.epoch && after?.last.epoch === control.body.epoch;
       if (stays) throw notTaken(last);
     }
@@ -245,16 +245,16 @@ async function submit(file: string, options: SubmitOptions): Promise<void> {
   }
 }
 
-function doorsOf({ http, ...options }: SubmitOptions) {
+function endpointsOf({ http, ...options }: SubmitOptions) {
   if (http !== undefined && options.genesis !== undefined) {
     const { genesis } = orComplain(loadGenesis(native, options.genesis));
-    return { genesis, doors: [http.replace(/\/$/, '')] };
+    return { genesis, endpoints: [http.replace(/\/$/, '')] };
   }
   const { genesis, replicas } = findNetwork(options);
-  const doors = replicas.flatMap((replica) => (replica.http === null ? [] : [replica.http]));
-  if (doors.length === 0)
+  const endpoints = replicas.flatMap((replica) => (replica.http === null ? [] : [replica.http]));
+  if (endpoints.length === 0)
     throw usageError('no HTTP API is known', 'Give --network DIR, or --genesis FILE and --http URL.');
-  return { genesis, doors: http === undefined ? doors : [http.replace(/\/$/, '')] };
+  return { genesis, endpoints: http === undefined ? endpoints : [http.replace(/\/$/, '')] };
 }
 
 /** Reports which change ended the epoch, according to the epoch proof. Another change may have come first. */

@@ -58,20 +58,20 @@ const answerSchema = z.looseObject({
 });
 
 interface Told {
-  readonly door: Endpoint;
+  readonly endpoint: Endpoint;
   readonly name: string;
   readonly answer: z.output<typeof answerSchema> | null;
   readonly problem: string | null;
 }
 
 async function explain(place: string, options: EndpointOptions): Promise<void> {
-  const { doors } = findEndpoints(options);
-  const told = await Promise.all(doors.map((door) => ask(door, place, options.timeout)));
+  const { endpoints } = findEndpoints(options);
+  const told = await Promise.all(endpoints.map((endpoint) => ask(endpoint, place, options.timeout)));
   const answered = told.flatMap(({ name, answer }) => (answer === null ? [] : [{ name, answer }]));
   answered.sort((a, b) => stages.indexOf(b.answer.stage) - stages.indexOf(a.answer.stage));
   const best = answered[0];
   if (options.json === true) {
-    const replicas = told.map(({ name, door, answer, problem }) => ({ name, http: door.http, problem, answer }));
+    const replicas = told.map(({ name, endpoint, answer, problem }) => ({ name, http: endpoint.http, problem, answer }));
     await writeLine(JSON.stringify({ place, stage: best?.answer.stage ?? null, replicas }));
   }
   if (best === undefined)
@@ -84,14 +84,14 @@ async function explain(place: string, options: EndpointOptions): Promise<void> {
   if (options.json !== true) await print(best, answered, told);
 }
 
-async function ask(door: Endpoint, place: string, timeout: number): Promise<Told> {
-  const name = printable(door.name ?? door.http ?? 'replica');
-  if (door.http === null) return { door, name, answer: null, problem: 'no-door' };
-  const answer = await fetchAnswer(`${door.http}/v1/explain/${place}`, timeout);
-  if ('problem' in answer) return { door, name, answer: null, problem: answer.problem };
+async function ask(endpoint: Endpoint, place: string, timeout: number): Promise<Told> {
+  const name = printable(endpoint.name ?? endpoint.http ?? 'replica');
+  if (endpoint.http === null) return { endpoint, name, answer: null, problem: 'no-door' };
+  const answer = await fetchAnswer(`${endpoint.http}/v1/explain/${place}`, timeout);
+  if ('problem' in answer) return { endpoint, name, answer: null, problem: answer.problem };
   const parsed = answerSchema.safeParse(answer.json);
-  if (!parsed.success) return { door, name, answer: null, problem: answer.status === 503 ? 'busy' : 'not-synod' };
-  return { door, name: door.name ?? printable(parsed.data.replica.name), answer: parsed.data, problem: null };
+  if (!parsed.success) return { endpoint, name, answer: null, problem: answer.status === 503 ? 'busy' : 'not-synod' };
+  return { endpoint, name: endpoint.name ?? printable(parsed.data.replica.name), answer: parsed.data, problem: null };
 }
 
 interface Answered {

@@ -43,11 +43,11 @@ async function status(options: Options): Promise<void> {
   const network = findNetwork(options);
   const byHttp = await Promise.all(network.replicas.map((replica) => askHttp(replica, options.timeout)));
   const missing = network.replicas.filter((_, index) => byHttp[index] === null);
-  const byDoor = missing.length === 0 ? new Map<string, Row>() : await askDoor(network, options.timeout);
+  const byEndpoint = missing.length === 0 ? new Map<string, Row>() : await askEndpoint(network, options.timeout);
   const rows = network.replicas.map(
     (replica, index): Row =>
       byHttp[index] ??
-      byDoor.get(replica.name) ?? { name: replica.name, address: replica.url, status: null, detail: null },
+      byEndpoint.get(replica.name) ?? { name: replica.name, address: replica.url, status: null, detail: null },
   );
   if (options.json === true) await writeLine(JSON.stringify({ replicas: rows.map(jsonOf) }));
   else await print(rows);
@@ -67,7 +67,7 @@ async function askHttp({ name, http }: KnownReplica, timeout: number): Promise<R
 }
 
 /** Asks the gateways as a client. This needs f+1 replicas and gives less detail, but works from anywhere. */
-async function askDoor(network: Network, timeout: number): Promise<Map<string, Row>> {
+async function askEndpoint(network: Network, timeout: number): Promise<Map<string, Row>> {
   const rows = new Map<string, Row>();
   try {
     const client = await openClient({ network, options: { connectTimeoutMs: timeout } });

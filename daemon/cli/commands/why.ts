@@ -150,7 +150,7 @@ const whySchema = z.object({
 
 /** One endpoint and the result of asking it. */
 interface Reached {
-  readonly door: Endpoint;
+  readonly endpoint: Endpoint;
   readonly chain: { readonly chainId: string; readonly members: readonly string[] } | null;
   readonly self: ReplicaId | null;
   readonly report: Report | null;
@@ -160,9 +160,9 @@ interface Reached {
 
 /** [WHY-10] */
 async function why(options: EndpointOptions): Promise<void> {
-  const doors = findEndpoints(options);
-  const reached = await Promise.all(doors.doors.map((door) => ask(door, doors, options.timeout)));
-  const members = doors.members ?? reached.find(({ chain }) => chain !== null)?.chain?.members ?? null;
+  const endpoints = findEndpoints(options);
+  const reached = await Promise.all(endpoints.endpoints.map((endpoint) => ask(endpoint, endpoints, options.timeout)));
+  const members = endpoints.members ?? reached.find(({ chain }) => chain !== null)?.chain?.members ?? null;
   const isOne = reached.length === 1;
   const healthy =
     isOne || members === null
@@ -171,10 +171,10 @@ async function why(options: EndpointOptions): Promise<void> {
   if (!healthy) process.exitCode = EXIT.failure;
 }
 
-async function ask(door: Endpoint, { chainId, members }: Endpoints, timeout: number): Promise<Reached> {
-  const failed = (problem: string): Reached => ({ door, chain: null, self: null, report: null, problem });
-  if (door.http === null) return failed('no-door');
-  const answer = await fetchAnswer(`${door.http}/v1/why`, timeout);
+async function ask(endpoint: Endpoint, { chainId, members }: Endpoints, timeout: number): Promise<Reached> {
+  const failed = (problem: string): Reached => ({ endpoint, chain: null, self: null, report: null, problem });
+  if (endpoint.http === null) return failed('no-door');
+  const answer = await fetchAnswer(`${endpoint.http}/v1/why`, timeout);
   if ('problem' in answer) return failed(answer.problem);
   const parsed = whySchema.safeParse(answer.json);
   if (!parsed.success) return failed('not-synod');
@@ -189,10 +189,10 @@ async function ask(door: Endpoint, { chainId, members }: Endpoints, timeout: num
   ];
   if (!isSound || inRange.some((each) => each >= chain.members.length)) return failed('not-synod');
   if (chainId !== null && chain.chainId !== chainId) return failed('other-chain');
-  if (members !== null && members[replica.replica] !== door.name) return failed('other-replica');
+  if (members !== null && members[replica.replica] !== endpoint.name) return failed('other-replica');
   // The cast: numbers and hex become the core's own types, which differ in name only; nothing here signs or orders by them.
   const report = { explanation: explanation as unknown as Explanation, draining, writingMs };
-  return { door, chain, self: asReplicaId(replica.replica), report, problem: null };
+  return { endpoint, chain, self: asReplicaId(replica.replica), report, problem: null };
 }
 
 /** If replicas are given only by address, all must belong to the first one's network. */
@@ -210,10 +210,10 @@ const nameIn =
   (replica) =>
     printable(members[replica] ?? `replica ${replica}`);
 
-const doorName = ({ door }: Reached): string => printable(door.name ?? door.http ?? 'replica');
+const endpointName = ({ endpoint }: Reached): string => printable(endpoint.name ?? endpoint.http ?? 'replica');
 
 const unreachedWords = (each: Reached): string =>
-  `${doorName(each)} cannot be reached${each.door.http === null ? '' : ` at ${printable(each.door.http)}`}: ${problemWords(each.problem ?? '')} [${each.problem}]`;
+  `${endpointName(each)} cannot be reached${each.endpoint.http === null ? '' : ` at ${printable(each.endpoint.http)}`}: ${problemWords(each.problem ?? '')} [${each.problem}]`;
 
 // ---- one replica --------------------------------------------------------------------------------------------------------
 
@@ -233,7 +233,7 @@ function oneForm(each: Reached, diagnosis: Diagnosis | null) {
   const speech = speechOf(explanation, chain.members);
   return {
     replica: speech.nameOf(explanation.self),
-    http: each.door.http,
+    http: each.endpoint.http,
     reached: true,
     problem,
     healthy: diagnosis.causes.length === 0,
@@ -251,8 +251,8 @@ function oneForm(each: Reached, diagnosis: Diagnosis | null) {
 }
 
 const unreachedForm = (each: Reached) => ({
-  replica: each.door.name,
-  http: each.door.http,
+  replica: each.endpoint.name,
+  http: each.endpoint.http,
   reached: false,
   problem: each.problem,
   healthy: false,
@@ -291,7 +291,7 @@ function oneLines(each: Reached, diagnosis: Diagnosis | null): string[] {
 }
 
 const startIt = (each: Reached): string[] =>
-  each.problem === 'econnrefused' ? [`  do: start ${doorName(each)}, or check its address: http in its config`] : [];
+  each.problem === 'econnrefused' ? [`  do: start ${endpointName(each)}, or check its address: http in its config`] : [];
 
 // ---- a network ----------------------------------------------------------------------------------------------------------
 
@@ -301,7 +301,7 @@ async function tellNetwork(
   { json }: EndpointOptions,
 ): Promise<boolean> {
   const asked = reached.flatMap((each): Asked[] => {
-    const replica = each.self ?? indexOf(members, each.door.name);
+    const replica = each.self ?? indexOf(members, each.endpoint.name);
     return replica === null ? [] : [{ replica, report: each.report }];
   });
   // Use the reported quorum, because the genesis document may not be available.
@@ -311,7 +311,7 @@ async function tellNetwork(
   const network = diagnoseNetwork({ members: members.length, quorum, asked });
   const speech = networkSpeech(asked, nameIn(members));
   // Addresses at which no replica identified itself.
-  const nameless = reached.filter((each) => each.self === null && indexOf(members, each.door.name) === null).length;
+  const nameless = reached.filter((each) => each.self === null && indexOf(members, each.endpoint.name) === null).length;
   const first = network.causes[0]?.cause ?? null;
   const told = networkHeadline(network.state, first, furthest(asked), speech, network.margin);
   const whole: Whole = {
