@@ -38,6 +38,8 @@ export interface BundleClaim {
   readonly receipt: BundleReceipt;
   /** The digest of the bundle that the client sent. */
   readonly digest: Hash;
+  /** The head that was proven when the bundle was signed. */
+  readonly signedAt: number;
   /** As the caller gave them. */
   readonly transactions: readonly Bytes[];
   /** Returns the transactions as signed. Called only if `transactions` do not fit the proof, since the caller may have changed them. */
@@ -74,11 +76,14 @@ export class BlockTrust {
     digest,
     transactions,
     signed,
+    signedAt,
   }: BundleClaim): CommittedBundle | { readonly refused: ReceiptRefusal } {
     if (!equalBytes(receipt.digest, digest) || receipt.transactionCount !== transactions.length)
       return { refused: 'receipt-other-bundle' };
     const block = this.#block(receipt);
     if ('refused' in block) return block;
+    // The proof covers only the transactions' bytes, which an earlier bundle may have had too.
+    if (block.header.height <= signedAt) return { refused: 'receipt-other-bundle' };
     const common = { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs, block, receipt };
     if (this.#proves(receipt, block, transactions)) return { ...common, transactions };
     const original = signed();

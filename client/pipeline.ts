@@ -361,10 +361,10 @@ export class Pipeline {
       // Usually another replica's receipt arrived first.
       if (bundle === undefined) continue;
       this.#doubts.answered(link, bundle);
-      const { batch, digest } = bundle;
+      const { batch, digest, signedAt } = bundle;
       const { transactions } = batch;
       const signed = () => signedTransactions(bundle, this.#wire());
-      const committed = this.#world.trust.committed({ receipt, digest, transactions, signed });
+      const committed = this.#world.trust.committed({ receipt, digest, transactions, signed, signedAt });
       if ('refused' in committed) {
         bundle.mayBeLost = true;
         // The signers are not known yet. The client asks again after it has learned their epoch.

@@ -853,6 +853,14 @@ t.test('a lying primary is detected and bypassed', async (t) => {
   }
 });
 
+t.test('the receipt of an earlier transaction with the same bytes is refused', async (t) => {
+  const { log, replicas, connect } = await cluster(t);
+  const client = await connect();
+  await client.submit(text('again'));
+  replicas[0]!.changesReceipt = ({ digest }) => ({ ...log.receiptOf(log.blocks[0]!.bundles[0]!.digest)!, digest });
+  t.equal((await client.submit(text('again'))).height, 2);
+});
+
 t.test('a forged head has no effect', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
   log.grow(2);

@@ -71,7 +71,12 @@ async function explain(place: string, options: EndpointOptions): Promise<void> {
   answered.sort((a, b) => stages.indexOf(b.answer.stage) - stages.indexOf(a.answer.stage));
   const best = answered[0];
   if (options.json === true) {
-    const replicas = told.map(({ name, endpoint, answer, problem }) => ({ name, http: endpoint.http, problem, answer }));
+    const replicas = told.map(({ name, endpoint, answer, problem }) => ({
+      name,
+      http: endpoint.http,
+      problem,
+      answer,
+    }));
     await writeLine(JSON.stringify({ place, stage: best?.answer.stage ?? null, replicas }));
   }
   if (best === undefined)

@@ -291,7 +291,9 @@ function oneLines(each: Reached, diagnosis: Diagnosis | null): string[] {
 }
 
 const startIt = (each: Reached): string[] =>
-  each.problem === 'econnrefused' ? [`  do: start ${endpointName(each)}, or check its address: http in its config`] : [];
+  each.problem === 'econnrefused'
+    ? [`  do: start ${endpointName(each)}, or check its address: http in its config`]
+    : [];
 
 // ---- a network ----------------------------------------------------------------------------------------------------------
 
