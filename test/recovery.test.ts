@@ -8,6 +8,8 @@ import { certifiedIn } from '../daemon/cli/memory-file.ts';
 import { planRecovery } from '../daemon/cli/recovery-plan.ts';
 import { writeEpochs } from '../daemon/epochs/epochs.ts';
 import { openOwnLog } from '../daemon/epochs/own-log.ts';
+import { ReceiptMaker } from '../daemon/gateway/block-source.ts';
+import { transactionReceipts } from '../daemon/http/forms.ts';
 import { openGuard } from '../keys/guard.ts';
 import { sealEpoch } from '../keys/sign-state-file.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
@@ -171,6 +173,8 @@ t.test('[REC-22] [REC-23] what a verifier believes on either side of a recovery'
   ] as const) {
     const file = transactionReceipt(receiptOf(entry, certificate), context, entry.block.bundles[0]!.transactions, 0);
     t.match(file, { recoveries: [toHex(hash)] }, 'it tells of the recovery');
+    const delivered = new ReceiptMaker(native.sha256, { block: entry.block, links: [], certificate }).deliver(0)!;
+    t.same(transactionReceipts(delivered, { first: 0, count: 1 }, epochs), [file], 'the HTTP API gives the same');
     const verified = (json: object, of: Genesis) =>
       verifyTransactionReceipt(JSON.stringify(json), { genesis: of, crypto: native, epochs: chainOf(of).epochs });
     t.match(verified(file, genesis), { recoveries: [hash], height: entry.block.header.height });

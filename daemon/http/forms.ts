@@ -5,6 +5,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Epoch, Hash } from '../../protocol/base/types.ts';
 import type { Block, BlockHeader } from '../../protocol/chain/block.ts';
 import { certificateForm, type EpochChain, type TransactionReceipt } from '../../protocol/verify/verify.ts';
+import { epochNeeded } from '../../protocol/verify/verify-receipt.ts';
 import type { CertifiedChain, Delivered } from '../gateway/block-source.ts';
 import { placeField } from '../gateway/places.ts';
 
@@ -100,7 +101,9 @@ export function transactionReceipts(
   const { block } = chain;
   const { epoch } = chain.certificate;
   const trust = epochs.trustUpTo(epoch);
-  const links = epochs.links.slice(0, epoch).map(toHex);
+  const last = epochNeeded(chain.certificate);
+  const links = epochs.links.slice(0, last).map(toHex);
+  const recoveries = epochs.recoveriesUpTo(last).map(toHex);
   const shared = {
     synod: 'transaction-receipt',
     version: 2,
@@ -118,7 +121,8 @@ export function transactionReceipts(
       index,
       proof: maker.inclusionProof(index).map(toHex),
       transaction: toBase64(transaction),
-      ...(epoch === 0 ? {} : { epochs: links }),
+      ...(last === 0 ? {} : { epochs: links }),
+      ...(recoveries.length === 0 ? {} : { recoveries }),
       ...placeField(chain.place),
     };
   });

@@ -202,7 +202,7 @@ export interface TransactionReceipt {
 }
 
 /** Returns the epoch that must be known for this certificate: its own, or [REC-22] the one that a recovery started from its block. */
-const epochNeeded = ({ epoch, phase }: { readonly epoch: number; readonly phase?: string | undefined }): Epoch =>
+export const epochNeeded = ({ epoch, phase }: { readonly epoch: number; readonly phase?: string | undefined }): Epoch =>
   asEpoch(phase === 'prepare' ? epoch + 1 : epoch);
 
 /** [WIRE-26] Returns the certificate in the format of a receipt file. */
