@@ -70,7 +70,7 @@ function siblingsOf(index: number, size: number): readonly Range[] {
 }
 
 /** The root over leaves that are a subtree, or the tree's right edge. */
-async function rootOf(tree: SparseTree, { start, end }: Range): Promise<Bytes | null> {
+export async function rootOf(tree: SparseTree, { start, end }: Range): Promise<Bytes | null> {
   const key = `${start}-${end}`;
   const before = tree.roots.get(key);
   if (before !== undefined) return before;

@@ -14,7 +14,7 @@ import { StorageError } from './errors.ts';
 import { encodeEntry, entryHash } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
 import { damaged, decodeCheckpoint, decodeHeight, encodeBounds, keys, seal, unseal } from './layout.ts';
-import { readPlace } from './log-tree.ts';
+import { readPlace, readTile, type Tile, type TileRead } from './log-tree.ts';
 import type { CheckpointRead, LogOptions, LogStore } from './port.ts';
 import { type DecidedRange, type DecidedRangeQuery, readBlock, readDecided, readDecidedRange } from './reader.ts';
 import { RecentBlocks } from './recent.ts';
@@ -164,6 +164,11 @@ class Log implements LogStore {
   async readPlace(height: Height, end: Height): Promise<Place | undefined> {
     this.#assertUsable();
     return await readPlace(this.#reader(), this.#roots, height, end);
+  }
+
+  async readTile(tile: Tile): Promise<TileRead> {
+    this.#assertUsable();
+    return await readTile(this.#reader(), this.#roots, tile);
   }
 
   async findBundle(digest: Hash): Promise<Height | undefined> {

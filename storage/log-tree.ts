@@ -8,6 +8,7 @@ import {
   FRONTIER_INTERVAL,
   lastKept,
   type Roots,
+  rootOf,
   type SparseTree,
   sparseInclusionProof,
 } from '../crypto/sparse-tree.ts';
@@ -36,6 +37,41 @@ export async function readPlace(
   ]);
   const header = blocks[0] === undefined ? undefined : decodeHeader(blocks[0].bytes.header);
   return header === undefined || path === null ? undefined : { nextLeaf: logLeafData(header), path: path.map(asHash) };
+}
+
+/** The number of hashes in a full tile (c2sp.org/tlog-tiles). */
+export const TILE_WIDTH = 256;
+
+export interface Tile {
+  /** `entries` stands for the data of the leaves whose hashes are at level 0. */
+  readonly level: number | 'entries';
+  readonly index: number;
+  readonly width: number;
+}
+
+export type TileRead = readonly Bytes[] | 'undecided' | 'pruned';
+
+/** [WIRE-50] Returns the hashes or entries of a tile. Each needs the header of its last block, and above level 0 one frontier. */
+export async function readTile(context: ReaderContext, roots: Roots, { level, index, width }: Tile): Promise<TileRead> {
+  const span = level === 'entries' ? 1 : TILE_WIDTH ** level;
+  const start = index * TILE_WIDTH * span;
+  const end = start + width * span;
+  if (end > context.view.head) return 'undecided';
+  // After a state transfer, the headers below `lowest` may include blocks that were never decided.
+  if (start + span < context.view.lowest) return 'pruned';
+  const tree = treeOf(context, roots);
+  if (span === 1) {
+    const leaves = await (level === 'entries' ? leavesIn(context, start, end) : tree.leaves(start, end));
+    return leaves.length === width ? leaves : 'pruned';
+  }
+  const hashes: Bytes[] = [];
+  // One read at a time, so that the log's writes never queue behind a tile.
+  for (let at = start; at < end; at += span) {
+    const hash = await rootOf(tree, { start: at, end: at + span });
+    if (hash === null) return 'pruned';
+    hashes.push(hash);
+  }
+  return hashes;
 }
 
 function treeOf(context: ReaderContext, roots: Roots): SparseTree {

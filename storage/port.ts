@@ -13,6 +13,7 @@ import type {
   StoredBlock,
   StoredCheckpoint,
 } from '../protocol/chain/log-records.ts';
+import type { Tile, TileRead } from './log-tree.ts';
 import type { DecidedRange, DecidedRangeQuery } from './reader.ts';
 import type { RetainBlocks } from './retention.ts';
 
@@ -58,6 +59,8 @@ export interface LogStore {
   readBlock(height: Height, hash: Hash): Promise<BlockBytes | undefined>;
   /** [LOG-15] Returns the proof that a decided block is below the decided block at `end`. Undefined if either is not stored. */
   readPlace(height: Height, end: Height): Promise<Place | undefined>;
+  /** [WIRE-50] Returns a tile of the log tree, or the reason why the log cannot compute it. */
+  readTile(tile: Tile): Promise<TileRead>;
   /** Returns the height of the block with this bundle. Undefined if no block from `lowest` on holds it. */
   findBundle(digest: Hash): Promise<Height | undefined>;
   /** The checkpoint at this height, stable or not; without a height the newest stable one. */

@@ -32,6 +32,8 @@ export function matchRoute(routes: readonly Route[], method: string, url: string
 function segmentsOf(pattern: string, path: string): ReadonlyMap<string, string> | undefined {
   const names = pattern.split('/');
   const values = path.split('/');
+  // `{path}` takes all remaining segments.
+  if (names.at(-1) === '{path}' && values.length > names.length) values.push(values.splice(names.length - 1).join('/'));
   if (names.length !== values.length) return undefined;
   const found = new Map<string, string>();
   for (const [index, name] of names.entries()) {

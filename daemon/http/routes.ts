@@ -12,6 +12,7 @@ import type { LoopHealth } from './loop-health.ts';
 import { problem } from './problem.ts';
 import type { Reads } from './reads.ts';
 import { type NodeInfo, notReady, statusForm } from './status.ts';
+import { checkpointNote, tile } from './tiled-log.ts';
 import type { Transactions } from './transactions.ts';
 import type { Why } from './why.ts';
 
@@ -67,6 +68,8 @@ export function routesOf(parts: RouteParts): readonly Route[] {
       contentType: 'application/octet-stream',
       body: encodeEpochsFile(replica.genesis.chainId, epochs.links),
     })),
+    get('/v1/log/checkpoint', [], () => checkpointNote(replica, epochs)),
+    get('/v1/log/tile/{path}', [], (exchange) => tile(replica, exchange)),
     get('/v1/openapi.json', [], () => json(200, openapi)),
     get('/healthz', [], () => {
       const { responsive, medianMs, maxMs } = health.read();
