@@ -5,6 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { WebSocket } from 'ws';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { EvidenceSource } from '../../daemon/evidence/evidence.ts';
 import { Gateway, type GatewayOptions } from '../../daemon/gateway/gateway.ts';
 import type { GatewayLimits } from '../../daemon/gateway/limits.ts';
 import { HttpApi, type HttpListen } from '../../daemon/http/http-api.ts';
@@ -391,6 +392,7 @@ export interface World {
 }
 
 interface WorldOptions {
+  readonly evidence?: EvidenceSource;
   /** The clock of the gateway and its budget. */
   readonly now?: () => number;
   /** The epochs that the gateway knows. */
@@ -459,6 +461,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     node: { version: '0.1.0', startedAt: 1 },
     signer: options.signer === undefined ? httpSigner : options.signer,
     onError: (error) => errors.push(error),
+    ...(options.evidence && { evidence: options.evidence }),
     ...(options.http && { limits: options.http }),
   });
   const clients: GatewayClient[] = [];
