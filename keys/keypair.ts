@@ -4,7 +4,6 @@
 // SecretKey shows the public half alone. `signBytes` and `exportSeed` are for the files of keys/ and nobody else (KEY-1).
 
 import { createPrivateKey, createPublicKey, type KeyObject, randomBytes, sign } from 'node:crypto';
-import { inspect } from 'node:util';
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { KeyError } from './errors.ts';
 
@@ -68,7 +67,7 @@ export class SecretKey {
     return { publicKey: toHex(this.publicKey), secret: 'redacted' };
   }
 
-  [inspect.custom](): string {
+  [Symbol.for('nodejs.util.inspect.custom')](): string {
     return this.toString();
   }
 }

@@ -1,7 +1,7 @@
 // Derives a pledge's place, digest and signing bytes. Only guard.ts signs those bytes.
 
-import { hash as digestOf } from 'node:crypto';
 import type { Bytes } from '../crypto/bytes.ts';
+import { native } from '../crypto/native.ts';
 import { voteSigningBytes } from '../protocol/base/certificate.ts';
 import type { Hash } from '../protocol/base/types.ts';
 import type { CheckpointPlace, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
@@ -70,5 +70,5 @@ export function readPledge(pledge: ReplicaPledge, payload: Bytes, layouts: Pledg
 }
 
 function sha256(bytes: Bytes): Bytes {
-  return digestOf('sha256', bytes, 'buffer');
+  return native.sha256(bytes);
 }

@@ -216,13 +216,16 @@ function readSignState(input: LayoutReader): SignState | undefined {
 
 /** Writes directly to memory, since this part is the longest and every vote waits for it. Measured: 5 us less than LayoutWriter. */
 function encodeVotes(votes: ReadonlyMap<Height, HeightMarks>): Bytes {
-  const out = Buffer.allocUnsafe(votes.size * (voteBytes.empty + 2 * voteBytes.hash));
+  const length = votes.size * (voteBytes.empty + 2 * voteBytes.hash);
+  // Buffer's pool saves an allocation, but browsers have none.
+  const out = globalThis.Buffer?.allocUnsafe(length) ?? new Uint8Array(length);
+  const view = new DataView(out.buffer, out.byteOffset, length);
   let at = 0;
   for (const [height, { prepare, commit }] of votes) {
     // Compare by identity: marks.ts shares one array for equal hashes.
     const shared = prepare !== null && prepare === commit;
-    out.writeUInt32BE(Math.floor(height / 0x1_0000_0000), at);
-    out.writeUInt32BE(height >>> 0, at + 4);
+    view.setUint32(at, Math.floor(height / 0x1_0000_0000));
+    view.setUint32(at + 4, height >>> 0);
     out[at + 8] = (prepare === null ? 0 : hasPrepare) | (commit === null ? 0 : hasCommit) | (shared ? isShared : 0);
     at += voteBytes.empty;
     if (prepare !== null) {

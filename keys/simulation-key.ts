@@ -1,8 +1,8 @@
 // Keys for simulations and tests, derived from a name. Anyone who knows the name has the key. So a chain whose genesis document names such
 // a key has no security.
 
-import { hash } from 'node:crypto';
 import type { Bytes } from '../crypto/bytes.ts';
+import { native } from '../crypto/native.ts';
 import { SecretKey, signBytes } from './keypair.ts';
 
 export interface SimulationKey {
@@ -14,6 +14,8 @@ export interface SimulationKey {
 
 /** Always returns the same key for the same name. Unlike a real key's, its seed is the SHA-256 of a public sentence. */
 export function simulationKey(name: string): SimulationKey {
-  const secret = SecretKey.fromSeed(hash('sha256', `a key of the synod simulator, and no secret: ${name}`, 'buffer'));
+  const secret = SecretKey.fromSeed(
+    native.sha256(new TextEncoder().encode(`a key of the synod simulator, and no secret: ${name}`)),
+  );
   return { publicKey: secret.publicKey, sign: (bytes) => Uint8Array.from(signBytes(secret, bytes)) };
 }

@@ -41,7 +41,7 @@ export function settingOf(
     })),
     parameters,
   } satisfies GenesisDocument);
-  const document = Buffer.from(text);
+  const document = new TextEncoder().encode(text);
   const genesis = parseGenesis(native, document, text);
   if ('refused' in genesis) throw new Error(`${genesis.field}: ${genesis.problem}`);
   return { genesis, keys, operators, document };

@@ -87,7 +87,7 @@ const arrows: Readonly<Record<string, { readonly own: readonly string[]; readonl
   crypto: { own: [], packages: ['@noble/ed25519', '@noble/hashes'] },
   protocol: { own: ['crypto'], packages: ['zod', 'msgpackr'] },
   storage: { own: ['protocol', 'crypto'], packages: ['rocksdb', 'classic-level', 'msgpackr'] },
-  keys: { own: ['protocol', 'crypto'], packages: ['zod'] },
+  keys: { own: ['protocol', 'crypto'], packages: ['zod', '@noble/ed25519', '@noble/hashes'] },
   client: { own: ['protocol', 'crypto', 'keys'], packages: ['ws', 'zod', 'msgpackr'] },
   loop: { own: ['protocol', 'crypto', 'keys'], packages: [] },
   sim: { own: ['loop', 'protocol', 'crypto', 'keys', 'storage'], packages: [] },

@@ -1,7 +1,7 @@
 // The genesis document: the first epoch's members, protocol and parameters. A JSON file that every replica, client and verifier
 // holds byte for byte the same; its hash is the chain id, so two chains never mistake each other's signatures.
 
-import { z } from 'zod';
+import * as z from 'zod';
 import { type Bytes, concat, fromHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { WINDOW_MAX } from '../base/bounds.ts';

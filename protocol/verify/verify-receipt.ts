@@ -1,7 +1,7 @@
 // A receipt proves that transactions are in the decided log. The genesis document is enough to check it offline (docs/wire.md, "Receipts").
 // Replicas send bundle receipts. A transaction receipt is a self-contained JSON file.
 
-import { z } from 'zod';
+import * as z from 'zod';
 import { fromBase64, toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion, verifyRange } from '../../crypto/merkle.ts';
