@@ -18,7 +18,7 @@ import { EpochLearner, learnProofs, learnTimeoutMs } from './epochs.ts';
 import { ClientError } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
 import { type FollowRequest, FollowStream } from './follow.ts';
-import type { Settings } from './options.ts';
+import { checkSubmitOptions, refuseUnknown, type Settings } from './options.ts';
 import { Pipeline } from './pipeline.ts';
 import { Readiness } from './readiness.ts';
 import type { BundleReceipt, Receipt } from './receipt.ts';
@@ -213,10 +213,7 @@ export class Client {
     transaction: Bytes,
     options?: { readonly wait?: 'accepted' | 'committed' },
   ): Promise<Receipt | Accepted<Receipt>> {
-    const push = (waiter: Waiter) => this.#pipeline.queue.push(transaction, waiter);
-    return options?.wait === 'accepted'
-      ? this.#enqueueAccepted(push, receiptOf)
-      : this.#enqueue((resolve, reject) => push(new CommittedWaiter(receiptOf, resolve, reject)));
+    return this.#submit((waiter) => this.#pipeline.queue.push(transaction, waiter), receiptOf, options);
   }
 
   /** Submits one bundle of exactly these transactions. They are ordered next to each other in one block, or not at all. */
@@ -229,10 +226,7 @@ export class Client {
     transactions: readonly Bytes[],
     options?: { readonly wait?: 'accepted' | 'committed' },
   ): Promise<BundleReceipt | Accepted<BundleReceipt>> {
-    const push = (waiter: Waiter) => this.#pipeline.queue.pushBundle(transactions, waiter);
-    return options?.wait === 'accepted'
-      ? this.#enqueueAccepted(push, bundleReceiptOf)
-      : this.#enqueue((resolve, reject) => push(new CommittedWaiter(bundleReceiptOf, resolve, reject)));
+    return this.#submit((waiter) => this.#pipeline.queue.pushBundle(transactions, waiter), bundleReceiptOf, options);
   }
 
   /** Returns a promise that `run` settles. If `run` throws, the promise rejects. */
@@ -242,8 +236,10 @@ export class Client {
     return new Promise(run);
   }
 
-  #enqueueAccepted<R>(push: (waiter: Waiter) => void, view: Shape<R>): Promise<Accepted<R>> {
+  #submit<R>(push: (waiter: Waiter) => void, view: Shape<R>, options?: { wait?: string }): Promise<R | Accepted<R>> {
     return this.#enqueue((resolve, reject) => {
+      checkSubmitOptions(options);
+      if (options?.wait !== 'accepted') return push(new CommittedWaiter<R>(view, resolve, reject));
       const committed = new Promise<R>((settle, fail) => {
         const waiter = new CommittedWaiter(
           view,
@@ -268,6 +264,7 @@ export class Client {
    */
   follow(request: FollowRequest): FollowStream {
     if (this.#closed) throw new ClientError('closed');
+    refuseUnknown(request, { from: true, to: true, headersOnly: true, after: true });
     if (this.#streams.size >= streamsMax) throw new ClientError('option-invalid', { option: 'follow', streamsMax });
     const stream = new FollowStream(
       {

@@ -4,7 +4,9 @@ import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { clientSigner } from '../keys/client-key.ts';
-import { SecretKey } from '../keys/keypair.ts';
+import { KeyError } from '../keys/errors.ts';
+import { openKeyFile } from '../keys/key-file.ts';
+import { SEED_BYTES, SecretKey } from '../keys/keypair.ts';
 import { mainsOf, quorumsOf } from '../protocol/base/modes.ts';
 import { SeenSignatures, verifyOnce } from '../protocol/base/seen.ts';
 import { asHash, type Epoch } from '../protocol/base/types.ts';
@@ -13,7 +15,7 @@ import { EpochChain } from '../protocol/verify/verify.ts';
 import { Client } from './client.ts';
 import { learnEpochs, learnTimeoutMs } from './epochs.ts';
 import { ClientError } from './errors.ts';
-import { type ClientOptions, type Settings, settingsOf } from './options.ts';
+import { type ClientOptions, refuseUnknown, type Settings, settingsOf } from './options.ts';
 
 const seen = new SeenSignatures(1_024);
 /** A head that has not moved is verified once. So is a certificate that many clients of one process receive. */
@@ -46,9 +48,11 @@ export interface ConnectRequest {
    * a client can only follow, and no member confirms its head.
    */
   readonly sources?: readonly ReplicaAddress[];
-  /** The client's key, or its seed of 32 bytes. Without one the client can only read, and uses a temporary key. */
-  readonly key?: SecretKey | Bytes;
-  /** Default: native, on node:crypto. */
+  /** The content of a key file, or a seed of 32 bytes. Without one the client can only read, and uses a temporary key. */
+  readonly key?: SecretKey | Bytes | string;
+  /** Opens a sealed key file. Only in Node. */
+  readonly passphrase?: string;
+  /** Default: the fastest on this platform. */
   readonly crypto?: Crypto;
   readonly options?: ClientOptions;
 }
@@ -57,10 +61,22 @@ export interface ConnectRequest {
  * Connects to all replicas. Resolves when f+1 of them (one in crash-fault mode) have proved their keys and reported their heads: one of
  * those is honest. The client keeps trying the others until it is closed.
  * Rejects with ClientError: option-invalid, genesis-invalid, unknown-replica, too-few-replicas, connect-timeout, epoch-fork,
- * recovery-unknown.
+ * recovery-unknown, option-unknown, key-invalid.
  */
 export async function connect(request: ConnectRequest): Promise<Client> {
-  const { replicas, sources = [], key, crypto = remembering, options = {} } = request;
+  refuseUnknown(request, {
+    genesis: true,
+    recoveries: true,
+    epochs: true,
+    replicas: true,
+    sources: true,
+    key: true,
+    passphrase: true,
+    crypto: true,
+    options: true,
+  });
+  const key = await keyOf(request);
+  const { replicas, sources = [], crypto = remembering, options = {} } = request;
   const genesis = accepting(
     request.genesis instanceof Uint8Array ? readGenesis(crypto, request.genesis) : request.genesis,
     request.recoveries,
@@ -82,6 +98,18 @@ export async function connect(request: ConnectRequest): Promise<Client> {
     throw error;
   }
   return client;
+}
+
+async function keyOf({ key, passphrase }: ConnectRequest): Promise<SecretKey | undefined> {
+  if (key === undefined || key instanceof SecretKey) return key;
+  if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw new ClientError('key-invalid');
+  if (typeof key !== 'string' && key.length === SEED_BYTES) return SecretKey.fromSeed(key);
+  const text = typeof key === 'string' ? key : new TextDecoder().decode(key);
+  try {
+    return (await openKeyFile(text, 'key', passphrase ? async () => passphrase : undefined)).secret;
+  } catch (error) {
+    throw error instanceof KeyError ? new ClientError('key-invalid', { reason: error.code }) : error;
+  }
 }
 
 interface Knowing {
@@ -155,7 +183,7 @@ export function accepting(genesis: Genesis, recoveries: readonly string[] = []):
   return { ...genesis, recoveries: [...(genesis.recoveries ?? []), ...hashes.map((hash) => asHash(hash!))] }; // checked above
 }
 
-function readGenesis(crypto: Crypto, document: Bytes): Genesis {
+export function readGenesis(crypto: Crypto, document: Bytes): Genesis {
   const genesis = parseGenesis(crypto, document, new TextDecoder().decode(document));
   if ('refused' in genesis)
     throw new ClientError('genesis-invalid', { field: genesis.field, problem: genesis.problem });

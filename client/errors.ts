@@ -4,6 +4,8 @@
 export type ClientErrorCode =
   // connect
   | 'option-invalid'
+  | 'option-unknown'
+  | 'key-invalid'
   | 'genesis-invalid'
   | 'unknown-replica'
   | 'too-few-replicas'
@@ -36,6 +38,8 @@ export type ClientErrorCode =
 
 const sentences: Record<ClientErrorCode, string> = {
   'option-invalid': 'an option is out of its range',
+  'option-unknown': 'there is no such option; use one of the known names',
+  'key-invalid': 'give a seed of 32 bytes or the content of a key file; a sealed file needs Node and its passphrase',
   'genesis-invalid': 'the genesis document is not valid',
   'unknown-replica': 'a given replica is not a member of any known epoch',
   'too-few-replicas': 'fewer than f+1 replicas were given, so a single faulty one could deceive this client',
@@ -57,7 +61,7 @@ const sentences: Record<ClientErrorCode, string> = {
   'sequence-passed': 'another bundle has used this sequence number of the session',
   'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle',
   'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed',
-  'receipt-invalid': 'the receipt does not name a block that the nodes could prove',
+  'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',
   pruned: 'no reachable replica has the block any more',
   'history-fork':
     'a block that was verified earlier is not in the chain that ended its epoch: somebody has signed two histories',

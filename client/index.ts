@@ -13,3 +13,4 @@ export type { ClientOptions } from './options.ts';
 export { BundleReceipt, Receipt, verifyReceiptFile } from './receipt.ts';
 export type { ReplicaStatus } from './replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './socket.ts';
+export { verifyReceipt } from './verify-receipt.ts';

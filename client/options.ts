@@ -51,7 +51,21 @@ export interface ClientOptions {
 
 export type Settings = Required<Omit<ClientOptions, 'session'>> & Pick<ClientOptions, 'session'>;
 
-/** Throws ClientError 'option-invalid'. */
+/** Throws ClientError 'option-unknown' if `given` has a name that `known` lacks. The compiler keeps `known` complete. */
+export function refuseUnknown<T extends object>(given: T | undefined, known: Record<keyof NoInfer<T>, unknown>): void {
+  for (const option in given)
+    if (!Object.hasOwn(known, option)) throw new ClientError('option-unknown', { option, known: Object.keys(known) });
+}
+
+/** Throws ClientError 'option-unknown' or 'option-invalid'. */
+export function checkSubmitOptions(options: { readonly wait?: string } | undefined): void {
+  if (options === undefined) return;
+  refuseUnknown(options, { wait: true });
+  const known = ['committed', 'accepted'];
+  if (!known.includes(options.wait ?? 'committed')) throw new ClientError('option-invalid', { option: 'wait', known });
+}
+
+/** Throws ClientError 'option-unknown' or 'option-invalid'. */
 export function settingsOf(options: ClientOptions, parameters: Parameters): Settings {
   const { validUntilHorizon, viewTimeoutMs, window, bundleTransactionsMax: transactionsMax } = parameters;
   const integer = (name: keyof ClientOptions, fallback: number, min: number, max: number): number => {
@@ -67,7 +81,7 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
     if (!Number.isSafeInteger(id) || id < 0 || !Number.isSafeInteger(firstSequence) || firstSequence < 1)
       throw new ClientError('option-invalid', { option: 'session' });
   }
-  return {
+  const settings = {
     connectTimeoutMs: integer('connectTimeoutMs', 10_000, 1, 3_600_000),
     reconnectMs,
     reconnectMsMax: integer('reconnectMsMax', Math.max(5_000, reconnectMs), reconnectMs, 3_600_000),
@@ -88,4 +102,7 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
     openSocket: options.openSocket ?? openWebSocket,
     ...(session === undefined ? {} : { session }),
   };
+  refuseUnknown(options, { ...settings, session });
+  refuseUnknown(session, { id: true, firstSequence: true });
+  return settings;
 }

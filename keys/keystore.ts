@@ -9,25 +9,17 @@ import { randomUUID } from 'node:crypto';
 import { constants } from 'node:fs';
 import { type FileHandle, open as openFile, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { z } from 'zod';
-import { equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
-import { open, type SealCost, seal } from '../crypto/seal.ts';
+import { toHex } from '../crypto/bytes.ts';
+import { type SealCost, seal } from '../crypto/seal.ts';
 import { errnoOf, KeyError } from './errors.ts';
 import { nameFirst } from './first-file.ts';
-import { exportSeed, SecretKey } from './keypair.ts';
+import { contextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
+import { exportSeed, type SecretKey } from './keypair.ts';
 import { type PassphraseSource, readPassphrase } from './passphrase.ts';
 import { syncDirectory } from './slot-file.ts';
 
 /** A key file has about 500 bytes. */
 const fileBytesMax = 8192;
-
-const hex32 = z.string().regex(/^[0-9a-f]{64}$/);
-const keyFileSchema = z.union([
-  // crypto/seal.ts parses the envelope, just as strictly.
-  z.strictObject({ 'synod-key': z.literal(1), publicKey: hex32, sealed: z.record(z.string(), z.unknown()) }),
-  z.strictObject({ 'synod-key': z.literal(1), publicKey: hex32, unsealed: hex32 }),
-]);
-type KeyFile = z.infer<typeof keyFileSchema>;
 
 export type SaveKeyOptions = {
   /** In an existing directory. */
@@ -75,29 +67,17 @@ export interface LoadKeyOptions {
   readonly passphrase?: PassphraseSource;
 }
 
-export interface LoadedKey {
-  readonly secret: SecretKey;
-  /** False if the file holds the secret in plain hex. The operator should be warned about that. */
-  readonly sealed: boolean;
-}
-
 /**
  * [KEY-3] Loads a key and checks that its halves match. The file must be readable only by its owner, or be a container's secret.
  * @throws KeyError key-file-missing, key-file-mode, key-file-owner, key-file-invalid, key-file-io, key-passphrase,
  * key-passphrase-missing, key-mismatch
  */
 export async function loadKey({ path, passphrase }: LoadKeyOptions): Promise<LoadedKey> {
-  const file = parseKeyFile(await readKeyFile(path), path);
-  const seed = 'unsealed' in file ? fromHex(file.unsealed) : await unseal(file, path, passphrase);
-  if (seed === undefined) throw new KeyError('key-file-invalid', { path });
-  try {
-    const secret = SecretKey.fromSeed(seed);
-    const stated = fromHex(file.publicKey);
-    if (stated === undefined || !equalBytes(stated, secret.publicKey)) throw new KeyError('key-mismatch', { path });
-    return { secret, sealed: 'sealed' in file };
-  } finally {
-    seed.fill(0);
-  }
+  return openKeyFile(
+    await readKeyFile(path),
+    path,
+    passphrase === undefined ? undefined : () => readPassphrase(passphrase),
+  );
 }
 
 async function keyFileOf(options: SaveKeyOptions): Promise<KeyFile> {
@@ -115,38 +95,6 @@ async function keyFileOf(options: SaveKeyOptions): Promise<KeyFile> {
   } finally {
     seed.fill(0);
   }
-}
-
-async function unseal(
-  file: Extract<KeyFile, { sealed: unknown }>,
-  path: string,
-  source: PassphraseSource | undefined,
-): Promise<Uint8Array> {
-  if (source === undefined) throw new KeyError('key-passphrase-missing', { path });
-  const opened = await open(file.sealed, {
-    passphrase: await readPassphrase(source),
-    context: contextOf(file.publicKey),
-  });
-  if ('secret' in opened) return opened.secret;
-  const code = opened.refused === 'seal-wrong-passphrase-or-damaged' ? 'key-passphrase' : 'key-file-invalid';
-  throw new KeyError(code, { path, refused: opened.refused });
-}
-
-function contextOf(publicKey: string): string {
-  return `synod-key:${publicKey}`;
-}
-
-/** Hides the parser's error messages, because they quote the file's content. */
-function parseKeyFile(text: string, path: string): KeyFile {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    throw new KeyError('key-file-invalid', { path });
-  }
-  const parsed = keyFileSchema.safeParse(value);
-  if (!parsed.success) throw new KeyError('key-file-invalid', { path });
-  return parsed.data;
 }
 
 async function readKeyFile(path: string): Promise<string> {

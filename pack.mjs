@@ -1,0 +1,99 @@
+// Builds the tarballs `synod` and `synod-client` from dist/. Usage: `npm run pack [-- FOLDER]`; the default folder is dist-packages/.
+
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join, relative, resolve } from 'node:path';
+
+const destination = resolve(process.argv[2] ?? 'dist-packages');
+process.chdir(import.meta.dirname);
+const readJson = (path) => JSON.parse(readFileSync(path, 'utf8'));
+const project = readJson('package.json');
+const lock = readJson('package-lock.json').packages;
+const browser = Object.fromEntries(Object.entries(project.browser).filter(([path]) => path.endsWith('.js')));
+const IMPORT = /(\bfrom |\bimport[ (])['"]([\w./@-]+)['"]/g;
+
+/** Packages that are copied in, because npm cannot install them safely (docs/adr/0005-dependencies.md). */
+const vendored = {
+  msgpackr: { main: 'index.js', files: /^((index|pack|unpack|iterators)\.js|LICENSE)$/ },
+  rocksdb: { main: 'leveldown.js', files: /^([\w-]+\.js|prebuilds|(.*\/)?(LICENSE|COPYING)[^/]*)$/ },
+};
+
+const scratch = mkdtempSync(join(tmpdir(), 'synod-pack-'));
+try {
+  mkdirSync(destination, { recursive: true });
+  run(process.execPath, ['node_modules/typescript/bin/tsc', '-p', 'client', '--outDir', join(scratch, 'dist')]);
+  pack({
+    manifest: { name: 'synod-client', description: 'The SDK and the verifier of synod, for Node and browsers' },
+    readme: 'docs/client.md',
+    dependencies: ['@noble/ed25519', '@noble/hashes', 'msgpackr', 'ws', 'zod'],
+  });
+  pack({
+    manifest: { name: 'synod', description: project.description, bin: project.bin },
+    readme: 'README.md',
+    dependencies: [...Object.keys(project.dependencies), 'abstract-leveldown', 'node-gyp-build'], // the last two for rocksdb
+    // Workers and child processes are started by path, so no import leads to them.
+    modules: ['dist/daemon', 'dist/examples'].flatMap(filesIn).filter((path) => path.endsWith('.js')),
+    files: [
+      'CHANGELOG.md',
+      'SECURITY.md',
+      ...['docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
+    ],
+  });
+} finally {
+  rmSync(scratch, { recursive: true, force: true });
+}
+
+function pack({ manifest, readme, dependencies, modules = [], files = [] }) {
+  const folder = join(scratch, manifest.name);
+  const { version, license, type, engines, exports } = project;
+  const entries = Object.values(exports);
+  copyModules('.', folder, [...entries, ...Object.values(browser), ...modules], (path) => path);
+  copyModules(scratch, folder, entries, (path) => path.replace(/\.[jt]s$/, '.d.ts'));
+  for (const file of ['LICENSE', ...files]) cpSync(file, join(folder, file));
+  cpSync(readme, join(folder, 'README.md'));
+  const pinned = {};
+  for (const name of dependencies) {
+    if (name in vendored) vendor(name, join(folder, 'vendor', name));
+    else pinned[name] = lock[`node_modules/${name}`].version;
+  }
+  writeManifest(folder, { ...manifest, version, license, type, engines, exports, browser, dependencies: pinned });
+  run('npm', ['pack', '--loglevel=error', '--pack-destination', destination], folder);
+}
+
+/** Copies the entries and all that they import. `fileOf` returns the file for an imported path. */
+function copyModules(from, to, entries, fileOf) {
+  const paths = new Set(entries.map((entry) => fileOf(join(entry))));
+  for (const path of paths) {
+    const text = readFileSync(join(from, path), 'utf8').replace(IMPORT, (whole, keyword, target) => {
+      if (target.startsWith('.')) paths.add(fileOf(join(dirname(path), target)));
+      if (!Object.hasOwn(vendored, target)) return whole;
+      return `${keyword}'${relative(dirname(path), join('vendor', target, vendored[target].main))}'`;
+    });
+    mkdirSync(dirname(join(to, path)), { recursive: true });
+    writeFileSync(join(to, path), text.replace(/^\/\/# sourceMappingURL=.*/m, ''));
+  }
+}
+
+function vendor(name, to) {
+  const from = join('node_modules', name);
+  for (const file of readdirSync(from, { recursive: true }))
+    if (vendored[name].files.test(file)) cpSync(join(from, file), join(to, file), { recursive: true });
+  const { version, license, type = 'commonjs' } = readJson(join(from, 'package.json'));
+  writeManifest(to, { name, version, license, type });
+}
+
+function writeManifest(folder, manifest) {
+  writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
+}
+
+function filesIn(folder) {
+  if (!existsSync(folder)) return [];
+  return readdirSync(folder, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => join(entry.parentPath, entry.name));
+}
+
+function run(command, args, cwd) {
+  execFileSync(command, args, { cwd, stdio: 'inherit' });
+}
