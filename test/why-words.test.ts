@@ -1,5 +1,5 @@
-// Every sentence of `synod why` and `synod explain`, the answers of /v1/explain, and what the two commands make of doors that lie,
-// are slow, or are not there (WHY-5). The stalled states themselves are made in why.test.ts.
+// Tests every sentence of `synod why` and `synod explain`, and the answers of /v1/explain. Also runs both commands against HTTP APIs that
+// lie, are slow, or are unreachable (WHY-5). why.test.ts creates the stalled states.
 
 import { readFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
@@ -67,7 +67,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
       need: 3,
       from: ids(1, 2),
     },
-    'west votes for nothing for 3.0 s, for what its key has signed is not known; 1 of the 3 replicas that must say what they can prove have done so, missing south and east',
+    'west has not voted for 3.0 s, because it does not know what its key has signed; 1 of the 3 required replicas have reported their progress, missing south and east',
   ],
   [
     {
@@ -81,7 +81,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
       need: 1,
       from: [],
     },
-    'west votes for nothing for 3.0 s, for what its key has signed is not known; it votes again when block 40 is decided',
+    'west has not voted for 3.0 s, because it does not know what its key has signed; it votes again when block 40 is decided',
   ],
   [
     {
@@ -95,7 +95,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
       need: 1,
       from: [],
     },
-    'west votes for nothing for 3.0 s, for what its key has signed is not known; it votes again when the others have entered view 9',
+    'west has not voted for 3.0 s, because it does not know what its key has signed; it votes again when the others have entered view 9',
   ],
   [
     { code: 'no-quorum', who: ids(2, 3), since: ago(3_000), ...counts },
@@ -128,7 +128,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ...(
     [
       ['leader', [], 2, 'no leader is heard for 1.5 s: 2 of 4 replicas say so, 3 must for one to be elected'],
-      ['leader', [], 3, 'no leader is heard for 1.5 s: 3 of 4 replicas say so, enough for one of them to run'],
+      ['leader', [], 3, 'no leader is heard for 1.5 s: 3 of 4 replicas say so, enough to start an election'],
       [
         'leader',
         [0],
@@ -139,20 +139,25 @@ const sentences: readonly (readonly [Cause, string])[] = [
         'promise',
         [0, 3],
         2,
-        'no leader is elected: east runs in view 6 and has 2 of 4 promises for 1.5 s, 3 are needed; north and west answer and have not promised',
+        'no leader is elected: east is a candidate in view 6 and has 2 of 4 promises for 1.5 s, 3 are needed; north and west answer and have not promised',
       ],
       [
         'vote',
         [3],
         2,
-        'no leader is elected: east runs in view 6 and has 2 of 4 votes for 1.5 s, 3 are needed; west answers and has not voted',
+        'no leader is elected: east is a candidate in view 6 and has 2 of 4 votes for 1.5 s, 3 are needed; west answers and has not voted',
       ],
-      ['vote', [], 1, 'no leader is elected: east runs in view 6 and has 1 of 4 votes for 1.5 s, 3 are needed'],
+      [
+        'vote',
+        [],
+        1,
+        'no leader is elected: east is a candidate in view 6 and has 1 of 4 votes for 1.5 s, 3 are needed',
+      ],
       [
         'noted',
         [1],
         1,
-        'nothing new is ordered before the working set of view 6 is noted by all of it, and by 3 of 4 replicas for 1.5 s: 1 has done so; south answers and has not noted it',
+        'nothing new is ordered before the working set of view 6 is noted by all its members, and by 3 of 4 replicas for 1.5 s: 1 has done so; south answers and has not noted it',
       ],
     ] as const
   ).map(([stage, who, have, words]): [Cause, string] => [
@@ -173,7 +178,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'catching-up', who: ids(3), from: ids(1), since: ago(40), height: h(12), to: h(340), chunks: null },
-    'west is catching up: at height 12 of 340, asks south, gained something 40 ms ago',
+    'west is catching up: at height 12 of 340, asks south, last made progress 40 ms ago',
   ],
   [
     {
@@ -197,7 +202,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'behind', who: ids(3), from: [], since: ago(5_000), height: h(12), to: h(340), chunks: null },
-    'west is behind: at height 12 of 340, and nothing has come for 5.0 s; nobody who is ahead answers',
+    'west is behind: at height 12 of 340, and nothing has come for 5.0 s; no replica that is ahead answers',
   ],
   [
     { code: 'block-missing', who: ids(3), from: ids(0, 1, 2), since: ago(900), height: h(7) },
@@ -276,7 +281,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
       lateMs: 600,
       lateMsMax: 1_000,
     },
-    'north, the primary of view 4, orders 12 % of what it could: it was late for 600 ms, and after 1.0 s its replacement is asked for',
+    'north, the primary of view 4, orders 12 % of what it could: it was late for 600 ms, and after 1.0 s a view change is requested',
   ],
   [
     { code: 'stalled', who: ids(0), since: ago(320), what: 'disk', ms: 4_000 },
@@ -284,7 +289,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'stalled', who: ids(0), since: ago(320), what: 'loop', ms: 700 },
-    'north itself stood still for 700 ms, 320 ms ago (event loop): it blames nobody for that time',
+    'north itself stalled for 700 ms, 320 ms ago (event loop): it blames nobody for that time',
   ],
   [
     { code: 'member-away', who: ids(1), since: ago(1_500), have: 3, need: 3, of: 4 },
@@ -304,7 +309,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'disk-low', who: ids(1), since: null, lowMax: 1 },
     'the disk of south is nearly full; with 2 such disks, submissions are refused',
   ],
-  [{ code: 'door-silent', who: ids(1), since: null }, 'the HTTP door of south does not answer, and the peers hear it'],
+  [{ code: 'door-silent', who: ids(1), since: null }, 'the HTTP API of south does not answer, and the peers hear it'],
   [
     { code: 'cut-off', who: ids(0), since: ago(9_000), have: 3, need: 3, of: 4 },
     'north runs and does not hear a quorum for 9.0 s; the others do, 3 of 4',
@@ -373,25 +378,20 @@ t.test('each cause in words, and each has an action or none on purpose', async (
 
 t.test('each action in words', async (t) => {
   const cases: readonly (readonly [Action['code'], readonly ReplicaId[], number, string])[] = [
-    ['start', ids(2, 3), 1, 'start east or west; where one runs already, it hangs or its network is broken'],
-    ['start', ids(2), 1, 'start east; where one runs already, it hangs or its network is broken'],
+    ['start', ids(2, 3), 1, 'start east or west; if one is already running, it hangs or its network is broken'],
+    ['start', ids(2), 1, 'start east; if one is already running, it hangs or its network is broken'],
     [
       'start',
       ids(1, 2, 3),
       2,
-      'start any 2 of south, east and west; where one runs already, it hangs or its network is broken',
+      'start any 2 of south, east and west; if one is already running, it hangs or its network is broken',
     ],
-    ['connect', ids(0), 1, 'mend the network between north and the others'],
+    ['connect', ids(0), 1, 'repair the network between north and the others'],
     ['look', ids(2, 3), 1, 'look at the log of east or west'],
-    ['disk', ids(1), 1, 'look at the disk of south: a vote leaves only when it is durable'],
+    ['disk', ids(1), 1, 'look at the disk of south: a vote is sent only when it is durable'],
     ['clock', ids(1), 1, 'set the clock of south (NTP)'],
-    [
-      'submit',
-      ids(1),
-      0,
-      'submit transactions if none come by themselves: the blocks that they make bring its vote back',
-    ],
-    ['wait', ids(1), 0, 'nothing yet: it goes on by itself, or another cause will show'],
+    ['submit', ids(1), 0, 'submit transactions if the network is idle: new blocks end the quarantine'],
+    ['wait', ids(1), 0, 'nothing yet: this will resolve itself, or another cause will appear'],
   ];
   for (const [code, who, count, words] of cases) t.equal(actionWords({ code, who, count }, speech), words);
 });
@@ -480,7 +480,7 @@ t.test('headlines, waits, peers, ages', async (t) => {
   t.equal(named([], speech), 'nobody');
 });
 
-t.test('WHY-5: names and kinds from elsewhere are printed as printable ASCII, within bounds', async (t) => {
+t.test('WHY-5: untrusted names and kinds are printed as printable ASCII, within bounds', async (t) => {
   const evil = `\u001b[31mred\r\n\u202eevil${'x'.repeat(500)}`;
   const { explanation } = report();
   const hostile = speechOf(explanation, [evil, evil, evil, evil]);
@@ -489,7 +489,7 @@ t.test('WHY-5: names and kinds from elsewhere are printed as printable ASCII, wi
   t.match(words, /^[\x20-\x7e]{1,400}$/);
 });
 
-t.test('WHY-2: who answers: connected, and heard within two timeouts', async (t) => {
+t.test('WHY-2: a peer answers if it is connected and sent a message within two timeouts', async (t) => {
   const peers = (change: Partial<Explanation['peers'][number]>) =>
     calm().peers.map((peer) => (peer.replica === 1 ? { ...peer, ...change } : peer));
   const away = (change: Partial<Explanation['peers'][number]>) => diagnose(report({ peers: peers(change) })).causes;
@@ -517,7 +517,7 @@ t.test('WHY-2: who answers: connected, and heard within two timeouts', async (t)
   );
 });
 
-t.test('WHY-3: what is waited for no longer than half a timeout is no cause', async (t) => {
+t.test('WHY-3: a wait of at most half a timeout is not a cause', async (t) => {
   const wait = (ms: number, missing: number[]): Wait => ({
     what: 'commit',
     height: h(1),
@@ -553,7 +553,7 @@ t.test('WHY-3: what is waited for no longer than half a timeout is no cause', as
   t.match(lacking.action, { code: 'start', who: [3], count: 1 });
 });
 
-t.test('WHY-4: what follows from what another one lacks is left out', async (t) => {
+t.test('WHY-4: a cause that follows from the problem of another replica is omitted', async (t) => {
   const asked = (reports: readonly (Report | null)[]) =>
     diagnoseNetwork({
       members: 4,
@@ -584,7 +584,7 @@ t.test('WHY-4: what follows from what another one lacks is left out', async (t) 
   t.strictSame(codes(report(), report(), null, report()), ['door-silent 2 by ']);
   t.match(asked([null, null, null, null]), { state: 'unreachable', action: { code: 'start' } });
 });
-/** Causes that more say come first. */
+/** Causes that more replicas report come first. */
 const byCount = (a: string, b: string) => b.split(' by ')[1]!.length - a.split(' by ')[1]!.length;
 
 // ---- places -----------------------------------------------------------------------------------------------------------------
@@ -611,7 +611,10 @@ const facts = (stage: Parameters<typeof heightWords>[0]['explanation']['stage'],
 });
 
 t.test('a height in words', async (t) => {
-  t.equal(heightWords(facts('pruned'), speech), 'block 7 is decided, and kept no more: the lowest that is kept is 3');
+  t.equal(
+    heightWords(facts('pruned'), speech),
+    'block 7 is decided, but no longer stored: the lowest stored block is 3',
+  );
   t.equal(heightWords(facts('unknown'), speech), 'block 7 is not proposed in view 1: the last decided one is 6');
   t.equal(
     heightWords(facts('proposed'), speech),
@@ -707,11 +710,11 @@ t.test('a bundle in words', async (t) => {
   t.match(words({}), /^neither a bundle nor a transaction of this digest waits here/);
   t.equal(
     words({ stage: 'pooled', pool }),
-    'this bundle waits in the pool for 2.0 s, behind 3 bundles, valid until block 900; not handed on to north, the primary',
+    'this bundle waits in the pool for 2.0 s, behind 3 bundles, valid until block 900; not forwarded to north, the primary',
   );
   t.match(
     words({ stage: 'pooled', pool: { ...pool, nextSequence: 2, forwardedAt: ago(100) as never } }),
-    /; its session needs number 2 first, this is 4; handed on to north, the primary, 100 ms ago$/,
+    /; its session needs number 2 first, this is 4; forwarded to north, the primary, 100 ms ago$/,
   );
   t.match(words({ stage: 'pooled', pool, primary: null }), /; no view is active, so there is no primary$/);
   t.match(words({ stage: 'pooled', pool, self: asReplicaId(0) }), /; north is the primary and has not proposed it$/);
@@ -733,7 +736,7 @@ t.test('a bundle in words', async (t) => {
   );
 });
 
-t.test('refusals are remembered, the newest ones, until the bundle is taken', async (t) => {
+t.test('the newest refusals are remembered until the bundle is accepted', async (t) => {
   let admission: (digest: Hash, code: AdmissionCode) => void = () => undefined;
   const memory = new RecentRefusals({
     subscribe: (events) => {
@@ -753,7 +756,7 @@ t.test('refusals are remembered, the newest ones, until the bundle is taken', as
 
 // ---- the routes --------------------------------------------------------------------------------------------------------------
 
-/** A replica with what the routes ask of it. */
+/** Returns the routes over a minimal fake replica. */
 function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {}): Why {
   const replica = {
     genesis: { ...fx.genesis, name: 'x', parameters: fx.parameters },
@@ -766,7 +769,7 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
     writingMs: () => 0,
     head: () => ({ height: h(0), hash: fx.hashOf(9), certificate: null }),
     ...change,
-  } as unknown as ReplicaPort; // the rest of it is not asked
+  } as unknown as ReplicaPort; // the routes use nothing else
   return new Why({
     replica,
     tracker: { chain: async () => undefined, find: async () => null },
@@ -777,11 +780,11 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
 }
 
 async function explained(why: Why, place: string) {
-  const reply = await why.explain({ path: new Map([['place', place]]) } as never); // nothing else of it is read
+  const reply = await why.explain({ path: new Map([['place', place]]) } as never); // no other field is read
   return 'body' in reply ? { status: reply.status, ...JSON.parse(String(reply.body)) } : reply;
 }
 
-t.test('/v1/explain: what is no place is refused, and each stage has its answer', async (t) => {
+t.test('/v1/explain: an invalid place is refused, and each stage has its answer', async (t) => {
   for (const place of [
     '',
     '0',
@@ -827,7 +830,7 @@ t.test('/v1/explain: what is no place is refused, and each stage has its answer'
     explainHeight: (height) => ({ height, stage: 'decided', view: asView(0), candidates: [] }),
     log: { lowest: h(9) } as never,
   });
-  t.match(await explained(pruned, '7'), { stage: 'pruned', words: /the lowest that is kept is 9/ });
+  t.match(await explained(pruned, '7'), { stage: 'pruned', words: /the lowest stored block is 9/ });
 });
 
 t.test('/v1/explain: a decided block with its signers, and a decided transaction by its own digest', async (t) => {
@@ -855,7 +858,7 @@ t.test('/v1/explain: a decided block with its signers, and a decided transaction
   t.match(answer, { stage: 'decided', bundle: toHex(digest), transaction: 2, height: first.header.height, index: 2 });
 });
 
-// ---- the commands, against doors of the test -----------------------------------------------------------------------------------
+// ---- the commands, against fake HTTP APIs --------------------------------------------------------------------------------------
 
 const servers: Server[] = [];
 t.teardown(() => {
@@ -863,7 +866,7 @@ t.teardown(() => {
   for (const server of servers) server.close();
 });
 
-/** A door that answers everything so. */
+/** Starts an HTTP server that replies to every request with `answer()`. */
 async function door(answer: () => string | null): Promise<string> {
   const server = createServer((_, response) => {
     const body = answer();
@@ -897,7 +900,7 @@ t.test('[WHY-10] synod why: one healthy line, for one and for all; exit code 0',
   const json = await synod(['why', '--json', '--timeout', '60s', ...doors.flatMap((url) => ['--http', url])]);
   const some = await synod(['why', '--timeout', '60s', '--http', doors[0]!, '--http', 'http://127.0.0.1:1']);
   t.equal(some.code, 1, 'a door that is silent is no good news');
-  t.match(some.stdout, /^1 door of 2 cannot be reached; the others: healthy: 4 of 4 vote.*\n {2}http:\/\/127/);
+  t.match(some.stdout, /^1 endpoint of 2 cannot be reached; the others: healthy: 4 of 4 vote.*\n {2}http:\/\/127/);
   const margin = { voting: ['replica-0', 'replica-1', 'replica-2', 'replica-3'], members: 4, mayFail: 1 };
   const words = 'healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0';
   const told = { healthy: true, state: 'idle', words, causes: [], action: null, margin };
@@ -906,7 +909,7 @@ t.test('[WHY-10] synod why: one healthy line, for one and for all; exit code 0',
   t.match(replicas, Array(4).fill({ ...told, words: String }));
 });
 
-t.test('WHY-5: doors that lie, are slow, or are not there: a code, and nothing of theirs unescaped', async (t) => {
+t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and their text is escaped', async (t) => {
   const evil = '\u001b[2Jgotcha\n';
   const cases: readonly (readonly [string, () => string | null])[] = [
     ['not-json', () => `<html>${evil}`],
@@ -929,7 +932,7 @@ t.test('WHY-5: doors that lie, are slow, or are not there: a code, and nothing o
     t.equal(exit, 1, code);
     t.match(stdout, new RegExp(`^http://127\\.0\\.0\\.1:\\d+ cannot be reached at [ -~]*\\[${code}\\]\\n$`));
     t.equal(explained.code, 4);
-    t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` asks the same doors\.\n$/);
+    t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` asks the same endpoints\.\n$/);
   }
   const named = await door(() => whyOf(0).replaceAll('"replica-0"', JSON.stringify(evil)));
   const { stdout } = await synod(['why', '--timeout', '60s', '--http', named]);
