@@ -4,6 +4,8 @@
 export type ClientErrorCode =
   // connect
   | 'option-invalid'
+  | 'option-unknown'
+  | 'key-invalid'
   | 'genesis-invalid'
   | 'unknown-replica'
   | 'too-few-replicas'
@@ -43,6 +45,8 @@ export type ClientErrorCode =
 
 const sentences: Record<ClientErrorCode, string> = {
   'option-invalid': 'an option is out of its range',
+  'option-unknown': 'there is no such option; use one of the known names',
+  'key-invalid': 'give a seed of 32 bytes or the content of a key file; a sealed file needs Node and its passphrase',
   'genesis-invalid': 'the genesis document is not valid',
   'unknown-replica': 'a given replica is not a member of any known epoch',
   'too-few-replicas': 'fewer than f+1 replicas were given, so a single faulty one could deceive this client',
@@ -68,7 +72,7 @@ const sentences: Record<ClientErrorCode, string> = {
     'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction',
   'state-uncertified':
     'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
-  'receipt-invalid': 'the receipt does not name a block that the nodes could prove',
+  'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',
   'outbox-id-reused': 'the id belongs to other bytes or to another chain; use a new id',
   'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',
   pruned: 'no reachable replica has the block any more',

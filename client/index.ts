@@ -22,3 +22,4 @@ export { Outbox, type OutboxStorage } from './outbox.ts';
 export { BundleReceipt, Receipt, verifyReceiptFile } from './receipt.ts';
 export type { ReplicaStatus } from './replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './socket.ts';
+export { verifyReceipt } from './verify-receipt.ts';

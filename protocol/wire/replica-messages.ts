@@ -428,13 +428,16 @@ export interface Signed<M> {
 }
 
 declare const verified: unique symbol;
+/** Exported so that type declarations can name it. */
+export interface VerifiedAs<Kind> {
+  readonly kind: Kind;
+  readonly [verified]: true;
+}
 /**
  * Well formed, signed by `sender`, and every certificate inside it valid. Made only by verify/verify.ts and for a replica's own messages.
  * It repeats the kind of its message, because TypeScript narrows a union only by a direct field.
  */
-export type Verified<M> = M extends { readonly kind: infer Kind }
-  ? Signed<M> & { readonly kind: Kind; readonly [verified]: true }
-  : never;
+export type Verified<M> = M extends { readonly kind: infer Kind } ? Signed<M> & VerifiedAs<Kind> : never;
 /** Marks a message as verified. Only for messages that verify/verify.ts has checked, and for a replica's own. */
 export function asVerified<M extends ReplicaMessage>(signed: Signed<M>): Verified<M> {
   const { kind } = signed.message;
