@@ -78,3 +78,10 @@ export interface Snapshots {
   /** Fills a new, empty state. The chunks are untrusted: compute the returned hash from their content. synod compares it with the certified hash. */
   restore(snapshot: Snapshot, chunks: AsyncIterable<Uint8Array>): Eventually<Position>;
 }
+
+/** The argument of `export function* samples(context)`. A module may export this generator of transactions for `synod app check`. */
+export interface SampleContext {
+  readonly chainId: Uint8Array;
+  /** Returns a whole number from 0 up to, but without, `below`. The check's seed decides it. */
+  random(below: number): number;
+}

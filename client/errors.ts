@@ -10,6 +10,11 @@ export type ClientErrorCode =
   | 'connect-timeout'
   | 'epoch-fork'
   | 'recovery-unknown'
+  // provenValue, State
+  | 'value-unproven'
+  | 'sqlite-missing'
+  | 'state-damaged'
+  | 'state-misused'
   // submit: refused here, nothing was sent
   | 'no-key'
   | 'client-queue-full'
@@ -48,6 +53,11 @@ const sentences: Record<ClientErrorCode, string> = {
     'replicas prove two histories with keys of an epoch that has ended; give the epochs of a replica that you trust',
   'recovery-unknown':
     'operators have recovered this network after a loss of state; ask them for the hash of the recovery, and give it as one of `recoveries`',
+  'value-unproven': 'the proof does not show this value for this key; check the key, or ask another replica',
+  'sqlite-missing': 'this Node has no SQLite; run `npm install libsql`, or use Node 22.13 or later',
+  'state-damaged':
+    'the stored entries do not match their hash; stop the replica and move the directory of this file aside',
+  'state-misused': 'the application has called its State in a wrong way',
   'no-key': 'this client was made without a key, so it can read but not submit',
   'client-queue-full': 'too many transactions wait in this client; await drained()',
   'transaction-empty': 'a transaction has at least one byte',
@@ -61,8 +71,10 @@ const sentences: Record<ClientErrorCode, string> = {
   'sequence-passed': 'another bundle has used this sequence number of the session',
   'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle',
   'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed',
-  'app-refused': 'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction',
-  'state-uncertified': 'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
+  'app-refused':
+    'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction',
+  'state-uncertified':
+    'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
   'receipt-invalid': 'the receipt does not name a block that the nodes could prove',
   pruned: 'no reachable replica has the block any more',
   'history-fork':
