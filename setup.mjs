@@ -19,7 +19,19 @@ import { fileURLToPath } from 'node:url';
 
 const NODE_MIN = [20, 19];
 const root = dirname(fileURLToPath(import.meta.url));
-const SOURCE_FOLDERS = ['bench', 'client', 'crypto', 'daemon', 'keys', 'loop', 'protocol', 'sim', 'storage', 'test'];
+const SOURCE_FOLDERS = [
+  'bench',
+  'client',
+  'crypto',
+  'daemon',
+  'examples',
+  'keys',
+  'loop',
+  'protocol',
+  'sim',
+  'storage',
+  'test',
+];
 /** Written after a successful build. dist/.tsbuildinfo is not enough, since a failed or type-only run also updates it. */
 const builtStamp = join(root, 'dist', '.built');
 

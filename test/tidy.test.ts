@@ -29,7 +29,7 @@ interface Import {
   readonly typeOnly: boolean;
 }
 
-const production = ['bench', 'client', 'crypto', 'daemon', 'keys', 'loop', 'protocol', 'sim', 'storage'];
+const production = ['bench', 'client', 'crypto', 'daemon', 'examples', 'keys', 'loop', 'protocol', 'sim', 'storage'];
 const sources = production.flatMap((folder) => sourcesIn(folder));
 const tests = sourcesIn('test');
 const byPath = new Map(sources.map((source) => [source.path, source]));
@@ -303,7 +303,9 @@ function rulesIn(files: readonly Source[], families: ReadonlySet<string>): Map<s
 /** Everything that a person wrote. */
 function textFiles(): string[] {
   const top = readdirSync(root, { withFileTypes: true })
-    .filter((entry) => entry.isFile() && !['package-lock.json', '.git'].includes(entry.name) && !entry.name.endsWith('.log'))
+    .filter(
+      (entry) => entry.isFile() && !['package-lock.json', '.git'].includes(entry.name) && !entry.name.endsWith('.log'),
+    )
     .map((entry) => entry.name);
   const inFolders = [...production, 'docs', 'test', '.ci'].flatMap(filesIn);
   return [...top, ...inFolders].filter((path) => !/^test\/(vectors|fixtures)\//.test(path));

@@ -1,0 +1,15 @@
+// Three users for demonstrations and checks. Their seeds are public, so never give them anything of value.
+
+import { type SampleContext, UserKey } from 'synod';
+
+const user = (byte: number) => new UserKey(new Uint8Array(32).fill(byte));
+export const users = { bank: user(1), alice: user(2), bob: user(3) };
+
+/** Yields transactions for `synod app check`. */
+export function* samples({ chainId, random }: SampleContext) {
+  for (let nonce = 0; ; nonce++) {
+    yield users.bank.sign(chainId, { to: users.alice.id, amount: 10, nonce });
+    yield users.alice.sign(chainId, { to: users.bob.id, amount: 1 + random(10), nonce });
+    yield users.bob.sign(chainId, { to: users.bob.id, amount: random(100) - 10, nonce: random(4) });
+  }
+}
