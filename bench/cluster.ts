@@ -36,6 +36,8 @@ export interface ClusterOptions {
   readonly viewTimeoutMs: number | null;
   /** Sizes of the flight recorders, assigned to the replicas in rotation. Empty: the default. */
   readonly recorderMiB: readonly number[];
+  /** More arguments for `synod start`. */
+  readonly args?: readonly string[];
   /** A module that each replica loads first. */
   readonly preload?: URL;
   /** Called after the network's files are created, before any replica starts. */
@@ -125,7 +127,7 @@ export class BenchCluster {
     }
   }
 
-  startReplica(name: string, more: readonly string[] = []): void {
+  startReplica(name: string, more: readonly string[] = this.#options.args ?? []): void {
     const { standIns, profileDirectory, preload } = this.#options;
     const profile =
       profileDirectory === null

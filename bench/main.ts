@@ -5,6 +5,7 @@ import { dirname, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { wholeNumber } from '../daemon/cli/options.ts';
 import { membersMin, type Protocol, protocols } from '../protocol/base/modes.ts';
+import { measureApplication } from './application.ts';
 import { type CatchUpResult, measureCatchUp } from './catch-up.ts';
 import { makeDirectory, removeDirectory } from './cluster.ts';
 import { type DelaysResult, measureDelays } from './delays.ts';
@@ -29,8 +30,9 @@ const parts = [
   'delays',
   'siege',
   'crowd',
+  'application',
 ] as const;
-const skippedInHaste: readonly string[] = ['soak', 'family', 'delays', 'siege', 'crowd'];
+const skippedInHaste: readonly string[] = ['soak', 'family', 'delays', 'siege', 'crowd', 'application'];
 type Part = (typeof parts)[number];
 
 interface Options {
@@ -131,6 +133,7 @@ async function bench(options: Options): Promise<void> {
   }
   const siege = wants('siege') ? `\n${await measureSiege(seconds, say)}\n` : '';
   const crowd = wants('crowd') ? `\n${await measureCrowd(seconds)}\n` : '';
+  const application = wants('application') ? `\n${await measureApplication(seconds)}\n` : '';
   const result: RunResult = {
     startedAt,
     machine: describeMachine(loadBefore),
@@ -142,7 +145,7 @@ async function bench(options: Options): Promise<void> {
     delays,
   };
   const targets = targetsOf(result);
-  process.stdout.write(asTables(result, targets) + siege + crowd);
+  process.stdout.write(asTables(result, targets) + siege + crowd + application);
   if (profileDirectory !== null) process.stdout.write(`\n${hotSpots(profileDirectory)}`);
   if (options.json !== undefined) {
     mkdirSync(dirname(resolve(options.json)), { recursive: true });
