@@ -4,9 +4,9 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { chromium } from 'playwright-core';
 import t from 'tap';
 import { modulePath } from '../daemon/own-files.ts';
+import { launchBrowser } from './support/browser.ts';
 
 t.setTimeout(600_000);
 
@@ -18,7 +18,7 @@ try {
   const lines = createInterface(demo.stdout)[Symbol.asyncIterator]();
   t.match((await lines.next()).value, /^Alice has 5 at height \d+/);
   const [url] = /http\S+/.exec((await lines.next()).value)!;
-  const browser = await chromium.launch({ executablePath: '/usr/bin/chromium' });
+  const browser = await launchBrowser();
   try {
     const page = await browser.newPage();
     page.setDefaultTimeout(120_000);
