@@ -49,6 +49,7 @@ for (const [name, source, block, code] of [
     'not-atomic',
   ],
   ['an exception for garbage', counter('for (const bytes of transactions) JSON.parse(Buffer.from(bytes))'), 2, 'fails'],
+  ['an exception in admit', counter('').replace('snapshots =', 'admit() { throw 1; } snapshots ='), 1, 'fails'],
   ['an incomplete snapshot', counter('', '{ height: 2, sum: 0 }'), 2, 'snapshot'],
 ] as const)
   t.test(`finds ${name}`, async (t) => {

@@ -20,7 +20,7 @@ const remedies = {
   'app-check-not-atomic': "Store a block's effects and its height in one database transaction.",
   'app-check-snapshot': 'A snapshot must hold the whole state, and restore must hash and store what it reads.',
   'app-check-fails':
-    'Return { refused } for an invalid transaction. An exception would stop the ledger on every replica.',
+    'Return { refused } for an invalid transaction. An exception in execute stops the ledger on every replica.',
 };
 
 export interface Plan {
@@ -84,8 +84,9 @@ export class Twins {
     this.counts.transactions += block.transactions.length;
     if (!equalBytes(before.hash, expected.hash)) this.counts.changes += 1;
     for (const transaction of block.transactions.slice(0, 12)) {
-      if (twin.has.admit) await twin.admit([transaction]);
-      if (twin.has.query) await twin.query(this.#random(2) ? 'state' : 'unknown/path', transaction);
+      if (twin.has.admit) this.#expectNoThrow('admit', await twin.admit([transaction]));
+      if (twin.has.query)
+        this.#expectNoThrow('query', await twin.query(this.#random(2) ? 'state' : 'unknown/path', transaction));
     }
     if (block.height % this.#plan.killEvery !== 0) return this.#execute(twin, block, expected);
     // One kill in four comes between two blocks, and the others during a block.
@@ -157,6 +158,11 @@ export class Twins {
     if (found.height === expected.height && equalBytes(found.hash, expected.hash)) return;
     const show = ({ height, hash }: Position) => `${toHex(hash).slice(0, 16)} at height ${height}`;
     throw this.#finding(code, `${sentence}: ${show(found)} instead of ${show(expected)}`);
+  }
+
+  #expectNoThrow(method: string, answer: string | object): void {
+    if (typeof answer === 'object' && 'refused' in answer && answer.refused === 'app-threw')
+      throw this.#finding('app-check-fails', `${method} has thrown`);
   }
 
   #finding(code: keyof typeof remedies, sentence: string): Complaint {
