@@ -35,6 +35,9 @@ export type ClientErrorCode =
   | 'app-refused'
   // certifiedQuery, verifyState
   | 'state-uncertified'
+  // outbox
+  | 'outbox-id-reused'
+  | 'outbox-storage'
   // complete
   | 'receipt-invalid'
   // follow, complete
@@ -76,9 +79,11 @@ const sentences: Record<ClientErrorCode, string> = {
   'state-uncertified':
     'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
   'receipt-invalid': 'the receipt does not name a block that the nodes could prove',
+  'outbox-id-reused': 'the id belongs to other bytes or to another chain; use a new id',
+  'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',
   pruned: 'no reachable replica has the block any more',
   'history-fork':
-    'a block that was verified earlier is not in the chain that ended its epoch: somebody has signed two histories',
+    'a block that was verified earlier is not in the certified chain: it is from another network, or somebody has signed two histories',
   closed: 'the client was closed',
 };
 

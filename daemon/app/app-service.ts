@@ -15,6 +15,8 @@ import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
 import { Peers } from './peers.ts';
 import { Offers } from './snapshots.ts';
 
+const LAG_BLOCKS_MAX = 256;
+const CATCH_UP_MS = 2_000;
 const COMPARE_MS = 3_000;
 /** Calls that may wait in the application's process. */
 const BACKLOG_MAX = 512;
@@ -56,7 +58,7 @@ export class AppService implements AppGate {
 
   get #isBehind(): boolean {
     const { replica, config } = this.#parts;
-    return replica.head().height - this.executor.height > config.limits.appLagBlocksMax;
+    return replica.head().height - this.executor.height > (config.limits.appLagBlocksMax ?? LAG_BLOCKS_MAX);
   }
 
   /** The process, if it can take a call from a client. */
@@ -106,6 +108,8 @@ export class AppService implements AppGate {
 
   async answer({ what, height, part }: QueryApp, account: Account): Promise<Bytes | null> {
     const json = (value: object | null) => value && Buffer.from(JSON.stringify(value));
+    // Under load, the asker is often a few blocks ahead of this application.
+    if (this.executor.height < height) await this.executor.reach(height, pause(CATCH_UP_MS));
     if (what === 'statement') return json(this.statement(height, account));
     const app = this.#available;
     if (app === null || !app.has.snapshots) return null;
