@@ -26,3 +26,4 @@ export { BundleReceipt, Receipt, verifyReceiptFile } from './receipt.ts';
 export type { ReplicaStatus } from './replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './socket.ts';
 export { chainIdOf, readSigned, type Signed } from './user-transaction.ts';
+export { verifyReceipt } from './verify-receipt.ts';
