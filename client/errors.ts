@@ -82,7 +82,6 @@ const sentences: Record<ClientErrorCode, string> = {
     'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction',
   'state-uncertified':
     'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
-  'receipt-invalid': 'the receipt does not name a block that the nodes could prove',
   'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',
   'outbox-id-reused': 'the id belongs to other bytes or to another chain; use a new id',
   'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',

@@ -64,6 +64,7 @@ tap.test('help, version, usage', async (t) => {
     'backup',
     'restore',
     'repair',
+    'app',
     'convert-log',
     'verify',
     'evidence',
