@@ -218,7 +218,7 @@ tap.test('verify: what is no proof', async (t) => {
   for (const name of ['empty', 'text', 'json'])
     complains(t, await synod(['verify', join(dir, name), ...genesis]), 'receipt-malformed', 3, /not proved/);
   writeFileSync(join(dir, 'chain'), Buffer.concat([Buffer.from('synod-v1:chain\0\0'), Buffer.alloc(32)]));
-  complains(t, await synod(['verify', join(dir, 'chain'), ...genesis]), 'chain-file-other-chain', 3, /another chain/);
+  complains(t, await synod(['verify', join(dir, 'chain'), ...genesis]), 'chain-file-other-chain', 3, /different/);
   writeFileSync(join(dir, 'chain'), 'synod-v1:chain\0\0');
   complains(t, await synod(['verify', join(dir, 'chain'), ...genesis]), 'chain-file-malformed', 3, /not proved/);
   complains(t, await synod(['verify', join(dir, 'none'), ...genesis]), 'enoent', 1, /none/);

@@ -88,8 +88,10 @@ for (const protocol of ['raft', 'multi-paxos', 'basic-paxos', 'fast-paxos'] as c
       // A quorum is two of three, so this replica has accepted every block that the other decides.
       await stage.kill(away);
       const ended = stage.ended(full);
-      await stage.limit(full, `--fsize=${2 * FILE_BYTES}`);
       await Promise.all(submitters.map((submitter) => submitter.start()));
+      // On a busy machine, ballots that fail could fill the log before the first decision.
+      await stage.until('a decision', async () => ((await stage.status(other))?.height ?? 0) > 0);
+      await stage.limit(full, `--fsize=${2 * FILE_BYTES}`);
       const { code, signal, lastError } = await ended;
       t.strictSame([code, signal], [1, null], 'ends by itself');
       t.match(lastError, /storage-write-failed/);
