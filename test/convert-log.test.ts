@@ -6,6 +6,7 @@ import { mkdirSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { toHex } from '../crypto/bytes.ts';
+import { ownFilesOf, whileLocked } from '../daemon/cli/own-keys.ts';
 import { moduleUrl } from '../daemon/own-files.ts';
 import { asHash } from '../protocol/base/types.ts';
 import { type ConvertOptions, convertLog } from '../storage/convert.ts';
@@ -110,6 +111,8 @@ t.test('the command converts the log of a stopped node, or says what to do', asy
   await synod(['init', net, '--unsealed']);
   const [config, path] = [join(net, 'node-0/config.json'), join(net, 'node-0/data/log')];
   t.match(await synod(['convert-log', config]), { stderr: /\[no-log\]/ });
+  const duringBackup = await whileLocked((await ownFilesOf(config)).keys, () => synod(['convert-log', config]));
+  t.match(duringBackup, { stderr: /\[guard-locked\]/ }, '[LOG-17] a backup excludes a conversion');
   if (hasBoth) {
     const kv = await openStore(path);
     t.match(await synod(['convert-log', config]), { code: 1, stderr: /\[storage-locked\]/ });

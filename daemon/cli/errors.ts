@@ -124,7 +124,7 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
     'Accept the recovery: `synod recover accept FILE --config CONFIG`. There is no other way to continue.',
   'guard-memory-lost':
     'Do not start this replica with this key again. Give it a new one (`synod member rotate`), start it with `--observe`, and let the other operators sign.',
-  'guard-locked': 'Is the replica running already? One key must never run twice.',
+  'guard-locked': 'Is the replica running already? One key must never run twice. A backup or convert-log also holds the lock.',
   'guard-lock-unavailable': 'On Linux, install the flock command (util-linux).',
 };
 

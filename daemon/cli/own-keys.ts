@@ -2,12 +2,12 @@
 // are readable without a passphrase. So this file needs neither a secret nor the current epoch.
 
 import { existsSync } from 'node:fs';
-import { basename } from 'node:path';
+import { basename, relative } from 'node:path';
 import { type Bytes, equalBytes, fromHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { GuardError } from '../../keys/errors.ts';
 import type { SignStateOwner } from '../../keys/sign-state.ts';
-import { inspectSignState } from '../../keys/sign-state-file.ts';
+import { inspectSignState, openSignState } from '../../keys/sign-state-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis, type NodeConfig } from '../config.ts';
 import { orComplain } from './errors.ts';
@@ -51,6 +51,24 @@ export async function ownFilesOf(configFile: string): Promise<OwnFiles> {
     keys.push({ owner, path, signState, label: config.nextKey === null ? '' : basename(path) });
   }
   return { config, genesis, keys };
+}
+
+/** [LOG-17] Holds the sign-state locks while `use` runs. They exclude the replica, a backup of its log and a conversion. @throws GuardError */
+export async function whileLocked<Result>(
+  keys: readonly OwnKeyFiles[],
+  use: () => Result | Promise<Result>,
+): Promise<Result> {
+  const opened: { close(): Promise<void> }[] = [];
+  try {
+    for (const { signState, owner } of keys) {
+      const found = await openSignState(signState, owner);
+      if (found === undefined) throw new GuardError('guard-missing', { path: relative('.', signState) });
+      opened.push(found.file);
+    }
+    return await use();
+  } finally {
+    for (const file of opened) await file.close();
+  }
 }
 
 /** Returns undefined if the file is missing. A replica without its key cannot return, but its files can be inspected. */

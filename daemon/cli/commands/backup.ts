@@ -12,10 +12,9 @@ import {
   realpathSync,
   writeFileSync,
 } from 'node:fs';
-import { join, relative, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { Command } from 'commander';
-import { GuardError } from '../../../keys/errors.ts';
-import { createQuarantined, openSignState } from '../../../keys/sign-state-file.ts';
+import { createQuarantined } from '../../../keys/sign-state-file.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { dataPaths, type NodeConfig, recoveriesFile } from '../../config.ts';
 import { WITNESS_SUFFIX } from '../../evidence/evidence.ts';
@@ -28,7 +27,7 @@ import {
   refuseToOverwrite,
 } from '../network-files.ts';
 import { note, writeLine } from '../output.ts';
-import { type OwnKeyFiles, ownFilesOf } from '../own-keys.ts';
+import { ownFilesOf, whileLocked } from '../own-keys.ts';
 import { votesProblem } from '../votes.ts';
 
 /** The file's name in a backup. */
@@ -87,7 +86,11 @@ async function backup(configFile: string, { out, withLog }: Options): Promise<vo
     }
     writeFileSync(join(draft, CONFIG_FILE), configOf(config));
     copyEvidence(config, data.evidenceDir);
-    if (withLog === true) await copyLog(config, keys, data.logDir);
+    // The copy of an active log would be torn. A link to another disk would be copied as a link to the log that is in use.
+    if (withLog === true)
+      await whileLocked(keys, () =>
+        cpSync(realpathSync(config.logDir), data.logDir, { recursive: true, errorOnExist: true }),
+      );
   });
   await writeLine(`${out}: ${config.member}, ${withLog === true ? 'with its log' : 'without its log'}, in quarantine`);
   const problem = await votesProblem(files);
@@ -116,21 +119,5 @@ function copyEvidence({ evidenceDir }: NodeConfig, to: string): void {
       // The replica deletes an old new-view when it has enough newer ones.
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     }
-  }
-}
-
-/** Holds the sign-state locks, because the copy of an active log would be torn. @throws GuardError guard-locked, guard-missing */
-async function copyLog({ logDir }: NodeConfig, keys: readonly OwnKeyFiles[], to: string): Promise<void> {
-  const opened: { close(): Promise<void> }[] = [];
-  try {
-    for (const { signState, owner } of keys) {
-      const found = await openSignState(signState, owner);
-      if (found === undefined) throw new GuardError('guard-missing', { path: relative('.', signState) });
-      opened.push(found.file);
-    }
-    // A link to another disk would be copied as a link to the log that is in use.
-    cpSync(realpathSync(logDir), to, { recursive: true, errorOnExist: true });
-  } finally {
-    for (const file of opened) await file.close();
   }
 }

@@ -1,12 +1,13 @@
 // `synod convert-log`: moves the log of a stopped node to the other storage engine (storage/convert.ts).
 
+import { existsSync } from 'node:fs';
 import { Command, Option } from 'commander';
 import { native } from '../../../crypto/native.ts';
 import type { Progress } from '../../../storage/convert.ts';
 import type { Backend } from '../../../storage/open.ts';
-import { loadConfig, loadGenesis } from '../../config.ts';
-import { Complaint, orComplain } from '../errors.ts';
+import { Complaint } from '../errors.ts';
 import { note, writeLine } from '../output.ts';
+import { ownFilesOf, whileLocked } from '../own-keys.ts';
 
 /** The time between two lines about the same phase. */
 const PROGRESS_MS = 2_000;
@@ -35,11 +36,15 @@ Examples:
 }
 
 async function convert(configFile: string, { to }: { readonly to: Backend }): Promise<void> {
-  const { logDir, genesis } = orComplain(loadConfig(configFile));
-  const { chainId } = orComplain(loadGenesis(native, genesis)).genesis;
+  const { config, genesis, keys } = await ownFilesOf(configFile);
+  const { logDir } = config;
+  // An observer may have no sign-state. Then no backup copies its log either.
+  const guarded = keys.filter(({ signState }) => existsSync(signState));
   // Loaded only here: the help does not need the database.
   const { convertLog } = await import('../../../storage/convert.ts');
-  const from = await convertLog(logDir, { to, sha256: native.sha256, chainId, progress: progressPrinter() });
+  const from = await whileLocked(guarded, () =>
+    convertLog(logDir, { to, sha256: native.sha256, chainId: genesis.chainId, progress: progressPrinter() }),
+  );
   if (from === undefined)
     throw new Complaint({
       code: 'no-log',
