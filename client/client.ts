@@ -17,7 +17,7 @@ import type { ReplicaAddress } from './connect.ts';
 import { EpochLearner, learnProofs, learnTimeoutMs } from './epochs.ts';
 import { ClientError } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
-import { type Outcome, type Prepared, search, send, type Validity } from './find.ts';
+import { type Outcome, type Prepared, Sender, search, type Validity } from './find.ts';
 import { type FollowRequest, FollowStream } from './follow.ts';
 import { checkSubmitOptions, refuseUnknown, type Settings } from './options.ts';
 import { Pipeline } from './pipeline.ts';
@@ -82,6 +82,7 @@ export class Client {
   readonly #linkEvents: ConnectionEvents;
   readonly #chain: ChainView;
   readonly #pipeline: Pipeline;
+  readonly #sender = new Sender();
   readonly #streams = new Set<FollowStream>();
   readonly #emitter = new Emitter();
   readonly #ticker: ReturnType<typeof setInterval>;
@@ -236,9 +237,9 @@ export class Client {
     return this.#pipeline.prepare(transaction);
   }
 
-  /** Sends the bundle until its outcome is no longer `pending`. Any process may repeat the call. */
+  /** Sends the bundle until its outcome is no longer `pending`, or f+1 replicas refuse it. Any process may repeat the call. */
   send(prepared: Prepared): Promise<Outcome> {
-    return send(this, prepared, this.#links, this.#settings.retryMs);
+    return this.#sender.send(this, prepared, this.#links, this.#settings.retryMs);
   }
 
   /** Returns a bundle's outcome at the known head. Without `validity`, searches the whole log and cannot answer `never`. */
@@ -435,6 +436,7 @@ export class Client {
     switch (message.kind) {
       case 'admissions':
         for (const admission of message.admissions) this.#pipeline.admission(link, admission);
+        for (const admission of message.admissions) this.#sender.admission(link, admission);
         return;
       case 'receipts':
         this.#pipeline.receipts(link, message);

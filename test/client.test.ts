@@ -1,447 +1,37 @@
 // Tests the client SDK against fake replicas with real sockets, handshakes, keys and certificates. Each lying replica is an honest one with
 // one answer replaced.
 
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
-import type { AddressInfo } from 'node:net';
-import { fileURLToPath } from 'node:url';
-import { serialize } from 'node:v8';
 import t from 'tap';
-import { type WebSocket, WebSocketServer } from 'ws';
-import {
-  BundleReceipt,
-  type Client,
-  ClientError,
-  type ClientOptions,
-  connect,
-  type FollowedBlock,
-  Receipt,
-  verifyReceiptFile,
-} from '../client/index.ts';
+import { BundleReceipt, ClientError, connect, Receipt, verifyReceiptFile } from '../client/index.ts';
 import { Outbox } from '../client/outbox.ts';
 import { FileStorage } from '../client/outbox-file.ts';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
-import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, type ReplicaId } from '../protocol/base/types.ts';
-import { type Block, memberSetHash } from '../protocol/chain/block.ts';
-import type { SignedBundle } from '../protocol/chain/bundle.ts';
-import type { Genesis } from '../protocol/chain/genesis.ts';
-import { genesisBlock } from '../protocol/engine/ledger.ts';
-import { signingBytes } from '../protocol/verify/verify.ts';
+import { asHash, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
+import type { Block } from '../protocol/chain/block.ts';
 import type * as door from '../protocol/wire/client-messages.ts';
-import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../protocol/wire/codec.ts';
-import { Handshake, type HandshakeMessage } from '../protocol/wire/handshake.ts';
 import {
-  block,
-  bundle,
-  certificate,
-  chainId,
-  filled,
-  keyOf,
-  members,
-  must,
-  parameters,
-  receipt,
-  replicas as replicaKeys,
-  sha256,
-  type TestKey,
-  text,
-} from './support/wire-fixtures.ts';
+  cluster,
+  codeOf,
+  foreignBundle,
+  foreignKey,
+  genesis,
+  heights,
+  type Log,
+  logOf,
+  mine,
+  quick,
+  type Replica,
+  range,
+  take,
+  textOf,
+  until,
+} from './support/fake-replicas.ts';
+import { block, certificate, filled, keyOf, must, parameters, text } from './support/wire-fixtures.ts';
 
 // The timeout for the whole file, on a busy machine.
 t.setTimeout(0);
-
-const genesis: Genesis = {
-  chainId,
-  name: 'test',
-  protocol: 'pbft',
-  createdAt: asMillis(0),
-  members,
-  parameters: { ...parameters, viewTimeoutMs: 50, heartbeatMs: 10 },
-};
-const seed = filled(0x65);
-const genesisHash = genesisBlock({
-  sha256,
-  genesis,
-  memberSetHash: memberSetHash(sha256, asEpoch(0), members),
-}).hash;
-
-// ---- fake replicas
-
-/** The decided blocks and waiting bundles, which all honest replicas share. */
-class Log {
-  readonly blocks: Block[] = [];
-  readonly pool: SignedBundle[] = [];
-  readonly places = new Map<string, { readonly block: Block; readonly index: number }>();
-  readonly #sessions = new Map<string, number>();
-  /** If false, bundles wait for `order`. */
-  automatic = true;
-  view = 0;
-  /** Heights whose certificate is left to the next block. */
-  uncertified: (height: number) => boolean = () => false;
-  readonly onBlock = new Set<() => void>();
-
-  get height(): number {
-    return this.blocks.length;
-  }
-
-  admit(bundle: SignedBundle): door.BundleAdmission['code'] {
-    if (this.places.has(toHex(bundle.digest))) return 'known';
-    if (this.pool.some(({ digest }) => equalBytes(digest, bundle.digest))) return 'known';
-    const session = `${toHex(bundle.client)}.${bundle.session}`;
-    const waiting = this.pool.filter((each) => `${toHex(each.client)}.${each.session}` === session).length;
-    const last = (this.#sessions.get(session) ?? 0) + waiting;
-    if (bundle.sequence <= last) return 'sequence-passed';
-    if (bundle.sequence > last + 1) return 'sequence-gap';
-    if (bundle.validUntil <= this.height) return 'expired';
-    this.pool.push(bundle);
-    if (this.automatic && this.pool.length === 1) setImmediate(() => this.order());
-    return 'pooled';
-  }
-
-  order(bundles: readonly SignedBundle[] = this.pool.splice(0)): void {
-    if (bundles.length === 0) return;
-    for (const { client, session, sequence } of bundles) this.#sessions.set(`${toHex(client)}.${session}`, sequence);
-    const parent = this.blocks.at(-1)?.hash ?? genesisHash;
-    const made = block(bundles, { height: this.height + 1, parent });
-    for (const [index, { digest }] of bundles.entries()) this.places.set(toHex(digest), { block: made, index });
-    this.blocks.push(made);
-    for (const tell of this.onBlock) tell();
-  }
-
-  /** Appends blocks with another client's bundles. */
-  grow(count: number): void {
-    for (let i = 0; i < count; i++) this.order([foreignBundle(this.height + 1)]);
-  }
-
-  receiptOf(digest: Bytes): door.BundleReceipt | undefined {
-    const place = this.places.get(toHex(digest));
-    return place && receipt(place.block, place.index);
-  }
-}
-
-const foreignKey = keyOf(filled(0x77));
-const foreignBundle = (sequence: number) =>
-  bundle(sequence, [text(`foreign ${sequence}.0`), text(`foreign ${sequence}.1`)], foreignKey);
-
-/** One client connection of a replica. */
-class Door {
-  readonly socket: WebSocket;
-  readonly replica: Replica;
-  readonly handshake: Handshake;
-  authenticated = false;
-  follow: { next: number; to: number; headersOnly: boolean; credit: number; sent: number } | null = null;
-  /** Bundles this client waits for. */
-  readonly waiting = new Set<string>();
-  /** Stays connected, but sends nothing more. */
-  silent = false;
-
-  constructor(socket: WebSocket, replica: Replica) {
-    this.socket = socket;
-    this.replica = replica;
-    this.handshake = new Handshake({
-      crypto: native,
-      chainId,
-      epoch: asEpoch(0),
-      members: replica.rogue
-        ? members.map((m, i) => (i === replica.id ? { ...m, publicKey: replica.key.publicKey } : m))
-        : members,
-      side: 'responder',
-      role: 'replica',
-      key: replica.key.publicKey,
-      nonce: globalThis.crypto.getRandomValues(new Uint8Array(32)),
-      expected: null,
-    });
-    this.handshake.start();
-    socket.on('message', (data) => this.#received(data as Buffer));
-    socket.on('error', () => socket.terminate());
-  }
-
-  #received(data: Buffer): void {
-    const frame = decodeFrame(data);
-    if (isRefusal(frame)) throw new Error(`the client sent a bad frame: ${frame.refused}`);
-    if (!this.authenticated) {
-      if (!this.replica.greets) return;
-      const step = this.handshake.receive(frame);
-      if ('refused' in step) return this.socket.close();
-      for (const message of step.send) this.send(message);
-      if (step.peer !== null) {
-        this.authenticated = true;
-        this.replica.doors.add(this);
-        this.socket.on('close', () => this.replica.doors.delete(this));
-      }
-      return;
-    }
-    const message = must(decodeMessage(frame, { sha256, parameters: genesis.parameters }));
-    const bytes = message.kind === 'submit' ? null : signingBytes(chainId, message as never, frame.payload);
-    if (bytes !== null && !native.verify(frame.sender, bytes, frame.signature)) throw new Error('an unsigned request');
-    this.replica.hear(this, message as door.ClientMessage);
-  }
-
-  send(message: door.GatewayMessage | HandshakeMessage): void {
-    if (this.silent) return;
-    const payload = encodePayload(message);
-    const { key } = this.replica;
-    const signature = key.sign(signingBytes(chainId, message as never, payload));
-    this.socket.send(encodeFrame({ kind: message.kind, payload, sender: key.publicKey, signature }));
-  }
-
-  admissions(...admissions: readonly door.BundleAdmission[]): void {
-    this.send({ kind: 'admissions', admissions });
-  }
-
-  admission(bundle: SignedBundle, code: door.BundleAdmission['code']): void {
-    this.admissions({ digest: bundle.digest, code, height: asHeight(this.replica.log.height) });
-  }
-
-  pump(): void {
-    const { log } = this.replica;
-    const stream = this.follow;
-    if (stream === null || this.replica.withholdsAbove < stream.next) return;
-    while (stream.next <= log.height && stream.next <= this.replica.withholdsAbove) {
-      const beyond = stream.to !== 0 && stream.next > stream.to;
-      const proved = stream.next === 1 || !log.uncertified(stream.next - 1);
-      if (beyond && proved) break;
-      if (!beyond && stream.credit === 0) return;
-      const made = log.blocks[stream.next - 1]!;
-      const whole: door.FollowedBlock = {
-        headerBytes: made.headerBytes,
-        bundles:
-          stream.headersOnly || beyond ? null : made.bundles.map(({ payload, signature }) => ({ payload, signature })),
-        certificate: log.uncertified(stream.next) ? null : certificate(made),
-      };
-      stream.next += 1;
-      if (!beyond) stream.credit -= 1;
-      stream.sent += 1;
-      this.send({ kind: 'follow-blocks', blocks: [this.replica.changesBlock(whole, made)] });
-      if (stream.next > this.replica.silentAbove && !this.silent) {
-        this.silent = true;
-        this.replica.fellSilent += 1;
-      }
-    }
-    if (stream.to !== 0 && stream.next > stream.to) {
-      this.follow = null;
-      this.send({ kind: 'follow-end', code: 'reached', lowest: asHeight(this.replica.lowest) });
-    }
-  }
-}
-
-/** An honest replica; tests replace single answers. */
-class Replica {
-  readonly id: ReplicaId;
-  readonly log: Log;
-  readonly key: TestKey;
-  readonly rogue: boolean;
-  readonly doors = new Set<Door>();
-  readonly heard: door.ClientMessage[] = [];
-  readonly submitted: SignedBundle[] = [];
-  #server: WebSocketServer | null = null;
-  #port = 0;
-  lowest = 1;
-  withholdsAbove = Number.POSITIVE_INFINITY;
-  /** A stream's connection sends nothing after the block of this height. */
-  silentAbove = Number.POSITIVE_INFINITY;
-  fellSilent = 0;
-  /** If false, the replica does not answer handshakes. */
-  greets = true;
-  changesBlock: (block: door.FollowedBlock, made: Block) => door.FollowedBlock = (same) => same;
-  changesReceipt: (receipt: door.BundleReceipt, bundle: SignedBundle | undefined) => door.BundleReceipt = (same) =>
-    same;
-  /** If false, the replica withholds the receipts of decided bundles. */
-  answers = true;
-  onSubmit: (door: Door, bundle: SignedBundle) => void = (door, bundle) => this.admit(door, bundle);
-  onHead: (door: Door) => void = (door) => door.send(this.head());
-  onQuery: (door: Door, query: door.QueryBundle) => void = (door, query) => {
-    const found = this.log.receiptOf(query.digest);
-    if (found === undefined) return this.deny(door, query);
-    const receipts = [this.changesReceipt(found, undefined)];
-    door.send({ kind: 'receipts', answer: this.answerTo(query), receipts });
-  };
-
-  constructor(id: number, log: Log, key: TestKey = replicaKeys[id]!) {
-    this.id = asReplicaId(id);
-    this.log = log;
-    this.key = key;
-    this.rogue = key !== replicaKeys[id];
-    log.onBlock.add(() => this.decided());
-  }
-
-  get url(): string {
-    return `ws://127.0.0.1:${this.#port}`;
-  }
-  get name(): string {
-    return members[this.id]!.name;
-  }
-
-  async start(): Promise<void> {
-    const server = new WebSocketServer({ host: '127.0.0.1', port: this.#port, perMessageDeflate: false });
-    server.on('connection', (socket) => new Door(socket, this));
-    await once(server, 'listening');
-    this.#port = (server.address() as AddressInfo).port;
-    this.#server = server;
-  }
-
-  dropAll(): void {
-    for (const socket of this.#server?.clients ?? []) socket.terminate();
-  }
-
-  async stop(): Promise<void> {
-    const server = this.#server;
-    this.#server = null;
-    if (server === null) return;
-    for (const socket of server.clients) socket.terminate();
-    await new Promise<void>((resolve) => server.close(() => resolve()));
-  }
-
-  head(): door.Head {
-    const { log } = this;
-    const tip = log.blocks.at(-1);
-    return {
-      kind: 'head',
-      epoch: asEpoch(0),
-      view: asView(log.view),
-      primary: asReplicaId(log.view % 4),
-      height: asHeight(log.height),
-      lowest: asHeight(this.lowest),
-      quarantined: false,
-      certificate: tip === undefined || log.uncertified(log.height) ? null : certificate(tip, 'commit', log.view),
-    };
-  }
-
-  answerTo({ question, digest }: door.QueryBundle): door.QueryAnswer {
-    return { question, digest, lowest: asHeight(this.lowest), height: asHeight(this.log.height) };
-  }
-
-  deny(door: Door, query: door.QueryBundle, changes: Partial<door.QueryAnswer> = {}): void {
-    door.send({ kind: 'receipts', answer: { ...this.answerTo(query), ...changes }, receipts: [] });
-  }
-
-  hear(door: Door, message: door.ClientMessage): void {
-    this.heard.push(message);
-    switch (message.kind) {
-      case 'submit':
-        this.submitted.push(message.bundle);
-        return this.onSubmit(door, message.bundle);
-      case 'query-head':
-        return this.onHead(door);
-      case 'query-bundle':
-        return this.onQuery(door, message);
-      case 'follow': {
-        const { from, to, headersOnly, credit } = message;
-        if (from < this.lowest) return door.send({ kind: 'follow-end', code: 'pruned', lowest: asHeight(this.lowest) });
-        door.follow = { next: from, to, headersOnly, credit, sent: 0 };
-        return door.pump();
-      }
-      case 'credit':
-        if (door.follow !== null) door.follow.credit += message.blocks;
-        return door.pump();
-    }
-  }
-
-  admit(door: Door, bundle: SignedBundle): void {
-    const code = this.log.admit(bundle);
-    door.admission(bundle, code);
-    if (code !== 'pooled' && code !== 'known') return;
-    door.waiting.add(toHex(bundle.digest));
-    this.tell(door);
-  }
-
-  tell(door: Door): void {
-    if (!this.answers) return;
-    const ready: door.BundleReceipt[] = [];
-    for (const digest of door.waiting) {
-      const place = this.log.places.get(digest);
-      if (place === undefined) continue;
-      door.waiting.delete(digest);
-      const bundle = place.block.bundles[place.index]!;
-      ready.push(this.changesReceipt(receipt(place.block, place.index), bundle));
-    }
-    if (ready.length > 0) door.send({ kind: 'receipts', answer: null, receipts: ready });
-  }
-
-  decided(): void {
-    for (const door of this.doors) {
-      this.tell(door);
-      door.pump();
-    }
-  }
-}
-
-interface Cluster {
-  readonly log: Log;
-  readonly replicas: readonly Replica[];
-  /** Everything that the client reported, as `name replica code`. */
-  readonly events: string[];
-  connect(options?: ClientOptions): Promise<Client>;
-}
-
-const quick: ClientOptions = {
-  reconnectMs: 5,
-  reconnectMsMax: 20,
-  headIntervalMs: 20,
-  // Long, so that a slow machine is not taken for a silent replica; the tests of silence set their own.
-  retryMs: 60_000,
-  witnessMs: 60_000,
-  withholdMs: 60_000,
-  connectTimeoutMs: 20_000,
-};
-
-async function cluster(
-  test: { teardown(end: () => unknown): void },
-  keys: Readonly<Record<number, TestKey>> = {},
-): Promise<Cluster> {
-  const log = new Log();
-  const replicas = [0, 1, 2, 3].map((id) => new Replica(id, log, keys[id]));
-  await Promise.all(replicas.map((replica) => replica.start()));
-  test.teardown(() => Promise.all(replicas.map((replica) => replica.stop())));
-  const events: string[] = [];
-  return {
-    log,
-    replicas,
-    events,
-    async connect(options = {}) {
-      const addresses = replicas.map(({ name, url }) => ({ name, url }));
-      const client = await connect({ genesis, replicas: addresses, key: seed, options: { ...quick, ...options } });
-      test.teardown(() => client.close());
-      for (const name of ['connected', 'disconnected', 'refused', 'suspected'] as const)
-        client.on(name, (event) => events.push(`${name} ${event.replica}${'code' in event ? ` ${event.code}` : ''}`));
-      client.on('view', ({ view }) => events.push(`view ${view}`));
-      client.on('session', () => events.push('session'));
-      return client;
-    },
-  };
-}
-
-/** Waits until the condition is true. Only the runner's timeout limits the wait. */
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise<void>((resolve) => setTimeout(resolve, 1));
-}
-
-async function codeOf(promise: Promise<unknown>): Promise<string> {
-  try {
-    await promise;
-    return 'no error';
-  } catch (error) {
-    return error instanceof ClientError ? error.code : String(error);
-  }
-}
-
-const textOf = (bytes: Bytes) => new TextDecoder().decode(bytes);
-const logOf = (log: Log) => log.blocks.flatMap((made) => made.bundles.flatMap((each) => each.transactions.map(textOf)));
-const mine = (log: Log) => logOf(log).filter((each) => !each.startsWith('foreign'));
-
-async function take(stream: AsyncIterable<FollowedBlock>, count = Number.POSITIVE_INFINITY): Promise<FollowedBlock[]> {
-  const blocks: FollowedBlock[] = [];
-  for await (const each of stream) {
-    blocks.push(each);
-    if (blocks.length >= count) break;
-  }
-  return blocks;
-}
-const heights = (blocks: readonly FollowedBlock[]) => blocks.map(({ header }) => Number(header.height));
-const range = (from: number, to: number) => Array.from({ length: to - from + 1 }, (_, i) => from + i);
 
 // ---- connecting -------------------------------------------------------------------------------------------------------
 
@@ -1258,33 +848,21 @@ t.test('pruned blocks are fetched from another replica; if all have pruned them,
   t.same(heights(await take(client.follow({ from: 'oldest', to: 12 }))), range(5, 12));
 });
 
-t.test('[SES-9] outbox: kills, torn records, expiry and rival processes', async (t) => {
-  const { log, replicas } = await cluster(t);
-  const path = `${t.testdir()}/outbox`;
-  const addresses = replicas.map(({ url }, i) => ({ name: members[i]!.name, url }));
-  const request = { genesis, key: seed, replicas: addresses, options: { validBlocks: 5 } };
-  const program = fileURLToPath(new URL('./support/outbox-process.js', import.meta.url));
-  const run = (round: number, killAt = -1) =>
-    once(
-      spawn(process.execPath, [program, serialize({ request, path, round, killAt }).toString('hex')], {
-        stdio: 'inherit',
-      }),
-      'exit',
-    );
-  for (const round of range(0, 3)) {
-    // The seed picks the transaction, and the round picks one of its four steps.
-    t.same(await run(round, 4 * (sha256(seed)[round]! % 3) + round), [null, 'SIGKILL']);
-    appendFileSync(path, `\n${'0'.repeat(64)}["torn`);
-    log.grow(6);
-    for (const [code] of await Promise.all([run(round), run(round)])) t.equal(code, 0);
-    t.same(
-      mine(log).slice(3 * round),
-      [...'abc'].map((name) => name + round),
-    );
-  }
-  t.match(readFileSync(path, 'utf8'), '["1:', 'an attempt has expired');
-  writeFileSync(path, readFileSync(path, 'utf8').replace('done', 'dome'));
-  t.equal(await codeOf(new FileStorage(path).get('a')), 'outbox-storage');
+t.test('[APP-4] an outbox fails after f+1 refusals, and never signs the refused transaction again', async (t) => {
+  const { log, replicas, connect } = await cluster(t);
+  const outbox = new Outbox(await connect({ retryMs: 20 }), new FileStorage(`${t.testdir()}/outbox`));
+  for (const replica of replicas) replica.onSubmit = () => {};
+  const liar = replicas[0]!;
+  liar.onSubmit = (door, bundle) => door.admission(bundle, 'app-refused');
+  const first = outbox.submit('a', text('a'));
+  await until(() => liar.submitted.length > 4);
+  log.order([liar.submitted[0]!]);
+  t.match(await first, { height: 1 }, 'one replica counts once');
+  replicas[1]!.onSubmit = liar.onSubmit;
+  for (const _ of range(1, 2)) t.equal(await codeOf(outbox.submit('b', text('b'))), 'app-refused');
+  log.order([liar.submitted.at(-1)!]);
+  t.match(await outbox.submit('b', text('b')), { height: 2 }, 'a faulty primary has ordered it after all');
+  t.equal(new Set(liar.submitted.map(({ digest }) => toHex(digest))).size, 2);
 });
 
 t.test('[SES-9] outbox, find and anchors never guess', async (t) => {
@@ -1305,6 +883,7 @@ t.test('[SES-9] outbox, find and anchors never guess', async (t) => {
   replicas[1]!.lowest = 6;
   t.same(await client.find(sent.digest, sent), { status: 'ordered', height: 1, index: 0 });
   t.same(await client.find(unsent.digest, unsent), { status: 'never' });
+  t.equal(await codeOf(client.find(sent.digest, { ...sent, signedAt: '1' as never })), 'option-invalid');
   const resume = (hash: Bytes) => take(client.follow({ after: { height: 1, hash }, to: 3 }));
   t.same(heights(await resume(log.blocks[0]!.hash)), [2, 3]);
   t.equal(await codeOf(resume(filled(1))), 'history-fork');
