@@ -1,6 +1,6 @@
 // Certified state: an application's answer, with the statements of a quorum about the application hash. Runs in browsers too.
 
-import { z } from 'zod';
+import * as z from 'zod';
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { portable } from '../crypto/portable.ts';
 import { quorumsOf, type Trust } from '../protocol/base/modes.ts';
@@ -128,24 +128,30 @@ async function gather(
   timeoutMs: number,
 ) {
   const ending = new AbortController();
-  const timers = [setTimeout(() => ending.abort(), timeoutMs)];
+  const timeout = setTimeout(() => ending.abort(), timeoutMs);
+  let grace: typeof timeout | undefined;
   const found = new Map<string, Statement>();
   let isForked = false;
-  const ask = async (url: string) => {
-    const { epochs, ...statement } = await get(servedSchema, `${url}/v1/statements/${state.height}`, ending.signal);
+  const fetchStatement = async (url: string, height: number | 'latest') => {
+    const { epochs, ...statement } = await get(servedSchema, `${url}/v1/statements/${height}`, ending.signal);
     const before = chain.last;
     if (learn(chain, epochs.map(bytesOf)) === 'epoch-fork') isForked = true;
-    if (chain.last !== before) found.clear();
+    if (chain.last !== before) {
+      // The quorum of an ended epoch must not cut off the current members.
+      found.clear();
+      clearTimeout(grace);
+      grace = undefined;
+    }
+    return statement;
+  };
+  const ask = async (url: string) => {
+    const statement = await fetchStatement(url, state.height);
     for (const each of confirming(portable, chain.last, state, [statement])) found.set(each.key, each);
-    if (found.size >= quorumsOf(chain.last).quorum) timers.push(setTimeout(() => ending.abort(), GRACE_MS));
+    if (found.size >= quorumsOf(chain.last).quorum) grace ??= setTimeout(() => ending.abort(), GRACE_MS);
   };
   // An honest node refuses a height below its epoch. Its latest statement still tells of that epoch.
-  const askEpochs = async (url: string) => {
-    const { epochs } = await get(servedSchema, `${url}/v1/statements/latest`, ending.signal);
-    if (learn(chain, epochs.map(bytesOf)) === 'epoch-fork') isForked = true;
-  };
-  await Promise.allSettled(urls.flatMap((url) => [ask(url), askEpochs(url)]));
-  for (const timer of timers) clearTimeout(timer);
+  await Promise.allSettled(urls.flatMap((url) => [ask(url), fetchStatement(url, 'latest')]));
+  for (const timer of [timeout, grace]) clearTimeout(timer);
   if (isForked) throw new ClientError('epoch-fork');
   return [...found.values()];
 }

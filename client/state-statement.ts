@@ -1,6 +1,6 @@
 // A member's signed statement of the application hash at one height, in its JSON form (docs/wire.md, "Certified state").
 
-import { z } from 'zod';
+import * as z from 'zod';
 import { type Bytes, fromHex, toHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { asEpoch, asHash, asHeight } from '../protocol/base/types.ts';
