@@ -80,7 +80,7 @@ export class AppProcess {
     signal,
   }: AppProcessOptions) {
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^SYNOD_|PASSPHRASE/i.test(name)));
-    const child = fork(modulePath('daemon/app/child.ts'), {
+    const child = fork(modulePath('daemon/app/child.ts'), [String(process.pid)], {
       env,
       execArgv: [],
       serialization: 'advanced',

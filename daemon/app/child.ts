@@ -134,5 +134,6 @@ process.on('disconnect', () => process.exit(0));
 // A signal to the whole process group is for the daemon, which ends this process after draining.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => undefined);
 // [APP-1] A looping application never sees the disconnect, so another thread watches the parent.
-const watch = `setInterval(() => process.ppid === ${process.ppid} || process.kill(process.pid, 'SIGKILL'), 200)`;
+// The parent passes its id, because it may have died before this line runs.
+const watch = `setInterval(() => process.ppid === ${Number(process.argv[2])} || process.kill(process.pid, 'SIGKILL'), 200)`;
 new Worker(watch, { eval: true }).unref();
