@@ -1,7 +1,10 @@
 // An application behind four real replicas and an observer: admission, queries, certified state, failures, divergence and snapshots.
 // Suite: long, 40 s.
 
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { certifiedQuery, connect, verifyState } from '../client/index.ts';
@@ -11,7 +14,7 @@ import { orComplain } from '../daemon/cli/errors.ts';
 import { loadConfig } from '../daemon/config.ts';
 import { loadKeys } from '../daemon/epochs/node-keys.ts';
 import { observe } from '../daemon/epochs/observe.ts';
-import { modulePath } from '../daemon/own-files.ts';
+import { modulePath, moduleUrl } from '../daemon/own-files.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { asHeight } from '../protocol/base/types.ts';
 import { hashOf } from './support/counter-app.ts';
@@ -41,6 +44,23 @@ t.test('APP-1: the process gets no passphrase, survives a query that throws, and
   await app.ended;
 });
 
+t.test('APP-1: a blocked application ends when its parent is killed', async (t) => {
+  const server = createServer().listen(0, '127.0.0.1').unref();
+  await once(server, 'listening');
+  const directory = t.testdir({
+    'blocked.mjs': `import { connect } from 'node:net';
+      const socket = connect(${(server.address() as AddressInfo).port}, '127.0.0.1');
+      await new Promise((resolve) => socket.on('connect', resolve));
+      process.kill(process.ppid, 'SIGKILL');
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60_000);
+      socket.write('survived');`,
+  });
+  const parent = `import('${moduleUrl('daemon/app/app-process.ts')}').then(({ AppProcess }) => AppProcess.start({ module: 'blocked.mjs' }))`;
+  spawn(process.execPath, ['-e', parent], { cwd: directory, stdio: 'inherit' });
+  const [socket] = await once(server, 'connection');
+  t.same(await socket.toArray(), []);
+});
+
 t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
   const directory = join(t.testdir({ app: { old: '' } }), 'app');
   const restore = (count: number) =>
@@ -66,7 +86,7 @@ t.test('a network with an application', async (t) => {
   const configure = (name: string, more: object) =>
     writeFileSync(file(`${name}/config.json`), JSON.stringify({ ...net.config(name), ...more }));
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
-  configure('node-3', { limits: { appLagBlocksMax: 2 } });
+  for (const name of names) configure(name, { limits: { appLagBlocksMax: 2, appCallMsMax: 300_000 } });
   for (const name of names) net.start(name, '--app', module);
   await net.inEpoch(0, names);
   const genesis = readFileSync(file('genesis.json'));
@@ -83,6 +103,7 @@ t.test('a network with an application', async (t) => {
   const urls = names.map(net.door).reverse();
 
   await t.rejects(submit('bad'), { code: 'app-refused' }, 'APP-4');
+  await t.rejects(client.send(client.prepare(Buffer.from('bad'))), { code: 'app-refused' });
   const early = get('node-1', 'query/the/count?height=1');
   await submit('one');
   t.match(await early, { height: 1, value: '31' }, 'APP-5: a query waits for its height');
@@ -120,9 +141,28 @@ t.test('a network with an application', async (t) => {
   t.match(verifyState(later, genesis), { epoch: 1, height: 9 }, 'a new epoch certifies before its first block');
   await submit('more');
   t.throws(() => verifyState(text, genesis, { epochs: client.epochs.links }), uncertified, 'APP-6: an ended epoch');
+  t.match(await get('node-0', 'statements/0'), { error: { code: 'app-not-kept' } }, 'APP-6: nor its checkpoints');
 
+  // Every quorum needs the vote of one of these two.
+  const stalled = names.filter((name) => name !== client.head().primary).slice(0, 2);
+  for (const name of stalled) writeFileSync(file(`${name}/data/app/stall`), '');
   let height = 0;
   while (height < 20) height = await submit('more');
+  for (const name of stalled) {
+    await inStage(name, 'behind');
+    t.match(await post(name, 'more'), { error: { code: 'app-unavailable' } }, 'APP-3: behind, but voting');
+    rmSync(file(`${name}/data/app/stall`));
+    await inStage(name);
+  }
+  const statements = await Promise.all(
+    names.slice(0, 3).map(async (name) => {
+      await get(name, `statements/${height}`);
+      return get(name, 'statements/checkpoint');
+    }),
+  );
+  const checkpoint = JSON.stringify({ ...statements[0], value: null, proof: null, statements });
+  t.match(verifyState(checkpoint, genesis), { epoch: 1, height: 16 }, 'APP-6: members sign at checkpoints');
+
   // Without an application and with a short retention, an observer skips to a checkpoint.
   await net.observer('node-4', {
     app: module,

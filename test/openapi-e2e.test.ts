@@ -5,6 +5,7 @@
 import { createHash, createPublicKey, verify } from 'node:crypto';
 import t from 'tap';
 import { noEvidence } from '../daemon/http/evidence.ts';
+import { modulePath } from '../daemon/own-files.ts';
 import { asHeight } from '../protocol/base/types.ts';
 import { EpochNet } from './support/epoch-net.ts';
 import { world } from './support/gateway-world.ts';
@@ -36,6 +37,13 @@ const answers = (bundle: string): Record<string, number> => ({
   '/v1/log/tile/0/000': 404,
   '/v1/log/tile/0/0': 400,
   '/v1/openapi.json': 200,
+  '/v1/query/count?height=1': 200,
+  '/v1/query/count?data=x': 400,
+  '/v1/query/throw': 422,
+  '/v1/results/1': 200,
+  '/v1/results/0': 404,
+  '/v1/statements/latest': 200,
+  '/v1/statements/x': 400,
   '/metrics': 200,
 });
 
@@ -48,14 +56,19 @@ t.test('a network through two epochs', async (t) => {
   await net.ok('init', 'net', '--unsealed', ...parameters.flatMap((each) => ['--param', each]));
   // One member stays down, so that diagnoses have causes.
   const names = ['node-0', 'node-1', 'node-2'];
-  for (const name of names) net.start(name);
+  for (const name of names)
+    net.start(name, ...(name === 'node-0' ? ['--app', modulePath('test/support/counter-app.ts')] : []));
   await net.inEpoch(0, names);
   const ask = (path: string, body?: object) => described(net.door('node-0') + path, body);
   const served = (path: string) => net.eventually(path, async () => (await ask(path)).status === 200);
   const order = async (body: object = Buffer.from('x')) => (await ask('/v1/transactions?timeout=60000', body)).body;
 
   t.equal((await ask('/v1/log/checkpoint')).status, 404);
-  const { bundle } = await order({ encoding: 'hex', transactions: ['01', '02'] });
+  await served('/v1/query/count');
+  t.match(await order(Buffer.from('bad')), { error: { code: 'app-refused' } });
+  for (const path of ['query/count', 'results/1', 'statements/1'])
+    t.match((await described(`${net.door('node-1')}/v1/${path}`)).body, { error: { code: 'app-absent' } });
+  const { bundle } = await order({ encoding: 'hex', transactions: ['01', Buffer.from('void').toString('hex')] });
   for (let i = 0; i < 3; i++) await order();
   for (const path of ['/v1/log/checkpoint', '/v1/log/tile/0/000.p/4', '/healthz', '/readyz']) await served(path);
 

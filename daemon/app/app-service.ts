@@ -2,18 +2,20 @@
 
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Statement, statementPayload } from '../../client/state-statement.ts';
+import type { State, Statement } from '../../client/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';
+import { reasonOf } from '../../storage/errors.ts';
 import type { Account } from '../budget/budget.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { AppTrouble } from '../ports.ts';
 import type { AppProcess } from './app-process.ts';
-import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
+import { Executor, type ExecutorParts, isForApp } from './executor.ts';
 import { Peers } from './peers.ts';
 import { Offers } from './snapshots.ts';
+import { Statements } from './statements.ts';
 
 const LAG_BLOCKS_MAX = 256;
 const CATCH_UP_MS = 2_000;
@@ -22,11 +24,12 @@ const COMPARE_MS = 3_000;
 const BACKLOG_MAX = 512;
 const JUDGED_BYTES_MAX = 16 << 20;
 
-type Parts = Omit<ExecutorParts, 'peers' | 'signal'> &
+type Parts = Omit<ExecutorParts, 'peers' | 'signal' | 'reached'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & { readonly epochs: EpochChain };
 
 export class AppService implements AppGate {
   readonly executor: Executor;
+  readonly statements: Statements;
   readonly #parts: Parts;
   readonly #peers: Peers;
   readonly #closing = new AbortController();
@@ -40,7 +43,8 @@ export class AppService implements AppGate {
     setMaxListeners(0, signal);
     this.#parts = parts;
     this.#peers = new Peers(parts.config, parts.epochs, signal);
-    this.executor = new Executor({ ...parts, peers: this.#peers, signal });
+    this.statements = new Statements(parts);
+    this.executor = new Executor({ ...parts, peers: this.#peers, signal, reached: (state) => this.#reached(state) });
     this.#comparing = this.#compare();
   }
 
@@ -91,19 +95,22 @@ export class AppService implements AppGate {
     });
   }
 
-  /** [APP-6] Signs the state at a recent height of the current epoch. Null for other heights, and on an observer. */
+  /** [APP-2] A failure to sign must not end the node. */
+  #reached(state: State): void {
+    try {
+      this.statements.reached(state);
+    } catch (error) {
+      this.#parts.logger.warn({ height: state.height, error: reasonOf(error) }, 'no statement at this checkpoint');
+    }
+  }
+
+  /** Returns the statement for a checkpoint or a recent height of the current epoch. Null for other heights, and on an observer. */
   statement(height: number, account: Account): Statement | null {
-    const { replica, publicKey, signStatement } = this.#parts;
-    const { epoch, start, members } = replica.document;
+    const kept = this.statements.kept(height);
     const state = this.executor.states.get(height);
-    if (state === undefined || height < start.height || members[replica.self] === undefined) return null;
+    if (kept !== null || state === undefined) return kept;
     account.surcharge(account.prices.frame);
-    return {
-      ...state,
-      epoch,
-      key: hex(publicKey()),
-      signature: hex(signStatement('app-statement', statementPayload(epoch, state))),
-    };
+    return this.statements.sign(state);
   }
 
   async answer({ what, height, part }: QueryApp, account: Account): Promise<Bytes | null> {

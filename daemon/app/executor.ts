@@ -40,6 +40,7 @@ export interface ExecutorParts {
   readonly meter: Meter;
   readonly logger: Logger;
   readonly signal: AbortSignal;
+  readonly reached: (state: State) => void;
 }
 
 export class Executor {
@@ -198,7 +199,9 @@ export class Executor {
 
   #reached({ height, hash }: Position, block: Bytes): void {
     this.height = height;
-    this.states.set(height, { height, blockHash: hex(block), hash: hex(hash) });
+    const state = { height, blockHash: hex(block), hash: hex(hash) };
+    this.states.set(height, state);
+    this.#parts.reached(state);
     this.#parts.replica.log.retainFrom(height);
     this.#parts.meter.gauge('synod_app_height', height);
     for (const look of this.#watchers) look();

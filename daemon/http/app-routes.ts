@@ -46,9 +46,10 @@ export function appRoutes(app: AppService | undefined, epochs: EpochChain): Rout
 async function atHeight(app: AppService, exchange: Exchange, answer: Answer) {
   const { executor } = app;
   const text = exchange.path.get('height') ?? exchange.query.get('height');
+  const named = { latest: executor.height, checkpoint: app.statements.lastCheckpoint };
   const height =
-    text === 'latest'
-      ? executor.height
+    text === 'latest' || text === 'checkpoint'
+      ? named[text]
       : integer(text, { name: 'height', min: 0, max: Number.MAX_SAFE_INTEGER, fallback: 0 });
   if (isFault(height)) return height;
   const late = deferred<void>();

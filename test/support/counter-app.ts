@@ -1,8 +1,9 @@
-// An application that counts transactions. A file in its directory makes it fail or miscount.
+// An application that counts transactions. A file in its directory makes it fail, stall or miscount.
 
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Application, ChainFacts, OrderedBlock, Snapshots } from '../../client/application.ts';
 
 export const hashOf = (count: number) => createHash('sha256').update(String(count)).digest();
@@ -21,7 +22,8 @@ export default class Counter implements Application {
     return this.#store(this.#state.height, this.#state.count);
   }
 
-  execute({ height, transactions }: OrderedBlock) {
+  async execute({ height, transactions }: OrderedBlock) {
+    while (existsSync(this.#file('stall'))) await pause(20);
     if (existsSync(this.#file('fail'))) throw new Error('planted');
     const results = transactions.map((each) => (text(each) === 'void' ? { refused: 'void' } : ('applied' as const)));
     const more = results.filter((each) => each === 'applied').length + Number(existsSync(this.#file('miscount')));
