@@ -12,7 +12,8 @@ import { promisify } from 'node:util';
 import { buildSync } from 'esbuild';
 import t from 'tap';
 import { type ConnectRequest, connect } from '../client/index.ts';
-import { projectPath } from '../daemon/own-files.ts';
+import { findNetwork } from '../daemon/cli/network.ts';
+import { modulePath, projectPath } from '../daemon/own-files.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { saveKey } from '../keys/keystore.ts';
 import { launchBrowser } from './support/browser.ts';
@@ -38,11 +39,16 @@ const bundle = (entry: string, resolveDir: string) =>
 
 await node(projectPath('pack.mjs'), root);
 const { version } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
+const samples: string[] = [];
 for (const [name, document] of Object.entries({ synod: 'README.md', 'synod-client': 'docs/client.md' })) {
   const folder = join(root, name);
   mkdirSync(folder);
   writeFileSync(join(folder, 'package.json'), '{ "type": "module" }');
-  writeFileSync(join(folder, 'sample.ts'), /```ts\n(.*?)\n```/s.exec(readFileSync(projectPath(document), 'utf8'))![1]!);
+  for (const [, code] of readFileSync(projectPath(document), 'utf8').matchAll(/```[jt]s\n(.*?)\n```/gs)) {
+    const sample = `${name}/sample-${samples.length}`;
+    samples.push(sample);
+    writeFileSync(join(root, `${sample}.ts`), code!);
+  }
   await run(
     'npm',
     ['install', '--ignore-scripts=false', '--prefer-offline', '--no-audit', `../${name}-${version}.tgz`],
@@ -50,10 +56,14 @@ for (const [name, document] of Object.entries({ synod: 'README.md', 'synod-clien
   );
 }
 
-const dev = spawn(join(root, 'synod/node_modules/.bin/synod'), ['dev', '--dir', 'net'], {
-  cwd: root,
-  stdio: ['ignore', 'ignore', 'inherit'],
-});
+const dev = spawn(
+  join(root, 'synod/node_modules/.bin/synod'),
+  ['dev', '--dir', 'net', '--app', modulePath('test/support/counter-app.ts')],
+  {
+    cwd: root,
+    stdio: ['ignore', 'ignore', 'inherit'],
+  },
+);
 const ended = once(dev, 'exit');
 process.on('exit', () => dev.kill('SIGINT'));
 t.teardown(async () => {
@@ -89,11 +99,24 @@ t.test('the samples of the README and of docs/client.md compile and run', async 
     projectPath('node_modules/@types'),
     '--types',
     'node',
-    'synod/sample.ts',
-    'synod-client/sample.ts',
+    ...samples.map((sample) => `${sample}.ts`),
   );
-  await node('synod/sample.js');
-  t.match((await node('synod-client/sample.js')).stdout, /^\d+\npay bob 5\npay bob 5\n$/);
+  const { replicas } = findNetwork({ network: join(root, 'net') });
+  const printed: string[] = [];
+  for (const sample of samples)
+    printed.push((await node(`${sample}.js`, ...replicas.flatMap(({ http }) => http ?? []))).stdout);
+  t.match(printed.slice(1), [/^\d+\npay bob 5\npay bob 5\n$/, /status: 'ordered'/, /^\d+ [0-9a-f]{64}\n$/]);
+});
+
+t.test('both packages export the file of an outbox', async (t) => {
+  for (const name of ['synod', 'synod-client'])
+    await t.resolves(
+      run(
+        process.execPath,
+        ['--input-type=module', '-e', `import { FileStorage } from '${name}/outbox-file'`],
+        join(root, name),
+      ),
+    );
 });
 
 t.test('a sealed key opens, and mistakes are refused by name', async (t) => {
