@@ -245,6 +245,8 @@ class Simulation {
       });
     // Skip the trial if a replica requests a later view, because the others might follow it during the trial.
     if (!explained().every(({ leader, phase }) => leader === slow && phase !== 'view-change')) return;
+    // [PACE-5] After long trouble, replicas allow so much of the delay that lateness adds up slowly, or not at all.
+    if (dawdling.how === 'constant' && explained().some(({ pace }) => (pace?.allowedMs ?? 0) > dawdling.ms / 2)) return;
     const patience = explained().map(({ pace, timeoutMs }) => PACE_PATIENCES * (pace?.lateMsMax ?? 0) + 2 * timeoutMs);
     cluster.remark(`node-${slow} holds bundles back, ${dawdling.how}, for ever`);
     const dawdler = new Dawdler(cluster, slow, dawdling);
