@@ -35,6 +35,7 @@ export const PLANTED_CHEAP: readonly PlantedBug[] = [
     name: 'one main of the working set is enough',
     Replica: SimReplica,
     plant: patched(cheap, { chooses: () => true }),
+    seed: 31,
     seedsMax: 40,
     by: ['everything-is-ordered', 'heads-agree', ...LOST],
   },
@@ -49,6 +50,7 @@ export const PLANTED_CHEAP: readonly PlantedBug[] = [
         return working.members.filter((member) => !voters.includes(member)).length <= 1;
       },
     }),
+    seed: 31,
     seedsMax: 80,
     by: ['everything-is-ordered', 'heads-agree', ...LOST],
   },

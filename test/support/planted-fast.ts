@@ -35,6 +35,7 @@ export const PLANTED_FAST: readonly PlantedBug[] = [
         return voters.length >= this.s.quorums.quorum;
       },
     }),
+    seed: 6,
     seedsMax: 20,
     by: FORKS,
   },
@@ -48,6 +49,7 @@ export const PLANTED_FAST: readonly PlantedBug[] = [
         return { ...bound, hash: last.hash, holders: [last.by] };
       },
     }),
+    seed: 37,
     seedsMax: 150,
     seed: 113,
     by: FORKS,

@@ -84,6 +84,7 @@ export const PLANTED_HAND_OVER: readonly PlantedBug[] = [
     name: 'whoever is told to lead asks nobody, and may be behind',
     Replica: TakesItForGranted,
     plant: waitsForNobody,
+    seed: 6,
     seedsMax: 60,
     by: [
       'one-block-per-height',

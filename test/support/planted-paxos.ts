@@ -78,6 +78,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
   {
     name: 'a restart forgets what was accepted',
     Replica: ForgetsValues,
+    seed: 7,
     seedsMax: 60,
     by: [
       'reads-linearizable',
@@ -96,6 +97,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
         onAccepted.call(this, slot, cast, replica, ({ length }) => length >= 1);
       },
     }),
+    seed: 13,
     seedsMax: 60,
     by: ['one-block-per-height', 'one-certificate-per-place', 'no-invariant-breaks', 'reads-linearizable'],
   },
@@ -110,6 +112,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
         return accept.call(this, host, ballot, value);
       },
     }),
+    seed: 38,
     seedsMax: 120,
     by: [
       'views-never-run-back',
@@ -129,6 +132,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
         return prepare.call(this, host, ballot, proposer);
       },
     }),
+    seed: 27,
     seedsMax: 100,
     by: [
       'views-never-run-back',

@@ -69,6 +69,7 @@ export const PLANTED_RAFT: readonly PlantedBug[] = [
         return heldBy.call(this, quorum - 1);
       },
     }),
+    seed: 27,
     seedsMax: 60,
     by: ['one-block-per-height', 'one-certificate-per-place', 'no-invariant-breaks', 'acknowledged-stays'],
   },

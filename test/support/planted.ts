@@ -13,8 +13,6 @@ import type { Core, Input, Ready } from '../../protocol/core.ts';
 import { CatchUp } from '../../protocol/engine/catch-up.ts';
 import { Checkpoints } from '../../protocol/engine/checkpoints.ts';
 import { SESSION_BUCKETS, SessionTable } from '../../protocol/engine/client-sessions.ts';
-import { Ledger } from '../../protocol/engine/ledger.ts';
-import { Pool } from '../../protocol/engine/pool.ts';
 import type { Recovery } from '../../protocol/engine/start.ts';
 import { Turnout } from '../../protocol/engine/turnout.ts';
 import { VoteBox } from '../../protocol/engine/votes.ts';
@@ -475,8 +473,7 @@ export const patched =
     return () => Object.assign(cls.prototype, before);
   };
 
-const sessionOf = Ledger.prototype.session;
-const pick = Pool.prototype.pick;
+const setSession = SessionTable.prototype.set;
 const { written } = VoteGuard.prototype;
 
 export const PLANTED: readonly PlantedBug[] = [
@@ -679,26 +676,13 @@ export const PLANTED: readonly PlantedBug[] = [
     by: ['silence-is-known'],
   },
   {
-    name: 'the pool turns a session round, and the ledger lets it',
+    name: 'the table of sessions skips a sequence number',
     Replica: SimReplica,
-    plant: () => {
-      const takeOut = [
-        patched(Pool, {
-          pick(...args) {
-            return pick.apply(this, args).reverse();
-          },
-        }),
-        patched(Ledger, {
-          session(chain, bundle, height) {
-            const found = sessionOf.call(this, chain, bundle, height);
-            return found === undefined ? found : { ...found, lastSequence: bundle.sequence - 1 };
-          },
-        }),
-      ].map((plant) => plant());
-      return () => {
-        for (const each of takeOut) each();
-      };
-    },
+    plant: patched(SessionTable, {
+      set(key, { bucket, session }) {
+        setSession.call(this, key, { bucket, session: { ...session, lastSequence: session.lastSequence + 1 } });
+      },
+    }),
     seedsMax: 5,
     by: ['session-order', 'exactly-once'],
   },
