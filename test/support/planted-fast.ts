@@ -51,7 +51,6 @@ export const PLANTED_FAST: readonly PlantedBug[] = [
     }),
     seed: 37,
     seedsMax: 150,
-    seed: 113,
     by: FORKS,
   },
   {

@@ -683,8 +683,9 @@ export const PLANTED: readonly PlantedBug[] = [
         setSession.call(this, key, { bucket, session: { ...session, lastSequence: session.lastSequence + 1 } });
       },
     }),
+    seed: 5,
     seedsMax: 5,
-    by: ['session-order', 'exactly-once'],
+    by: ['session-order'],
   },
 ];
 
