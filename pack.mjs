@@ -37,7 +37,7 @@ try {
     files: [
       'CHANGELOG.md',
       'SECURITY.md',
-      ...['docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
+      ...['dist/page', 'docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
     ],
   });
 } finally {

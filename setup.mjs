@@ -14,7 +14,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, dirname, join, relative } from 'node:path';
+import { basename, dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const NODE_MIN = [20, 19];
@@ -95,17 +95,19 @@ function build() {
     (path) => !path.endsWith('.d.ts'),
   );
   const outputs = new Set(sources.map((path) => join(root, 'dist', `${relative(root, path).slice(0, -3)}.js`)));
+  const page = join(root, 'dist', 'page');
+  for (const name of ['index.html', 'main.js', 'main.css']) outputs.add(join(page, name));
   // Nothing may stay in dist/ without a source. Another file may still import the deleted one, so compile again.
   for (const path of filesIn(join(root, 'dist'), '.js')) {
-    if (outputs.has(path)) continue;
+    if (outputs.has(path) || path.startsWith(join(page, sep))) continue;
     rmSync(builtStamp, { force: true });
     rmSync(path);
     rmSync(`${path}.map`, { force: true });
   }
   const complete = [...outputs].every((path) => existsSync(path));
   const built = timeOf(builtStamp);
-  // The build also includes imported data files.
-  const data = filesIn(join(root, 'daemon'), '.json');
+  // The build also includes imported data files and the page.
+  const data = [...filesIn(join(root, 'daemon'), '.json'), ...filesIn(join(root, 'page'), '')];
   const inputs = [...sources, ...data, join(root, 'tsconfig.json'), join(root, 'package-lock.json')];
   if (complete && built !== undefined && inputs.every((path) => (timeOf(path) ?? 0) <= built)) return;
   say(`compiling ${sources.length} files`);
@@ -117,6 +119,7 @@ function build() {
     [join(root, 'node_modules', 'typescript', 'bin', 'tsc'), '-p', 'tsconfig.json'],
     'the compiler',
   );
+  run([process.execPath], [join(root, 'page', 'build.mjs')], 'the bundler');
   // Date the stamp at the start of the build, so that files edited meanwhile count as newer.
   writeFileSync(builtStamp, `built by setup.mjs with Node ${process.versions.node}\n`);
   utimesSync(builtStamp, startedAt, startedAt);

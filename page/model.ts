@@ -1,0 +1,53 @@
+// The data that the shared views draw. A live network, a simulation and a recording each fill these types.
+// Times are milliseconds on the source's clock. A replica's id is its index in `names`.
+
+/** `bad` means that somebody must act now. */
+export type Tone = 'good' | 'warn' | 'bad';
+
+/** The sentence of `synod why`, and its remedy. */
+export interface Verdict {
+  readonly tone: Tone;
+  readonly words: string;
+  readonly action: string | null;
+}
+
+export interface Seat {
+  readonly id: number;
+  readonly name: string;
+  /** True if this member's votes are heard. */
+  readonly counts: boolean;
+}
+
+/** A view lasts until the next span begins. `primary` is null during a view change. */
+export interface ViewSpan {
+  readonly at: number;
+  readonly view: number;
+  readonly primary: number | null;
+}
+
+export interface BlockMark {
+  readonly at: number;
+  readonly height: number;
+  readonly transactions: number;
+  readonly proposer: number | null;
+}
+
+/** `at`: when the transaction was submitted. `tookMs` is null while it waits. */
+export interface TransactionMark {
+  readonly at: number;
+  readonly tookMs: number | null;
+}
+
+/** A label above the axis, such as the reason for a view change. */
+export interface Note {
+  readonly at: number;
+  readonly words: string;
+}
+
+/** Views, blocks and notes are in order of time. */
+export interface Timeline {
+  readonly views: readonly ViewSpan[];
+  readonly blocks: readonly BlockMark[];
+  readonly transactions: readonly TransactionMark[];
+  readonly notes: readonly Note[];
+}

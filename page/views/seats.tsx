@@ -1,0 +1,38 @@
+// A seat for each member, and a line at the quorum. Filled seats come first, so those beyond the line are spare.
+
+import { hue } from '../format.ts';
+import type { Seat } from '../model.ts';
+
+/** `words` replaces the caption, for protocols whose margin is not a simple count. */
+export function Seats({ seats, quorum, words }: { seats: readonly Seat[]; quorum: number; words?: string }) {
+  const voting = seats.filter(({ counts }) => counts);
+  const spare = voting.length - quorum;
+  const margin = spare > 0 ? `${spare} more may fail` : spare === 0 ? 'no more may fail' : `${-spare} too few`;
+  return (
+    <div class="seats">
+      <ul aria-label="Members">
+        {[...voting, ...seats.filter(({ counts }) => !counts)].map(({ id, name, counts }, index) => (
+          <li
+            key={id}
+            class={`${counts ? '' : 'empty'} ${index === quorum - 1 ? 'last' : ''}`}
+            style={{ '--c': hue(id) }}
+            title={name}
+          >
+            <span aria-hidden="true">{/\d{1,2}$/.exec(name)?.[0] ?? name.charAt(0).toUpperCase()}</span>
+            <span class="unseen">{`${name} ${counts ? 'votes' : 'does not vote'}`}</span>
+          </li>
+        ))}
+      </ul>
+      <p class="soft">{words ?? `${voting.length} of ${seats.length} vote, a decision takes ${quorum}: ${margin}`}</p>
+    </div>
+  );
+}
+
+/** A replica's name with its colour. */
+export function Who({ id, name, down = false }: { id: number; name: string; down?: boolean }) {
+  return (
+    <span class={down ? 'who down' : 'who'} style={{ '--c': hue(id) }}>
+      {name}
+    </span>
+  );
+}

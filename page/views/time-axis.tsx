@@ -1,0 +1,168 @@
+// Views, blocks and times to commit on one time axis, so that an outage is a cliff.
+
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { capital, count, duration, hue } from '../format.ts';
+import type { Timeline } from '../model.ts';
+
+interface Props {
+  readonly timeline: Timeline;
+  readonly names: readonly string[];
+  readonly from: number;
+  readonly to: number;
+  /** The end of the known time; `to` by default. */
+  readonly now?: number;
+  /** Draws a line at this time. */
+  readonly cursor?: number;
+  /** Labels a tick. Without it, ticks count back from `to`. */
+  readonly label?: (at: number) => string;
+  /** Called on a click or drag. The caller must also offer a control for the keyboard. */
+  readonly onSeek?: (at: number) => void;
+}
+
+const LEFT = 56;
+const RIGHT = 44;
+const LETTER = 6.6;
+
+/** Returns a ref and its element's width. Drawings use real pixels, so that text stays readable on a phone. */
+export function useWidth() {
+  const ref = useRef<HTMLDivElement>(null);
+  const [width, setWidth] = useState(320);
+  useLayoutEffect(() => {
+    const observer = new ResizeObserver(([entry]) => setWidth(Math.max(200, entry!.contentRect.width)));
+    observer.observe(ref.current!);
+    return () => observer.disconnect();
+  }, []);
+  return [ref, width] as const;
+}
+
+export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, onSeek }: Props) {
+  const [ref, width] = useWidth();
+  const span = Math.max(1, to - from);
+  const inner = width - LEFT - RIGHT;
+  const x = (at: number) => LEFT + inner * clamp((at - from) / span);
+  const shown = ({ at }: { at: number }) => at >= from && at <= Math.min(to, now);
+  const blocks = timeline.blocks.filter(shown);
+
+  // Marks on the same pixels are drawn once, and each colour is one path. The cost depends on the width, not on the load.
+  const bars = new Map<string, Set<string>>();
+  for (const { at, transactions, proposer } of blocks) {
+    const bar = `M${Math.round(x(at))} 92v-${Math.min(38, Math.round(8 + 3 * Math.log2(1 + transactions)))}`;
+    bars.set(hue(proposer), (bars.get(hue(proposer)) ?? new Set<string>()).add(bar));
+  }
+  const done = new Set<string>();
+  const waiting = new Set<string>();
+  let longest = 0;
+  for (const { at, tookMs } of timeline.transactions) {
+    const end = Math.min(now, at + (tookMs ?? Infinity));
+    if (end < from || at > Math.min(to, now)) continue;
+    longest = Math.max(longest, end - at);
+    const dots = tookMs === null || at + tookMs > now ? waiting : done;
+    dots.add(`M${Math.round(x(at))} ${Math.round(y(end - at))}h0`);
+  }
+  let free = 0;
+  const notes = timeline.notes.filter(shown).map(({ at, words }) => {
+    const text = words.slice(0, width / LETTER);
+    const left = Math.min(x(at), width - text.length * LETTER);
+    const fits = left >= free;
+    if (fits) free = left + text.length * LETTER + 12;
+    return (
+      <g key={`${at} ${words}`}>
+        <title>{words}</title>
+        <path class="flag" d={`M${x(at)} 15v7`} />
+        {fits && (
+          <text class="warn" x={left} y={11}>
+            {capital(text)}
+          </text>
+        )}
+      </g>
+    );
+  });
+  const seek = (event: PointerEvent) => {
+    if (event.buttons === 1)
+      onSeek?.(from + span * clamp((event.clientX - ref.current!.getBoundingClientRect().left - LEFT) / inner));
+  };
+  const last = blocks.at(-1);
+  const summary =
+    last === undefined ? 'No blocks' : `Blocks up to ${last.height}, the last one ${duration(now - last.at)} ago`;
+  const views = timeline.views
+    .map((view, index) => ({ ...view, end: Math.min(now, timeline.views[index + 1]?.at ?? now) }))
+    .filter(({ at, end }) => end > from && at <= Math.min(to, now));
+  return (
+    <div ref={ref} class={onSeek ? 'axis seekable' : 'axis'} onPointerDown={seek} onPointerMove={seek}>
+      <svg
+        height={216}
+        role="img"
+        aria-label={`Time axis of ${duration(span)}. ${count(new Set(views.map(({ view }) => view)).size, 'view')}. ${summary}. Longest wait: ${duration(longest)}.`}
+      >
+        <text y={37}>Views</text>
+        <text y={86}>Blocks</text>
+        <text y={146}>Time to</text>
+        <text y={162}>commit</text>
+        {views.map(({ at, end, view, primary }) => {
+          const room = Math.max(1, x(end) - x(at) - 1);
+          const words = primary === null ? 'view change' : `view ${view} under ${names[primary] ?? primary}`;
+          const text = [words, primary === null ? '' : `view ${view}`].find(
+            ({ length }) => length * LETTER + 12 < room,
+          );
+          return (
+            <g key={`${at} ${words}`}>
+              <title>{words}</title>
+              <rect
+                x={x(at)}
+                y={22}
+                width={room}
+                height={22}
+                rx={3}
+                fill={primary === null ? 'var(--line)' : hue(primary)}
+              />
+              <text x={x(at) + 7} y={37} fill={primary === null ? 'var(--ink)' : 'var(--sheet)'}>
+                {text}
+              </text>
+            </g>
+          );
+        })}
+        {notes}
+        <path class="rule" d={`M${LEFT} 92.5h${inner}`} />
+        {[...bars].map(([colour, path]) => (
+          <path key={colour} class="bars" stroke={colour} d={[...path].join('')} />
+        ))}
+        {[10, 100, 1000, 10_000].map((ms) => (
+          <g key={ms}>
+            <path class="rule" stroke-dasharray="2 4" d={`M${LEFT} ${y(ms)}h${inner}`} />
+            <text class="soft" x={width} y={y(ms) + 4} text-anchor="end">
+              {ms === 100 ? '0.1 s' : duration(ms)}
+            </text>
+          </g>
+        ))}
+        <path class="dots" stroke="var(--ink)" stroke-width={4.5} d={[...done].join('')} />
+        <path class="dots" stroke="var(--bad)" stroke-width={8} d={[...waiting].join('')} />
+        <path class="dots" stroke="var(--sheet)" stroke-width={4} d={[...waiting].join('')} />
+        {ticks(span, inner).map((offset) => (
+          <text key={offset} class="soft" x={x(label ? from + offset : to - offset)} y={212} text-anchor="middle">
+            {label?.(from + offset) ?? (offset === 0 ? 'now' : `${duration(offset)} ago`)}
+          </text>
+        ))}
+        {cursor !== undefined && <path stroke="var(--ink)" stroke-width={1.5} d={`M${x(cursor)} 16V198`} />}
+      </svg>
+    </div>
+  );
+}
+
+/** The scale is logarithmic, from 3 ms to 30 s, so that it shows both a usual commit and an outage. */
+function y(ms: number): number {
+  return 194 - 90 * clamp(Math.log10(Math.max(3, ms) / 3) / 4);
+}
+
+function ticks(span: number, pixels: number): number[] {
+  const least = (span * 90) / pixels;
+  const unit =
+    least > 20_000
+      ? 60_000 * 10 ** Math.max(0, Math.floor(Math.log10(least / 60_000)))
+      : 10 ** Math.floor(Math.log10(least));
+  const step = unit * ([1, 2, 5].find((factor) => factor * unit >= least) ?? 10);
+  return Array.from({ length: Math.floor(span / step) + 1 }, (_, index) => index * step);
+}
+
+function clamp(share: number): number {
+  return Math.min(1, Math.max(0, share));
+}
