@@ -131,9 +131,12 @@ export type Stop =
   | { readonly kind: 'end' | 'cut' | 'torn' }
   | { readonly kind: 'damaged'; readonly at: number; readonly problem: string };
 
-export interface Segment {
+export interface SegmentStart {
   readonly head: SegmentHead;
   readonly snapshot: Bytes;
+}
+
+export interface Segment extends SegmentStart {
   /** The steps that could be read. */
   readonly steps: readonly StepRecord[];
   readonly end: SegmentEnd | null;
@@ -147,6 +150,25 @@ export interface SegmentRefusal {
 
 /** [FLR-3] Parses untrusted bytes up to the end or the first bad record. Refuses them if the state is incomplete. Never throws. */
 export function readSegment(bytes: Bytes): Segment | SegmentRefusal {
+  const start = readStart(bytes);
+  if ('refused' in start) return start;
+  const steps: StepRecord[] = [];
+  for (let at = start.next; ; ) {
+    const entry = entryAt(bytes, at, steps.length);
+    if ('stop' in entry) return { head: start.head, snapshot: start.snapshot, steps, ...entry };
+    steps.push(entry.step);
+    at = entry.next;
+  }
+}
+
+/** The refusal of bytes that end inside the head or the state. */
+export const ENDS_EARLY: SegmentRefusal = {
+  refused: 'recording-malformed',
+  problem: 'it ends before the state that its steps begin from',
+};
+
+/** Parses the head and the state. `next` is the offset of the first step. */
+export function readStart(bytes: Bytes): (SegmentStart & { readonly next: number }) | SegmentRefusal {
   if (bytes.length < tag.length || !equalBytes(bytes.subarray(0, tag.length), tag))
     return { refused: 'recording-malformed', problem: 'not a segment of a flight recording' };
   let at = tag.length;
@@ -166,29 +188,31 @@ export function readSegment(bytes: Bytes): Segment | SegmentRefusal {
   const second = head === null ? null : next();
   if (head === null || second === null || second[0] !== TYPE.state) return withoutState(stop);
   if (second.length > 1 + STATE_BYTES_MAX) return { refused: 'recording-malformed', problem: 'its state is too large' };
-  const steps: StepRecord[] = [];
-  let end: SegmentEnd | null = null;
-  while (stop === null) {
-    const began = at;
-    const body = next();
-    if (body === null) break;
-    if (steps.length === STEPS_MAX && body[0] !== TYPE.end) {
-      stop = { kind: 'damaged', at: began, problem: 'more steps than a segment holds' };
-      break;
-    }
-    const step: StepRecord | null = stepIn(body);
-    end = step === null ? endIn(body) : null;
-    if (step !== null) steps.push(step);
-    else if (end === null || at < bytes.length)
-      stop = { kind: 'damaged', at: began, problem: end === null ? 'a record of no known form' : 'more after its end' };
-    else stop = { kind: 'end' };
-  }
-  return { head, snapshot: second.subarray(1), steps, end, stop: stop ?? { kind: 'cut' } };
+  return { head, snapshot: second.subarray(1), next: at };
+}
+
+export type Entry = { readonly step: StepRecord; readonly next: number } | Pick<Segment, 'stop' | 'end'>;
+
+/** Returns the step at this offset, or how the segment ends there. */
+export function entryAt(bytes: Bytes, at: number, stepsBefore: number): Entry {
+  const body = recordAt(bytes, at);
+  if (!(body instanceof Uint8Array)) return { stop: body, end: null };
+  if (stepsBefore === STEPS_MAX && body[0] !== TYPE.end)
+    return { stop: { kind: 'damaged', at, problem: 'more steps than a segment holds' }, end: null };
+  const next = at + HEAD_BYTES + body.length;
+  const step = stepIn(body);
+  if (step !== null) return { step, next };
+  const end = endIn(body);
+  if (end !== null && next === bytes.length) return { stop: { kind: 'end' }, end };
+  return {
+    stop: { kind: 'damaged', at, problem: end === null ? 'a record of no known form' : 'more after its end' },
+    end,
+  };
 }
 
 function withoutState(stop: Stop | null): SegmentRefusal {
   if (stop?.kind === 'damaged') return { refused: 'recording-damaged', problem: `at byte ${stop.at}: ${stop.problem}` };
-  return { refused: 'recording-malformed', problem: 'it ends before the state that its steps begin from' };
+  return ENDS_EARLY;
 }
 
 /** Returns the body of the record at this offset, or why there is none. */

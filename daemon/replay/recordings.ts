@@ -2,20 +2,10 @@
 
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { equalBytes } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import { type Genesis, parseGenesis } from '../../protocol/chain/genesis.ts';
-import { decodeEpoch, type EpochDocument, genesisEpoch, genesisOf } from '../../protocol/epoch/document.ts';
 import { reasonOf } from '../../storage/errors.ts';
-import { fileBytesMax } from '../config.ts';
 import { readSegment, SEGMENT_BYTES_MAX, type Segment } from '../recorder/format.ts';
 import { segmentNumber } from '../recorder/segment-files.ts';
-
-export interface RecordingProblem {
-  readonly refused: 'recording-missing' | 'recording-malformed' | 'recording-version' | 'recording-damaged';
-  readonly file: string;
-  readonly problem: string;
-}
+import { type Origin, originOf, type RecordingProblem } from './origin.ts';
 
 /** Returns the segments in ascending order. The path is a segment, a folder of segments, or a data directory. */
 export function segmentsAt(path: string, folderName: string): readonly string[] | RecordingProblem {
@@ -40,12 +30,7 @@ function listing(folder: string): readonly string[] {
   }
 }
 
-export interface Recording extends Segment {
-  readonly file: string;
-  /** With the settings of the recording's epoch. */
-  readonly genesis: Genesis;
-  readonly document: EpochDocument;
-}
+export type Recording = Segment & Origin;
 
 /** Reads one segment and the genesis document in it. */
 export function readRecording(file: string): Recording | RecordingProblem {
@@ -60,15 +45,6 @@ export function readRecording(file: string): Recording | RecordingProblem {
   // A plain array of bytes: a Buffer would make a Buffer of every part of it.
   const segment = readSegment(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
   if ('refused' in segment) return refuse(segment.refused, segment.problem);
-  const { head } = segment;
-  if (head.genesis.length > fileBytesMax) return refuse('recording-malformed', 'its genesis document is too large');
-  const genesis = parseGenesis(native, head.genesis, new TextDecoder().decode(head.genesis));
-  if ('refused' in genesis) return refuse('recording-malformed', `its genesis document: ${genesis.field}`);
-  const { sha256 } = native;
-  const document = head.epoch === null ? genesisEpoch(sha256, genesis) : decodeEpoch(sha256, head.epoch);
-  if ('refused' in document) return refuse('recording-malformed', `the document of its epoch: ${document.field}`);
-  const isOfChain = equalBytes(genesis.chainId, head.chainId) && equalBytes(document.chainId, head.chainId);
-  if (!isOfChain || document.members[head.replica]?.name !== head.member)
-    return refuse('recording-malformed', 'its genesis document is not that of its chain and member');
-  return { ...segment, file, genesis: genesisOf(genesis, document), document };
+  const origin = originOf(file, segment.head);
+  return 'refused' in origin ? origin : { ...segment, ...origin };
 }

@@ -6,8 +6,8 @@ import type { Core, Ready } from '../../protocol/core.ts';
 import { restoreCore } from '../../protocol/cores.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { decodeStep, digestOf, type RecordedStep } from '../../protocol/recording/recording.ts';
-import type { StepRecord } from '../recorder/format.ts';
-import type { Recording, RecordingProblem } from './recordings.ts';
+import type { Segment, SegmentEnd, StepRecord } from '../recorder/format.ts';
+import type { Origin, RecordingProblem } from './origin.ts';
 
 /** A step of a recording by its segment and its place in it, from 1: `17.204`. */
 export interface StepName {
@@ -36,21 +36,23 @@ export interface Difference {
 }
 
 export class SegmentReplay {
-  readonly #recording: Recording;
+  readonly #origin: Origin;
   readonly #core: Core;
-  #done = 0;
+  #done: number;
 
-  private constructor(recording: Recording, core: Core) {
-    this.#recording = recording;
+  private constructor(origin: Origin, core: Core, done: number) {
+    this.#origin = origin;
     this.#core = core;
+    this.#done = done;
   }
 
-  static begin(recording: Recording): SegmentReplay | RecordingProblem {
-    const { genesis, document, head, snapshot, file } = recording;
+  /** `snapshot` is the state after `done` steps of the segment. */
+  static begin(origin: Origin, snapshot: Uint8Array, done = 0): SegmentReplay | RecordingProblem {
+    const { genesis, document, head, file } = origin;
     const { sha256 } = native;
     const options = { genesis, document, self: head.replica, sha256 };
     const core = restoreCore(options, snapshot);
-    if (!('refused' in core)) return new SegmentReplay(recording, core);
+    if (!('refused' in core)) return new SegmentReplay(origin, core, done);
     if (core.refused === 'snapshot-malformed')
       return { refused: 'recording-damaged', file, problem: `its state cannot be read: ${core.problem}` };
     const versions = `synod ${head.software} wrote it`;
@@ -62,10 +64,15 @@ export class SegmentReplay {
   }
 
   /** Replays the next step. After the last one, compares the state and returns null if it matches. */
-  next(): ReplayedStep | Difference | RecordingProblem | null {
-    const { steps, head, genesis, file, stop } = this.#recording;
+  next({ steps, stop, end }: Segment): ReplayedStep | Difference | RecordingProblem | null {
     const record = steps[this.#done];
-    if (record === undefined) return stop.kind === 'end' ? this.#compareState() : null;
+    if (record !== undefined) return this.step(record);
+    return stop.kind === 'end' ? this.compareState(end) : null;
+  }
+
+  /** Replays this record, which must be the next one. */
+  step(record: StepRecord): ReplayedStep | Difference | RecordingProblem {
+    const { head, genesis, file } = this.#origin;
     this.#done += 1;
     const name = { segment: head.number, step: this.#done };
     const step = decodeStep(record.inputs, { sha256: native.sha256, parameters: genesis.parameters });
@@ -88,10 +95,13 @@ export class SegmentReplay {
     return { name, what: 'ready', problem: 'the output of the core differs from the recording' };
   }
 
-  #compareState(): Difference | null {
-    const { end } = this.#recording;
+  compareState(end: SegmentEnd | null): Difference | null {
     if (end === null || end.state === null || equalBytes(this.digest(), end.state)) return null;
     return { name: null, what: 'state', problem: `the state after step ${this.#done} is not what it was` };
+  }
+
+  get core(): Pick<Core, 'explain' | 'explainHeight' | 'snapshot'> {
+    return this.#core;
   }
 
   get explanation(): Explanation {

@@ -4,7 +4,8 @@ import { Command, InvalidArgumentError } from 'commander';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { RECORDER_FOLDER } from '../../config.ts';
-import { type Recording, type RecordingProblem, readRecording, segmentsAt } from '../../replay/recordings.ts';
+import { advice, type RecordingProblem } from '../../replay/origin.ts';
+import { type Recording, readRecording, segmentsAt } from '../../replay/recordings.ts';
 import {
   compareSteps,
   type Difference,
@@ -79,13 +80,6 @@ async function replay(path: string, options: Options): Promise<void> {
   await run.conclude();
 }
 
-const advice: Record<RecordingProblem['refused'], string> = {
-  'recording-missing': 'Give a file or folder that the flight recorder wrote: DATADIR/recorder/*.flight.',
-  'recording-malformed': 'Give a file or folder that the flight recorder wrote: DATADIR/recorder/*.flight.',
-  'recording-version': 'Replay it with the synod that wrote it: a core of another version behaves differently.',
-  'recording-damaged': 'Was it copied completely? Its checksums do not match.',
-};
-
 const complaintOf = ({ refused, file, problem }: RecordingProblem): Complaint =>
   new Complaint({
     code: refused,
@@ -145,7 +139,7 @@ class Run {
   async #replay(recording: Recording): Promise<boolean> {
     const { from, to } = this.#options;
     const { head, genesis, file, stop } = recording;
-    const running = SegmentReplay.begin(recording);
+    const running = SegmentReplay.begin(recording, recording.snapshot);
     if ('refused' in running) throw complaintOf(running);
     const nameOf: NameOf = (replica) => printable(genesis.members[replica]?.name ?? `replica ${replica}`);
     this.#segments += 1;
@@ -155,7 +149,7 @@ class Run {
       this.#missed += head.missed;
       await this.remark(`segment ${head.number}: ${head.missed} steps before it are not recorded (${head.gap})`);
     }
-    for (let next = running.next(); next !== null; next = running.next()) {
+    for (let next = running.next(recording); next !== null; next = running.next(recording)) {
       if ('refused' in next) throw complaintOf(next);
       if ('problem' in next) {
         this.#difference = { ...next, file, software: head.software };
