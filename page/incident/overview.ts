@@ -1,0 +1,118 @@
+// Merges the surveys of all tracks on the network's clock.
+
+import type { BlockMark, Note, Timeline, ViewSpan } from '../model.ts';
+import type { Track } from './load.ts';
+import { type Place, timeOf } from './player.ts';
+import { namesOf, type Survey, type Trouble } from './survey.ts';
+
+const EPISODES_MAX = 50;
+
+/** Troubles of one kind that overlap in time. The words and the place are those of the first. */
+export interface Episode extends Trouble {
+  readonly place: Place;
+  readonly members: Set<string>;
+}
+
+export interface Overview {
+  /** The members of all epochs. The timeline refers to them by index. */
+  readonly names: readonly string[];
+  readonly from: number;
+  readonly to: number;
+  readonly timeline: Timeline;
+  /** In order of time. */
+  readonly episodes: readonly Episode[];
+  /** The longest of the outages that the most replicas had. */
+  readonly outage: Episode | null;
+}
+
+const byTime = (a: { at: number }, b: { at: number }): number => a.at - b.at;
+export const endOf = (track: Track): number => timeOf(track, track.survey.times.length);
+
+export function overviewOf(tracks: readonly Track[]): Overview {
+  const origins = tracks.map(({ origin }) => origin).sort((a, b) => a.document.epoch - b.document.epoch);
+  const names = [...new Set(origins.flatMap(namesOf))];
+  const indexOf = ({ origin }: Track, id: number | null) =>
+    id === null ? null : names.indexOf(origin.document.members[id]?.name ?? '');
+  const all = <Item extends { at: number }>(pick: (survey: Survey) => { items: Item[] }) =>
+    tracks
+      .flatMap((track) =>
+        pick(track.survey).items.map((item) => ({ ...item, at: item.at + track.survey.shiftMs, track })),
+      )
+      .sort(byTime);
+  const to = Math.max(...tracks.map(endOf));
+
+  const blocks: BlockMark[] = [];
+  for (const { track, ...block } of all((survey) => survey.blocks))
+    if (block.height > (blocks.at(-1)?.height ?? 0))
+      blocks.push({ ...block, proposer: indexOf(track, block.proposer) });
+  const views = all((survey) => survey.views).map(({ track, ...span }) => ({
+    ...span,
+    primary: indexOf(track, span.primary),
+    epoch: track.origin.document.epoch,
+  }));
+  // If blocks follow the end of a segment, they may hold the bundles that still waited there.
+  const transactions = all((survey) => survey.transactions).filter(
+    ({ tookMs, track }) => tookMs !== null || endOf(track) >= (blocks.at(-1)?.at ?? 0),
+  );
+
+  const episodes: Episode[] = [];
+  const latest = new Map<Trouble['kind'], Episode>();
+  for (const { track, ...trouble } of all((survey) => survey.troubles)) {
+    let episode = latest.get(trouble.kind);
+    if (episode === undefined || episode.end < trouble.at) {
+      episode = {
+        ...trouble,
+        end: trouble.at,
+        place: { track: tracks.indexOf(track), step: trouble.step },
+        members: new Set(),
+      };
+      episodes.push(episode);
+      latest.set(trouble.kind, episode);
+    }
+    episode.end = Math.max(episode.end, trouble.end + track.survey.shiftMs);
+    episode.members.add(track.origin.head.member);
+  }
+  const rank = ({ kind, members }: Episode) => (kind === 'outage' ? members.size : 0);
+  const [worst] = episodes.sort((a, b) => rank(b) - rank(a) || b.end - b.at - (a.end - a.at));
+  return {
+    names,
+    from: Math.min(...tracks.map((track) => timeOf(track, 1))),
+    to,
+    timeline: {
+      views: mergeViews(views, blocks),
+      blocks,
+      transactions,
+      notes: tracks.flatMap((track) => notesOf(track, to)).sort(byTime),
+    },
+    episodes: episodes.slice(0, EPISODES_MAX).sort(byTime),
+    outage: worst?.kind === 'outage' ? worst : null,
+  };
+}
+
+/** Follows the most advanced replica. A new block ends a view change, because the others have evidently not joined it. */
+function mergeViews(spans: readonly (ViewSpan & { epoch: number })[], blocks: readonly BlockMark[]): ViewSpan[] {
+  const merged: ViewSpan[] = [];
+  let active: (typeof spans)[number] | undefined;
+  for (const each of [...spans, ...blocks].sort(byTime)) {
+    const isChanging = merged.at(-1)?.primary === null;
+    if ('height' in each) {
+      if (isChanging && active !== undefined) merged.push({ ...active, at: each.at });
+      continue;
+    }
+    const ahead: number = active === undefined ? 1 : each.epoch - active.epoch || each.view - active.view;
+    if (each.primary === null ? ahead < 0 || isChanging : ahead <= 0) continue;
+    merged.push(each);
+    if (each.primary !== null) active = each;
+  }
+  return merged;
+}
+
+/** Copies of running replicas' files all end at about the same time, which is not worth a note. */
+const COPY_MS = 1_000;
+
+function notesOf(track: Track, to: number): Note[] {
+  const { member } = track.origin.head;
+  const at = endOf(track);
+  if (track.survey.threw !== '') return [{ at, words: `the core of ${member} throws` }];
+  return track.ending === 'closed' || to - at < COPY_MS ? [] : [{ at, words: `the recording of ${member} breaks off` }];
+}

@@ -1,0 +1,205 @@
+// Moves through the steps of all tracks, which are ordered by time, then by track. Holds one core for each member.
+
+import { Cursor, openSegment, Unplayable } from '../../daemon/replay/cursor.ts';
+import { type ReplayedStep, stepText } from '../../daemon/replay/replay.ts';
+import { effectsTold, inputTold, type Told } from '../../daemon/replay/words.ts';
+import { diagnose } from '../../daemon/why/diagnosis.ts';
+import { diagnoseNetwork, networkSpeech } from '../../daemon/why/network.ts';
+import { actionWords, headline, networkHeadline, speechOf } from '../../daemon/why/words.ts';
+import { asHeight } from '../../protocol/base/types.ts';
+import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
+import type { Seat, Verdict } from '../model.ts';
+import type { Pace, Track } from './load.ts';
+import { namesOf, reportOf } from './survey.ts';
+
+/** The frames that are kept for each member, so that a step back seldom needs a replay. */
+const FRAMES_MAX = 64;
+/** The most inputs, effects and messages that a frame describes. */
+const LINES_MAX = 12;
+
+/** A track's index, and a step in it, from 1. */
+export interface Place {
+  readonly track: number;
+  readonly step: number;
+}
+
+/** One step of a replica, and its state afterwards. */
+export interface Frame {
+  /** As in `synod replay`: `17.204`. */
+  readonly name: string;
+  readonly inputs: readonly string[];
+  readonly effects: readonly string[];
+  readonly received: readonly { readonly from: number; readonly kind: string }[];
+  readonly explanation: Explanation;
+  /** The votes for the next height. */
+  readonly next: HeightExplanation;
+  readonly why: string;
+}
+
+export interface Moment {
+  readonly place: Place;
+  readonly at: number;
+  /** The replica that takes this step. */
+  readonly member: string;
+  readonly frame: Frame;
+  /** The members of that replica's epoch. */
+  readonly seats: readonly Seat[];
+  /** By name, for the members whose recordings cover this moment. */
+  readonly frames: ReadonlyMap<string, Frame>;
+  readonly verdict: Verdict;
+}
+
+export const timeOf = ({ survey }: Track, step: number): number => survey.times[step - 1]! + survey.shiftMs;
+
+export class Player {
+  readonly #tracks: readonly Track[];
+  readonly #running = new Map<string, { track: Track; cursor: Cursor; frames: Map<number, Frame> }>();
+
+  constructor(tracks: readonly Track[]) {
+    this.#tracks = tracks;
+  }
+
+  /** Returns the last step at or before this time, or else the first step. */
+  placeAt(at: number): Place {
+    const before = this.#sorted((track) => stepsUntil(track, at, true));
+    return before.at(-1) ?? this.#sorted(() => 1)[0]!;
+  }
+
+  /** Returns the next or the previous step, or null if there is none. */
+  beside(place: Place, direction: 1 | -1, skipQuiet: boolean): Place | null {
+    const candidates = this.#sorted(({ survey }, index) => {
+      let step = this.#doneAt(index, place);
+      if (direction === 1 || index === place.track) step += direction;
+      while (skipQuiet && survey.quiet[step - 1]) step += direction;
+      return step;
+    });
+    return candidates.at(direction === 1 ? 0 : -1) ?? null;
+  }
+
+  /** Returns the state after this step, or null if cancelled. Calls must not overlap. @throws Unplayable if a file has changed */
+  async moment(place: Place, pace: Pace): Promise<Moment | null> {
+    const own = this.#tracks[place.track]!;
+    const at = timeOf(own, place.step);
+    const wanted = new Map<string, Place>();
+    // This place sorts last, so it wins if two segments of its member overlap.
+    for (const each of this.#sorted((_, index) => this.#doneAt(index, place)))
+      if (this.#covers(each.track, at)) wanted.set(this.#tracks[each.track]!.origin.head.member, each);
+    const frames = new Map<string, Frame>();
+    for (const [member, { track, step }] of wanted) {
+      const frame = await this.#frame(this.#tracks[track]!, step, (share) => pace((frames.size + share) / wanted.size));
+      if (frame === null) return null;
+      frames.set(member, frame);
+    }
+    const { member } = own.origin.head;
+    const frame = frames.get(member)!;
+    return { place, at, member, frame, frames, ...judge(frame, [...frames.values()], namesOf(own.origin)) };
+  }
+
+  /** True until the track's last step, or until the next segment if that continues without a gap. */
+  #covers(index: number, at: number): boolean {
+    const [track, next] = [this.#tracks[index]!, this.#tracks[index + 1]];
+    if (at <= timeOf(track, track.survey.times.length)) return true;
+    if (next === undefined || track.ending !== 'closed' || at > timeOf(next, 1)) return false;
+    const [a, b] = [track.origin.head, next.origin.head];
+    return a.member === b.member && a.startedAt === b.startedAt && a.number + 1 === b.number && b.missed === 0;
+  }
+
+  #doneAt(index: number, { track, step }: Place): number {
+    return index === track ? step : stepsUntil(this.#tracks[index]!, timeOf(this.#tracks[track]!, step), index < track);
+  }
+
+  /** Picks a step of each track, and returns those that exist in order. */
+  #sorted(pick: (track: Track, index: number) => number): Place[] {
+    const time = ({ track, step }: Place) => timeOf(this.#tracks[track]!, step);
+    return this.#tracks
+      .map((each, track) => ({ track, step: pick(each, track) }))
+      .filter(({ track, step }) => step >= 1 && step <= this.#tracks[track]!.survey.times.length)
+      .sort((a, b) => time(a) - time(b));
+  }
+
+  async #frame(track: Track, step: number, pace: Pace): Promise<Frame | null> {
+    const { file, origin, bookmarks } = track;
+    let running = this.#running.get(origin.head.member);
+    if (running?.track === track && running.frames.has(step)) return running.frames.get(step)!;
+    const bookmark = bookmarks.findLast(({ done }) => done < step);
+    if (running?.track !== track || running.cursor.done >= step || running.cursor.done < (bookmark?.done ?? 0)) {
+      const cursor = new Cursor(file, origin, bookmark ?? (await openSegment(file)).start);
+      running = { track, cursor, frames: new Map() };
+      this.#running.set(origin.head.member, running);
+    }
+    const { cursor, frames } = running;
+    for (const began = cursor.done; cursor.done < step; ) {
+      if (!(await pace((cursor.done - began) / (step - began)))) return null;
+      // A core that throws is left inconsistent, so its last frame shows the state before.
+      const before =
+        track.survey.threw !== '' && cursor.done + 1 === track.survey.times.length ? stateOf(cursor) : null;
+      const replayed = await cursor.next();
+      if (replayed === null) throw new Unplayable('recording-missing', 'it changed after you chose it');
+      if (step - cursor.done < FRAMES_MAX)
+        frames.set(cursor.done, frameOf(replayed, before ?? stateOf(cursor), namesOf(origin)));
+      if (frames.size > FRAMES_MAX) frames.delete(frames.keys().next().value!);
+    }
+    return frames.get(step)!;
+  }
+}
+
+/** Returns how many steps the track takes before this time, or up to and including it. */
+function stepsUntil(track: Track, at: number, including: boolean): number {
+  let [low, high] = [0, track.survey.times.length];
+  while (low < high) {
+    const middle = (low + high + 1) >> 1;
+    const time = timeOf(track, middle);
+    if (time < at || (including && time === at)) low = middle;
+    else high = middle - 1;
+  }
+  return low;
+}
+
+function stateOf({ core }: Cursor): Pick<Frame, 'explanation' | 'next'> {
+  const explanation = core.explain();
+  return { explanation, next: core.explainHeight(asHeight(explanation.height + 1)) };
+}
+
+function frameOf(
+  { name, inputs, ready, threw }: ReplayedStep,
+  { explanation, next }: ReturnType<typeof stateOf>,
+  names: readonly string[],
+): Frame {
+  const speech = speechOf(explanation, names);
+  const messages = inputs.flatMap((input) => (input.type === 'message' ? [input.signed] : []));
+  return {
+    name: stepText(name),
+    inputs: linesOf(inputs.map((input) => inputTold(input, speech.nameOf))),
+    effects: ready === null ? [`the core throws: ${threw}`] : linesOf(effectsTold(ready, speech.nameOf)),
+    received: messages.slice(0, LINES_MAX).map(({ sender, message }) => ({ from: sender, kind: message.kind })),
+    explanation,
+    next,
+    why: headline(diagnose(reportOf(explanation)), explanation, speech),
+  };
+}
+
+function linesOf(told: readonly Told[]): string[] {
+  const lines = told.slice(0, LINES_MAX).map(({ words }) => words);
+  return told.length > LINES_MAX ? [...lines, `and ${told.length - LINES_MAX} more`] : lines;
+}
+
+/** Returns what `synod why` would have said if it had asked the recorded replicas of this frame's epoch. */
+function judge(
+  { explanation: own }: Frame,
+  frames: readonly Frame[],
+  names: readonly string[],
+): Pick<Moment, 'verdict' | 'seats'> {
+  const known = frames.map(({ explanation }) => explanation).filter(({ epoch }) => epoch === own.epoch);
+  const asked = known.map((explanation) => ({ replica: explanation.self, report: reportOf(explanation) }));
+  const { state, causes, action, margin } = diagnoseNetwork({ members: names.length, quorum: own.quorum, asked });
+  const speech = networkSpeech(asked, speechOf(own, names).nameOf);
+  const furthest = known.reduce((a, b) => (b.height > a.height ? b : a));
+  return {
+    verdict: {
+      tone: state === 'stopped' ? 'bad' : causes.length > 0 ? 'warn' : 'good',
+      words: networkHeadline(state, causes[0]?.cause ?? null, furthest, speech, margin),
+      action: action && actionWords(action, speech),
+    },
+    seats: names.map((name, id) => ({ id, name, counts: margin.voting.some((voter) => voter === id) })),
+  };
+}

@@ -1,0 +1,176 @@
+// What the first replay of a segment keeps: the time of each step, and bounded samples for the time axis.
+
+import { toHex } from '../../crypto/bytes.ts';
+import { type Cursor, Unplayable } from '../../daemon/replay/cursor.ts';
+import type { Origin } from '../../daemon/replay/origin.ts';
+import type { ReplayedStep } from '../../daemon/replay/replay.ts';
+import { type CauseCode, diagnose, isBetweenViews, isDiskStop } from '../../daemon/why/diagnosis.ts';
+import { causeWords, speechOf } from '../../daemon/why/words.ts';
+import type { Explanation } from '../../protocol/explanation.ts';
+import type { BlockMark, TransactionMark, ViewSpan } from '../model.ts';
+
+export const SAMPLES_MAX = 2048;
+/** The most bundles whose time to commit is measured at once. */
+const WAITING_MAX = 4096;
+/** Between events, a replica is diagnosed this often. */
+const LOOK_MS = 50;
+/** A smaller difference between clocks may be only the network's delay. */
+const SKEW_MS_MIN = 250;
+/** Half of the range of a Date, which leaves room for a clock's correction. */
+const TIME_MAX = 4e15;
+const blocking: readonly CauseCode[] = [
+  'primary-silent',
+  'proposal-missing',
+  'proposal-misdated',
+  'votes-missing',
+  'checkpoint-missing',
+  'two-proposals',
+  'disk-slow',
+];
+
+/** A time in which `why` named a cause. */
+export interface Trouble {
+  readonly at: number;
+  end: number;
+  /** `outage`: a replica could not order. `start`: it had not been ready since it started. */
+  readonly kind: 'outage' | 'degraded' | 'start';
+  readonly words: string;
+  /** The step after which the cause appeared. */
+  readonly step: number;
+}
+
+/** A list in order of insertion. When it is full, it keeps only the heaviest item of each interval of time. */
+export class Samples<Item extends { readonly at: number }> {
+  items: Item[] = [];
+  #intervalMs = 1;
+  readonly #weight: (item: Item) => number;
+
+  constructor(weight: (item: Item) => number) {
+    this.#weight = weight;
+  }
+
+  add(added: Item): void {
+    if (this.items.length === SAMPLES_MAX) while (this.#thin() > SAMPLES_MAX / 2) this.#intervalMs *= 2;
+    this.items.push(added);
+  }
+
+  #thin(): number {
+    const best = new Map<number, Item>();
+    for (const item of this.items) {
+      const interval = Math.floor(item.at / this.#intervalMs);
+      const rival = best.get(interval);
+      if (rival === undefined || this.#weight(item) > this.#weight(rival)) best.set(interval, item);
+    }
+    this.items = [...best.values()];
+    return best.size;
+  }
+}
+
+export const reportOf = (explanation: Explanation) => ({ explanation, draining: false, writingMs: 0 });
+export const namesOf = ({ document }: Origin): string[] => document.members.map(({ name }) => name);
+
+/** All times are on the replica's own clock. */
+export class Survey {
+  readonly times: number[] = [];
+  /** For each step: true if it only exchanged heartbeats, or only time passed. */
+  readonly quiet: boolean[] = [];
+  readonly views = new Samples<ViewSpan>(({ at }) => at);
+  readonly blocks = new Samples<BlockMark>(({ transactions }) => transactions);
+  readonly troubles = new Samples<Trouble>(({ at, end }) => end - at);
+  readonly transactions = new Samples<TransactionMark>(({ tookMs }) => tookMs ?? Infinity);
+  /** Add this to a time to get the network's time. Set by `finish`. */
+  shiftMs = 0;
+  threw = '';
+  readonly #names: readonly string[];
+  readonly #waiting = new Map<string, number>();
+  readonly #shifts = new Samples<{ at: number; ms: number }>(() => 0);
+  #wallAheadMs: number | null = null;
+  #lookedAt = -Infinity;
+  #trouble: Trouble | null = null;
+  #isStarting: boolean;
+
+  constructor(origin: Origin, initial: Explanation) {
+    this.#names = namesOf(origin);
+    this.#isStarting = initial.peers.every(({ heardAt }) => heardAt === null);
+  }
+
+  /** @throws Unplayable */
+  add(step: ReplayedStep, core: Cursor['core']): void {
+    const { now, inputs, ready } = step;
+    if (!(now >= (this.times.at(-1) ?? 0) && now <= TIME_MAX))
+      throw new Unplayable('recording-malformed', 'a step has an impossible time');
+    this.threw = step.threw;
+    this.#follow(step);
+    const isEvent = ready?.events.some(({ type }) => type !== 'prepared') || inputs.some((input) => 'peer' in input);
+    if (ready !== null && (isEvent || now - this.#lookedAt >= LOOK_MS)) this.#look(now, core.explain());
+    this.times.push(now);
+    this.quiet.push(isQuiet(step));
+  }
+
+  finish(): void {
+    for (const at of this.#waiting.values()) this.transactions.add({ at, tookMs: null });
+    this.#waiting.clear();
+    const shifts = this.#shifts.items
+      .splice(0)
+      .map(({ ms }) => ms)
+      .sort((a, b) => a - b);
+    const median = shifts[shifts.length >> 1] ?? 0;
+    if (Math.abs(median) >= SKEW_MS_MIN && Math.abs(median) <= TIME_MAX) this.shiftMs = median;
+  }
+
+  #follow({ now, inputs, ready }: ReplayedStep): void {
+    if (ready === null) return;
+    const waiting = this.#waiting;
+    for (const input of inputs) {
+      const message = input.type === 'message' ? input.signed.message : null;
+      const bundles = input.type === 'bundle' ? [input.bundle] : message?.kind === 'forward' ? message.bundles : [];
+      for (const { digest } of bundles)
+        if (waiting.size < WAITING_MAX && !waiting.has(toHex(digest))) waiting.set(toHex(digest), now);
+    }
+    for (const { block } of ready.deliver) {
+      const { height, transactionCount: transactions, proposer } = block.header;
+      this.blocks.add({ at: now, height, transactions, proposer });
+      for (const { digest } of block.bundles) {
+        const at = waiting.get(toHex(digest));
+        if (at !== undefined) this.transactions.add({ at, tookMs: now - at });
+        waiting.delete(toHex(digest));
+      }
+    }
+    for (const { message } of ready.send) if (message.kind === 'status') this.#wallAheadMs = message.time - now;
+  }
+
+  #look(at: number, explanation: Explanation): void {
+    this.#lookedAt = at;
+    const { view, clock, pool, inFlight } = explanation;
+    // The remaining bundles were refused, or were decided before they arrived.
+    if (pool.bundles === 0 && inFlight === 0) this.#waiting.clear();
+    if (this.#wallAheadMs !== null && typeof clock?.offMs === 'number')
+      this.#shifts.add({ at, ms: this.#wallAheadMs - clock.offMs });
+    const primary = isBetweenViews(explanation) ? null : explanation.primary;
+    const last = this.views.items.at(-1);
+    if (last?.view !== view || last.primary !== primary) this.views.add({ at, view, primary });
+
+    const { causes, ready } = diagnose(reportOf(explanation));
+    if (ready) this.#isStarting = false;
+    const isBlocked = !ready || causes.some((cause) => blocking.includes(cause.code) || isDiskStop(cause));
+    const kind = this.#isStarting ? 'start' : isBlocked ? 'outage' : 'degraded';
+    if (this.#trouble !== null) this.#trouble.end = at;
+    if (causes[0] === undefined) this.#trouble = null;
+    else if (this.#trouble?.kind !== kind) {
+      const words = causeWords(causes[0], speechOf(explanation, this.#names));
+      this.#trouble = { at, end: at, kind, words, step: this.times.length + 1 };
+      this.troubles.add(this.#trouble);
+    }
+  }
+}
+
+function isQuiet({ inputs, ready }: ReplayedStep): boolean {
+  return (
+    ready !== null &&
+    inputs.every(
+      (input) => input.type === 'wall' || (input.type === 'message' && input.signed.message.kind === 'status'),
+    ) &&
+    ready.send.every(({ message }) => message.kind === 'status') &&
+    [ready.events, ready.pledges, ready.resend, ready.deliver, ready.refusals].every(({ length }) => length === 0)
+  );
+}
