@@ -23,6 +23,7 @@ const CUTS_MAX = 200;
  */
 export class Conspiracy {
   readonly #cluster: Cluster;
+  readonly #n: number;
   readonly #members: readonly number[];
   readonly #honest: readonly number[];
   /** Alternatives to the blocks that the liars' cores proposed. */
@@ -38,11 +39,17 @@ export class Conspiracy {
   #cuts = 0;
   #over = false;
 
-  constructor(cluster: Cluster, members: readonly number[]) {
+  /** A conspiracy that begins after the first block needs `rivals` that know the chain. */
+  constructor(
+    cluster: Cluster,
+    members: readonly number[],
+    { rivals = new Rivals(cluster.genesis), n = cluster.nodes.length } = {},
+  ) {
+    this.#n = n;
     this.#cluster = cluster;
     this.#members = members;
-    this.#honest = cluster.nodes.map(({ id }) => Number(id)).filter((id) => !members.includes(id));
-    this.#rivals = new Rivals(cluster.genesis);
+    this.#honest = cluster.nodes.map(({ id }) => Number(id)).filter((id) => id < n && !members.includes(id));
+    this.#rivals = rivals;
     for (const id of members) cluster.byzantine.add(id);
     cluster.tamper = this.#pass;
     const step = () => {
@@ -150,9 +157,9 @@ export class Conspiracy {
     const { view } = message;
     const asked = this.#asked.get(view) ?? new Map<number, ViewChange>();
     this.#asked.set(view, asked.set(from, message));
-    const primary = view % this.#cluster.nodes.length;
+    const primary = view % this.#n;
     if (!this.#members.includes(primary) || this.#opened.has(view)) return;
-    const { quorum } = byzantineQuorums(this.#cluster.nodes.length);
+    const { quorum } = byzantineQuorums(this.#n);
     for (const id of this.#members) if (!asked.has(id)) asked.set(id, { ...message, commit: null, prepared: null });
     if (asked.size < quorum) return;
     this.#opened.add(view);

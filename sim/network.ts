@@ -81,6 +81,8 @@ export class Network {
   messages = 0;
   /** Lost because a link was full. */
   overflowed = 0;
+  /** If set, receives each departing message with its delay. */
+  watch: ((from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>, ms: number) => void) | null = null;
   readonly #timeline: Timeline;
   readonly #links: readonly (readonly Link[])[];
   readonly #receiver: Receiver;
@@ -160,6 +162,7 @@ export class Network {
       at = Math.max(at, link.lastAt);
       link.lastAt = at;
     }
+    this.watch?.(link.from, link.to, signed, at - this.#timeline.now);
     const flip = weather.corrupt > 0 && dice.chance(weather.corrupt) ? dice.next() : null;
     this.#timeline.after(at - this.#timeline.now, () => {
       link.count -= 1;

@@ -18,6 +18,7 @@ export interface SimOptions {
   readonly resume?: string;
   readonly trace?: true;
   readonly record?: string;
+  readonly script?: string;
   readonly explain?: true;
   readonly svg?: true;
   readonly json?: true;

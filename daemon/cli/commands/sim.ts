@@ -47,6 +47,11 @@ export function simCommand(): Command {
     .addOption(
       new Option('--svg', 'like --explain, as a picture: a decision and a failover').implies({ explain: true }),
     )
+    .addOption(
+      new Option('--script <url|file>', 'run a link from the playground, or a file that holds one').conflicts(
+        'seed seeds protocol n f ms realSignatures changes faults resume record explain svg'.split(' '),
+      ),
+    )
     .option('--json', 'the result as one JSON object on standard output')
     .addHelpText(
       'after',
@@ -67,6 +72,11 @@ Examples:
   $ synod sim --seed 63 --record runs && synod replay runs/node-0`,
     )
     .action(async (options: SimOptions) => {
+      if (options.script !== undefined) {
+        const { runScript } = await import('../../sim/script.ts');
+        process.exitCode = await runScript(options.script, options);
+        return;
+      }
       if (options.n !== undefined && options.n < membersMin(options.protocol))
         throw usageError(
           `--n ${options.n}: ${options.protocol} needs at least ${membersMin(options.protocol)} replicas`,
