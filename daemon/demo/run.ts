@@ -120,6 +120,8 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
   await stage.start();
   for (const { name, url, http } of network.replicas)
     teller.say(`${name} is ready, pid ${stage.cluster.pidOf(name)}, ${url}, ${http}`);
+  // The demo kills the first primary, so name the last replica.
+  teller.say(`watch the console at ${network.replicas.at(-1)?.http}/`);
 
   const progress = new Progress();
   const follower = new Follower();
@@ -225,7 +227,8 @@ function tellResult(teller: Teller, { passed, checks, figures }: Result): void {
 function tellHints(teller: Teller, { network, directory }: Stage): void {
   const http = network.replicas[0]?.http;
   teller.line(`
-The network keeps running. Try, in another terminal:
+The network keeps running. Its console is at ${http}/
+Try, in another terminal:
   curl ${http}/v1/status
   curl ${http}/v1/blocks/1
   curl -X POST -H 'content-type: application/octet-stream' --data-binary 'hello' ${http}/v1/transactions

@@ -117,6 +117,8 @@ const lastWords = (error: unknown): Complaint =>
 
 function announce(directory: string, replicas: readonly KnownReplica[]): void {
   for (const { name, url, http } of replicas) note(`${name}  ${url}  ${http ?? 'no HTTP API'}`);
+  const served = replicas.find(({ http }) => http !== null);
+  if (served !== undefined) note(`console: ${served.http}/`);
   note(`try: synod status --network ${directory}    end with Ctrl-C`);
 }
 
