@@ -37,7 +37,9 @@ try {
     files: [
       'CHANGELOG.md',
       'SECURITY.md',
-      ...['dist/page', 'docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
+      // Files with a source map come from the compiler, and are no part of the bundled page.
+      ...filesIn('dist/page').filter((path) => !path.endsWith('.map') && !existsSync(`${path}.map`)),
+      ...['docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
     ],
   });
 } finally {

@@ -142,6 +142,7 @@ function checks(): Job[] {
       tap: false,
     },
     { name: 'purity of protocol/ (tsc)', command: [...tsc, 'protocol/tsconfig.json'], tap: false },
+    { name: 'types of page/ (tsc)', command: [...tsc, 'page/tsconfig.json'], tap: false },
   ];
 }
 

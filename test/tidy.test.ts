@@ -29,7 +29,7 @@ interface Import {
   readonly typeOnly: boolean;
 }
 
-const production = ['bench', 'client', 'crypto', 'daemon', 'keys', 'loop', 'protocol', 'sim', 'storage'];
+const production = ['bench', 'client', 'crypto', 'daemon', 'keys', 'loop', 'page', 'protocol', 'sim', 'storage'];
 const sources = production.flatMap((folder) => sourcesIn(folder));
 const tests = sourcesIn('test');
 const byPath = new Map(sources.map((source) => [source.path, source]));
@@ -91,6 +91,7 @@ const arrows: Readonly<Record<string, { readonly own: readonly string[]; readonl
   client: { own: ['protocol', 'crypto', 'keys'], packages: ['ws', 'zod', 'msgpackr'] },
   loop: { own: ['protocol', 'crypto', 'keys'], packages: [] },
   sim: { own: ['loop', 'protocol', 'crypto', 'keys', 'storage'], packages: [] },
+  page: { own: ['daemon', 'sim', 'loop', 'protocol', 'crypto'], packages: ['preact', 'zod'] },
 };
 
 t.test('imports follow the arrows', async (t) => {
@@ -100,9 +101,9 @@ t.test('imports follow the arrows', async (t) => {
     for (const { target, own } of imports) {
       const to = topOf(target);
       if (own && to !== folder && !(arrow?.own ?? production).includes(to)) broken.push(`${path} imports ${target}`);
-      if (own && folder !== 'bench' && to === 'bench') broken.push(`${path} imports ${target}`);
-      // The product runs on real clocks and real keys: only the command that simulates knows the simulator and its keys.
-      if (own && to === 'sim' && folder !== 'sim' && !/^daemon\/(sim\/|cli\/sim\.ts)/.test(path))
+      if (own && folder !== to && ['bench', 'page'].includes(to)) broken.push(`${path} imports ${target}`);
+      // The product runs on real clocks and real keys: only `synod sim` and the playground know the simulator.
+      if (own && to === 'sim' && folder !== 'sim' && !/^(daemon\/(sim\/|cli\/sim\.ts)|page\/playground\/)/.test(path))
         broken.push(`${path} imports ${target}`);
       if (own && target === 'keys/simulation-key.ts' && folder !== 'sim') broken.push(`${path} imports ${target}`);
       if (arrow !== undefined && !own && !isNodeModule(target) && !arrow.packages.includes(packageOf(target)))
@@ -249,7 +250,7 @@ t.test('the checks of prose find planted faults', async (t) => {
 
 function sourcesIn(folder: string): Source[] {
   return filesIn(folder)
-    .filter((path) => path.endsWith('.ts') && !path.endsWith('.d.ts'))
+    .filter((path) => /\.tsx?$/.test(path) && !path.endsWith('.d.ts'))
     .map((path) => {
       const text = readFileSync(join(root, path), 'utf8');
       return { path, folder, text, imports: importsOf(path, text) };

@@ -1,7 +1,142 @@
-// The console of a live network.
+// The console of a live network. The most important facts come first.
 
+import './console.css';
+import { useEffect, useState } from 'preact/hooks';
+import type { Picture } from '../../daemon/console/feed.ts';
+import { duration } from '../format.ts';
+import type { Verdict } from '../model.ts';
 import { Headline } from '../views/headline.tsx';
+import { Seats } from '../views/seats.tsx';
+import { TimeAxis } from '../views/time-axis.tsx';
+import { Card, Epoch, Figures, Findings } from './cards.tsx';
+import { HISTORY_MS, type History, timelineOf } from './history.ts';
+import { Members } from './members.tsx';
+import { Receipt } from './receipt.tsx';
+import { useFeed } from './source.ts';
+import { Way } from './way.tsx';
+
+const TONES = { well: 'good', warning: 'warn', stopped: 'bad' } as const;
+const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
 
 export function Console() {
-  return <Headline tone="warn" words="no network is connected" action={null} />;
+  const { history, lost, heardAt } = useFeed();
+  const picture = history?.picture;
+  const verdict = verdictOf(picture, lost, heardAt);
+  const title = `${TITLES[verdict.tone]}${picture?.chain.name ?? 'synod'} console`;
+  useEffect(() => {
+    document.title = title;
+  }, [title]);
+  return (
+    <div class={lost ? 'console lost' : 'console'}>
+      {picture && <Origin {...picture} />}
+      <Headline {...verdict} />
+      {history && <Network history={history} lost={lost} />}
+      {!history && lost && (
+        <p class="more">
+          The <a href="#playground">playground</a> needs no network.
+        </p>
+      )}
+      {(history || lost) && (
+        <div class="cards tools">
+          {picture && <Way picture={picture} />}
+          <Receipt />
+        </div>
+      )}
+    </div>
+  );
+}
+
+function verdictOf(picture: Picture | undefined, lost: boolean, heardAt: number): Verdict {
+  if (picture === undefined)
+    return lost
+      ? {
+          tone: 'warn',
+          words: 'this server sends no events of a network',
+          action: 'open the HTTP address of a running replica, or run "synod console"',
+        }
+      : { tone: 'good', words: 'connecting', action: null };
+  if (!lost) return { tone: TONES[picture.level], words: picture.headline, action: picture.action };
+  const isReplica = picture.source.kind === 'replica';
+  return {
+    tone: 'bad',
+    words: `no answer from ${isReplica ? picture.source.name : '"synod console"'}, the source of this page; the picture below is from ${new Date(heardAt).toLocaleString()}. The network may still be ordering`,
+    action: `${isReplica ? 'open the console of another replica' : 'check that the command still runs'}. This page reconnects by itself`,
+  };
+}
+
+function Origin({ chain, source }: Picture) {
+  return (
+    <p class="origin soft">
+      <b>{chain.name}</b>
+      <span>{chain.protocol}</span>
+      <span class="mono" title={chain.chainId}>
+        chain {chain.chainId.slice(0, 8)}
+      </span>
+      <span>
+        {source.kind === 'replica'
+          ? `as ${source.name} reports it, not verified`
+          : 'from the signed answers of the replicas'}
+      </span>
+    </p>
+  );
+}
+
+function Network({ history, lost }: { history: History; lost: boolean }) {
+  const { picture } = history;
+  const { members, quorum, mayFail, accusations, warnings } = picture;
+  const seats = members.map(({ name, state }, id) => ({ id, name, counts: state === 'voting' }));
+  const voting = seats.filter(({ counts }) => counts).length;
+  const margin = voting < quorum ? `${quorum - voting} too few` : `${mayFail || 'no'} more may fail`;
+  const causes = picture.causes.filter(({ words }) => !picture.headline.includes(words));
+  const accused = <Findings title="Accusations" tone="bad" findings={accusations} none="No member is accused." />;
+  return (
+    <div class="network">
+      <Seats
+        seats={seats}
+        quorum={quorum}
+        words={`${voting} of ${seats.length} vote, a decision takes ${quorum}: ${margin}`}
+      />
+      {accusations.length > 0 && accused}
+      <Figures {...history} />
+      <Members {...picture} />
+      {causes.length > 0 && <Findings title="Other causes" tone="warn" findings={causes} />}
+      <Past history={history} lost={lost} />
+      <div class="cards">
+        {accusations.length === 0 && accused}
+        <Findings
+          title="Trouble ahead"
+          tone="warn"
+          findings={warnings}
+          none="No warning about disks, clocks, versions or keys."
+        />
+        <Epoch {...picture} />
+      </div>
+    </div>
+  );
+}
+
+function Past({ history, lost }: { history: History; lost: boolean }) {
+  const [span, setSpan] = useState(60_000);
+  const [paused, setPaused] = useState<History | null>(null);
+  const shown = paused ?? history;
+  const to = shown.picture.at;
+  const clock = paused || lost ? { label: (at: number) => new Date(at).toLocaleTimeString('en-GB') } : {};
+  return (
+    <Card title="Timeline">
+      <div class="spans small">
+        {[15_000, 60_000, HISTORY_MS].map((ms) => (
+          <button key={ms} type="button" aria-pressed={ms === span} onClick={() => setSpan(ms)}>
+            {duration(ms)}
+          </button>
+        ))}
+        <button type="button" aria-pressed={paused !== null} onClick={() => setPaused(paused ? null : history)}>
+          Pause
+        </button>
+      </div>
+      <TimeAxis {...timelineOf(shown)} from={to - span} to={to} {...clock} />
+      {shown.since > to - span && (
+        <p class="soft small">The record covers only the last {duration(to - shown.since)}.</p>
+      )}
+    </Card>
+  );
 }

@@ -1,0 +1,73 @@
+// The recent past of a live network. Its size is bounded, however many events arrive and whatever their times are.
+
+import type { Entry, Picture, Update } from '../../daemon/console/feed.ts';
+import type { Timeline, ViewSpan } from '../model.ts';
+
+export const HISTORY_MS = 600_000;
+/** Each slot of time keeps its last block and its slowest commit, so that load does not shorten the history. */
+const SLOT_MS = 250;
+export const MARKS_MAX = HISTORY_MS / SLOT_MS;
+export const TURNS_MAX = 256;
+
+type Of<Type> = Extract<Entry, { type: Type }>;
+
+export interface History {
+  readonly picture: Picture;
+  /** The time from which events are known. */
+  readonly since: number;
+  readonly blocks: readonly Of<'block'>[];
+  readonly commits: readonly Of<'commit'>[];
+  readonly turns: readonly Of<'view' | 'view-change' | 'epoch'>[];
+}
+
+export function advance(before: History | null, { first, picture, entries }: Update): History {
+  const kept = first ? null : before;
+  const blocks = [...(kept?.blocks ?? [])];
+  const commits = [...(kept?.commits ?? [])];
+  const turns = [...(kept?.turns ?? [])];
+  for (const entry of entries) {
+    if (entry.type === 'block') mark(blocks, entry, ({ height }) => height);
+    else if (entry.type === 'commit') mark(commits, entry, ({ ms }) => ms);
+    else turns.push(entry);
+  }
+  const since = kept?.since ?? entries[0]?.at ?? picture.at;
+  // The view may be older than all entries of the server's ring.
+  if (picture.primary !== null && turns.every(({ type }) => type === 'epoch'))
+    turns.push({ type: 'view', at: turns.at(-1)?.at ?? since, view: picture.view, primary: picture.primary });
+  return {
+    picture,
+    since,
+    blocks: blocks.slice(-MARKS_MAX),
+    commits: commits.slice(-MARKS_MAX),
+    turns: turns.slice(-TURNS_MAX),
+  };
+}
+
+function mark<Mark extends Entry>(marks: Mark[], entry: Mark, rank: (mark: Mark) => number): void {
+  const last = marks.at(-1);
+  if (last === undefined || Math.floor(last.at / SLOT_MS) !== Math.floor(entry.at / SLOT_MS)) marks.push(entry);
+  else if (rank(entry) > rank(last)) marks[marks.length - 1] = entry;
+}
+
+/** Returns the history for the time axis. Former members follow the present ones in `names`. */
+export function timelineOf({ picture, blocks, commits, turns }: History): { timeline: Timeline; names: string[] } {
+  const names = picture.members.map(({ name }) => name);
+  const idOf = (name: string) => (names.includes(name) ? names.indexOf(name) : names.push(name) - 1);
+  const { oldestMs } = picture.waiting;
+  const timeline = {
+    views: turns.flatMap((turn): ViewSpan[] =>
+      turn.type === 'epoch'
+        ? []
+        : [{ at: turn.at, view: turn.view, primary: turn.type === 'view' ? idOf(turn.primary) : null }],
+    ),
+    blocks: blocks.map((block) => ({ ...block, proposer: idOf(block.proposer) })),
+    transactions: [
+      ...commits.map(({ at, ms }) => ({ at: at - ms, tookMs: ms })),
+      ...(oldestMs === null ? [] : [{ at: picture.at - oldestMs, tookMs: null }]),
+    ],
+    notes: turns.flatMap((turn) =>
+      turn.type === 'view' ? [] : [{ at: turn.at, words: turn.type === 'epoch' ? `epoch ${turn.epoch}` : turn.reason }],
+    ),
+  };
+  return { timeline, names };
+}

@@ -1,0 +1,85 @@
+// The card that takes a receipt. The verifier loads on first use, and no file leaves the browser.
+
+import { useEffect, useState } from 'preact/hooks';
+import { Card } from './cards.tsx';
+import type { Outcome } from './verifier.ts';
+
+export function Receipt() {
+  const [receipt, setReceipt] = useState<File>();
+  const [genesis, setGenesis] = useState<File>();
+  const [outcome, setOutcome] = useState<Outcome>();
+  useEffect(() => {
+    if (receipt === undefined) return;
+    let wanted = true;
+    setOutcome({ tone: 'good', title: 'Checking…', lines: [] });
+    void import('./verifier.ts')
+      .then(({ check }) => check(receipt, genesis))
+      .catch(
+        (error): Outcome => ({
+          tone: 'warn',
+          title: 'Not checked.',
+          lines: [String(error), 'Reload the page, or use "synod verify".'],
+        }),
+      )
+      .then((next) => wanted && setOutcome(next));
+    return () => {
+      wanted = false;
+    };
+  }, [receipt, genesis]);
+  return (
+    <Card title="Check a receipt">
+      <div class="drops">
+        <Drop
+          title="Receipt"
+          hint="Drop or choose a file. It stays in this browser."
+          file={receipt}
+          take={setReceipt}
+        />
+        <Drop
+          title="Your genesis document"
+          hint="Without it, the server's copy is used."
+          file={genesis}
+          take={setGenesis}
+        />
+      </div>
+      <div role="status">
+        {outcome && (
+          <div class={`outcome ${outcome.tone}`}>
+            <b>{outcome.title}</b>
+            {outcome.lines.map((line) => (
+              <p key={line} class="small">
+                {line}
+              </p>
+            ))}
+          </div>
+        )}
+      </div>
+    </Card>
+  );
+}
+
+/** An invisible file input covers the area, so the browser handles drops, clicks and keys. */
+function Drop({
+  title,
+  hint,
+  file,
+  take,
+}: {
+  title: string;
+  hint: string;
+  file: File | undefined;
+  take(file: File): void;
+}) {
+  return (
+    <label>
+      <b>{title}</b> <span class="soft small">{file?.name ?? hint}</span>
+      <input
+        type="file"
+        onChange={({ currentTarget: input }) => {
+          if (input.files?.[0]) take(input.files[0]);
+          input.value = ''; // so that the same file can be chosen again after an edit
+        }}
+      />
+    </label>
+  );
+}

@@ -1,0 +1,71 @@
+// Verifies a receipt in the browser, with the code of `synod verify`. The outcome names everything that it takes on trust.
+
+import { toHex } from '../../crypto/bytes.ts';
+import { native as crypto } from '../../crypto/native.ts';
+import { decodeEpochsFile } from '../../daemon/proofs/epochs-file.ts';
+import { parseGenesis } from '../../protocol/chain/genesis.ts';
+import { EpochChain, verifyTransactionReceipt } from '../../protocol/verify/verify.ts';
+import { count } from '../format.ts';
+import type { Tone } from '../model.ts';
+import { ask } from './source.ts';
+
+export interface Outcome {
+  readonly tone: Tone;
+  readonly title: string;
+  readonly lines: readonly string[];
+}
+
+/** More than the largest receipt or genesis document. */
+const FILE_BYTES_MAX = 2 << 20;
+
+const REMEDIES: Record<string, string> = {
+  'place-unproven': 'Its epoch has ended. Run "synod verify --complete" to fetch the missing proof.',
+  'recovery-unknown': 'It depends on a recovery. Run "synod verify --recovery" with the hash from the operators.',
+};
+
+const bytesOf = async (from: Blob | Response) => new Uint8Array(await from.arrayBuffer());
+const served = (path: string) =>
+  ask(path)
+    .then(bytesOf)
+    .catch(() => null);
+const unchecked = (...lines: string[]): Outcome => ({ tone: 'warn', title: 'Not checked.', lines });
+
+export async function check(receipt: File, ownGenesis: File | undefined): Promise<Outcome> {
+  if (Math.max(receipt.size, ownGenesis?.size ?? 0) > FILE_BYTES_MAX)
+    return unchecked('The file is larger than any receipt or genesis document. Choose another file.');
+  const [bytes, proofs] = await Promise.all([
+    ownGenesis ? bytesOf(ownGenesis) : served('v1/genesis'),
+    served('v1/epochs'),
+  ]);
+  if (bytes === null) return unchecked('The server sent no genesis document. Add your own.');
+  const genesis = parseGenesis(crypto, bytes, new TextDecoder().decode(bytes));
+  if ('refused' in genesis)
+    return unchecked(`The genesis document is invalid [${genesis.refused}]. Choose the network's genesis.json.`);
+  // The server can withhold epoch proofs, but it cannot invent them.
+  const known = proofs && decodeEpochsFile(proofs, genesis);
+  const epochs = known instanceof EpochChain ? known : new EpochChain({ genesis, crypto });
+  const proven = verifyTransactionReceipt(await receipt.text(), { genesis, crypto, epochs });
+  const basis = ownGenesis
+    ? `Checked against your genesis document of "${genesis.name}".`
+    : `Checked against the server's genesis document. Add your own, or compare the chain id: ${toHex(genesis.chainId)}.`;
+  if ('refused' in proven)
+    return {
+      tone: 'bad',
+      title: `Not proved [${proven.refused}].`,
+      lines: [
+        REMEDIES[proven.refused] ?? 'The receipt is damaged, forged or from another chain. Do not rely on it.',
+        basis,
+      ],
+    };
+  const { height, index, transaction, trust } = proven;
+  return {
+    tone: 'good',
+    title: `Proved: this transaction is number ${index} in block ${height}.`,
+    lines: [
+      `${count(transaction.length, 'byte')}, SHA-256 ${toHex(crypto.sha256(transaction))}.`,
+      trust === 'byzantine' ? 'A quorum has signed.' : 'In crash-fault mode this holds only if no member lies.',
+      basis,
+      ...(known === epochs ? [] : ['The server sent no usable epoch proofs, so the keys that signed may be retired.']),
+    ],
+  };
+}

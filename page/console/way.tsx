@@ -1,0 +1,133 @@
+// Follows one transaction by its digest until it is decided, and says why it gets no further.
+
+import { useEffect, useState } from 'preact/hooks';
+import type { Picture } from '../../daemon/console/feed.ts';
+import type { BundleStage } from '../../daemon/why/place.ts';
+import { capital, list, sentence } from '../format.ts';
+import { Card } from './cards.tsx';
+import { ask } from './source.ts';
+
+const STAGES = ['pooled', 'proposed', 'prepared', 'committed', 'decided'] as const;
+const POLL_MS = 1000;
+
+interface Named {
+  readonly name: string;
+}
+
+/** The fields of /v1/explain/{height} that the page shows. */
+interface Block {
+  readonly decided: { readonly proposer: Named; readonly certified: { readonly signers: Named[] } } | null;
+  readonly candidates: {
+    readonly block: { readonly proposer: Named } | null;
+    readonly prepares: Named[];
+    readonly commits: Named[];
+  }[];
+}
+
+/** The same for /v1/explain/{digest}. */
+interface Answer {
+  readonly replica: Named;
+  readonly stage: BundleStage;
+  readonly words: string;
+  readonly height: number | null;
+  readonly block: Block | null;
+}
+
+export function Way({ picture }: { picture: Picture }) {
+  const [typed, setTyped] = useState('');
+  const digest = typed.trim().toLowerCase();
+  return (
+    <Card title="Follow a transaction">
+      <label class="soft small">
+        Digest of a bundle, or SHA-256 of a transaction
+        <input
+          class="digest mono"
+          autocomplete="off"
+          spellcheck={false}
+          value={typed}
+          onInput={(event) => setTyped(event.currentTarget.value)}
+        />
+      </label>
+      {/^[0-9a-f]{64}$/.test(digest) ? (
+        <Followed key={digest} digest={digest} picture={picture} />
+      ) : (
+        <>
+          <Stations answer={null} picture={picture} />
+          {digest !== '' && <p role="status">A digest has 64 hexadecimal digits.</p>}
+        </>
+      )}
+    </Card>
+  );
+}
+
+function Followed({ digest, picture }: { digest: string; picture: Picture }) {
+  const [answer, setAnswer] = useState<Answer | null>(null);
+  const [failed, setFailed] = useState(false);
+  useEffect(() => {
+    let wanted = true;
+    const poll = async () => {
+      if (!wanted) return;
+      const next = await explain(digest).catch(() => null);
+      setFailed(next === null);
+      if (next !== null) setAnswer(next);
+      // An unknown digest costs the replica a search of its log.
+      if (next?.stage !== 'decided') setTimeout(poll, next?.stage === 'unknown' ? 3 * POLL_MS : POLL_MS);
+    };
+    void poll();
+    return () => {
+      wanted = false;
+    };
+  }, [digest]);
+  return (
+    <>
+      <Stations answer={answer} picture={picture} />
+      {answer && (
+        <p>
+          {sentence(answer.words)} <span class="soft">Reported by {answer.replica.name}.</span>
+        </p>
+      )}
+      <p role="status" class={failed ? 'alarm' : 'unseen'}>
+        {failed ? 'The server gave no answer. This page keeps asking.' : answer?.stage}
+      </p>
+    </>
+  );
+}
+
+async function explain(digest: string): Promise<Answer> {
+  const answer: Answer = await (await ask(`v1/explain/${digest}`)).json();
+  if (answer.stage !== 'decided') return answer;
+  const block = await ask(`v1/explain/${Number(answer.height)}`).then(
+    (response) => response.json(),
+    () => null,
+  );
+  return { ...answer, block };
+}
+
+function Stations({ answer, picture }: { answer: Answer | null; picture: Picture }) {
+  const rank = (stage: string | undefined) => (STAGES as readonly unknown[]).indexOf(stage);
+  const { decided, candidates = [] } = answer?.block ?? {};
+  // The answer does not say which of several rival blocks holds the transaction.
+  const candidate = candidates.length === 1 ? candidates[0] : undefined;
+  const proposer = (decided ?? candidate?.block)?.proposer;
+  const by = (voters: Named[] = []) => voters.length > 0 && `by ${list(voters.map(({ name }) => name))}`;
+  const details = {
+    pooled: answer?.stage === 'pooled' && `at ${answer.replica.name}`,
+    proposed: proposer && by([proposer]),
+    prepared: by(candidate?.prepares),
+    committed: by(decided?.certified.signers ?? candidate?.commits),
+    decided: answer?.stage === 'decided' && `in block ${answer.height}`,
+  };
+  return (
+    <ol class="way">
+      {STAGES.filter((stage) => stage !== 'prepared' || picture.chain.protocol === 'pbft').map((stage) => (
+        <li
+          key={stage}
+          class={rank(stage) <= rank(answer?.stage) ? 'reached' : ''}
+          aria-current={stage === answer?.stage ? 'step' : undefined}
+        >
+          <b>{capital(stage)}</b> <span class="soft small">{details[stage]}</span>
+        </li>
+      ))}
+    </ol>
+  );
+}
