@@ -38,7 +38,7 @@ export function describeMessage(message: ReplicaMessage): string {
 }
 
 /** Returns the value that the message proposes for a slot, or null. */
-function valueIn(message: ReplicaMessage): Block | null {
+export function valueIn(message: ReplicaMessage): Block | null {
   if (message.kind === 'accept' || message.kind === 'fast-accept') return message.value;
   return message.kind === 'append-entries' ? (message.entry?.value ?? null) : null;
 }
