@@ -7,6 +7,7 @@ import { asHeight } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Explanation, HeightExplanation } from '../protocol/explanation.ts';
 import { Audit, type Culprit } from '../protocol/verify/audit.ts';
+import { EpochChain, encodeEpochProof } from '../protocol/verify/epoch-chain.ts';
 import type { ReplicaMessage, Signed } from '../protocol/wire/replica-messages.ts';
 import { SimClient } from './clients.ts';
 import { Cluster, calm } from './cluster.ts';
@@ -92,12 +93,15 @@ class Player {
 
   constructor(script: Script) {
     const { protocol, n, seed } = script;
-    const parameters = { viewTimeoutMs: 900, heartbeatMs: 200, checkpointInterval: 16 };
+    // A small window shortens the quarantine (REC-3).
+    const parameters = { window: 2, viewTimeoutMs: 900, heartbeatMs: 200, checkpointInterval: 16 };
     const cluster = new Cluster({ protocol, n, seed, parameters, spare: 1, operators: true });
     this.#script = script;
     this.#cluster = cluster;
     this.#thief = new Thief(cluster);
     this.#client = new SimClient(cluster.genesis, 'client', 1, standInKey('client'));
+    // In crash-fault mode a replica without its disk refuses to start.
+    cluster.forgives = ({ guard }, error) => guard.quarantined && String(error).includes('CFT-R-1');
     cluster.crash(n);
     cluster.run(WARM_UP_MS);
     // Slow links keep the rounds of a decision apart.
@@ -231,13 +235,15 @@ class Player {
     return { replicas, members, stolen: [...byzantine], deceived: [...this.#thief.deceived], cut: [...this.#cut] };
   }
 
-  /** Audits the verified messages that arrived in the first epoch. The audit does not know which keys were stolen. */
+  /** Audits the verified messages that arrived. The audit does not know which keys were stolen. */
   #culprits(): readonly Culprit[] {
-    const { genesis, epochs } = this.#cluster;
+    const { genesis, epochs, checks } = this.#cluster;
     if (!isByzantine(genesis.protocol)) return [];
-    const audit = new Audit({ genesis, crypto: standInCrypto });
+    const chain = new EpochChain({ genesis, crypto: standInCrypto });
+    for (const end of checks.ends.values()) chain.add(encodeEpochProof(end));
+    const audit = new Audit({ genesis, crypto: standInCrypto, epochs: chain });
     for (const { signed, lost, until } of this.#flights) {
-      if (lost || until > this.#now || !('epoch' in signed.message) || signed.message.epoch !== 0) continue;
+      if (lost || until > this.#now || !('epoch' in signed.message) || !chain.at(signed.message.epoch)) continue;
       const verified = epochs.verify(signed.message.epoch, signed);
       if (typeof verified !== 'string') audit.statement(verified);
     }

@@ -1,4 +1,4 @@
-// The scenes of the playground. test/script.test.ts checks the claim of each scene under every protocol that can run it.
+// The scenes of the playground. test/scenes.test.ts checks the claim of each scene under every protocol that can run it.
 
 import { isByzantine, membersMin, type Protocol } from '../protocol/base/modes.ts';
 import { type Act, act, applies, type Script } from './script.ts';
@@ -11,6 +11,9 @@ export interface Scene {
 
 export const SCENE_NAMES = ['well', 'dies', 'stories', 'gone', 'forgets', 'joins', 'carried', 'fork'] as const;
 export type SceneName = (typeof SCENE_NAMES)[number];
+
+const UNNOTICED =
+  'node-1 is the only honest replica that keeps a chain. It decides other blocks than node-0, and nobody notices.';
 
 /** False if the scene needs a verb that its protocol lacks. */
 export const canRun = ({ script }: Scene): boolean => script.acts.every(({ verb }) => applies(verb, script.protocol));
@@ -33,7 +36,9 @@ export function sceneOf(name: SceneName, protocol: Protocol): Scene {
         'The leader tells two stories',
         isByzantine(protocol)
           ? 'node-0 shows node-1 another block than the rest. Only one of the two blocks can get three votes.'
-          : 'This protocol trusts its members, so it needs only three. node-0 shows node-1 another block, and the chain forks.',
+          : protocol === 'cheap-paxos'
+            ? UNNOTICED
+            : 'This protocol trusts its members, so it needs only three. node-0 shows node-1 another block, and the chain forks.',
         [act(600, 'steal', 0), act(600, 'deceive', 1)],
         membersMin(protocol),
       );
@@ -48,10 +53,12 @@ export function sceneOf(name: SceneName, protocol: Protocol): Scene {
     case 'forgets':
       return scene(
         'A replica forgets',
-        'node-3 loses its disk. It copies the chain, and votes again only when it cannot contradict a forgotten vote.',
+        !isByzantine(protocol)
+          ? 'node-3 loses its disk. It could contradict a forgotten vote, so it refuses to start. The others go on.'
+          : 'node-3 loses its disk. It copies the chain, and votes again only when it cannot contradict a forgotten vote.',
         [act(1_200, 'forget', 3)],
         4,
-        12_000,
+        10_000,
       );
     case 'joins':
       return scene(
@@ -68,7 +75,9 @@ export function sceneOf(name: SceneName, protocol: Protocol): Scene {
     case 'fork':
       return scene(
         'Two of four lie',
-        'Two liars vote for both blocks. Each block gets three votes, and the chain forks.',
+        protocol === 'cheap-paxos'
+          ? UNNOTICED
+          : 'Two liars vote for both blocks. Each block gets three votes, and the chain forks.',
         [act(600, 'steal', 0), act(600, 'steal', 2), act(600, 'deceive', 1)],
       );
   }

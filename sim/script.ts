@@ -49,9 +49,9 @@ export class ScriptError extends Error {
 
 export const act = (at: number, verb: Verb, ...ids: number[]): Act => ({ at, verb, ids });
 
-/** False for the verbs that need PBFT's messages or its quarantine. */
+/** False for the verbs that need PBFT's messages. */
 export const applies = (verb: Verb, protocol: Protocol): boolean =>
-  isByzantine(protocol) || !['miss', 'conspire', 'forget'].includes(verb);
+  isByzantine(protocol) || !['miss', 'conspire'].includes(verb);
 
 export function scriptText({ protocol, n, seed, ms, acts }: Script): string {
   const list = acts.map(({ at, verb, ids }) => [at, verb, ...ids].join('.')).join('_');
