@@ -37,7 +37,13 @@ t.test('a million events leave a history of fixed size, with the newest events',
 });
 
 t.test('the timeline keeps the slowest commit, the waiting bundle, an old view and a former member', async (t) => {
-  const history = after(null, [block(1000, 'gone'), commit(1001), commit(1002, 900), commit(1003)]);
+  const history = after(null, [
+    block(1000, 'gone'),
+    commit(1001, 800),
+    commit(1002, 900),
+    commit(1003, 850),
+    commit(1003),
+  ]);
   t.match(timelineOf(after(history, [change(2000)])), {
     names: ['a', 'b', 'gone'],
     timeline: {
@@ -48,6 +54,7 @@ t.test('the timeline keeps the slowest commit, the waiting bundle, an old view a
       blocks: [{ proposer: 2 }],
       transactions: [
         { at: 102, tookMs: 900 },
+        { at: 998, tookMs: 5 },
         { at: 8300, tookMs: null },
       ],
       notes: [{ at: 2000, words: 'timeout' }],

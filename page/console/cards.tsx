@@ -24,7 +24,7 @@ export function Figures({ picture, commits, blocks }: History) {
   const median = times[times.length >> 1];
   const last = blocks.at(-1);
   return (
-    <dl class="figures">
+    <dl class="sheet figures">
       <Figure
         name="Oldest waiting"
         value={waiting.oldestMs === null ? 'None' : duration(waiting.oldestMs)}
@@ -38,7 +38,7 @@ export function Figures({ picture, commits, blocks }: History) {
       />
       <Figure
         name="Last block"
-        value={head.height.toLocaleString('en')}
+        value={String(head.height)}
         more={last === undefined ? 'no recent block' : `${duration(at - last.at)} ago`}
       />
       <Figure name="Same head" {...agreement(picture)} />
@@ -63,7 +63,7 @@ function agreement({ members, head }: Picture) {
 
 function Figure({ name, value, more, bad = false }: { name: string; value: string; more: string; bad?: boolean }) {
   return (
-    <div class="sheet">
+    <div>
       <dt>{name}</dt>
       <dd class={bad ? 'value alarm' : 'value'}>{value}</dd>
       <dd class="soft small">{more}</dd>

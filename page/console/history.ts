@@ -8,6 +8,8 @@ export const HISTORY_MS = 600_000;
 const SLOT_MS = 250;
 export const MARKS_MAX = HISTORY_MS / SLOT_MS;
 export const TURNS_MAX = 256;
+/** A shorter wait is normal, and gets no red mark. */
+const LONG_WAIT_MS = 500;
 
 type Of<Type> = Extract<Entry, { type: Type }>;
 
@@ -43,9 +45,12 @@ export function advance(before: History | null, { first, picture, entries }: Upd
   };
 }
 
+/** A commit belongs to the slot of its submission. After an outage many are decided at once, and together they draw the cliff. */
+const slotOf = (entry: Entry) => Math.floor((entry.at - (entry.type === 'commit' ? entry.ms : 0)) / SLOT_MS);
+
 function mark<Mark extends Entry>(marks: Mark[], entry: Mark, rank: (mark: Mark) => number): void {
   const last = marks.at(-1);
-  if (last === undefined || Math.floor(last.at / SLOT_MS) !== Math.floor(entry.at / SLOT_MS)) marks.push(entry);
+  if (last === undefined || slotOf(last) !== slotOf(entry)) marks.push(entry);
   else if (rank(entry) > rank(last)) marks[marks.length - 1] = entry;
 }
 
@@ -63,7 +68,7 @@ export function timelineOf({ picture, blocks, commits, turns }: History): { time
     blocks: blocks.map((block) => ({ ...block, proposer: idOf(block.proposer) })),
     transactions: [
       ...commits.map(({ at, ms }) => ({ at: at - ms, tookMs: ms })),
-      ...(oldestMs === null ? [] : [{ at: picture.at - oldestMs, tookMs: null }]),
+      ...(oldestMs === null || oldestMs < LONG_WAIT_MS ? [] : [{ at: picture.at - oldestMs, tookMs: null }]),
     ],
     notes: turns.flatMap((turn) =>
       turn.type === 'view' ? [] : [{ at: turn.at, words: turn.type === 'epoch' ? `epoch ${turn.epoch}` : turn.reason }],

@@ -90,7 +90,7 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
   return (
     <div ref={ref} class={onSeek ? 'axis seekable' : 'axis'} onPointerDown={seek} onPointerMove={seek}>
       <svg
-        height={216}
+        height={220}
         role="img"
         aria-label={`Time axis of ${duration(span)}. ${count(new Set(views.map(({ view }) => view)).size, 'view')}. ${summary}. Longest wait: ${duration(longest)}.`}
       >
