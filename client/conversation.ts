@@ -11,6 +11,7 @@ import type {
   QueryApp,
   QueryCheckpoint,
   QueryEpochs,
+  QueryExplain,
   QueryState,
 } from '../protocol/wire/client-messages.ts';
 import {
@@ -18,6 +19,7 @@ import {
   decodePayload,
   encodeFrame,
   encodePayload,
+  type Frame,
   isGatewayKind,
   isRefusal,
 } from '../protocol/wire/codec.ts';
@@ -40,7 +42,7 @@ export interface ConversationRequest {
 export interface ConversationEvents {
   /** The node is ready for queries. */
   ready(): void;
-  message(message: GatewayMessage): void;
+  message(message: GatewayMessage, frame: Frame): void;
   /** Called once, as the last event. `code` is the caller's argument to `end`, or the reason why the node or the connection failed. */
   ended(code: string | null): void;
 }
@@ -65,7 +67,7 @@ export class Conversation {
   }
 
   /** Signs and sends a query, and restarts the timeout. */
-  ask(question: QueryApp | QueryEpochs | QueryCheckpoint | QueryState): void {
+  ask(question: QueryApp | QueryExplain | QueryEpochs | QueryCheckpoint | QueryState): void {
     this.#restartTimer();
     this.#send(question);
   }
@@ -111,15 +113,15 @@ export class Conversation {
     if (kind === 'rekey') return;
     if (!isGatewayKind(kind)) return this.end('frame-kind');
     const { crypto, epochs } = this.#request;
-    // The answers carry their own proofs, so the frame's signature is not checked.
+    // Most answers carry their own proofs. For the others, the caller checks the frame's signature.
     const message = decodePayload(kind, payload, { sha256: crypto.sha256, parameters: epochs.last.parameters });
     if (isRefusal(message)) return this.end(message.refused);
     // Ignore heads: after a view change the node sends one to every client.
     // The cast is safe: isGatewayKind was checked above.
-    if (kind !== 'head') this.#events.message(message as GatewayMessage);
+    if (kind !== 'head') this.#events.message(message as GatewayMessage, frame);
   }
 
-  #send(message: HandshakeMessage | QueryApp | QueryEpochs | QueryCheckpoint | QueryState): void {
+  #send(message: HandshakeMessage | QueryApp | QueryExplain | QueryEpochs | QueryCheckpoint | QueryState): void {
     const { signer } = this.#request;
     const payload = encodePayload(message);
     const signature = signer.signStatement(message.kind, payload);

@@ -11,7 +11,7 @@ import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { CoreEvent, EpochEnd, ReadRefusal } from '../protocol/core.ts';
 import type { Proven } from '../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
-import type { BundleExplanation, Explanation, HeightExplanation } from '../protocol/explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
 import type { SeriesName } from './series.ts';
 
@@ -53,6 +53,8 @@ export interface ReplicaPort {
   explain(): Explanation;
   explainHeight(height: Height): HeightExplanation;
   explainBundle(digest: Hash): BundleExplanation;
+  /** Absent at an observer, which has no pool. */
+  explainPool?(): PoolExplanation;
   /** Returns how long the current synced write has taken, or 0 if there is none. */
   writingMs(): number;
   /** The last decided height, with a certificate that covers it once one is known. */

@@ -29,7 +29,7 @@ import type { AdmissionCode, SignedBundle } from './chain/bundle.ts';
 import type { LogRecord } from './chain/log-records.ts';
 import type { Ledger } from './engine/ledger.ts';
 import type { EpochDocument } from './epoch/document.ts';
-import type { BundleExplanation, Explanation, HeightExplanation } from './explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from './explanation.ts';
 import type { EpochProof } from './verify/epoch-chain.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
@@ -56,12 +56,14 @@ export interface Core {
   presses?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
   /** Returns the bundle if it waits in the pool, so that the caller need not decode or verify it again. */
   pooled(digest: Hash): SignedBundle | undefined;
-  /** Returns the replica's status for `synod why`, /readyz, the dashboard and the metrics. The three explain methods change nothing. */
+  /** Returns the replica's status for `synod why`, /readyz, the dashboard and the metrics. The explain methods change nothing. */
   explain(): Explanation;
   /** Returns the progress of one height at this replica, and its voters. */
   explainHeight(height: Height): HeightExplanation;
   /** Returns the status of an undecided bundle. `digest` is the bundle's digest, or the SHA-256 of one of its transactions. */
   explainBundle(digest: Hash): BundleExplanation;
+  /** Returns what waits in the pool, for the console. */
+  explainPool(): PoolExplanation;
   /**
    * [FLR-1] Returns the core's whole state as bytes (recording/snapshot.ts), and changes nothing.
    * The same state gives the same bytes, and a restored core behaves exactly like this one.

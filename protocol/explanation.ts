@@ -1,5 +1,6 @@
 // The data with which a core explains itself to `synod why`, /readyz, the dashboard and the metrics.
 
+import type { Bytes } from '../crypto/bytes.ts';
 import type { Epoch, Hash, Height, Millis, ReplicaId, View } from './base/types.ts';
 
 /** A replica's status and waits, as data. daemon/why/ turns them into a diagnosis. */
@@ -208,4 +209,13 @@ export interface Pooled {
   readonly validUntil: Height;
   /** When the bundle was last forwarded to the primary. Null if never, or if this replica is the primary. */
   readonly forwardedAt: Millis | null;
+}
+
+export const POOLED_CONTROLS_MAX = 2;
+
+export interface PoolExplanation {
+  /** The age of the oldest bundle. Null if the pool is empty. */
+  readonly oldestMs: number | null;
+  /** The oldest control transactions. */
+  readonly controls: readonly Bytes[];
 }

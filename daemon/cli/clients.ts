@@ -2,6 +2,7 @@
 
 import { type Client, type ClientOptions, connect } from '../../client/index.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
+import type { Member } from '../../protocol/base/types.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { deferred } from '../deferred.ts';
@@ -22,17 +23,26 @@ export async function openClient({ network, key, options }: ClientUse): Promise<
   return connect({
     genesis: network.genesis,
     epochs,
-    replicas: members.flatMap(({ name, address }) => {
-      const replica = network.replicas.find((each) => each.name === name);
-      const given =
-        replica?.isGiven === true ? { url: replica.url, said: address } : givenByConfig(epochs, name, replica?.url);
-      // [EPO-25] In the first epoch the caller chooses the replicas.
-      const url = addressOf(epochs.last.epoch > 0 ? address : undefined, given);
-      return url === undefined ? [] : [{ name, url }];
+    replicas: members.flatMap((member) => {
+      const url = urlOf(member, network.replicas, epochs);
+      return url === undefined ? [] : [{ name: member.name, url }];
     }),
     ...(key === undefined ? {} : { key }),
     ...(options === undefined ? {} : { options }),
   });
+}
+
+/** Returns the address at which to dial a member of the last epoch. */
+export function urlOf(
+  { name, address }: Member,
+  replicas: Network['replicas'],
+  epochs: EpochChain,
+): string | undefined {
+  const replica = replicas.find((each) => each.name === name);
+  const given =
+    replica?.isGiven === true ? { url: replica.url, said: address } : givenByConfig(epochs, name, replica?.url);
+  // [EPO-25] In the first epoch the caller chooses the replicas.
+  return addressOf(epochs.last.epoch > 0 ? address : undefined, given);
 }
 
 const askMs = 1_000;

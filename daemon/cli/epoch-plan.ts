@@ -5,7 +5,6 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
-import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import {
   type Change,
   type Control,
@@ -18,6 +17,7 @@ import {
   type Successor,
   signaturesNeeded,
 } from '../../protocol/verify/verify.ts';
+import { changeInWords } from '../why/change.ts';
 
 /** A replica's reported height. */
 export interface Standing {
@@ -288,33 +288,6 @@ const refusedWarnings = (refusals: EpochPlan['refusals']): string[] =>
   refusals.some(({ code }) => code === 'control-policy')
     ? ['more signatures than there would be operators: nobody could ever change the network again']
     : [];
-
-export function changeInWords(change: Change): string {
-  switch (change.change) {
-    case 'add-member': {
-      const operator = change.operatorKey === null ? 'no operator' : `operator ${toHex(change.operatorKey)}`;
-      return `add member ${change.name}, key ${toHex(change.publicKey)}, ${operator}, ${change.address ?? 'no address'}`;
-    }
-    case 'remove-member':
-      return `remove member ${change.name}`;
-    case 'replace-replica-key':
-      return `member ${change.name}: new replica key ${toHex(change.publicKey)}`;
-    case 'replace-operator-key':
-      return `member ${change.name}: ${change.operatorKey === null ? 'no operator' : `new operator key ${toHex(change.operatorKey)}`}`;
-    case 'change-address':
-      return `member ${change.name}: ${change.address === null ? 'no address' : `address ${change.address}`}`;
-    case 'set-parameter':
-      return `parameter ${change.parameter} = ${change.value}`;
-    case 'set-policy':
-      return `policy: ${change.policy.signatures === 'quorum' ? 'a quorum' : change.policy.signatures} of the operators`;
-    case 'set-protocol':
-      return `protocol ${change.protocol}`;
-    case 'recover': {
-      const height = decodeHeader(change.header)?.height ?? 'none';
-      return `recovery: the epoch ends at block ${height}, ${toHex(blockHash(native.sha256, change.header))}`;
-    }
-  }
-}
 
 const list = (names: readonly string[]) => (names.length === 0 ? 'nobody' : names.join(', '));
 const authority = ({ need, operators }: Authority) => `${need} of ${operators}`;

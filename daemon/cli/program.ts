@@ -9,6 +9,7 @@ import { installPipeHandling, ReaderGone } from './output.ts';
 const groups: Record<string, Record<string, () => Promise<Command>>> = {
   'Try it:': {
     demo: async () => (await import('./commands/demo.ts')).demoCommand(),
+    playground: async () => (await import('./commands/playground.ts')).playgroundCommand(),
     dev: async () => (await import('./commands/dev.ts')).devCommand(),
   },
   'Set up and run:': {
@@ -28,6 +29,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
   },
   'Diagnose:': {
     status: async () => (await import('./commands/status.ts')).statusCommand(),
+    console: async () => (await import('./commands/console.ts')).consoleCommand(),
     why: async () => (await import('./commands/why.ts')).whyCommand(),
     explain: async () => (await import('./commands/explain.ts')).explainCommand(),
     replay: async () => (await import('./commands/replay.ts')).replayCommand(),

@@ -7,7 +7,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../../protocol/explanation.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { EvidenceBook } from '../evidence/evidence.ts';
 import type { PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
@@ -121,6 +121,10 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   explainHeight(height: Height): HeightExplanation {
     return this.#now.explainHeight(height);
   }
+  explainPool(): PoolExplanation {
+    return this.#now.explainPool();
+  }
+
   explainBundle(digest: Hash): BundleExplanation {
     return this.#now.explainBundle(digest);
   }

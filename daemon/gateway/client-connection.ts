@@ -60,6 +60,7 @@ export interface GatewayParts {
   state(question: QueryCheckpoint | QueryState): Promise<Bytes>;
   /** Returns a sealed answer with the epoch proofs from this epoch on. */
   epochsFrame(from: Epoch): Bytes;
+  readonly report: () => Bytes;
   /** The sealed head of this replica. */
   headFrame(): Bytes;
   gone(connection: ClientConnection): void;
@@ -202,6 +203,10 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       case 'query-state':
       case 'query-app':
         return this.#queryState(message);
+      case 'query-explain': {
+        const { sealer, report } = this.#gateway;
+        return this.#sendAsked(sealer.seal({ kind: 'explain-here', nonce: message.nonce, report: report() }));
+      }
       case 'query-epochs':
         return this.#sendAsked(this.#gateway.epochsFrame(message.from));
       default:

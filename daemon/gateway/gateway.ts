@@ -33,6 +33,8 @@ export interface GatewayOptions {
   /** This replica's own key and the guard's function for statements (keys/). */
   readonly publicKey: () => Bytes;
   readonly signStatement: SignStatement;
+  /** Returns the node's report about itself. Default: empty. */
+  readonly report?: () => Bytes;
   /** All known epochs. Default: only the first. */
   readonly epochs?: Pick<EpochChain, 'links' | 'endOf'>;
   /** Keys of the clients that the operator has named, in hex. */
@@ -97,6 +99,7 @@ export class Gateway {
     });
     this.#parts = {
       app: options.app,
+      report: options.report ?? (() => new Uint8Array()),
       replica,
       limits,
       meter,

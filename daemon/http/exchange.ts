@@ -1,6 +1,6 @@
 // One request as the routes see it, and what they answer.
 
-import type { IncomingMessage } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Account } from '../budget/budget.ts';
 import { type Problem, problem } from './problem.ts';
@@ -12,6 +12,23 @@ export interface Reply {
   readonly headers?: Readonly<Record<string, string>>;
   /** Returns a shorter reply, for when pending replies use too much memory. If absent, the client is told to retry. */
   readonly lean?: () => Reply;
+  /** If present, this function writes the body, which has no end. */
+  readonly stream?: (response: ServerResponse) => void;
+}
+
+export const sizeOf = ({ body }: Reply): number => (typeof body === 'string' ? Buffer.byteLength(body) : body.length);
+
+export function writeReply(response: ServerResponse, reply: Reply): void {
+  response.writeHead(reply.status, {
+    ...reply.headers,
+    'content-type': reply.contentType,
+    ...(reply.stream ? {} : { 'content-length': sizeOf(reply) }),
+    'cache-control': 'no-store',
+    'x-content-type-options': 'nosniff',
+  });
+  if (response.req.method === 'HEAD') response.end();
+  else if (reply.stream) reply.stream(response);
+  else response.end(reply.body);
 }
 
 export interface Exchange {

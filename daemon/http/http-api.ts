@@ -15,11 +15,23 @@ import { PoolShares } from '../gateway/pool-shares.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { addressGroup } from '../transport/admission.ts';
 import { RecentRefusals } from '../why/refused.ts';
+import { Events, type Feed } from './events.ts';
 import { noEvidence } from './evidence.ts';
-import { type Exchange, isFault, parseQuery, problemReply, type Reply, type Route, whenSolvent } from './exchange.ts';
+import {
+  type Exchange,
+  isFault,
+  parseQuery,
+  problemReply,
+  type Reply,
+  type Route,
+  sizeOf,
+  whenSolvent,
+  writeReply,
+} from './exchange.ts';
 import { HostNames } from './host-names.ts';
 import { defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
 import { LoopHealth } from './loop-health.ts';
+import { pageRoutes } from './page.ts';
 import { type Problem, problem } from './problem.ts';
 import { Reads } from './reads.ts';
 import { matchRoute } from './router.ts';
@@ -51,6 +63,7 @@ export interface HttpApiOptions {
   /** All known epochs. New ones are added to this chain. */
   readonly epochs: EpochChain;
   readonly node: NodeInfo;
+  readonly feed: Feed;
   /** Signs the bundles for HTTP submissions. Null makes the API read-only. */
   readonly signer: ClientSigner | null;
   /** Default: none is kept. */
@@ -64,6 +77,9 @@ export class HttpApi {
   readonly routes: readonly Route[];
   readonly #options: HttpApiOptions;
   readonly #limits: HttpLimits;
+  readonly #page = pageRoutes();
+  readonly #served: readonly Route[];
+  readonly #events: Events;
   readonly #server: Server;
   readonly #names: HostNames;
   readonly #submitter: Submitter | null;
@@ -108,7 +124,9 @@ export class HttpApi {
     replica.subscribe({ ended: () => this.#submitter?.handOver() });
     const draining = () => this.#draining;
     this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
+    this.#events = new Events(options.feed, (error) => options.onError?.(error, '/v1/events'));
     this.routes = routesOf({
+      events: this.#events,
       app,
       replica,
       reads: new Reads({ replica, reader, tracker, epochs }),
@@ -128,6 +146,7 @@ export class HttpApi {
       epochs,
       draining,
     });
+    this.#served = [...this.routes, ...this.#page];
     this.#server = createServer(
       {
         maxHeaderSize: limits.headerBytesMax,
@@ -165,6 +184,7 @@ export class HttpApi {
   /** Gives open requests a moment to finish, then closes. */
   close(): Promise<void> {
     this.drain();
+    this.#events.close();
     this.#closing ??= new Promise((resolve) => {
       const timer = setTimeout(() => this.#server.closeAllConnections(), this.#limits.closeMsMax);
       this.#server.close(() => {
@@ -208,7 +228,7 @@ export class HttpApi {
     const { socket } = request;
     this.#answered.delete(socket);
     this.#idle.delete(socket);
-    const matched = matchRoute(this.routes, request.method ?? '', request.url ?? '');
+    const matched = matchRoute(this.#served, request.method ?? '', request.url ?? '');
     const name = 'route' in matched ? matched.route.path : 'none';
     const address = addressGroup(socket.remoteAddress) ?? '';
     const account = this.#options.gateway.budget.ofAddress(address, 'http');
@@ -243,7 +263,7 @@ export class HttpApi {
     { search, ...rest }: Omit<Exchange, 'query'> & { readonly search: string },
   ): Promise<Reply | Problem> {
     // [DOOR-3] Probes are answered whatever else is going on.
-    const isProbe = !route.path.startsWith('/v1/');
+    const isProbe = !route.path.startsWith('/v1/') && !this.#page.includes(route);
     if ((this.#isFull || !this.#requests.hasRoom(rest.address)) && !isProbe)
       return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
     const query = parseQuery(search, route.query);
@@ -290,20 +310,9 @@ export class HttpApi {
     response.once('close', () => {
       this.#answersBytes -= bytes;
     });
-    response.writeHead(reply.status, {
-      ...reply.headers,
-      'content-type': reply.contentType,
-      'content-length': bytes,
-      'cache-control': 'no-store',
-      'x-content-type-options': 'nosniff',
-      ...(this.#closing === null ? {} : { connection: 'close' }),
-    });
-    response.end(request.method === 'HEAD' ? undefined : reply.body);
+    if (this.#closing !== null) response.setHeader('connection', 'close');
+    writeReply(response, reply);
   }
-}
-
-function sizeOf({ body }: Reply): number {
-  return typeof body === 'string' ? Buffer.byteLength(body) : body.length;
 }
 
 /** Answers a parse error or a timeout. Node has no response object then, so this writes raw HTTP. */

@@ -8,6 +8,7 @@ import openapi from '../openapi.json' with { type: 'json' };
 import type { ReplicaPort } from '../ports.ts';
 import { encodeEpochsFile } from '../proofs/epochs-file.ts';
 import { appRoutes } from './app-routes.ts';
+import type { Events } from './events.ts';
 import { evidenceFile, evidenceList } from './evidence.ts';
 import { json, type Route } from './exchange.ts';
 import type { LoopHealth } from './loop-health.ts';
@@ -28,6 +29,7 @@ export interface RouteParts {
   readonly replica: ReplicaPort;
   readonly app: AppService | undefined;
   readonly reads: Reads;
+  readonly events: Events;
   readonly why: Why;
   readonly transactions: Transactions;
   readonly health: LoopHealth;
@@ -40,15 +42,26 @@ export interface RouteParts {
   draining(): boolean;
 }
 
+export const get = (path: string, query: readonly string[], answer: Route['answer']): Route => ({
+  method: 'GET',
+  path,
+  query,
+  answer,
+});
+
+/** The routes that a verifier needs. `synod console` serves them too. */
+export const proofRoutes = (genesisDocument: Bytes, epochs: EpochChain): Route[] => [
+  get('/v1/genesis', [], () => ({ status: 200, contentType: 'application/json', body: genesisDocument })),
+  get('/v1/epochs', [], () => ({
+    status: 200,
+    contentType: 'application/octet-stream',
+    body: encodeEpochsFile(epochs.last.chainId, epochs.links),
+  })),
+];
+
 export function routesOf(parts: RouteParts): readonly Route[] {
   const { replica, reads, why, transactions, health, metrics, node, evidence, genesisDocument, epochs, draining } =
     parts;
-  const get = (path: string, query: readonly string[], answer: Route['answer']): Route => ({
-    method: 'GET',
-    path,
-    query,
-    answer,
-  });
   return [
     {
       method: 'POST',
@@ -66,12 +79,8 @@ export function routesOf(parts: RouteParts): readonly Route[] {
     get('/v1/evidence/{id}', [], (exchange) => evidenceFile(evidence, exchange)),
     get('/v1/why', [], () => json(200, why.why())),
     get('/v1/explain/{place}', [], (exchange) => why.explain(exchange)),
-    get('/v1/genesis', [], () => ({ status: 200, contentType: 'application/json', body: genesisDocument })),
-    get('/v1/epochs', [], () => ({
-      status: 200,
-      contentType: 'application/octet-stream',
-      body: encodeEpochsFile(replica.genesis.chainId, epochs.links),
-    })),
+    get('/v1/events', [], (exchange) => parts.events.answer(exchange)),
+    ...proofRoutes(genesisDocument, epochs),
     get('/v1/log/checkpoint', [], () => checkpointNote(replica, epochs)),
     get('/v1/log/tile/{path}', [], (exchange) => tile(replica, exchange)),
     get('/v1/openapi.json', [], () => json(200, openapi)),

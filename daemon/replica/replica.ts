@@ -15,7 +15,7 @@ import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts'
 import type { Admission, Core, EpochEnd, Input, Ready, Stall } from '../../protocol/core.ts';
 import type { Proven, Witness } from '../../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../../protocol/explanation.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -331,6 +331,10 @@ export class Replica implements ReplicaPort, PeerEvents {
 
   explainHeight(height: Height): HeightExplanation {
     return this.#parts.core.explainHeight(height);
+  }
+
+  explainPool(): PoolExplanation {
+    return this.#parts.core.explainPool();
   }
 
   explainBundle(digest: Hash): BundleExplanation {

@@ -79,6 +79,8 @@ interface DiskParts {
 export class DiskWatch {
   /** [DISK-2] Becomes true when less than the reserve is free, and false when 1.5 times the reserve is free. */
   isLow = false;
+  /** For the console. `daysToFull` is null if the disk does not fill, or if the trend is too short. */
+  outlook: { freeBytes: number; daysToFull: number | null } | null = null;
   readonly #parts: DiskParts;
   readonly #blocks: BlockBudget | null;
   /** Free bytes, once a minute. */
@@ -137,10 +139,13 @@ export class DiskWatch {
     if (wasLow && !this.isLow) logger.info({ free }, 'the disk has room again');
     meter.gauge('synod_disk_free_bytes', free);
     meter.gauge('synod_disk_low', Number(this.isLow));
+    this.outlook = { freeBytes: free, daysToFull: this.outlook?.daysToFull ?? null };
     if (this.#looks++ % LOOKS_PER_MINUTE !== 0) return;
     const perMinute = ((this.#trend[0] ?? free) - free) / Math.max(1, this.#trend.length);
     this.#trend = [...this.#trend, free].slice(-TREND_MINUTES);
-    meter.gauge('synod_disk_days_to_full', perMinute > 0 ? free / perMinute / (24 * 60) : Number.POSITIVE_INFINITY);
+    const days = perMinute > 0 ? free / perMinute / (24 * 60) : Number.POSITIVE_INFINITY;
+    this.outlook.daysToFull = perMinute > 0 && this.#trend.length > TREND_MINUTES / 6 ? Math.ceil(days) : null;
+    meter.gauge('synod_disk_days_to_full', days);
     meter.gauge('synod_log_bytes', await log.sizeBytes());
   }
 }

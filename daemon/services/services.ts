@@ -6,6 +6,7 @@ import { native } from '../../crypto/native.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { AppService } from '../app/app-service.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
+import { Reporter } from '../console/reporter.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { Logger, PeerEvents, ReplicaPort } from '../ports.ts';
@@ -63,6 +64,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
       : resources.use(
           new AppService({ ...role.gateway, module: config.app, config, replica, epochs, meter: metrics, logger }),
         );
+  const reporter = resources.use(new Reporter({ replica, epochs, disk, app, name: config.member, version: version() }));
   const gateway = resources.use(
     new Gateway({
       ...role.gateway,
@@ -70,6 +72,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
       replica,
       meter: metrics,
       epochs,
+      report: () => reporter.encoded(),
       named: new Set(Object.values(config.clients)),
       limits: limits.gateway,
     }),
@@ -93,6 +96,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
         ...role.http,
         app,
         listen: config.http,
+        feed: reporter,
         limits: limits.http,
         replica,
         gateway,
@@ -112,6 +116,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
       http: http === null ? null : `http://${config.http?.host}:${http.port}`,
     },
     async drain(finish) {
+      reporter.draining = true;
       gateway.drain();
       http?.drain();
       await finish?.();

@@ -332,6 +332,10 @@ export abstract class CrashCore extends Shell implements Core {
     return explainHeight(this.s, { height, ballot: this.ballot, accepted });
   }
 
+  explainPool(): PoolExplanation {
+    return this.s.pool.explain(this.s.now);
+  }
+
   explainBundle(digest: Hash): BundleExplanation {
     return explainBundle(this.s, digest);
   }

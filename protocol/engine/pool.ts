@@ -5,6 +5,7 @@ import { assert } from '../base/assert.ts';
 import { type Hash, type Hex, type Millis, plus } from '../base/types.ts';
 import type { AdmissionCode, SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
+import { POOLED_CONTROLS_MAX, type PoolExplanation } from '../explanation.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import { BLOCK_OPENINGS_MAX, type SessionKey, sessionKey, validBlocksMax } from './client-sessions.ts';
 import type { Extension, Ledger } from './ledger.ts';
@@ -51,6 +52,16 @@ export class Pool {
   /** The arrival time of the oldest bundle. Null if the pool is empty. */
   get oldestAt(): Millis | null {
     return this.#entries.values().next().value?.arrivedAt ?? null;
+  }
+
+  /** Takes linear time. */
+  explain(now: Millis): PoolExplanation {
+    const controls = [];
+    for (const bundle of this.waiting()) {
+      const control = controlIn([bundle]);
+      if (control !== null && controls.push(control) === POOLED_CONTROLS_MAX) break;
+    }
+    return { oldestMs: this.oldestAt === null ? null : now - this.oldestAt, controls };
   }
 
   *waiting(): Generator<SignedBundle> {

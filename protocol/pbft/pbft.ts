@@ -17,7 +17,7 @@ import { Stalls } from '../engine/stalls.ts';
 import { type CoreOptions, type Recovery, startOf } from '../engine/start.ts';
 import { Turnout } from '../engine/turnout.ts';
 import { Tally } from '../engine/votes.ts';
-import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../explanation.ts';
 import type { SnapshotRefusal } from '../recording/snapshot.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
@@ -249,6 +249,10 @@ export class Pbft extends Shell implements Core {
 
   explainHeight(height: Height): HeightExplanation {
     return explainHeight(this.s, height);
+  }
+
+  explainPool(): PoolExplanation {
+    return this.s.pool.explain(this.s.now);
   }
 
   explainBundle(digest: Hash): BundleExplanation {

@@ -75,6 +75,7 @@ export type ClientMessage =
   | QueryEpochs
   | QueryCheckpoint
   | QueryState
+  | QueryExplain
   | QueryApp;
 
 /** The admission results of one turn of the replica's loop: 1 to 1024, under one signature. */
@@ -193,6 +194,21 @@ export interface QueryApp {
 /** A chunk of a snapshot may not fit into a frame, so it travels in two parts. */
 export const APP_PART_BYTES = 1 << 19;
 
+export interface QueryExplain {
+  readonly kind: 'query-explain';
+  /** 32 random bytes. The signed answer repeats them, so it cannot be replayed. */
+  readonly nonce: Bytes;
+}
+
+export const REPORT_BYTES_MAX = 768 << 10;
+
+export interface ExplainHere {
+  readonly kind: 'explain-here';
+  readonly nonce: Bytes;
+  /** The node's report about itself, in JSON. */
+  readonly report: Bytes;
+}
+
 /** Answers `query-app`. Null if the node has no such thing. */
 export interface AppHere {
   readonly kind: 'app-here';
@@ -217,6 +233,7 @@ export type GatewayMessage =
   | Epochs
   | CheckpointHere
   | StateHere
+  | ExplainHere
   | AppHere
   | AppStatement;
 

@@ -31,7 +31,7 @@ import type {
   StateHere,
   Submit,
 } from './client-messages.ts';
-import { APP_PART_BYTES } from './client-messages.ts';
+import { APP_PART_BYTES, REPORT_BYTES_MAX } from './client-messages.ts';
 import { arrayBytes, binBytes, Scribe } from './cursor.ts';
 import { bodyBytes, readBundleItem, writeBody } from './encode-block.ts';
 import { type BundleBytes, decodeBundle, type WireContext } from './encode-bundle.ts';
@@ -88,6 +88,10 @@ export function encodeGatewayPayload(message: ClientMessage | GatewayMessage): B
       return encodeMsgpack([message.question, message.digest]);
     case 'query-epochs':
       return encodeMsgpack([message.from]);
+    case 'query-explain':
+      return encodeMsgpack([message.nonce]);
+    case 'explain-here':
+      return encodeMsgpack([message.nonce, message.report]);
     case 'query-app':
       return encodeMsgpack([message.what, message.height, message.part]);
     case 'app-here':
@@ -189,6 +193,7 @@ function limitsOf(kind: Exclude<GatewayKind, 'submit'>): ScanLimits {
     case 'query-epochs':
     case 'query-checkpoint':
     case 'query-state':
+    case 'query-explain':
     case 'query-app':
     case 'app-statement':
     case 'follow-end':
@@ -199,6 +204,8 @@ function limitsOf(kind: Exclude<GatewayKind, 'submit'>): ScanLimits {
       return { bytesMax: 16_384, depthMax: 5, valuesMax: 3 + CERTIFICATE_VALUES_MAX };
     case 'state-here':
       return { bytesMax: STATE_CHUNK_BYTES_MAX + 2048, depthMax: 3, valuesMax: 6 + PROOF_HASHES_MAX };
+    case 'explain-here':
+      return { bytesMax: REPORT_BYTES_MAX + 48, depthMax: 1, valuesMax: 3 };
     case 'app-here':
       return { bytesMax: APP_PART_BYTES + 16, depthMax: 1, valuesMax: 2 };
     case 'epochs':
@@ -254,6 +261,12 @@ function read(
       return readQuery(fields(2));
     case 'query-epochs':
       return { kind, from: fields(1).epoch('from', 1) };
+    case 'query-explain':
+      return { kind, nonce: fields(1).owned('nonce', 32) };
+    case 'explain-here': {
+      const f = fields(2);
+      return { kind, nonce: f.owned('nonce', 32), report: own(f.bytes('report', 0, REPORT_BYTES_MAX)) };
+    }
     case 'query-app': {
       const f = fields(3);
       return {

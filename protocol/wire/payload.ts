@@ -37,6 +37,8 @@ export function encodePayload(message: Message): Bytes {
     case 'epochs':
     case 'checkpoint-here':
     case 'state-here':
+    case 'query-explain':
+    case 'explain-here':
     case 'query-app':
     case 'app-here':
     case 'app-statement':

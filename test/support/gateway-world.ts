@@ -5,6 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { WebSocket } from 'ws';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { Reporter } from '../../daemon/console/reporter.ts';
 import type { EvidenceSource } from '../../daemon/evidence/evidence.ts';
 import { Gateway, type GatewayOptions } from '../../daemon/gateway/gateway.ts';
 import type { GatewayLimits } from '../../daemon/gateway/limits.ts';
@@ -417,7 +418,10 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
   const self = replicas[1]!;
   // The cast: only kinds of frames get here.
   const signStatement = (kind: string, payload: Bytes) => self.sign(frameSigningBytes(chainId, kind as Kind, payload));
+  const epochs = new EpochChain({ genesis, crypto: native });
+  const feed = new Reporter({ replica, epochs, name: 'node-1', version: '0.1.0' });
   const gateway = new Gateway({
+    report: () => feed.encoded(),
     replica,
     meter: metrics,
     publicKey: () => self.publicKey,
@@ -457,7 +461,8 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     meter: metrics,
     metrics,
     genesisDocument,
-    epochs: new EpochChain({ genesis, crypto: native }),
+    epochs,
+    feed,
     node: { version: '0.1.0', startedAt: 1 },
     signer: options.signer === undefined ? httpSigner : options.signer,
     onError: (error) => errors.push(error),

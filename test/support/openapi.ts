@@ -32,9 +32,20 @@ function check(what: string, content: Content | undefined, headers: Headers, byt
   if (schema === undefined) throw new Error(`${what}: ${type} is not in openapi.json: ${bytes}`);
   if (type === 'application/octet-stream' && schema.format !== 'binary')
     throw new Error(`${what}: declare the format binary`);
-  const body = type === 'application/json' ? JSON.parse(String(bytes)) : String(bytes);
+  const body = ['application/json', 'text/event-stream'].includes(type) ? JSON.parse(String(bytes)) : String(bytes);
   if (!ajv.validate(schema, body)) throw new Error(`${what}: ${JSON.stringify(ajv.errors)}`);
   return body;
+}
+
+/** Returns the body, or the data of the first server-sent event. */
+async function bodyOf(response: Response): Promise<Buffer> {
+  if (response.headers.get('content-type') !== 'text/event-stream') return Buffer.from(await response.arrayBuffer());
+  let text = '';
+  for await (const chunk of response.body!.pipeThrough(new TextDecoderStream())) {
+    text += chunk;
+    if (text.includes('\n\n')) break;
+  }
+  return Buffer.from(/^data: (.*)/.exec(text)?.[1] ?? '');
 }
 
 /** Sends a GET, or a POST if there is a body. Returns the checked answer. */
@@ -51,7 +62,7 @@ export async function described(url: string, sent?: Buffer | object) {
   }
   const response = await fetch(url, { method, headers, body: upload });
   const { status } = response;
-  const bytes = Buffer.from(await response.arrayBuffer());
+  const bytes = await bodyOf(response);
   const body = check(`${status} from ${url}`, responses[status]?.content, response.headers, bytes);
   if (status >= 400 && !responses[status]!.description.includes(body.error.code))
     throw new Error(`${status} from ${url}: openapi.json does not list ${body.error.code} there`);

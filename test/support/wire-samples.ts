@@ -145,6 +145,8 @@ export const samples: readonly Message[] = [
   { kind: 'query-epochs', from: asEpoch(1) },
   { kind: 'query-checkpoint' },
   { kind: 'query-app', what: 'part', height: asHeight(64), part: 3 },
+  { kind: 'query-explain', nonce: fx.hashOf(1) },
+  { kind: 'explain-here', nonce: fx.hashOf(1), report: fx.filled(1, 90) },
   { kind: 'app-here', found: null },
   { kind: 'app-here', found: fx.filled(1, 90) },
   { kind: 'app-statement', epoch: asEpoch(1), height: asHeight(64), blockHash: fx.hashOf(1), hash: fx.hashOf(2) },

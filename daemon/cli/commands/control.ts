@@ -17,9 +17,10 @@ import {
   encodeControl,
 } from '../../../protocol/verify/verify.ts';
 import { loadGenesis } from '../../config.ts';
+import { changeInWords } from '../../why/change.ts';
 import { combineControls, inOrder, readControlFile, writeControlFile } from '../control-file.ts';
 import { type Endpoint, httpOption } from '../endpoints.ts';
-import { changeInWords, type Later, nextHeight, planInWords, planOf, type Standing } from '../epoch-plan.ts';
+import { type Later, nextHeight, planInWords, planOf, type Standing } from '../epoch-plan.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';
 import { openKeyFile } from '../key-files.ts';

@@ -28,9 +28,10 @@ import { decodeCertificate, encodeCertificate, isRefusal } from '../../../protoc
 import { loadGenesis, recoveriesFile } from '../../config.ts';
 import { writeEpochs } from '../../epochs/epochs.ts';
 import { LeadingProofs } from '../../proofs/file-proofs.ts';
+import { changeInWords } from '../../why/change.ts';
 import { isChainFile, readChainFile } from '../chain-file.ts';
 import { inOrder, readControlFile, writeControlFile } from '../control-file.ts';
-import { changeInWords, planInWords, planOf } from '../epoch-plan.ts';
+import { planInWords, planOf } from '../epoch-plan.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';
 import { firstBytes } from '../input-files.ts';

@@ -5,12 +5,12 @@ import { Command } from 'commander';
 import { z } from 'zod';
 import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts';
 import { asReplicaId, type ReplicaId } from '../../../protocol/base/types.ts';
-import { type Explanation, phases, waitKinds } from '../../../protocol/explanation.ts';
-import { appStages } from '../../ports.ts';
+import type { Explanation } from '../../../protocol/explanation.ts';
 import { printable } from '../../transport/log.ts';
 import { type Cause, type Diagnosis, diagnose, type Report } from '../../why/diagnosis.ts';
 import { marginForm } from '../../why/margin.ts';
 import { type Asked, diagnoseNetwork, type NetworkDiagnosis, networkSpeech } from '../../why/network.ts';
+import { id, reportSchema, word } from '../../why/schema.ts';
 import {
   actionWords,
   causeWords,
@@ -54,100 +54,9 @@ Examples:
   return addEndpointOptions(command).action(why);
 }
 
-const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
-const time = z.int().min(-Number.MAX_SAFE_INTEGER).max(Number.MAX_SAFE_INTEGER);
-const id = z.int().min(0).max(127);
-const ids = z.array(id).max(128);
-const word = z.string().max(64);
-const progress = z.object({ have: count, need: count }).nullable();
-
-/** The schemas mirror Explanation, with hashes in hex. The input is untrusted, so every list and string is bounded. */
-const stall = z.object({ at: time, ms: count }).nullable();
-
-const explanationSchema = z.object({
-  at: time,
-  epoch: count,
-  view: count,
-  primary: id,
-  self: id,
-  phase: z.enum(phases),
-  height: count,
-  hash: z.string().regex(/^[0-9a-f]{64}$/),
-  stable: count,
-  highestSeen: count,
-  pool: z.object({ bundles: count, bytes: count }),
-  inFlight: count,
-  waits: z
-    .array(
-      z.object({
-        what: z.enum(waitKinds),
-        height: count,
-        view: count,
-        have: count,
-        need: count,
-        missing: ids,
-        otherwise: ids.optional(),
-        since: time,
-      }),
-    )
-    .max(512),
-  viewChanges: count,
-  timeoutMs: count,
-  baseTimeoutMs: count,
-  quorum: count,
-  window: count,
-  catchUp: z
-    .object({
-      since: time,
-      what: z.enum(['blocks', 'checkpoint', 'state']),
-      asked: ids,
-      passedOver: ids,
-      chunks: progress,
-    })
-    .nullable(),
-  clock: z
-    .object({
-      offMs: time.nullable(),
-      chainAheadMs: count,
-      driftMsMax: count,
-      misdated: z.object({ height: count, offMs: time }).nullable(),
-    })
-    .nullable(),
-  pace: z
-    .object({
-      percent: count.max(100),
-      lateMs: count,
-      lateMsMax: count,
-      allowedMs: count,
-      roundMs: count.nullable(),
-      owedSince: time.nullable(),
-    })
-    .nullable(),
-  proven: ids,
-  disks: z.object({ low: ids, lowMax: count }),
-  stalls: z.object({ ms: count, msMax: count, loop: stall, disk: stall, loopMs: count, diskMs: count }),
-  peers: z
-    .array(
-      z.object({
-        replica: id,
-        connected: z.boolean(),
-        height: count,
-        view: count,
-        heardAt: time.nullable(),
-        heard: word.nullable(),
-        votes: z.object({ heard: count, of: count, silentSince: time.nullable() }).nullable(),
-      }),
-    )
-    .max(127),
-});
-
-const whySchema = z.object({
+const whySchema = reportSchema.extend({
   replica: z.object({ replica: id, name: word }),
   chain: z.object({ name: word, chainId: z.string().regex(/^[0-9a-f]{64}$/), members: z.array(word).min(3).max(128) }),
-  draining: z.boolean(),
-  writingMs: count,
-  app: z.object({ stage: z.enum(appStages), height: count }).optional(),
-  explanation: explanationSchema,
 });
 
 /** One endpoint and the result of asking it. */

@@ -1,0 +1,119 @@
+// `synod console`: serves the page from the operator's machine, with a picture made from the signed reports of all members.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Command } from 'commander';
+import { openWebSocket } from '../../../client/socket.ts';
+import { equalBytes } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import { clientSigner } from '../../../keys/client-key.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import type { Control } from '../../../protocol/verify/verify.ts';
+import type { Picture } from '../../console/feed.ts';
+import { Overview } from '../../console/overview.ts';
+import { changeOf } from '../../console/picture.ts';
+import { POLL_MS, Poller } from '../../console/poller.ts';
+import { Events } from '../../http/events.ts';
+import { json } from '../../http/exchange.ts';
+import { problem } from '../../http/problem.ts';
+import { get, proofRoutes } from '../../http/routes.ts';
+import { latestEpochs, urlOf } from '../clients.ts';
+import { readControlFile } from '../control-file.ts';
+import { usageError } from '../errors.ts';
+import { addNetworkOptions, findNetwork, type Network, type NetworkOptions } from '../network.ts';
+import { note, writeLine } from '../output.ts';
+import { portOption, servePage } from '../page-server.ts';
+import { fetchAnswer } from '../replica-http.ts';
+
+export function consoleCommand(): Command {
+  return addNetworkOptions(
+    new Command('console').description('watch a network in your browser, trusting no single replica'),
+  )
+    .addOption(portOption())
+    .option('--change <file>', 'show who has signed this change; the file may be updated meanwhile')
+    .addHelpText(
+      'after',
+      '\nExamples:\n  $ synod console --network net\n  $ synod console --network net --change add.control',
+    )
+    .action(watch);
+}
+
+async function watch(options: NetworkOptions & { readonly port: number; readonly change?: string }): Promise<void> {
+  const found = findNetwork(options);
+  const change = options.change === undefined ? null : changeReader(options.change, found);
+  const network = { ...found, epochs: await latestEpochs(found) };
+  const { genesis, epochs, document } = network;
+  const overview = new Overview(genesis, epochs);
+  let latest = overview.update(new Map(), performance.now());
+  const picture = (): Picture => {
+    const planned = change && changeOf('file', change(), epochs.last);
+    return planned ? { ...latest, changes: [...latest.changes, planned] } : latest;
+  };
+  const events = new Events({ ring: overview.ring, picture }, (error) => note(String(error)));
+  const url = await servePage(options.port, [
+    get('/v1/events', [], (exchange) => events.answer(exchange)),
+    get('/v1/explain/{place}', [], ({ path }) => explain(path.get('place') ?? '', network, latest)),
+    ...proofRoutes(document, epochs),
+  ]);
+  await writeLine(`The console is at ${url}#console (Ctrl-C ends it).`);
+  const pollers = pollersOf(network);
+  for (;;) {
+    latest = overview.update(pollers(), performance.now());
+    await sleep(POLL_MS / 2);
+  }
+}
+
+/** Returns a function that gives the pollers of the current members. A member with a new key or address gets a new poller. */
+function pollersOf({ genesis: { chainId }, epochs, replicas }: Network): () => ReadonlyMap<string, Poller> {
+  const signer = clientSigner(SecretKey.generate(), chainId);
+  const request = { chainId, epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs: 5_000 };
+  const pollers = new Map<string, Poller>();
+  let { members } = epochs.last;
+  return () => {
+    for (const { name, address, publicKey } of members) {
+      const now = epochs.last.members.find((member) => member.name === name);
+      if (now && now.address === address && equalBytes(now.publicKey, publicKey)) continue;
+      pollers.get(name)?.close();
+      pollers.delete(name);
+    }
+    ({ members } = epochs.last);
+    for (const member of members.filter(({ name }) => !pollers.has(name))) {
+      const url = urlOf(member, replicas, epochs) ?? member.address;
+      if (url !== undefined) pollers.set(member.name, new Poller(member.name, { ...request, url }));
+    }
+    return pollers;
+  };
+}
+
+function changeReader(file: string, { genesis }: Network): () => Control {
+  let control = readControlFile(file);
+  if (!equalBytes(control.body.chainId, genesis.chainId))
+    throw usageError(`${file} changes another network`, 'Give a change for this genesis document.');
+  return () => {
+    try {
+      control = readControlFile(file);
+    } catch {
+      // The file is being replaced, so keep its last content.
+    }
+    return control;
+  };
+}
+
+const stages = ['unknown', 'refused', 'expired', 'pooled', 'proposed', 'prepared', 'committed', 'pruned', 'decided'];
+
+/** Relays the most advanced answer of the credible members. The answer names its replica, and is not verified. */
+async function explain(place: string, { replicas }: Network, { members }: Picture) {
+  if (!/^[0-9a-fA-F]{1,64}$/.test(place))
+    return problem('path-invalid', 'give a height or a digest', { field: 'place' });
+  const credible = replicas.filter(
+    ({ name, http }) =>
+      http !== null && members.some((seat) => seat.name === name && seat.words !== null && seat.state !== 'faulty'),
+  );
+  const answers = await Promise.all(credible.map(({ http }) => fetchAnswer(`${http}/v1/explain/${place}`, 1_000)));
+  const [best] = answers
+    .map((answer) => Object('json' in answer ? answer.json : null))
+    .filter(({ stage }) => stages.includes(stage))
+    .sort((a, b) => stages.indexOf(b.stage) - stages.indexOf(a.stage));
+  return best
+    ? json(200, best)
+    : problem('not-found', 'no HTTP API of a replica answers: start the console with --network');
+}

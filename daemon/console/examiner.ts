@@ -1,0 +1,148 @@
+// Compares the replicas' signed reports with the proofs and with each other. No I/O.
+
+import { equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { SeenSignatures } from '../../protocol/base/seen.ts';
+import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
+import type { Explanation } from '../../protocol/explanation.ts';
+import { signersOf } from '../../protocol/verify/epoch-chain.ts';
+import type { EpochDocument } from '../../protocol/verify/verify.ts';
+import { canDecide, verifyVotes } from '../../protocol/verify/verify-certificate.ts';
+import { decodeCertificate } from '../../protocol/wire/certificate.ts';
+import { answers, isBetweenViews } from '../why/diagnosis.ts';
+import type { Finding } from './feed.ts';
+import type { SelfReport } from './self-report.ts';
+
+/** Reports are made at different moments, so a shorter disagreement means nothing. */
+export const DISPUTE_MS = 1_250;
+const HASHES_MAX = 4_096;
+
+/** Examines the reports of one epoch. */
+export class Examiner {
+  readonly document: EpochDocument;
+  /** The highest proven block. */
+  head: EpochDocument['start'];
+  readonly #hashes = new Map<number, Hash>();
+  readonly #seen = new SeenSignatures(1_024);
+  /** A proven lie stays on record. */
+  readonly #lies = new Map<ReplicaId, string>();
+  #disputedSince = new Map<ReplicaId, number>();
+  #fork: Finding | null = null;
+
+  constructor(document: EpochDocument) {
+    this.document = document;
+    this.head = document.start;
+    this.#hashes.set(this.head.height, this.head.hash);
+  }
+
+  /** Returns the credible reports of this epoch, and the findings. `now` is monotonic. */
+  examine(all: ReadonlyMap<ReplicaId, SelfReport>, now: number): { reports: SelfReport[]; findings: Finding[] } {
+    const { epoch, members } = this.document;
+    const current = [...all].filter(([, { explanation }]) => explanation.epoch === epoch);
+    for (const [id, report] of current) this.#learn(id, report);
+    for (const [id, { explanation }] of current) this.#check(id, explanation);
+    const sound = current.filter(([id]) => !this.#lies.has(id));
+    const findings = this.#fork === null ? [] : [this.#fork];
+    const find = (code: string, id: ReplicaId, words: string) =>
+      findings.push({ code, who: [members[id]!.name], words: `${members[id]!.name} ${words}` });
+    for (const [id, lie] of this.#lies) find('false-picture', id, `lies about its state: it ${lie}`);
+    const before = this.#disputedSince;
+    this.#disputedSince = new Map();
+    const isDisputed = (id: ReplicaId) => now - (this.#disputedSince.get(id) ?? now) >= DISPUTE_MS;
+    for (const [id, { explanation }] of all) {
+      const others = sound.filter(([other]) => other !== id).map(([, report]) => report.explanation);
+      const dispute = this.#lies.has(id) ? null : this.#dispute(explanation, others);
+      if (dispute === null) continue;
+      this.#disputedSince.set(id, before.get(id) ?? now);
+      if (isDisputed(id)) find('disputed-picture', id, `is contradicted by the others: it ${dispute}`);
+    }
+    const credible = sound.filter(([id]) => !isDisputed(id)).map(([, report]) => report);
+    const reports = credible.map((report) => this.#corroborated(report, credible));
+    for (const [index, { explanation }] of credible.entries()) {
+      const accused = members.filter(
+        ({ id }) => explanation.proven.includes(id) && !reports[index]!.explanation.proven.includes(id),
+      );
+      if (accused.length > 0)
+        find(
+          'accused',
+          explanation.self,
+          `reports evidence against ${accused.map(({ name }) => name).join(', ')}, which is not confirmed`,
+        );
+    }
+    return { reports, findings };
+  }
+
+  #learn(id: ReplicaId, report: SelfReport): void {
+    if (report.certificate === null) return;
+    const certificate = decodeCertificate(report.certificate);
+    // Until the first block of an epoch, the newest certificate is from an earlier one.
+    if (!('refused' in certificate) && certificate.epoch < this.document.epoch) return;
+    const signers = signersOf(this.document, native, this.#seen);
+    if ('refused' in certificate || !canDecide(certificate, signers) || verifyVotes(certificate, signers) !== null) {
+      this.#lies.set(id, 'sent a certificate that proves no block');
+      return;
+    }
+    const { height, hash } = certificate;
+    if (!equalBytes(this.#hashes.get(height) ?? hash, hash))
+      this.#fork ??= {
+        code: 'fork',
+        who: [],
+        words: `the chain has forked: two blocks are certified at height ${height}`,
+      };
+    this.#hashes.set(height, hash);
+    if (this.#hashes.size > HASHES_MAX) this.#hashes.delete(this.#hashes.keys().next().value!);
+    if (height > this.head.height) this.head = { height, hash };
+  }
+
+  /** [CON-4] After a fork, honest replicas have different blocks. */
+  #check(id: ReplicaId, { self, peers, quorum, primary, height, hash }: Explanation): void {
+    const { members } = this.document;
+    const others = members.flatMap((member) => (member.id === id ? [] : member.id));
+    const isMember = self === id && peers.map(({ replica }) => replica).join() === others.join();
+    if (!isMember || primary >= members.length || quorum !== quorumsOf(this.document).quorum)
+      this.#lies.set(id, 'reported members or a quorum that this epoch does not have');
+    if (this.#fork === null && !equalBytes(this.#hashes.get(height) ?? hash, hash))
+      this.#lies.set(id, `reported another block at height ${height} than the proven one`);
+  }
+
+  /** [CON-5] Returns the claim that more than f others contradict, or null. A lower epoch, height or view is never disputed. */
+  #dispute(claim: Explanation, others: readonly Explanation[]): string | null {
+    const { epoch, self, height, view, primary, phase } = claim;
+    const many = (says: (other: Explanation) => boolean) => others.filter(says).length > quorumsOf(this.document).f;
+    if (epoch < this.document.epoch || !isByzantine(this.document.protocol)) return null;
+    if (epoch > this.document.epoch) return many(() => true) ? `reports epoch ${epoch} without a proof` : null;
+    const toldLess = (field: 'height' | 'view') => (other: Explanation) =>
+      other.peers.some((peer) => peer.replica === self && answers(other, peer) && peer[field] < claim[field]);
+    const isAlone = others.length >= quorumsOf(this.document).quorum && others.every((other) => other.height < height);
+    if (height > this.head.height && (isAlone || many(toldLess('height'))))
+      return `reports height ${height} without a proof`;
+    if (isBetweenViews(claim) || phase === 'quarantine') return null;
+    if (many((other) => other.view === view && other.primary !== primary))
+      return `reports another primary for view ${view}`;
+    return many((other) => other.view < view && toldLess('view')(other))
+      ? `reports view ${view}, but tells its peers a lower one`
+      : null;
+  }
+
+  /** [CON-5] Removes the claims about other members that may come from liars alone. */
+  #corroborated(report: SelfReport, reports: readonly SelfReport[]): SelfReport {
+    const all = reports.map((each) => each.explanation);
+    const { oneHonest, f } = quorumsOf(this.document);
+    const many = (says: (other: Explanation) => boolean) => all.filter(says).length >= oneHonest;
+    const { self, proven, disks, peers } = report.explanation;
+    const isAway = (id: ReplicaId) => {
+      if (all.some((other) => other.self === id)) return false;
+      const hears = (other: Explanation) => other.peers.some((peer) => peer.replica === id && answers(other, peer));
+      return !many(hears) && many((other) => !hears(other));
+    };
+    const low = [...new Set(disks.low)].filter((id) => id === self || many((other) => other.disks.low.includes(id)));
+    const explanation = {
+      ...report.explanation,
+      proven: proven.filter((id) => many((other) => other.proven.includes(id))),
+      disks: { low, lowMax: oneHonest > 1 ? f : disks.lowMax },
+      peers: peers.map((peer) => (isAway(peer.replica) ? { ...peer, connected: false } : peer)),
+    };
+    return { ...report, explanation };
+  }
+}

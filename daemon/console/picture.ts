@@ -1,0 +1,171 @@
+// Builds the parts of a picture that a replica and `synod console` share. A replica has one report, and the console has many.
+
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import { SeenSignatures, verifyOnce } from '../../protocol/base/seen.ts';
+import type { Member, ReplicaId } from '../../protocol/base/types.ts';
+import type { BlockHeader } from '../../protocol/chain/block.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { controlSigningBytes } from '../../protocol/epoch/control.ts';
+import type { Explanation } from '../../protocol/explanation.ts';
+import {
+  type Control,
+  decodeControl,
+  type EpochChain,
+  type EpochDocument,
+  signaturesNeeded,
+} from '../../protocol/verify/verify.ts';
+import { changeInWords } from '../why/change.ts';
+import { answers, type Cause, diagnose, isBetweenViews } from '../why/diagnosis.ts';
+import type { Margin } from '../why/margin.ts';
+import { age, causeWords, counted, headline, type Speech, speechOf } from '../why/words.ts';
+import type { ChangeUnderWay, Entry, Finding, Seat } from './feed.ts';
+import type { Ring } from './ring.ts';
+import type { SelfReport } from './self-report.ts';
+
+const DISK_WARNING_DAYS = 14;
+/** A waiting change appears in every picture, but its signatures are verified once. */
+const seen = new SeenSignatures(512);
+
+interface Known {
+  readonly genesis: Genesis;
+  readonly epochs: EpochChain;
+  readonly document: EpochDocument;
+  readonly ring: Ring;
+  readonly reports: readonly SelfReport[];
+  /** The explanation whose view is shown. */
+  readonly lead: Explanation | null;
+  readonly head: Pick<Explanation, 'height' | 'hash'>;
+  readonly margin: Margin;
+  readonly faulty: readonly ReplicaId[];
+}
+
+export function factsOf(known: Known) {
+  const { genesis, document, reports, lead, head, margin } = known;
+  const members = document.members.map((member) => seatOf(member, known));
+  const ages = reports.flatMap(({ oldestMs }) => oldestMs ?? []);
+  const controls = new Map(reports.flatMap((report) => report.controls).map((bytes) => [toHex(bytes), bytes]));
+  return {
+    at: Date.now(),
+    chain: { name: genesis.name, chainId: toHex(genesis.chainId), protocol: document.protocol },
+    quorum: quorumsOf(document).quorum,
+    mayFail: margin.mayFail,
+    members,
+    epoch: document.epoch,
+    view: lead?.view ?? 0,
+    primary: lead === null || isBetweenViews(lead) ? null : (members[lead.primary]?.name ?? null),
+    head: { height: head.height, hash: toHex(head.hash) },
+    waiting: {
+      bundles: Math.max(0, ...reports.map(({ explanation }) => explanation.pool.bundles)),
+      oldestMs: ages.length === 0 ? null : Math.max(...ages),
+    },
+    warnings: [...warningsOf(members, known)],
+    changes: [...controls.values()]
+      .map((bytes) => decodeControl(native.sha256, bytes))
+      .flatMap((control) => ('refused' in control ? [] : (changeOf('pool', control, document) ?? [])))
+      .filter(({ signed }) => signed.length > 0),
+  };
+}
+
+export const findingOf = (cause: Cause, speech: Speech): Finding => ({
+  code: cause.code,
+  who: cause.who.map(speech.nameOf),
+  words: causeWords(cause, speech),
+});
+
+export const blockEntry = (header: BlockHeader, hash: string, { members }: EpochDocument): Entry => ({
+  type: 'block',
+  at: Date.now(),
+  height: header.height,
+  hash,
+  proposer: members[header.proposer]?.name ?? '',
+  transactions: header.transactionCount,
+});
+
+/** [CON-6] Returns null unless the change would end this epoch. Only valid signatures count. */
+export function changeOf(
+  from: ChangeUnderWay['from'],
+  control: Control,
+  document: EpochDocument,
+): ChangeUnderWay | null {
+  const { body, digest, signatures } = control;
+  if (!equalBytes(body.chainId, document.chainId) || !equalBytes(body.epochHash, document.hash)) return null;
+  const message = controlSigningBytes(document.chainId, digest);
+  const [signed, unsigned]: [string[], string[]] = [[], []];
+  for (const { name, operatorKey } of document.members) {
+    if (operatorKey === undefined) continue;
+    const signature = signatures.find((each) => equalBytes(each.operatorKey, operatorKey))?.signature;
+    (signature && verifyOnce(native, seen, operatorKey, message, signature) ? signed : unsigned).push(name);
+  }
+  const { need } = signaturesNeeded(document);
+  return { from, epoch: document.epoch + 1, words: body.changes.map(changeInWords), signed, unsigned, need };
+}
+
+/** Returns the middle item, which a minority cannot push to an extreme. */
+export const median = <Item>(items: readonly Item[], rank: (item: Item) => number): Item | undefined =>
+  items.toSorted((a, b) => rank(a) - rank(b))[items.length >> 1];
+
+function seatOf({ id, name, publicKey }: Member, known: Known): Seat {
+  const { epochs, document, ring, reports, head, margin, faulty } = known;
+  const own = reports.find(({ explanation }) => explanation.self === id);
+  const views = reports.flatMap(({ explanation }) =>
+    explanation.peers
+      .filter(({ replica, heardAt }) => replica === id && heardAt !== null)
+      .map((peer) => ({ ...peer, msAgo: explanation.at - (peer.heardAt ?? 0), answers: answers(explanation, peer) })),
+  );
+  const position = own?.explanation ?? median(views, ({ height }) => height);
+  const votes = median(
+    views.flatMap((view) => view.votes ?? []),
+    ({ heard }) => heard,
+  );
+  const presence = own !== undefined || views.some((view) => view.answers) ? 'not-voting' : 'away';
+  const first = epochs.documents.find(({ members }) =>
+    members.some((each) => each.name === name && equalBytes(each.publicKey, publicKey)),
+  );
+  const names = document.members.map((member) => member.name);
+  return {
+    name,
+    publicKey: toHex(publicKey),
+    keyEpoch: (first ?? document).epoch,
+    state: faulty.includes(id) ? 'faulty' : margin.voting.includes(id) ? 'voting' : presence,
+    words: own ? headline(diagnose(own), own.explanation, speechOf(own.explanation, names)) : null,
+    view: position?.view ?? null,
+    height: position?.height ?? null,
+    hash: own ? toHex(own.explanation.hash) : null,
+    behindMs: position ? (position.height >= head.height ? 0 : ring.behindMs(position.height, Date.now())) : null,
+    heardMsAgo: own ? 0 : (median(views, ({ msAgo }) => msAgo)?.msAgo ?? null),
+    votes: votes ? { heard: votes.heard, of: votes.of } : null,
+    version: own?.version ?? null,
+    clockOffMs: own?.explanation.clock?.offMs ?? null,
+    diskLow: reports.some(({ explanation }) => explanation.disks.low.includes(id)),
+    diskFreeBytes: own?.disk?.freeBytes ?? null,
+  };
+}
+
+function* warningsOf(seats: readonly Seat[], { reports, document }: Known): Generator<Finding> {
+  for (const [id, { name, diskLow, clockOffMs }] of seats.entries()) {
+    const own = reports.find(({ explanation }) => explanation.self === id && explanation.peers.length > 0);
+    const days = own?.disk?.daysToFull ?? Number.POSITIVE_INFINITY;
+    const outlook = diskLow ? 'is nearly full' : `will be full within ${counted(days, 'day')} at this rate`;
+    if (diskLow || days <= DISK_WARNING_DAYS)
+      yield { code: 'disk', who: [name], words: `the disk of ${name} ${outlook}` };
+    const [off, allowed] = [Math.abs(clockOffMs ?? 0), own?.explanation.clock?.driftMsMax ?? 0];
+    if (off > allowed / 2)
+      yield {
+        code: 'clock',
+        who: [name],
+        words: `the clock of ${name} is ${age(off)} off, and the limit is ${age(allowed)}`,
+      };
+  }
+  const versions = new Set(seats.flatMap(({ version }) => version ?? []));
+  if (versions.size > 1)
+    yield { code: 'versions', who: [], words: `the members run different versions: ${[...versions].join(', ')}` };
+  const { need, operators } = signaturesNeeded(document);
+  if (need >= operators)
+    yield {
+      code: 'keys',
+      who: [],
+      words: `a change of members needs ${counted(need, 'operator key')} and ${operators} exist, so none may be lost`,
+    };
+}

@@ -1,0 +1,25 @@
+// The newest entries of the event feed. A reader keeps only its position.
+
+import { type Entry, RING_ENTRIES_MAX } from './feed.ts';
+
+export class Ring {
+  /** The number of entries ever added. */
+  end = 0;
+  readonly #entries: Entry[] = [];
+
+  add(entry: Entry): void {
+    this.end += 1;
+    if (this.#entries.push(entry) > RING_ENTRIES_MAX) this.#entries.shift();
+  }
+
+  /** Returns the entries that were added since `end` had this value, as far as they are kept. */
+  since(position: number): Entry[] {
+    return this.#entries.slice(Math.max(0, this.#entries.length - (this.end - position)));
+  }
+
+  /** Returns for how long a block above this height has been known. Null if the ring has none. */
+  behindMs(height: number, now: number): number | null {
+    const next = this.#entries.find((entry) => entry.type === 'block' && entry.height > height);
+    return next === undefined ? null : Math.max(0, now - next.at);
+  }
+}

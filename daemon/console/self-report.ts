@@ -1,0 +1,55 @@
+// A replica's report about itself, as JSON in an `explain-here` frame (docs/wire.md).
+
+import { z } from 'zod';
+import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { type Explanation, POOLED_CONTROLS_MAX } from '../../protocol/explanation.ts';
+import { diagnose } from '../why/diagnosis.ts';
+import { reportSchema } from '../why/schema.ts';
+import { causeWords, speechOf } from '../why/words.ts';
+
+export const COMMITS_MAX = 4;
+
+const count = z.int().min(0);
+const bytes = z
+  .string()
+  .transform((text) => fromHex(text))
+  .pipe(z.custom<Bytes>((value) => value !== undefined));
+
+const schema = reportSchema.extend({
+  version: z.string().regex(/^[\w.+-]{1,32}$/),
+  disk: z.object({ freeBytes: count, daysToFull: count.nullable() }).nullable(),
+  oldestMs: count.nullable(),
+  controls: z.array(bytes).max(POOLED_CONTROLS_MAX),
+  /** The newest certificate, and the header of the newest block. */
+  certificate: bytes.nullable(),
+  header: bytes.nullable(),
+  commits: z.array(z.object({ height: count, ms: count })).max(COMMITS_MAX),
+});
+
+export type SelfReport = Omit<z.output<typeof schema>, 'explanation'> & { readonly explanation: Explanation };
+
+export function encodeReport({ explanation, controls, certificate, header, ...rest }: SelfReport): Bytes {
+  return Buffer.from(
+    JSON.stringify({
+      ...rest,
+      explanation: { ...explanation, hash: toHex(explanation.hash) },
+      controls: controls.map((control) => toHex(control)),
+      certificate: certificate && toHex(certificate),
+      header: header && toHex(header),
+    }),
+  );
+}
+
+/** Returns null if the report is malformed, or cannot be diagnosed. */
+export function decodeReport(json: Bytes): SelfReport | null {
+  try {
+    const parsed = schema.parse(JSON.parse(new TextDecoder().decode(json)));
+    // The cast: the core's types for numbers differ in name only.
+    const explanation = { ...parsed.explanation, hash: fromHex(parsed.explanation.hash) } as unknown as Explanation;
+    const report = { ...parsed, explanation };
+    for (const cause of diagnose(report).causes) causeWords(cause, speechOf(explanation, []));
+    return report;
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,104 @@
+// GET /v1/events: server-sent updates for the console. No timer runs while there is no reader.
+
+import type { ServerResponse } from 'node:http';
+import { type Picture, UPDATE_MS } from '../console/feed.ts';
+import type { Ring } from '../console/ring.ts';
+import type { Exchange, Reply } from './exchange.ts';
+import { type Problem, problem } from './problem.ts';
+
+export const EVENT_LIMITS = { readersMax: 32, readersPerAddressMax: 8, stalledUpdatesMax: 20 } as const;
+
+export interface Feed {
+  readonly ring: Ring;
+  picture(): Picture;
+}
+
+interface Reader {
+  readonly exchange: Exchange;
+  readonly onSolvent: () => void;
+  response: ServerResponse | null;
+  /** The position in the ring. Null before the first update. */
+  position: number | null;
+  /** The number of updates in a row that the reader was not ready for. */
+  missed: number;
+}
+
+export class Events {
+  readonly #feed: Feed;
+  readonly #onError: (error: unknown) => void;
+  readonly #readers = new Set<Reader>();
+  #timer: NodeJS.Timeout | undefined;
+  /** The picture in JSON, which all readers share until the next tick. */
+  #picture: string | null = null;
+
+  constructor(feed: Feed, onError: (error: unknown) => void) {
+    this.#feed = feed;
+    this.#onError = onError;
+  }
+
+  /** [CON-2] */
+  answer(exchange: Exchange): Reply | Problem {
+    const own = [...this.#readers].filter((each) => each.exchange.address === exchange.address);
+    if (this.#readers.size >= EVENT_LIMITS.readersMax || own.length >= EVENT_LIMITS.readersPerAddressMax)
+      return problem('busy', 'too many readers of events: close a console', { retryAfterSeconds: 5 });
+    const reader: Reader = {
+      exchange,
+      response: null,
+      position: null,
+      missed: 0,
+      onSolvent: () => this.#update(reader),
+    };
+    this.#readers.add(reader);
+    this.#timer ??= setInterval(() => this.tick(), UPDATE_MS).unref();
+    void exchange.gone.then(() => this.#readers.delete(reader));
+    const stream = (response: ServerResponse) => {
+      reader.response = response;
+      this.#update(reader);
+    };
+    return { status: 200, contentType: 'text/event-stream', body: '', headers: { 'x-accel-buffering': 'no' }, stream };
+  }
+
+  tick(): void {
+    this.#picture = null;
+    if (this.#readers.size === 0) this.close();
+    for (const reader of this.#readers) {
+      if (reader.missed++ >= EVENT_LIMITS.stalledUpdatesMax) this.#end(reader);
+      else if (!reader.exchange.account.defers(reader.onSolvent)) this.#update(reader);
+    }
+  }
+
+  close(): void {
+    for (const reader of this.#readers) this.#end(reader);
+    clearInterval(this.#timer);
+    this.#timer = undefined;
+  }
+
+  #end(reader: Reader): void {
+    this.#readers.delete(reader);
+    reader.exchange.request.socket.destroy();
+  }
+
+  /** Writes nothing while an earlier update is unsent, so a reader holds at most one in memory. */
+  #update(reader: Reader): void {
+    const {
+      response,
+      position,
+      exchange: { account },
+    } = reader;
+    if (response === null || !this.#readers.has(reader) || (position !== null && response.writableLength > 0)) return;
+    try {
+      this.#picture ??= JSON.stringify(this.#feed.picture());
+    } catch (error) {
+      // A bug in the console must not stop a replica.
+      this.#onError(error);
+      this.#end(reader);
+      return;
+    }
+    const entries = JSON.stringify(this.#feed.ring.since(position ?? 0));
+    const text = `data: {"first":${position === null},"picture":${this.#picture},"entries":${entries}}\n\n`;
+    reader.position = this.#feed.ring.end;
+    reader.missed = 0;
+    account.surcharge(account.prices.lookup + 4 * text.length * account.prices.byte);
+    response.write(text);
+  }
+}

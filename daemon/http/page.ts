@@ -1,0 +1,56 @@
+// Serves the built page. Each file has its own route, so no request ever becomes a path on disk.
+
+import { existsSync, readdirSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { extname, join } from 'node:path';
+import { promisify } from 'node:util';
+import { gzip } from 'node:zlib';
+import { projectPath } from '../own-files.ts';
+import type { Route } from './exchange.ts';
+import { problem } from './problem.ts';
+
+export const PAGE_FOLDER = projectPath('dist/page');
+
+const types: Readonly<Record<string, string>> = {
+  '.html': 'text/html; charset=utf-8',
+  '.js': 'text/javascript; charset=utf-8',
+  '.css': 'text/css; charset=utf-8',
+  '.txt': 'text/plain; charset=utf-8',
+  '.svg': 'image/svg+xml',
+};
+
+/** [CON-1] */
+const headers = {
+  'content-security-policy':
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'",
+  'referrer-policy': 'no-referrer',
+  vary: 'accept-encoding',
+};
+
+/** Returns the names of the page's files. Empty if the page is not built. */
+export const pageFiles = (folder = PAGE_FOLDER): string[] =>
+  existsSync(join(folder, 'index.html')) ? readdirSync(folder).filter((name) => extname(name) in types) : [];
+
+export function pageRoutes(folder = PAGE_FOLDER): Route[] {
+  const routes = pageFiles(folder).map((name): Route => {
+    const load = async () => {
+      const plain = await readFile(join(folder, name));
+      return { plain, packed: await promisify(gzip)(plain, { level: 9 }) };
+    };
+    let loaded: ReturnType<typeof load> | undefined;
+    const answer: Route['answer'] = async ({ request }) => {
+      loaded ??= load();
+      const { plain, packed } = await loaded.catch((error) => {
+        loaded = undefined;
+        throw error;
+      });
+      const reply = { status: 200, contentType: types[extname(name)]!, body: plain, headers };
+      const takesGzip = /\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))/.test(String(request.headers['accept-encoding']));
+      return takesGzip ? { ...reply, body: packed, headers: { ...headers, 'content-encoding': 'gzip' } } : reply;
+    };
+    return { method: 'GET', path: name === 'index.html' ? '/' : `/${name}`, query: [], answer };
+  });
+  const answer = () => problem('not-found', 'the page is not built: run `npm run build`, and restart');
+  return routes.length > 0 ? routes : [{ method: 'GET', path: '/', query: [], answer }];
+}

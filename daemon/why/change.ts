@@ -1,0 +1,33 @@
+// Describes one change of an epoch.
+
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import type { Change } from '../../protocol/verify/verify.ts';
+
+export function changeInWords(change: Change): string {
+  switch (change.change) {
+    case 'add-member': {
+      const operator = change.operatorKey === null ? 'no operator' : `operator ${toHex(change.operatorKey)}`;
+      return `add member ${change.name}, key ${toHex(change.publicKey)}, ${operator}, ${change.address ?? 'no address'}`;
+    }
+    case 'remove-member':
+      return `remove member ${change.name}`;
+    case 'replace-replica-key':
+      return `member ${change.name}: new replica key ${toHex(change.publicKey)}`;
+    case 'replace-operator-key':
+      return `member ${change.name}: ${change.operatorKey === null ? 'no operator' : `new operator key ${toHex(change.operatorKey)}`}`;
+    case 'change-address':
+      return `member ${change.name}: ${change.address === null ? 'no address' : `address ${change.address}`}`;
+    case 'set-parameter':
+      return `parameter ${change.parameter} = ${change.value}`;
+    case 'set-policy':
+      return `policy: ${change.policy.signatures === 'quorum' ? 'a quorum' : change.policy.signatures} of the operators`;
+    case 'set-protocol':
+      return `protocol ${change.protocol}`;
+    case 'recover': {
+      const height = decodeHeader(change.header)?.height ?? 'none';
+      return `recovery: the epoch ends at block ${height}, ${toHex(blockHash(native.sha256, change.header))}`;
+    }
+  }
+}
