@@ -16,7 +16,11 @@ t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is 
   for (const name of names) net.start(name);
   await net.inEpoch(0, names);
   const signed = names.slice(0, 3);
-  const file = await net.change('node-0', signed.map((name) => `net/operators/${name}.key`), ['param', 'set', 'blockBundlesMax=512']);
+  const file = await net.change(
+    'node-0',
+    signed.map((name) => `net/operators/${name}.key`),
+    ['param', 'set', 'blockBundlesMax=512'],
+  );
   const program = new Program(['console', '--network', 'net', '--change', `${file}.1`], { cwd: net.dir });
   net.nodes.set('console', program);
   await net.eventually('a URL', async () => program.stdout + program.stderr !== '');
@@ -41,7 +45,9 @@ t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is 
       await net.eventually(type, async () => (await read(base)).entries.some((entry) => entry.type === type));
     t.match(await (await fetch(base)).text(), /<script/);
   }
-  await net.eventually('an explanation', async () => /"decided"/.test(await (await fetch(`${url}/v1/explain/${bundle}`)).text()));
+  await net.eventually('an explanation', async () =>
+    /"decided"/.test(await (await fetch(`${url}/v1/explain/${bundle}`)).text()),
+  );
   t.equal((await fetch(`${url}/v1/events`, { headers: { origin: 'http://other.example' } })).status, 403);
 
   for (const name of names.slice(2)) signal(name, 'SIGSTOP');

@@ -35,7 +35,13 @@ function pictureOf(claim: object, certificate: Certificate = proof(), ms = DISPU
   const rest = { draining: false, writingMs: 0, version: '1', disk: null, oldestMs: null, header: null };
   const answers = fx.members.map(({ id, name }) => {
     const explanation = { ...fx.calm(id), ...at(), ...(id === 3 ? claim : {}) };
-    const report = { ...rest, controls: [], commits: [], explanation, certificate: encodeCertificate(id === 3 ? certificate : proof()) };
+    const report = {
+      ...rest,
+      controls: [],
+      commits: [],
+      explanation,
+      certificate: encodeCertificate(id === 3 ? certificate : proof()),
+    };
     return [name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
   });
   const overview = new Overview(context.genesis, epochs);
@@ -79,10 +85,23 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
       },
     });
   const { chainId } = fx;
-  const request = { url: `ws://127.0.0.1:${port}`, chainId, epochs, crypto: native, timeoutMs: 30_000, signer: clientSigner(SecretKey.generate(), chainId) };
-  const pollers = [new Poller(names[1]!, { ...request, openSocket }), new Poller(names[2]!, { ...request, openSocket: openWebSocket })];
+  const request = {
+    url: `ws://127.0.0.1:${port}`,
+    chainId,
+    epochs,
+    crypto: native,
+    timeoutMs: 30_000,
+    signer: clientSigner(SecretKey.generate(), chainId),
+  };
+  const pollers = [
+    new Poller(names[1]!, { ...request, openSocket }),
+    new Poller(names[2]!, { ...request, openSocket: openWebSocket }),
+  ];
   while (pollers.some(({ problem }) => problem === 'silent')) await sleep(10);
-  t.same(pollers.map(({ problem, report }) => report ?? problem), ['report-stale', 'frame-signature']);
+  t.same(
+    pollers.map(({ problem, report }) => report ?? problem),
+    ['report-stale', 'frame-signature'],
+  );
   for (const poller of pollers) poller.close();
 });
 
@@ -125,8 +144,12 @@ t.test('[CON-2] the ring and the readers are bounded, readers pay, and stalled o
 
 t.test('[CON-1] only the files of the page are served, compressed and with a strict policy', async (t) => {
   const routes = pageRoutes(t.testdir({ 'index.html': 'page', 'main.js': '', 'replica.key': '' }));
-  t.same(routes.map(({ path }) => path), ['/', '/main.js']);
-  const ask = async (encoding: string) => (await routes[0]!.answer({ request: { headers: { 'accept-encoding': encoding } } } as never)) as Reply;
+  t.same(
+    routes.map(({ path }) => path),
+    ['/', '/main.js'],
+  );
+  const ask = async (encoding: string) =>
+    (await routes[0]!.answer({ request: { headers: { 'accept-encoding': encoding } } } as never)) as Reply;
   t.equal(String(gunzipSync((await ask('br, gzip')).body)), 'page');
   t.equal(String((await ask('gzip;q=0')).body), 'page');
   t.match((await ask('')).headers, { 'content-security-policy': "default-src 'none'; script-src 'self';" });

@@ -235,6 +235,8 @@ class TestCore implements Core {
     throw new Error('not asked for');
   }
 
+  explainPool = () => ({ oldestMs: null, controls: [] });
+
   explainBundle(): never {
     throw new Error('not asked for');
   }

@@ -140,7 +140,7 @@ export class Examiner {
     const explanation = {
       ...report.explanation,
       proven: proven.filter((id) => many((other) => other.proven.includes(id))),
-      disks: { low, lowMax: oneHonest > 1 ? f : disks.lowMax },
+      disks: { low, lowMax: f },
       peers: peers.map((peer) => (isAway(peer.replica) ? { ...peer, connected: false } : peer)),
     };
     return { ...report, explanation };

@@ -70,7 +70,9 @@ export class Overview {
       network.margin.voting.filter((id) => !liars.includes(id)),
       { members: members.length, quorum, votesCounted: network.margin.votesCounted },
     );
-    const lead = median(reports, ({ explanation }) => explanation.view)?.explanation ?? null;
+    const lead =
+      median(reports, ({ explanation }) => explanation.view + explanation.primary / members.length)?.explanation ??
+      null;
     const proven = [...new Set(reports.flatMap(({ explanation }) => explanation.proven))];
     // A member that only this console cannot use comes last, because the network is not affected.
     const said = network.causes.filter(({ cause }) => cause.code !== 'door-silent');

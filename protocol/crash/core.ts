@@ -16,7 +16,7 @@ import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverLedger } from '..
 import type { CoreOptions, Recovery } from '../engine/start.ts';
 import type { Peer } from '../engine/state.ts';
 import { blockClock } from '../engine/wall-clock.ts';
-import type { BundleExplanation, Explanation, HeightExplanation, Wait } from '../explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation, Wait } from '../explanation.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import { encodeBody } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';

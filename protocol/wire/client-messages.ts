@@ -200,7 +200,7 @@ export interface QueryExplain {
   readonly nonce: Bytes;
 }
 
-export const REPORT_BYTES_MAX = 768 << 10;
+export const REPORT_BYTES_MAX = 512 << 10;
 
 export interface ExplainHere {
   readonly kind: 'explain-here';
