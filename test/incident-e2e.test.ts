@@ -1,11 +1,12 @@
 // The incident page in Chromium, as `synod playground` serves it.
 // Suite: long, 15 s.
 
-import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { join } from 'node:path';
 import axe from 'axe-core';
 import t from 'tap';
 import { launchBrowser } from './support/browser.ts';
+import { Program } from './support/program.ts';
 import { recordOutage } from './support/recordings.ts';
 
 t.setTimeout(300_000);
@@ -14,7 +15,11 @@ t.test('open recordings, step through the outage, and drop a bad file', async (t
   t.setTimeout(300_000);
   const directory = join(t.testdir(), 'night');
   recordOutage(directory);
-  //SERVE
+  const server = new Program(['playground']);
+  t.teardown(() => void server.child.kill());
+  await Promise.race([once(server.child.stdout!, 'data'), server.ended]);
+  const url = /http:\S+/.exec(server.stdout)?.[0];
+  if (url === undefined) throw new Error(`no URL: ${server.stdout}${server.stderr}`);
   const browser = await launchBrowser();
   t.teardown(() => browser.close());
   const page = await browser.newPage();
@@ -24,13 +29,14 @@ t.test('open recordings, step through the outage, and drop a bad file', async (t
   page.on('console', (message) => message.type() === 'error' && errors.push(message.text()));
   await page.goto(new URL('#incident', url).href);
   await page.evaluate(axe.source);
-  const violations = () => page.evaluate('axe.run().then(({ violations }) => violations.map(({ id, nodes }) => id + nodes[0].html))');
+  const violations = () =>
+    page.evaluate('axe.run().then(({ violations }) => violations.map(({ id, nodes }) => id + nodes[0].html))');
   const click = (name: string) => page.getByRole('button', { name }).click();
-  const step = () => page.locator('[aria-label="This step"][aria-busy="false"] h2').innerText();
+  const step = () => page.locator('[aria-label="This step"][aria-busy="false"] h2').textContent();
 
   await page.getByLabel('Choose a folder').setInputFiles(directory);
   const first = await step();
-  t.match(await page.locator('h1').innerText(), /node-0/);
+  t.match(await page.locator('h1').textContent(), /node-0/);
   t.strictSame(await violations(), []);
   await click('Next step');
   t.not(await step(), first);
@@ -48,7 +54,7 @@ t.test('open recordings, step through the outage, and drop a bad file', async (t
     dataTransfer.items.add(new File(['hello'], '<i>notes.txt'));
     dispatchEvent(new DragEvent('drop', { dataTransfer }));
   }`);
-  t.match(await page.getByRole('alert').innerText(), /<i>notes.txt is left out.*recording-malformed/);
+  t.match(await page.getByRole('alert').textContent(), /<i>notes.txt is left out.*recording-malformed/);
   t.equal(await step(), first, 'the other files stay open');
   t.strictSame(await violations(), []);
   t.equal(await page.evaluate('document.documentElement.scrollWidth'), 375);

@@ -18,7 +18,11 @@ export function Incident() {
     setNotice(more.length === 0 ? 'No .flight file is in there.' : '');
     if (more.length > 0) setFiles([...(loaded?.tracks.map(({ file }) => file) ?? files), ...more]);
   };
-  const isOver = useDrop((data) => droppedFiles(data).then(add, (error: Error) => setNotice(sentence(`the folder cannot be searched: ${error.message}`))));
+  const isOver = useDrop((data) =>
+    droppedFiles(data).then(add, (error: Error) =>
+      setNotice(sentence(`the folder cannot be searched: ${error.message}`)),
+    ),
+  );
   useEffect(() => {
     const stop = new AbortController();
     setResult(null);
@@ -36,18 +40,28 @@ export function Incident() {
       {!isShown && (
         <div>
           <h1>What happened last night?</h1>
-          <p class="more">Every replica records what it receives. This page runs the same core on those inputs, message by message.</p>
+          <p class="more">
+            Every replica records what it receives. This page runs the same core on those inputs, message by message.
+          </p>
         </div>
       )}
       <div class={`incident-drop ${isShown ? 'slim' : ''} ${isOver ? 'over' : ''}`}>
         <p class={isShown ? 'soft' : 'do'} role="status">
-          {isShown ? summaryOf(loaded.tracks) : isLoading ? `Replaying ${count(files.length, 'file')}…` : 'Drop the flight recordings of one or several replicas here'}
+          {isShown
+            ? summaryOf(loaded.tracks)
+            : isLoading
+              ? `Replaying ${count(files.length, 'file')}…`
+              : 'Drop the flight recordings of one or several replicas here'}
         </p>
         {isLoading && <progress aria-label="Replayed" value={share} />}
         <div class="incident-row">
           <Chooser words={isShown || isLoading ? 'Add files' : 'Choose files'} onFiles={add} />
           <Chooser words={isShown || isLoading ? 'Add a folder' : 'Choose a folder'} onFiles={add} isFolder />
-          {(isShown || isLoading) && <button type="button" class="edge" onClick={() => setFiles([])}>{isShown ? 'Close' : 'Cancel'}</button>}
+          {(isShown || isLoading) && (
+            <button type="button" class="edge" onClick={() => setFiles([])}>
+              {isShown ? 'Close' : 'Cancel'}
+            </button>
+          )}
         </div>
         {!isShown && (
           <p class="soft">
@@ -57,12 +71,19 @@ export function Incident() {
           </p>
         )}
       </div>
-      {notice !== '' && <p class="incident-problems" role="alert">{notice} Choose a copy of a replica's data/recorder folder.</p>}
+      {notice !== '' && (
+        <p class="incident-problems" role="alert">
+          {notice} Choose a copy of a replica's data/recorder folder.
+        </p>
+      )}
       {loaded !== null && loaded.problems.length > 0 && (
         <div class="incident-problems" role="alert">
           {loaded.problems.map(({ file, code, words, remedy, steps }, index) => (
             <p key={index}>
-              <b>{file} {steps === 0 ? 'is left out.' : `is shown only up to step ${steps}.`}</b> {sentence(words)} {remedy} <span class="mono">[{code}]</span>
+              <b>
+                {file} {steps === 0 ? 'is left out.' : `is shown only up to step ${steps}.`}
+              </b>{' '}
+              {sentence(words)} {remedy} <span class="mono">[{code}]</span>
             </p>
           ))}
         </div>
@@ -78,11 +99,23 @@ function summaryOf(tracks: readonly Track[]): string {
   return `Replayed ${count(steps, 'step')} of ${count(members.size, 'replica')}, each with the recorded result.`;
 }
 
-function Chooser({ words, isFolder = false, onFiles }: { words: string; isFolder?: boolean; onFiles: (files: FlightFile[]) => void }) {
+function Chooser({
+  words,
+  isFolder = false,
+  onFiles,
+}: {
+  words: string;
+  isFolder?: boolean;
+  onFiles: (files: FlightFile[]) => void;
+}) {
   return (
     <label class="incident-choose">
       {words}
-      <input class="unseen" type="file" multiple {...{ webkitdirectory: isFolder }}
+      <input
+        class="unseen"
+        type="file"
+        multiple
+        {...{ webkitdirectory: isFolder }}
         onChange={({ currentTarget: input }) => {
           onFiles(chosenFiles(input.files ?? []));
           input.value = '';
@@ -102,7 +135,8 @@ function useDrop(onDrop: (data: DataTransfer) => void): boolean {
       setOver(event.type === 'dragover');
       if (event.type === 'drop' && event.dataTransfer !== null) onDrop(event.dataTransfer);
     };
-    for (const type of ['dragover', 'dragleave', 'drop'] as const) addEventListener(type, handle, { signal: stop.signal });
+    for (const type of ['dragover', 'dragleave', 'drop'] as const)
+      addEventListener(type, handle, { signal: stop.signal });
     return () => stop.abort();
   }, [onDrop]);
   return isOver;

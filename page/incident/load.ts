@@ -32,6 +32,9 @@ export interface Track {
   ending: 'closed' | 'open' | 'broken';
 }
 
+export const isSameProcess = ({ origin: a }: Track, { origin: b }: Track): boolean =>
+  a.head.member === b.head.member && a.head.startedAt === b.head.startedAt;
+
 export interface Problem {
   readonly file: string;
   readonly code: ProblemCode;
@@ -101,7 +104,8 @@ export async function load(
     } catch (error) {
       problems.push(problemOf(file.name, error, track?.survey.times.length));
     }
-    track?.survey.finish();
+    const before = tracks.at(-2);
+    track?.survey.finish(before && isSameProcess(before, track) ? before.survey.shiftMs : 0);
     bytes += file.size;
   }
   return { tracks: tracks.filter(({ survey }) => survey.times.length > 0), problems };

@@ -76,7 +76,7 @@ export function overviewOf(tracks: readonly Track[]): Overview {
   const [worst] = episodes.sort((a, b) => rank(b) - rank(a) || b.end - b.at - (a.end - a.at));
   return {
     names,
-    from: Math.min(...tracks.map((track) => timeOf(track, 1))),
+    from: 1000 * Math.floor(Math.min(...tracks.map((track) => timeOf(track, 1))) / 1000),
     to,
     timeline: {
       views: mergeViews(views, blocks),
@@ -100,7 +100,7 @@ function mergeViews(spans: readonly (ViewSpan & { epoch: number })[], blocks: re
       continue;
     }
     const ahead: number = active === undefined ? 1 : each.epoch - active.epoch || each.view - active.view;
-    if (each.primary === null ? ahead < 0 || isChanging : ahead <= 0) continue;
+    if (ahead <= 0 || (each.primary === null && isChanging)) continue;
     merged.push(each);
     if (each.primary !== null) active = each;
   }

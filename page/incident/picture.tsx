@@ -17,14 +17,28 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
   const points = placesOf(seats.length, width);
   const self = seats.findIndex(({ name }) => name === member);
   const colourOf = (id: number) => hue(names.indexOf(seats[id]!.name));
-  const shown = seats.map(({ name }) => frames.get(name)).map((each) => (each?.explanation.epoch === frame.explanation.epoch ? each : undefined));
-  const lacks = (a: number, b: number) => shown[a]?.explanation.peers.some(({ replica, connected }) => replica === b && !connected);
+  const shown = seats
+    .map(({ name }) => frames.get(name))
+    .map((each) => (each?.explanation.epoch === frame.explanation.epoch ? each : undefined));
+  const lacks = (a: number, b: number) =>
+    shown[a]?.explanation.peers.some(({ replica, connected }) => replica === b && !connected);
   return (
     <div ref={ref} class="stage">
       <svg viewBox={`0 0 ${width} ${HEIGHT}`} aria-label="The replicas and their connections">
-        {points.flatMap((to, b) => points.slice(0, b).map((from, a) => (shown[a] || shown[b]) && (
-          <path key={`${a} ${b}`} class={lacks(a, b) || lacks(b, a) ? 'wire cut' : 'wire'} d={`M${along(from, to, 0)}L${along(from, to, 1)}`} />
-        )))}
+        {points.flatMap((to, b) =>
+          points
+            .slice(0, b)
+            .map(
+              (from, a) =>
+                (shown[a] || shown[b]) && (
+                  <path
+                    key={`${a} ${b}`}
+                    class={lacks(a, b) || lacks(b, a) ? 'wire cut' : 'wire'}
+                    d={`M${along(from, to, 0)}L${along(from, to, 1)}`}
+                  />
+                ),
+            ),
+        )}
         {seats.map(({ id, name }) => {
           const own = shown[id];
           const block = own?.next.candidates.find(({ accepted }) => accepted) ?? own?.next.candidates[0];
@@ -33,14 +47,25 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
           const leads = own?.explanation.primary === id && !isBetweenViews(own.explanation);
           const y = points[id]![1] < HEIGHT / 2 ? -74 : 68;
           return (
-            <g key={id} class={own ? '' : 'dead'} transform={`translate(${points[id]})`} style={{ '--c': colourOf(id) }}>
+            <g
+              key={id}
+              class={own ? '' : 'dead'}
+              transform={`translate(${points[id]})`}
+              style={{ '--c': colourOf(id) }}
+            >
               {id === self && <circle class="halo" r={51} stroke="var(--ink)" />}
               <circle class="body" r={28} />
               {own && isPbft && <Ring radius={35} members={seats.length} voters={prepares} colourOf={colourOf} />}
               {own && <Ring radius={isPbft ? 43 : 37} members={seats.length} voters={commits} colourOf={colourOf} />}
-              <text class={own && own.next.height > 9999 ? '' : 'height'} y={6}>{own ? `${(block ? own.next : own.explanation).height}` : '?'}</text>
-              <text class="name" y={y}>{leads ? `${name} · primary` : name}</text>
-              <text class="soft" y={y + 16}>{!own ? 'not recorded' : block ? votes : `${own.explanation.phase}`.replace('-', ' ')}</text>
+              <text class={own && own.next.height > 9999 ? '' : 'height'} y={6}>
+                {own ? `${(block ? own.next : own.explanation).height}` : '?'}
+              </text>
+              <text class="name" y={y}>
+                {leads ? `${name} · primary` : name}
+              </text>
+              <text class="soft" y={y + 16}>
+                {!own ? 'not recorded' : block ? votes : `${own.explanation.phase}`.replace('-', ' ')}
+              </text>
             </g>
           );
         })}
@@ -53,15 +78,23 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
             const [[x, y], half] = [on(0.45), label.length * 3.6 + 7];
             return (
               <g key={id} style={{ '--c': colourOf(id) }}>
-                <path stroke="var(--c)" stroke-width={2} d={`M${on(0)}L${on(0.95)}M${on(0.9, 4)}L${on(0.95)}L${on(0.9, -4)}z`} />
+                <path
+                  stroke="var(--c)"
+                  stroke-width={2}
+                  d={`M${on(0)}L${on(0.95)}M${on(0.9, 4)}L${on(0.95)}L${on(0.9, -4)}z`}
+                />
                 <rect x={x - half} y={y - 10} width={2 * half} height={20} rx={5} />
-                <text class="mono" x={x} y={y + 4}>{label}</text>
+                <text class="mono" x={x} y={y + 4}>
+                  {label}
+                </text>
               </g>
             );
           })}
         </g>
       </svg>
-      <p class="legend soft small">{isPbft ? 'Inner ring: prepares. Outer ring: commits.' : 'Ring: votes.'} Dashed line: no connection.</p>
+      <p class="legend soft small">
+        {isPbft ? 'Inner ring: prepares. Outer ring: commits.' : 'Ring: votes.'} Dashed line: no connection.
+      </p>
     </div>
   );
 }

@@ -9,7 +9,7 @@ import { actionWords, headline, networkHeadline, speechOf } from '../../daemon/w
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import type { Seat, Verdict } from '../model.ts';
-import type { Pace, Track } from './load.ts';
+import { isSameProcess, type Pace, type Track } from './load.ts';
 import { namesOf, reportOf } from './survey.ts';
 
 /** The frames that are kept for each member, so that a step back seldom needs a replay. */
@@ -101,7 +101,7 @@ export class Player {
     if (at <= timeOf(track, track.survey.times.length)) return true;
     if (next === undefined || track.ending !== 'closed' || at > timeOf(next, 1)) return false;
     const [a, b] = [track.origin.head, next.origin.head];
-    return a.member === b.member && a.startedAt === b.startedAt && a.number + 1 === b.number && b.missed === 0;
+    return isSameProcess(track, next) && a.number + 1 === b.number && b.missed === 0;
   }
 
   #doneAt(index: number, { track, step }: Place): number {

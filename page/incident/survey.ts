@@ -4,7 +4,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { type Cursor, Unplayable } from '../../daemon/replay/cursor.ts';
 import type { Origin } from '../../daemon/replay/origin.ts';
 import type { ReplayedStep } from '../../daemon/replay/replay.ts';
-import { type CauseCode, diagnose, isBetweenViews, isDiskStop } from '../../daemon/why/diagnosis.ts';
+import { type CauseCode, diagnose, isDiskStop, waitBetweenViews } from '../../daemon/why/diagnosis.ts';
 import { causeWords, speechOf } from '../../daemon/why/words.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import type { BlockMark, TransactionMark, ViewSpan } from '../model.ts';
@@ -14,8 +14,8 @@ export const SAMPLES_MAX = 2048;
 const WAITING_MAX = 4096;
 /** Between events, a replica is diagnosed this often. */
 const LOOK_MS = 50;
-/** A smaller difference between clocks may be only the network's delay. */
-const SKEW_MS_MIN = 250;
+/** A peer's time arrives late by the network's delay, and may then wait for the next heartbeat. */
+const DELAY_MS = 250;
 /** Half of the range of a Date, which leaves room for a clock's correction. */
 const TIME_MAX = 4e15;
 const blocking: readonly CauseCode[] = [
@@ -72,7 +72,7 @@ export const namesOf = ({ document }: Origin): string[] => document.members.map(
 /** All times are on the replica's own clock. */
 export class Survey {
   readonly times: number[] = [];
-  /** For each step: true if it only exchanged heartbeats, or only time passed. */
+  /** For each step: true if it only exchanged heartbeats, or only time passed, and no trouble began. */
   readonly quiet: boolean[] = [];
   readonly views = new Samples<ViewSpan>(({ at }) => at);
   readonly blocks = new Samples<BlockMark>(({ transactions }) => transactions);
@@ -88,9 +88,11 @@ export class Survey {
   #lookedAt = -Infinity;
   #trouble: Trouble | null = null;
   #isStarting: boolean;
+  readonly #skewMsMin: number;
 
   constructor(origin: Origin, initial: Explanation) {
     this.#names = namesOf(origin);
+    this.#skewMsMin = DELAY_MS + origin.genesis.parameters.heartbeatMs;
     this.#isStarting = initial.peers.every(({ heardAt }) => heardAt === null);
   }
 
@@ -104,18 +106,19 @@ export class Survey {
     const isEvent = ready?.events.some(({ type }) => type !== 'prepared') || inputs.some((input) => 'peer' in input);
     if (ready !== null && (isEvent || now - this.#lookedAt >= LOOK_MS)) this.#look(now, core.explain());
     this.times.push(now);
-    this.quiet.push(isQuiet(step));
+    this.quiet.push(isQuiet(step) && this.#trouble?.step !== this.times.length);
   }
 
-  finish(): void {
+  /** Keeps `shiftMs`, that of the previous segment of this process, unless the clock clearly differs. */
+  finish(shiftMs: number): void {
     for (const at of this.#waiting.values()) this.transactions.add({ at, tookMs: null });
     this.#waiting.clear();
     const shifts = this.#shifts.items
       .splice(0)
       .map(({ ms }) => ms)
       .sort((a, b) => a - b);
-    const median = shifts[shifts.length >> 1] ?? 0;
-    if (Math.abs(median) >= SKEW_MS_MIN && Math.abs(median) <= TIME_MAX) this.shiftMs = median;
+    const median = shifts[shifts.length >> 1] ?? shiftMs;
+    this.shiftMs = Math.abs(median - shiftMs) >= this.#skewMsMin && Math.abs(median) <= TIME_MAX ? median : shiftMs;
   }
 
   #follow({ now, inputs, ready }: ReplayedStep): void {
@@ -141,12 +144,15 @@ export class Survey {
 
   #look(at: number, explanation: Explanation): void {
     this.#lookedAt = at;
-    const { view, clock, pool, inFlight } = explanation;
+    const { clock, pool, inFlight } = explanation;
     // The remaining bundles were refused, or were decided before they arrived.
     if (pool.bundles === 0 && inFlight === 0) this.#waiting.clear();
     if (this.#wallAheadMs !== null && typeof clock?.offMs === 'number')
       this.#shifts.add({ at, ms: this.#wallAheadMs - clock.offMs });
-    const primary = isBetweenViews(explanation) ? null : explanation.primary;
+    const wait = waitBetweenViews(explanation);
+    const primary = wait === undefined ? explanation.primary : null;
+    // Between views, this is the view that the replica waits for.
+    const view = wait?.what === 'leader' ? explanation.view + 1 : (wait ?? explanation).view;
     const last = this.views.items.at(-1);
     if (last?.view !== view || last.primary !== primary) this.views.add({ at, view, primary });
 

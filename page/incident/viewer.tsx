@@ -1,18 +1,19 @@
 // Shows one moment of the recordings, with the controls that move it.
 
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { isByzantine } from '../../protocol/base/modes.ts';
 import { duration, list, sentence } from '../format.ts';
 import { Headline } from '../views/headline.tsx';
 import { Seats, Who } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
-import { isByzantine } from '../../protocol/base/modes.ts';
-import { DRAWN_MAX, Picture } from './picture.tsx';
 import { paced } from './browser.ts';
 import { type Problem, problemOf, type Track } from './load.ts';
 import { type Episode, endOf, overviewOf } from './overview.ts';
+import { DRAWN_MAX, Picture } from './picture.tsx';
 import { type Moment, type Place, Player, timeOf } from './player.ts';
 
 const SPAN_MS_MIN = 100;
+const LONG_MS = 10_000;
 /** The time that is shown before and after an episode, at least. */
 const CONTEXT_MS = 15_000;
 const kinds = { outage: 'Outage', degraded: 'Degraded', start: 'Start' };
@@ -38,7 +39,8 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   const zoom = (middle: number, wanted: number) => {
     const length = Math.round(Math.min(to - from, Math.max(SPAN_MS_MIN, wanted)));
     const start = Math.round(Math.max(from, Math.min(to - length, middle - length / 2)));
-    setRange([start, start + length]);
+    // Ticks count from the start, and a long axis labels them in whole seconds.
+    setRange([length > LONG_MS ? start - (start % 1000) : start, start + length]);
   };
   const go = (next: Place | null) => {
     if (next === null) return;
@@ -57,7 +59,10 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   const [previous, next] = [player.beside(place, -1, skipQuiet), player.beside(place, 1, skipQuiet)];
   const who = (name: string) => <Who id={names.indexOf(name)} name={name} />;
 
-  if (problem !== null) return <Headline tone="bad" words={`${problem.file} cannot be replayed; ${problem.words}`} action={problem.remedy} />;
+  if (problem !== null)
+    return (
+      <Headline tone="bad" words={`${problem.file} cannot be replayed; ${problem.words}`} action={problem.remedy} />
+    );
   if (moment === null) return <progress aria-label="Replaying to this moment" value={share ?? 0} />;
   const { frame, frames, verdict } = moment;
   const seats = moment.seats.map((seat) => ({ ...seat, id: names.indexOf(seat.name) }));
@@ -69,38 +74,91 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
       </div>
       <section class="sheet" aria-label="Time">
         <div class="incident-row incident-controls">
-          <button type="button" class="solid" disabled={outage === null} onClick={() => outage && jump(outage)}>{outage === null ? 'No outage found' : 'Jump to the outage'}</button>
-          <button type="button" class="edge" aria-disabled={previous === null} onClick={() => go(previous)}>Previous step</button>
-          <button type="button" class="edge" aria-disabled={next === null} onClick={() => go(next)}>Next step</button>
-          <label><input type="checkbox" checked={skipQuiet} onChange={() => setSkipQuiet(!skipQuiet)} /> Skip heartbeats</label>
+          <button type="button" class="solid" disabled={outage === null} onClick={() => outage && jump(outage)}>
+            {outage === null ? 'No outage found' : 'Jump to the outage'}
+          </button>
+          <button type="button" class="edge" aria-disabled={previous === null} onClick={() => go(previous)}>
+            Previous step
+          </button>
+          <button type="button" class="edge" aria-disabled={next === null} onClick={() => go(next)}>
+            Next step
+          </button>
+          <label>
+            <input type="checkbox" checked={skipQuiet} onChange={() => setSkipQuiet(!skipQuiet)} /> Skip heartbeats
+          </label>
           <b>{dateOf(moment.at)} UTC</b>
-          <button type="button" class="edge" aria-disabled={span <= SPAN_MS_MIN} onClick={() => zoom(at, span / 4)}>Zoom in</button>
-          <button type="button" class="edge" aria-disabled={span >= to - from} onClick={() => zoom(at, span * 4)}>Zoom out</button>
+          <button type="button" class="edge" aria-disabled={span <= SPAN_MS_MIN} onClick={() => zoom(at, span / 4)}>
+            Zoom in
+          </button>
+          <button type="button" class="edge" aria-disabled={span >= to - from} onClick={() => zoom(at, span * 4)}>
+            Zoom out
+          </button>
           {share !== null && <progress aria-label="Replaying to this moment" value={share} />}
         </div>
-        <TimeAxis timeline={timeline} names={names} from={left} to={right} now={to} cursor={at} label={(time) => clockOf(time).slice(0, span > 10_000 ? 8 : 12)} onSeek={seek} />
-        <input type="range" aria-label="Moment" aria-valuetext={clockOf(at)} max={1000}
+        <TimeAxis
+          timeline={timeline}
+          names={names}
+          from={left}
+          to={right}
+          now={to}
+          cursor={at}
+          label={(time) => clockOf(time).slice(0, span > LONG_MS ? 8 : 12)}
+          onSeek={seek}
+        />
+        <input
+          type="range"
+          aria-label="Moment"
+          aria-valuetext={clockOf(at)}
+          max={1000}
           value={(1000 * ((sought ?? at) - left)) / Math.max(1, span)}
-          onInput={({ currentTarget }) => seek(left + (span * currentTarget.valueAsNumber) / 1000)} />
+          onInput={({ currentTarget }) => seek(left + (span * currentTarget.valueAsNumber) / 1000)}
+        />
       </section>
       <div class="incident-pair">
-        {seats.length <= DRAWN_MAX && <div class="sheet playground incident-picture"><Picture moment={moment} names={names} isPbft={isByzantine(tracks[moment.place.track]!.origin.document.protocol)} /></div>}
-        <section class="sheet incident-step" aria-label="This step" aria-live="polite" aria-busy={moment.place !== place}>
-          <h2>Step {frame.name} of {who(moment.member)}</h2>
+        {seats.length <= DRAWN_MAX && (
+          <div class="sheet playground incident-picture">
+            <Picture
+              moment={moment}
+              names={names}
+              isPbft={isByzantine(tracks[moment.place.track]!.origin.document.protocol)}
+            />
+          </div>
+        )}
+        <section
+          class="sheet incident-step"
+          aria-label="This step"
+          aria-live="polite"
+          aria-busy={moment.place !== place}
+        >
+          <h2>
+            Step {frame.name} of {who(moment.member)}
+          </h2>
           <Lines title="Inputs" lines={frame.inputs} empty="time passed" />
           <Lines title="Results" lines={frame.effects} empty="nothing to send or write" />
         </section>
-        <section class="sheet" aria-label="Replicas">
+        <section class="sheet incident-replicas" aria-label="Replicas">
           <h2>Each replica at this moment</h2>
           <table>
-            <thead><tr><th>Replica</th><th>View</th><th>Height</th><th>Pool</th><th>Why</th></tr></thead>
+            <thead>
+              <tr>
+                <th>Replica</th>
+                <th>View</th>
+                <th>Height</th>
+                <th>Pool</th>
+                <th>Why</th>
+              </tr>
+            </thead>
             <tbody>
               {[...new Set([...seats.map(({ name }) => name), ...frames.keys()])].map((name) => {
                 const own = frames.get(name);
                 return (
                   <tr key={name}>
                     <td>{who(name)}</td>
-                    {own === undefined ? <td colSpan={4} class="soft">Not recorded at this moment.</td> : (
+                    {own === undefined ? (
+                      <td colSpan={4} class="soft">
+                        Not recorded at this moment.
+                      </td>
+                    ) : (
                       <>
                         <td>{`${own.explanation.view}`}</td>
                         <td>{`${own.explanation.height}`}</td>
@@ -121,9 +179,18 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
           {episodes.length === 0 && <p class="soft">No recorded replica had any.</p>}
           <div class="incident-troubles">
             {episodes.map((episode) => (
-              <button key={`${episode.kind} ${episode.at}`} type="button" aria-current={episode.at <= at && at <= episode.end} onClick={() => jump(episode)}>
-                <b>{kinds[episode.kind]}, {duration(episode.end - episode.at)}</b>{' '}
-                <span class="soft">from {clockOf(episode.at)} at {list([...episode.members].sort())}</span>
+              <button
+                key={`${episode.kind} ${episode.at}`}
+                type="button"
+                aria-current={episode.at <= at && at <= episode.end}
+                onClick={() => jump(episode)}
+              >
+                <b>
+                  {kinds[episode.kind]}, {duration(episode.end - episode.at)}
+                </b>{' '}
+                <span class="soft">
+                  from {clockOf(episode.at)} at {list([...episode.members].sort())}
+                </span>
                 <br />
                 {episode.words}
               </button>
@@ -133,13 +200,22 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
         <section class="sheet" aria-label="Recordings">
           <h2>Recordings</h2>
           <table>
-            <thead><tr><th>Replica</th><th>Segment</th><th>Covers</th></tr></thead>
+            <thead>
+              <tr>
+                <th>Replica</th>
+                <th>Segment</th>
+                <th>Covers</th>
+              </tr>
+            </thead>
             <tbody>
               {tracks.map((track, index) => (
                 <tr key={index}>
                   <td>{who(track.origin.head.member)}</td>
                   <td>{track.origin.head.number}</td>
-                  <td>{clockOf(timeOf(track, 1))} to {clockOf(endOf(track))}<p class="soft small">{remarksOf(track)}</p></td>
+                  <td>
+                    {clockOf(timeOf(track, 1))} to {clockOf(endOf(track))}
+                    <p class="soft small">{remarksOf(track)}</p>
+                  </td>
                 </tr>
               ))}
             </tbody>
@@ -154,15 +230,25 @@ function Lines({ title, lines, empty }: { title: string; lines: readonly string[
   return (
     <div>
       <h3 class="soft small">{title}</h3>
-      <ul>{(lines.length === 0 ? [empty] : lines).map((line, index) => <li key={index}>{line}</li>)}</ul>
+      <ul>
+        {(lines.length === 0 ? [empty] : lines).map((line, index) => (
+          <li key={index}>{line}</li>
+        ))}
+      </ul>
     </div>
   );
 }
 
 function remarksOf({ origin: { head }, survey: { shiftMs, threw }, ending }: Track): string {
-  const remarks = [`synod ${head.software.slice(0, 40)}`, threw === '' ? endings[ending] : 'the core threw in the last step'];
+  const remarks = [
+    `synod ${head.software.slice(0, 40)}`,
+    threw === '' ? endings[ending] : 'the core threw in the last step',
+  ];
   if (head.missed > 0) remarks.push(`${head.missed} steps before it are not recorded (${head.gap})`);
-  if (shiftMs !== 0) remarks.push(`shown ${duration(Math.abs(shiftMs))} ${shiftMs > 0 ? 'later' : 'earlier'}, to match the other clocks`);
+  if (shiftMs !== 0)
+    remarks.push(
+      `shown ${duration(Math.abs(shiftMs))} ${shiftMs > 0 ? 'later' : 'earlier'}, to match the other clocks`,
+    );
   return remarks.join('; ');
 }
 
