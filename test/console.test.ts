@@ -18,21 +18,24 @@ import { pageRoutes } from '../daemon/http/page.ts';
 import { clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
+import { protocols } from '../protocol/base/modes.ts';
 import { controlSigningBytes } from '../protocol/epoch/control.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
 import { decodeFrame, encodeCertificate } from '../protocol/wire/codec.ts';
 import { context, world } from './support/gateway-world.ts';
+import { begin } from './support/why-cluster.ts';
 import * as fx from './support/wire-fixtures.ts';
 
 const epochs = new EpochChain(context);
 const names = fx.members.map(({ name }) => name);
 const [low, high] = fx.chain(2);
 const at = (block = high!) => ({ height: block.header.height, hash: block.hash });
-const proof = (block = high!) => fx.certificate('commit', block);
+const proof = (block = high!) => fx.certificate(block);
+
+const rest = { draining: false, writingMs: 0, version: '1', disk: null, oldestMs: null, header: null };
 
 /** Returns the picture after the last member has made this claim for `ms`. */
 function pictureOf(claim: object, certificate: Certificate = proof(), ms = DISPUTE_MS): Picture {
-  const rest = { draining: false, writingMs: 0, version: '1', disk: null, oldestMs: null, header: null };
   const answers = fx.members.map(({ id, name }) => {
     const explanation = { ...fx.calm(id), ...at(), ...(id === 3 ? claim : {}) };
     const report = {
@@ -72,8 +75,20 @@ t.test('[CON-5] the others contradict a lasting claim, but not a member that is 
   t.same([blame(slander), slander.mayFail, slander.level], [[`accused ${names[3]}`], 1, 'warning']);
 });
 
+t.test('[CON-4] the reports of every protocol are accepted', async (t) => {
+  for (const protocol of protocols) {
+    const { genesis, nodes } = begin({ protocol }).cluster;
+    const answers = nodes.map(({ id, core }) => {
+      const report = { ...rest, controls: [], commits: [], explanation: core!.explain(), certificate: null };
+      return [genesis.members[id]!.name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
+    });
+    const overview = new Overview(genesis, new EpochChain({ genesis, crypto: native }));
+    t.same(overview.update(new Map(answers), 0).causes, [], protocol);
+  }
+});
+
 t.test('[CON-3] a report needs the key of the member and the nonce of the query', async (t) => {
-  const { port } = await world(t);
+  const { port } = (await world(t)).transport;
   let recorded: Uint8Array | undefined;
   const openSocket: OpenSocket = (url, events) =>
     openWebSocket(url, {

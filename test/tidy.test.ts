@@ -29,7 +29,19 @@ interface Import {
   readonly typeOnly: boolean;
 }
 
-const production = ['bench', 'client', 'crypto', 'daemon', 'examples', 'keys', 'loop', 'page', 'protocol', 'sim', 'storage'];
+const production = [
+  'bench',
+  'client',
+  'crypto',
+  'daemon',
+  'examples',
+  'keys',
+  'loop',
+  'page',
+  'protocol',
+  'sim',
+  'storage',
+];
 const sources = production.flatMap((folder) => sourcesIn(folder));
 const tests = sourcesIn('test');
 const byPath = new Map(sources.map((source) => [source.path, source]));

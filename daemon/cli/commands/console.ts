@@ -57,7 +57,10 @@ async function watch(options: NetworkOptions & { readonly port: number; readonly
   await writeLine(`The console is at ${url}#console (Ctrl-C ends it).`);
   const pollers = pollersOf(network);
   for (;;) {
+    const before = latest.causes[0]?.code;
     latest = overview.update(pollers(), performance.now());
+    // A new cause does not wait for the next regular update.
+    if (latest.causes[0]?.code !== before) events.tick();
     await sleep(POLL_MS / 2);
   }
 }
