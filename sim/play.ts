@@ -54,6 +54,8 @@ export interface Decision {
   readonly height: number;
   readonly hash: string;
   readonly proposer: number;
+  /** The signers of the commit certificate, if the block has one. */
+  readonly commits: readonly number[];
   readonly transactions: number;
 }
 
@@ -216,9 +218,10 @@ class Player {
   #collect(): void {
     const [cluster, at] = [this.#cluster, this.#now];
     for (const [id, delivered] of cluster.delivered.entries())
-      for (const { block } of delivered.splice(0)) {
+      for (const { block, certificate } of delivered.splice(0)) {
         const { height, proposer, transactionCount: transactions } = block.header;
-        this.#decisions.push({ at, id, height, proposer, transactions, hash: toHex(block.hash) });
+        const commits = certificate?.phase === 'commit' ? certificate.signatures.map(({ replica }) => replica) : [];
+        this.#decisions.push({ commits, at, id, height, proposer, transactions, hash: toHex(block.hash) });
       }
     for (const each of this.#transactions)
       if (each.doneAt === null && cluster.placeOf(toHex(each.bundle.digest)) !== undefined) each.doneAt = at;

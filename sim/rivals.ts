@@ -12,7 +12,7 @@ import type { CertifiedBlock } from '../protocol/wire/replica-messages.ts';
 
 export class Rivals {
   /** Follows the decided chain, so that the rivals are valid. */
-  readonly #ledger: Ledger;
+  #ledger: Ledger;
   readonly #blocks = new Map<string, Block>();
   /** By the hash of the proposed block. Null if no rival could be built. */
   readonly #rivals = new Map<string, Block | null>();
@@ -34,6 +34,7 @@ export class Rivals {
       const extension = block && this.#ledger.extend([], block);
       if (extension === undefined || 'refused' in extension) return;
       this.#ledger.apply(extension);
+      if (extension.next !== null) this.#ledger = this.#ledger.();
     }
   }
 

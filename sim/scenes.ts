@@ -13,7 +13,7 @@ export const SCENE_NAMES = ['well', 'dies', 'stories', 'gone', 'forgets', 'joins
 export type SceneName = (typeof SCENE_NAMES)[number];
 
 const UNNOTICED =
-  'node-1 is the only honest replica that keeps a chain. It decides other blocks than node-0, and nobody notices.';
+  'node-1 is the only honest replica that keeps a chain. It decides other blocks than node-0, so their clients see two chains.';
 
 /** False if the scene needs a verb that its protocol lacks. */
 export const canRun = ({ script }: Scene): boolean => script.acts.every(({ verb }) => applies(verb, script.protocol));
@@ -58,7 +58,7 @@ export function sceneOf(name: SceneName, protocol: Protocol): Scene {
           : 'node-3 loses its disk. It copies the chain, and votes again only when it cannot contradict a forgotten vote.',
         [act(1_200, 'forget', 3)],
         4,
-        10_000,
+        16_000,
       );
     case 'joins':
       return scene(

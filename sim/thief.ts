@@ -18,7 +18,7 @@ export class Thief {
   readonly misses = new Map<number, number>();
   readonly #cluster: Cluster;
   readonly #rivals: Rivals;
-  /** In crash-fault mode: the other value, by the hash of the proposed one. */
+  /** In crash-fault mode: maps the hashes of a value and its rival to each other. */
   readonly #values = new Map<string, Hash>();
   #conspiracy: Tamper | null = null;
 
@@ -51,6 +51,9 @@ export class Thief {
     let said: ReplicaMessage | null = message;
     if (this.#conspiracy !== null) said = this.#conspiracy(from, to, message);
     else if (byzantine.has(from) && !byzantine.has(to) && this.deceived.has(to)) said = this.#retold(from, message);
+    // A liar's own core must not notice the lie, so it reads its victim's votes translated back.
+    else if (message.kind === 'accepted' && byzantine.has(to) && !byzantine.has(from) && this.deceived.has(from))
+      said = this.#retold(from, message);
     if (said !== message && said?.kind === 'pre-prepare') this.invented.add(toHex(said.block.hash));
     return said;
   };
@@ -88,7 +91,7 @@ export class Thief {
   /** A crash-fault value does not commit to the log, so another time makes another valid value. */
   #other(value: Block): Block {
     const other = spoilt(value);
-    this.#values.set(toHex(value.hash), other.hash);
+    this.#values.set(toHex(value.hash), other.hash).set(toHex(other.hash), value.hash);
     this.invented.add(toHex(other.hash));
     return other;
   }

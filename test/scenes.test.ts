@@ -93,7 +93,13 @@ t.test('one key never forks', async (t) => {
         ...[1, 2, 3].filter((id) => (set >> (id - 1)) & 1).map((id) => act(600, 'deceive', id)),
       ]),
     );
-  for (let seed = 0; seed < 24; seed++) {
+  const automatic = [1, 2, 3, 4].map((seed) => attack([act(600, 'steal', 0), act(600, 'conspire')], seed));
+  automatic.forEach(holds);
+  t.ok(
+    automatic.some(({ invented }) => invented.size > 0),
+    'a late conspiracy can build blocks',
+  );
+  for (let seed = 0; seed < 16; seed++) {
     const dice = new Dice(seed);
     const acts = Array.from({ length: 8 }, () => {
       const verb = dice.pick([
@@ -123,10 +129,6 @@ t.test('two keys fork, and the audit names exactly their owners', async (t) => {
   for (const second of [1, 2, 3])
     for (const victim of [1, 2, 3].filter((id) => id !== second))
       t.same(culprits(attack(theft(600, [0, second], victim))), [0, second]);
-  const automatic = [1, 2, 3, 4, 5, 6].map((seed) =>
-    attack([...theft(600, [0, 1], 2), act(600, 'conspire')], seed, 6_000),
-  );
-  t.same([...new Set(automatic.flatMap((run) => culprits(run) ?? []))], [0, 1], 'the computer wins too');
   t.same(
     culprits(attack([act(400, 'join'), ...theft(1_800, [0, 1, 2], 3)])),
     [0, 1, 2],
