@@ -57,10 +57,10 @@ t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
   await page.evaluate(axe.source);
   for (let step = 1; step < 5; step++) await button('Next').click();
   await button(/^node-1, .*prepares 2/).waitFor();
-  await page.getByRole('slider').fill('830');
+  await page.getByRole('slider').fill('840');
   await inspect('guide');
   await button('Play').click();
-  await button('Replay').waitFor();
+  await button(/^node-2, decided block 2/).waitFor();
   for (let step = 5; step < 7; step++) await button('Next').click();
   await page.setViewportSize({ width: 375, height: 740 });
   await inspect('phone');
@@ -91,9 +91,7 @@ t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
   await page.getByLabel('Protocol').selectOption('raft');
   await button('A member joins').click();
   await page.getByRole('slider').fill('2000');
-  await button(/^node-0/)
-    .locator('.height')
-    .click();
+  await button(/^node-0/).click();
   await button('Kill').click();
   await button('node-0, down').waitFor();
   await page.getByRole('slider').fill('1940');

@@ -49,7 +49,10 @@ function endOf({ script, to }: Step) {
 t.test('each step of the guide shows what it says', async (t) => {
   t.equal(endOf(GUIDE.proposal).flying.filter(({ kind }) => kind === 'pre-prepare').length, 3);
   t.ok(endOf(GUIDE.prepare).prepares.every((count) => count >= 3));
-  t.same(endOf(GUIDE.commit).heights, [1, 1, 1, 1]);
+  t.same(
+    endOf(GUIDE.commit).run.decisions.map(({ commits }) => commits.length),
+    [3, 3, 3, 3],
+  );
   t.equal(new Set(endOf(GUIDE.three).seconds).size, 2);
   const four = endOf(GUIDE.four);
   t.same([four.prepares[1], four.heights.slice(1), four.run.fork], [2, [1, 2, 2], null]);

@@ -33,7 +33,7 @@ export const GUIDE = {
   prepare: {
     title: 'First vote: did we all get the same block?',
     text: [
-      'Each replica signs the fingerprint that it got, and tells the others. This vote is called a prepare.',
+      'Each replica signs the fingerprint that it got, and tells the others. This vote is called a prepare. The proposal counts as the leader’s vote.',
       'An honest replica signs only one block 1 from this leader. Nobody can forge its signature.',
       'Three matching prepares make a certificate: a proof that anybody can check.',
     ],
@@ -60,13 +60,13 @@ export const GUIDE = {
       'But a liar can vote twice. With node-1 it has two votes for one block. With node-2 it has two votes for another.',
       'This is a fork: both Bob and Eve could believe that they were paid. Here you see Paxos, which was built for crashes only.',
     ],
-    watch: 'node-0 sends two different fingerprints. Two honest replicas decide different blocks.',
+    watch: 'node-0 sends two different fingerprints. The two honest chains now differ. (Paxos gives a block a new fingerprint when it is decided.)',
     script: sceneOf('stories', 'multi-paxos').script,
     from: 680,
     to: 780,
   },
   four: {
-    title: 'Four replicas can',
+    title: 'Four replicas survive one liar',
     text: [
       'With four replicas you can wait for three votes, even if one replica is silent.',
       'Two blocks would now need six votes. The three honest replicas vote once, and the liar votes twice. That makes only five.',

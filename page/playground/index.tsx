@@ -18,6 +18,8 @@ type Mode = keyof typeof MODES;
 /** How many times slower than real time. */
 const SLOWDOWNS = [40, 10, 4, 1];
 const USUAL_SLOWDOWN = { guide: 40, scenes: 10, game: 4 } as const;
+/** A step of the guide shows its result for this much real time, and then repeats. */
+const REST_MS = 5_000;
 /** A run goes on for this long after a move. */
 const AFTER_MOVE_MS = 6_000;
 
@@ -88,7 +90,7 @@ function Theatre({ run, mode, index, visit, go }: { run: Run; mode: Mode; index:
   const [chosen, setChosen] = useState<number | null>(null);
   const moves = useRef<HTMLDivElement>(null);
   const at = Math.max(from, Math.min(to, time));
-  const isMoving = plays && at < to;
+  const isMoving = plays && (at < to || step !== undefined);
   useLayoutEffect(() => setSlowdown(USUAL_SLOWDOWN[mode]), [mode]);
   useLayoutEffect(() => {
     // A reader who prefers no motion gets the result of a step or an attack at once.
@@ -103,11 +105,11 @@ function Theatre({ run, mode, index, visit, go }: { run: Run; mode: Mode; index:
     let request = requestAnimationFrame(function tick(now) {
       const passed = Math.min(100, now - (last ?? now));
       last = now;
-      setTime((before) => before + passed / slowdown);
+      setTime((before) => (step && before > to + REST_MS / slowdown ? from : before + passed / slowdown));
       request = requestAnimationFrame(tick);
     });
     return () => cancelAnimationFrame(request);
-  }, [isMoving, slowdown]);
+  }, [isMoving, slowdown, step]);
   useLayoutEffect(() => {
     if (chosen !== null) moves.current?.querySelector('button')?.focus();
   }, [chosen]);
@@ -165,7 +167,7 @@ function Theatre({ run, mode, index, visit, go }: { run: Run; mode: Mode; index:
               type="button"
               class="solid play"
               onClick={() => {
-                if (at >= to) setTime(from);
+                if (!isMoving && at >= to) setTime(from);
                 setPlays(!isMoving);
               }}
             >

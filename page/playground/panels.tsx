@@ -130,7 +130,13 @@ export function Game({
       })}
     </fieldset>
   );
-  const automatic = [...stolen.map((id) => act(THEFT_AT, 'steal', id)), act(THEFT_AT, 'conspire')];
+  // The computer tries the simple lie first, and then the simulator's adversary.
+  const honest = ids.filter((id) => !stolen.includes(id));
+  const automatic = [
+    ...stolen.map((id) => act(THEFT_AT, 'steal', id)),
+    act(THEFT_AT, 'deceive', honest[script.seed % honest.length] ?? 0),
+    act(2 * THEFT_AT, 'conspire'),
+  ];
   return (
     <section class="sheet lead" aria-label="Game">
       <p>

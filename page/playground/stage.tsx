@@ -24,8 +24,10 @@ interface Props {
 export function Stage({ run, at, chosen, onReplica, onLink }: Props) {
   const [ref, pixels] = useWidth();
   const frame = frameAt(run, at);
-  const width = Math.max(pixels, frame.members > 4 ? 520 : 340);
+  const width = Math.max(pixels, frame.members > 4 ? 520 : 360);
   const points = placesOf(frame.members, width);
+  // Large messages have labels, and are drawn on top.
+  const flying = flightsAt(run, at).sort((a, b) => a.signed.payload.length - b.signed.payload.length);
   const pairs = points.flatMap((_, b) => points.slice(0, b).map((_, a) => [a, b] as const));
   return (
     <div ref={ref} class="stage">
@@ -50,23 +52,21 @@ export function Stage({ run, at, chosen, onReplica, onLink }: Props) {
           <Replica key={id} {...{ run, frame, id, point }} isChosen={id === chosen} onClick={() => onReplica(id)} />
         ))}
         <g class="flights">
-          {run.flights
-            .map((flight, index) => {
-              const [from, to] = [points[flight.from], points[flight.to]];
-              if (flight.at > at || flight.until <= at || !from || !to) return null;
-              const share = (at - flight.at) / (flight.until - flight.at);
-              return (
-                <g
-                  key={index}
-                  transform={`translate(${along(from, to, share, 12)})`}
-                  opacity={flight.lost ? Math.max(0, 1 - 3 * share) : 1}
-                  style={{ '--c': hue(flight.from) }}
-                >
-                  <Message run={run} flight={flight} />
-                </g>
-              );
-            })
-            .filter(Boolean)}
+          {flying.map((flight, index) => {
+            const [from, to] = [points[flight.from], points[flight.to]];
+            if (!from || !to) return null;
+            const share = (at - flight.at) / (flight.until - flight.at);
+            return (
+              <g
+                key={index}
+                transform={`translate(${along(from, to, share, 12)})`}
+                opacity={flight.lost ? Math.max(0, 1 - 3 * share) : 1}
+                style={{ '--c': hue(flight.from) }}
+              >
+                <Message run={run} flight={flight} />
+              </g>
+            );
+          })}
         </g>
       </svg>
       <p class="legend soft small">
@@ -99,18 +99,19 @@ function Replica({
   const height = block ? replica?.next.height : replica?.explanation.height;
   const isPbft = isByzantine(run.script.protocol);
   const role = roleOf(run, frame, id);
-  const [prepares, commits] = [block?.prepares ?? [], block?.commits ?? []];
+  // A core drops the votes of a decided block, but the certificate still names them.
+  const decided = run.decisions.find((each) => each.id === id && each.height === height)?.commits ?? [];
+  const [prepares, commits] = [block?.prepares ?? [], block?.commits ?? decided];
   const votes = isPbft ? `prepares ${prepares.length}, commits ${commits.length}` : `votes ${commits.length}`;
-  const state = !replica ? '' : block ? votes : height === 0 ? 'waiting' : 'decided';
+  const state = !replica ? '' : block ? votes : height === 0 ? 'waiting' : `decided block ${height}`;
   const y = point[1] < HEIGHT / 2 ? -72 : 66;
   return (
-    <g
-      class={replica ? 'replica' : 'replica dead'}
-      transform={`translate(${point})`}
-      style={{ '--c': hue(id) }}
-      {...button([nameOf(id), role, replica && `block ${height}`, state].filter(Boolean).join(', '), onClick, isChosen)}
-    >
-      <circle class="halo" r={RADIUS + 5} />
+    <g class={replica ? 'replica' : 'replica dead'} transform={`translate(${point})`} style={{ '--c': hue(id) }}>
+      <circle
+        {...button([nameOf(id), role, block && `block ${height}`, state].filter(Boolean).join(', '), onClick, isChosen)}
+        class="halo"
+        r={RADIUS + 5}
+      />
       <circle class="body" r={28} />
       {replica && isPbft && <Ring radius={35} members={frame.members} voters={prepares} />}
       {replica && <Ring radius={isPbft ? 43 : 37} members={frame.members} voters={commits} />}
@@ -199,7 +200,7 @@ function Message({
 
 /** The same messages as text. */
 export function InFlight({ run, at }: { run: Run; at: number }) {
-  const flights = run.flights.filter((each) => each.at <= at && at < each.until);
+  const flights = flightsAt(run, at);
   return (
     <details>
       <summary>Messages in flight: {flights.length}</summary>
@@ -212,6 +213,8 @@ export function InFlight({ run, at }: { run: Run; at: number }) {
     </details>
   );
 }
+
+const flightsAt = ({ flights }: Run, at: number) => flights.filter((each) => each.at <= at && at < each.until);
 
 function button(label: string, onClick: () => void, isExpanded?: boolean) {
   const onKeyDown = (event: KeyboardEvent) => {
@@ -232,7 +235,7 @@ function placesOf(members: number, width: number): Point[] {
   const corners = Array.from({ length: members }, (_, id) => onCircle(id, members));
   const ys = corners.map(([, y]) => y);
   const [top, bottom] = [Math.min(...ys), Math.max(...ys)];
-  const scale = Math.min(width / 2 - 74, members > 4 ? 240 : 190) / Math.max(...corners.map(([x]) => x));
+  const scale = Math.min(width / 2 - 84, members > 4 ? 240 : 190) / Math.max(...corners.map(([x]) => x));
   return corners.map(([x, y]) => [width / 2 + x * scale, 90 + ((y - top) / (bottom - top)) * (HEIGHT - 180)]);
 }
 
