@@ -9,11 +9,13 @@ import { installPipeHandling, ReaderGone } from './output.ts';
 const groups: Record<string, Record<string, () => Promise<Command>>> = {
   'Try it:': {
     demo: async () => (await import('./commands/demo.ts')).demoCommand(),
+    playground: async () => (await import('./commands/playground.ts')).playgroundCommand(),
     dev: async () => (await import('./commands/dev.ts')).devCommand(),
   },
   'Set up and run:': {
     init: async () => (await import('./commands/init.ts')).initCommand(),
     keys: async () => (await import('./commands/keys.ts')).keysCommand(),
+    app: async () => (await import('./commands/app.ts')).appCommand(),
     start: async () => (await import('./commands/start.ts')).startCommand(),
   },
   'Write and read the log:': {
@@ -28,6 +30,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
   },
   'Diagnose:': {
     status: async () => (await import('./commands/status.ts')).statusCommand(),
+    console: async () => (await import('./commands/console.ts')).consoleCommand(),
     why: async () => (await import('./commands/why.ts')).whyCommand(),
     explain: async () => (await import('./commands/explain.ts')).explainCommand(),
     replay: async () => (await import('./commands/replay.ts')).replayCommand(),
