@@ -94,6 +94,7 @@ t.test('the console of a network', async (t) => {
   await page.getByText('no more may fail').last().waitFor();
   signal('node-2', 'SIGKILL');
   await headline(/2 of 4/);
+  await page.getByText('2 of 4 answer, a decision takes 3: 1 too few').waitFor();
   await page.getByLabel('Digest').fill((await submit('stuck', 'wait=accepted')).bundle);
   await shows('Follow a transaction', /Why not yet.*no-quorum/);
   await page.getByRole('button', { name: 'light and dark' }).click();

@@ -41,7 +41,7 @@ export function Figures({ picture, commits, blocks }: History) {
         value={String(head.height)}
         more={last === undefined ? 'no recent block' : `${duration(at - last.at)} ago`}
       />
-      <Figure name="Same head" {...agreement(picture)} />
+      <Figure name={picture.source.kind === 'replica' ? 'Same height' : 'Same head'} {...agreement(picture)} />
     </dl>
   );
 }

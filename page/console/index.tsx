@@ -84,7 +84,13 @@ function Origin({ chain, source }: Picture) {
 function Network({ history, lost }: { history: History; lost: boolean }) {
   const { picture } = history;
   const { members, quorum, mayFail, accusations, warnings } = picture;
-  const seats = members.map(({ name, state }, id) => ({ id, name, counts: state === 'voting' }));
+  // Without a quorum nobody's vote counts. The seats then show who answers, and so how many must return.
+  const noQuorum = picture.causes.some(({ code }) => code === 'no-quorum');
+  const seats = members.map(({ name, state }, id) => ({
+    id,
+    name,
+    counts: state === 'voting' || (noQuorum && state === 'not-voting'),
+  }));
   const voting = seats.filter(({ counts }) => counts).length;
   const margin = voting < quorum ? `${quorum - voting} too few` : `${mayFail || 'no'} more may fail`;
   const causes = picture.causes.filter(({ words }) => !picture.headline.includes(words));
@@ -94,11 +100,11 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
       <Seats
         seats={seats}
         quorum={quorum}
-        words={`${voting} of ${seats.length} vote, a decision takes ${quorum}: ${margin}`}
+        words={`${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a decision takes ${quorum}: ${margin}`}
       />
       {accusations.length > 0 && accused}
       <Figures {...history} />
-      <Members {...picture} />
+      <Members {...picture} noQuorum={noQuorum} />
       {causes.length > 0 && <Findings title="Other causes" tone="warn" findings={causes} />}
       <Past history={history} lost={lost} />
       <div class="cards">

@@ -26,25 +26,28 @@ const ROWS: Record<string, (seat: Seat) => string | number | null> = {
   'Key of': ({ keyEpoch }) => `epoch ${keyEpoch}`,
 };
 
-export function Members({ members, primary, level, headline }: Picture) {
+export function Members({ members, primary, level, headline, noQuorum }: Picture & { noQuorum: boolean }) {
   const rows = Object.entries(ROWS).filter(([, cell]) => members.some((seat) => cell(seat) !== null));
   return (
     <div class="members">
       {members.map((seat, id) => {
         const { name, state, votes, words } = seat;
+        const waits = noQuorum && state === 'not-voting';
+        const isWell = state === 'voting' || waits;
+        const share = votes?.of ? votes.heard / votes.of : Number(isWell);
         return (
           <section key={name} class="sheet" aria-label={name} style={{ '--c': hue(id) }}>
             <div class="title">
               <h2 title={`Public key ${seat.publicKey}`}>
-                <Who id={id} name={name} down={state !== 'voting'} />
+                <Who id={id} name={name} down={!isWell} />
               </h2>
-              <p class={state === 'voting' ? 'soft' : 'alarm'}>
+              <p class={isWell ? 'soft' : 'alarm'}>
                 {name === primary && 'primary, '}
-                {STATES[state]}
+                {waits ? 'answers' : STATES[state]}
               </p>
             </div>
             <div class="share">
-              {votes !== null && votes.of > 0 && <div style={{ width: `${(100 * votes.heard) / votes.of}%` }} />}
+              <div style={{ width: `${100 * share}%` }} />
             </div>
             <dl class="small">
               {rows.map(([row, cell]) => (
