@@ -34,7 +34,7 @@ export class Rivals {
       const extension = block && this.#ledger.extend([], block);
       if (extension === undefined || 'refused' in extension) return;
       this.#ledger.apply(extension);
-      if (extension.next !== null) this.#ledger = this.#ledger.();
+      if (extension.next !== null) this.#ledger = this.#ledger.succeed();
     }
   }
 
