@@ -615,7 +615,7 @@ t.test('FLR-3: a small file never causes a large allocation', async (t) => {
   t.match(decodeStep(step, context), { problem: 'msgpack-values' });
   const other = { type: 'leading', view: new Uint8Array(5 << 20) } as unknown as Step; // larger than any real step
   t.match(decodeStep(concat(...encodeStep({ now: asMillis(7), inputs: [other, other] })), context), {
-    problem: /input 2 is none/,
+    problem: /input 2 is unknown/,
   });
   const bundle = new Flight({ folder: folderAt('') }).solo.client.bundle([
     new Uint8Array(100_000),
