@@ -16,7 +16,7 @@ import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverLedger } from '..
 import type { CoreOptions, Recovery } from '../engine/start.ts';
 import type { Peer } from '../engine/state.ts';
 import { blockClock } from '../engine/wall-clock.ts';
-import type { BundleExplanation, Explanation, HeightExplanation, Wait } from '../explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation, Wait } from '../explanation.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import { encodeBody } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
@@ -330,6 +330,10 @@ export abstract class CrashCore extends Shell implements Core {
   explainHeight(height: Height): HeightExplanation {
     const accepted = height <= this.s.ledger.height ? [] : this.acceptedBy(height);
     return explainHeight(this.s, { height, ballot: this.ballot, accepted });
+  }
+
+  explainPool(): PoolExplanation {
+    return this.s.pool.explain(this.s.now);
   }
 
   explainBundle(digest: Hash): BundleExplanation {
