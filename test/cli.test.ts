@@ -66,6 +66,8 @@ tap.test('help, version, usage', async (t) => {
     'repair',
     'app',
     'convert-log',
+    'console',
+    'playground',
     'verify',
     'evidence',
     'audit',
