@@ -92,6 +92,7 @@ class Player {
   readonly #decisions: Decision[] = [];
   readonly #transactions: { at: number; doneAt: number | null; bundle: SignedBundle }[] = [];
   #hasJoined = false;
+  #isJoinerLost = false;
 
   constructor(script: Script) {
     const { protocol, n, seed } = script;
@@ -163,7 +164,7 @@ class Player {
   #act({ verb, ids: [id = 0, other = 0] }: Act): void {
     const [cluster, thief, { n }] = [this.#cluster, this.#thief, this.#script];
     const node = cluster.nodes[id]!;
-    if (id === n && !node.wasMember) return;
+    if (id === n && (!node.wasMember || this.#isJoinerLost)) return;
     switch (verb) {
       case 'kill':
         return cluster.crash(id);
@@ -173,7 +174,10 @@ class Player {
         cluster.crash(id);
         node.disk.become(new SimDisk());
         node.keyring.lose();
-        return cluster.boot(id);
+        // The new member would start as an observer, and `forgives` would not see its later refusal.
+        if (id === n && !isByzantine(this.#script.protocol)) this.#isJoinerLost = true;
+        else cluster.boot(id);
+        return;
       case 'steal':
         return thief.steal(id);
       case 'deceive':

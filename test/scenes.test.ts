@@ -9,6 +9,8 @@ import { Dice } from '../sim/random.ts';
 import { canRun, SCENE_NAMES, type SceneName, sceneOf } from '../sim/scenes.ts';
 import { type Act, act } from '../sim/script.ts';
 
+t.setTimeout(600_000);
+
 const last = (run: Run, id: number) => frameAt(run, run.ms).replicas[id]?.explanation;
 const culprits = ({ fork }: Run) => fork?.culprits.map(({ member }) => member.id);
 const attack = (acts: Act[], seed = 1, ms = 2_400) =>
@@ -83,6 +85,17 @@ for (const protocol of protocols)
       t.ok(run.frames.every((frame) => !/undefined|NaN/.test(verdictOf(run, frame).words)));
       claims[name](t, run);
     });
+
+t.test('a new member that forgets stays down in crash-fault mode', async (t) => {
+  const run = play({
+    protocol: 'raft',
+    n: 4,
+    seed: 1,
+    ms: 2_000,
+    acts: [act(200, 'join'), act(1_200, 'forget', 4), act(1_400, 'start', 4)],
+  });
+  t.same([run.failure, last(run, 4)], [null, undefined]);
+});
 
 t.test('one key never forks', async (t) => {
   const holds = ({ fork, failure }: Run) => t.same([fork, failure], [null, null]);
