@@ -60,7 +60,8 @@ export const GUIDE = {
       'But a liar can vote twice. With node-1 it has two votes for one block. With node-2 it has two votes for another.',
       'This is a fork: both Bob and Eve could believe that they were paid. Here you see Paxos, which was built for crashes only.',
     ],
-    watch: 'node-0 sends two different fingerprints. The two honest chains now differ. (Paxos gives a block a new fingerprint when it is decided.)',
+    watch:
+      'node-0 sends two different fingerprints. The two honest chains now differ. (Paxos gives a block a new fingerprint when it is decided.)',
     script: sceneOf('stories', 'multi-paxos').script,
     from: 680,
     to: 780,

@@ -9,7 +9,7 @@ import { useWidth } from '../views/time-axis.tsx';
 import { fingerprint, frameAt, nameOf } from './reading.ts';
 
 type Point = readonly [number, number];
-const HEIGHT = 420;
+export const HEIGHT = 420;
 const RADIUS = 46;
 const FINAL_VOTES = ['commit', 'accepted', 'fast-accepted', 'appended'];
 
@@ -144,8 +144,8 @@ function roleOf({ script }: Run, { replicas, stolen, deceived }: Frame, id: numb
   return leads ? 'leader' : deceived.includes(id) && stolen.length > 0 ? 'deceived' : '';
 }
 
-/** Each voter's arc lies on the side where that voter stands. */
-function Ring({ radius, members, voters }: { radius: number; members: number; voters: readonly number[] }) {
+/** The arcs are arranged like the voters on the stage. */
+export function Ring({ radius, members, voters }: { radius: number; members: number; voters: readonly number[] }) {
   const end = (turn: number) => onCircle(turn, members).map((value) => value * radius);
   return (
     <g class="ring">
@@ -231,7 +231,7 @@ function onCircle(turn: number, members: number): Point {
 }
 
 /** Stretches a regular polygon over the stage. */
-function placesOf(members: number, width: number): Point[] {
+export function placesOf(members: number, width: number): Point[] {
   const corners = Array.from({ length: members }, (_, id) => onCircle(id, members));
   const ys = corners.map(([, y]) => y);
   const [top, bottom] = [Math.min(...ys), Math.max(...ys)];
@@ -240,7 +240,7 @@ function placesOf(members: number, width: number): Point[] {
 }
 
 /** Returns a point between the rims of two replicas. `aside` separates the two directions. */
-function along([ax, ay]: Point, [bx, by]: Point, share: number, aside = 0): Point {
+export function along([ax, ay]: Point, [bx, by]: Point, share: number, aside = 0): Point {
   const length = Math.hypot(bx - ax, by - ay);
   const [dx, dy] = [(bx - ax) / length, (by - ay) / length];
   const way = RADIUS + share * (length - 2 * RADIUS);
