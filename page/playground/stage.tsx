@@ -145,14 +145,24 @@ function roleOf({ script }: Run, { replicas, stolen, deceived }: Frame, id: numb
 }
 
 /** The arcs are arranged like the voters on the stage. */
-export function Ring({ radius, members, voters }: { radius: number; members: number; voters: readonly number[] }) {
+export function Ring({
+  radius,
+  members,
+  voters,
+  colourOf = hue,
+}: {
+  radius: number;
+  members: number;
+  voters: readonly number[];
+  colourOf?: (id: number) => string;
+}) {
   const end = (turn: number) => onCircle(turn, members).map((value) => value * radius);
   return (
     <g class="ring">
       {Array.from({ length: members }, (_, id) => (
         <path
           key={id}
-          stroke={voters.includes(id) ? hue(id) : 'var(--mute)'}
+          stroke={voters.includes(id) ? colourOf(id) : 'var(--mute)'}
           d={`M${end(id - 0.46)}A${radius} ${radius} 0 0 1 ${end(id + 0.46)}`}
         />
       ))}
