@@ -144,7 +144,7 @@ function roleOf({ script }: Run, { replicas, stolen, deceived }: Frame, id: numb
   return leads ? 'leader' : deceived.includes(id) && stolen.length > 0 ? 'deceived' : '';
 }
 
-/** Each voter's arc lies on the side where that voter stands. */
+/** The arcs are arranged like the voters on the stage. */
 export function Ring({
   radius,
   members,
