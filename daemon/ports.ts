@@ -8,8 +8,10 @@ import type { Certificate } from '../protocol/base/certificate.ts';
 import type { Hash, Height, ReplicaId } from '../protocol/base/types.ts';
 import type { AdmissionCode, SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
+import type { Grant } from '../protocol/chain/grant.ts';
 import type { CoreEvent, EpochEnd, ReadRefusal } from '../protocol/core.ts';
 import type { Proven } from '../protocol/engine/crash-proof.ts';
+import type { Grants } from '../protocol/engine/grants.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
@@ -53,6 +55,10 @@ export interface ReplicaPort {
   explain(): Explanation;
   explainHeight(height: Height): HeightExplanation;
   explainBundle(digest: Hash): BundleExplanation;
+  /** Returns the grants after the last decided block, by issuer. Empty on an open chain. */
+  grants(): Grants;
+  /** Returns the key's grant, unless it has ended by this host's clock. Always null on an open chain, which has no `document.issuers`. */
+  grantOf(key: Bytes): Grant | null;
   /** Absent at an observer, which has no pool. */
   explainPool?(): PoolExplanation;
   /** Returns how long the current synced write has taken, or 0 if there is none. */

@@ -27,6 +27,7 @@ import type { Hash, Height, Millis, ReplicaId, View } from './base/types.ts';
 import type { Block } from './chain/block.ts';
 import type { AdmissionCode, SignedBundle } from './chain/bundle.ts';
 import type { LogRecord } from './chain/log-records.ts';
+import type { Grants } from './engine/grants.ts';
 import type { Ledger } from './engine/ledger.ts';
 import type { EpochDocument } from './epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from './explanation.ts';
@@ -64,6 +65,8 @@ export interface Core {
   explainBundle(digest: Hash): BundleExplanation;
   /** Returns what waits in the pool, for the console. */
   explainPool(): PoolExplanation;
+  /** Returns the grants after the last decided block. */
+  grants(): Grants;
   /**
    * [FLR-1] Returns the core's whole state as bytes (recording/snapshot.ts), and changes nothing.
    * The same state gives the same bytes, and a restored core behaves exactly like this one.

@@ -33,6 +33,8 @@ export interface NetworkPlan {
   readonly protocol?: Protocol;
   readonly replicas: readonly PlannedReplica[];
   readonly parameters: NonNullable<GenesisDocument['parameters']>;
+  /** Public keys in hex. Default: an open chain. */
+  readonly issuers?: string[] | undefined;
   /** Null: keys are kept without a passphrase. */
   readonly passphrase: string | null;
   /** Written into the configs of a local network, so that it starts without the environment. */
@@ -127,7 +129,7 @@ export async function createWhole(directory: string, fill: (draft: string) => Pr
 }
 
 function documentOf(
-  { name, protocol = 'pbft', replicas, parameters }: NetworkPlan,
+  { name, protocol = 'pbft', replicas, parameters, issuers }: NetworkPlan,
   secrets: readonly SecretKey[],
   operators: readonly SecretKey[],
 ): Bytes {
@@ -143,6 +145,7 @@ function documentOf(
       ...(ADDRESS_PATTERN.test(replica.url) ? { address: replica.url } : {}),
     })),
     parameters,
+    issuers,
   } satisfies GenesisDocument);
 }
 

@@ -5,7 +5,9 @@ import type { Crypto } from '../../crypto/provider.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { Grant } from '../../protocol/chain/grant.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
+import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../../protocol/explanation.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -118,6 +120,14 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
     if (kept.length === 0) return explanation;
     return { ...explanation, proven: [...new Set([...explanation.proven, ...kept])].sort((a, b) => a - b) };
   }
+  grants(): Grants {
+    return this.#now.grants();
+  }
+
+  grantOf(key: Uint8Array): Grant | null {
+    return grantAt(this.grants(), key, Date.now());
+  }
+
   explainHeight(height: Height): HeightExplanation {
     return this.#now.explainHeight(height);
   }

@@ -5,8 +5,10 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { Grant } from '../../protocol/chain/grant.ts';
 import type { Decided } from '../../protocol/core.ts';
 import type { Proven } from '../../protocol/engine/crash-proof.ts';
+import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
 import type { Observer } from '../../protocol/engine/observer.ts';
 import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
@@ -126,6 +128,14 @@ export class ObserverPort implements ReplicaPort {
       disks: { low: [], lowMax: 0 },
       peers: [],
     };
+  }
+
+  grants(): Grants {
+    return this.#parts.observer.grants();
+  }
+
+  grantOf(key: Uint8Array): Grant | null {
+    return grantAt(this.grants(), key, Date.now());
   }
 
   explainHeight(height: Height): HeightExplanation {

@@ -12,8 +12,10 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import type { Grant } from '../../protocol/chain/grant.ts';
 import type { Admission, Core, EpochEnd, Input, Ready, Stall } from '../../protocol/core.ts';
 import type { Proven, Witness } from '../../protocol/engine/crash-proof.ts';
+import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../../protocol/explanation.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
@@ -327,6 +329,14 @@ export class Replica implements ReplicaPort, PeerEvents {
 
   explain(): Explanation {
     return this.#parts.core.explain();
+  }
+
+  grants(): Grants {
+    return this.#parts.core.grants();
+  }
+
+  grantOf(key: Uint8Array): Grant | null {
+    return grantAt(this.grants(), key, Date.now());
   }
 
   explainHeight(height: Height): HeightExplanation {

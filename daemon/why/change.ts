@@ -19,6 +19,10 @@ export function changeInWords(change: Change): string {
       return `member ${change.name}: ${change.operatorKey === null ? 'no operator' : `new operator key ${toHex(change.operatorKey)}`}`;
     case 'change-address':
       return `member ${change.name}: ${change.address === null ? 'no address' : `address ${change.address}`}`;
+    case 'set-issuers':
+      return change.issuers.length === 0
+        ? 'no issuers: anybody may write, and all grants end'
+        : `issuers ${change.issuers.map(toHex).join(', ')}: only their clients may write, and all other grants end`;
     case 'set-parameter':
       return `parameter ${change.parameter} = ${change.value}`;
     case 'set-policy':

@@ -171,6 +171,8 @@ export const refusals: Record<AdmissionCode | 'bundle-invalid', string> = {
   'sequence-taken': 'another bundle of its session with this number waits',
   expired: 'its last height has passed',
   'valid-until-too-far': 'it would be valid for longer than the chain allows',
+  'not-granted': 'the chain is closed, and its client has no grant',
+  'grant-refused': 'its grant transaction is outdated, or its issuer is unknown or has a full list',
   'sessions-full': 'the chain has no room for another session',
   'control-refused': 'it would change the epoch, and this change is not valid in this epoch',
   'bundle-invalid': 'it was made under limits of an earlier epoch, and goes beyond those of this one',

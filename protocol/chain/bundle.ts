@@ -49,5 +49,7 @@ export type AdmissionCode =
   | 'expired'
   | 'valid-until-too-far'
   | 'sessions-full'
+  | 'not-granted'
+  | 'grant-refused'
   /** The bundle holds a control transaction that can no longer end this epoch (EPO-3). */
   | 'control-refused';

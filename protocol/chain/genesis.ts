@@ -47,6 +47,8 @@ export interface Genesis {
   readonly parameters: Parameters;
   /** Absent: a quorum. Without operator keys there is nobody to sign, and the first epoch is the only one. */
   readonly policy?: Policy;
+  /** [GRANT-1] The keys that may grant clients. Absent on an open chain, and never empty. */
+  readonly issuers?: readonly Bytes[] | undefined;
   /** [REC-23] The hashes of the recoveries that the caller accepts; none by default. Not part of the document. */
   readonly recoveries?: readonly Hash[] | undefined;
 }
@@ -80,6 +82,7 @@ export const ADDRESS_PATTERN =
   /^wss?:\/\/(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?|\[[0-9a-fA-F:.]{2,45}\]):[1-9][0-9]{0,4}(?:\/[A-Za-z0-9._~/-]{0,200})?$/;
 /** The minimum for any protocol. base/modes.ts has the minimum of each. */
 export const MEMBERS_MIN = 3;
+export const ISSUERS_MAX = 16;
 
 const name = z.string().regex(NAME_PATTERN, 'a name of 1 to 32 characters out of a-z, 0-9 and -');
 const key = z.string().regex(/^[0-9a-f]{64}$/, '64 characters of lower-case hex');
@@ -103,6 +106,7 @@ const documentSchema = z.strictObject({
     )
     .min(MEMBERS_MIN)
     .max(128),
+  issuers: z.array(key).min(1).max(ISSUERS_MAX).optional(),
   parameters: parametersSchema.prefault({}),
   policy: z.strictObject({ signatures: integer(1, 128) }).optional(),
 });
@@ -111,6 +115,9 @@ const documentSchema = z.strictObject({
 export type GenesisDocument = z.input<typeof documentSchema>;
 
 export type GenesisProblem = { readonly refused: 'genesis-invalid'; readonly field: string; readonly problem: string };
+
+/** Returns the field `issuers` of a document. An open chain has no such field. */
+export const issuersField = (issuers: readonly Bytes[] = []) => (issuers.length === 0 ? {} : { issuers });
 
 const genesisTag = domainTag('synod-v1:genesis');
 
@@ -163,6 +170,13 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
       ...(member.address === undefined ? {} : { address: member.address }),
     });
   }
+  const issuers: Bytes[] = [];
+  for (const [index, hex] of (parsed.data.issuers ?? []).entries()) {
+    const bytes = fromHex(hex)!; // the schema has checked it
+    const verdict = parsed.data.issuers?.indexOf(hex) === index ? crypto.admitKey(bytes) : 'appears twice';
+    if (verdict !== 'ok') return refuse(`issuers.${index}`, verdict);
+    issuers.push(bytes);
+  }
   const problem = parameterProblem(parameters, protocol);
   if (problem !== null) return refuse(`parameters.${problem.field}`, problem.problem);
   if (policy !== undefined && policy.signatures > operators)
@@ -173,6 +187,7 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
     protocol,
     createdAt: asMillis(createdAt),
     members: list,
+    ...issuersField(issuers),
     parameters,
     ...(policy === undefined ? {} : { policy }),
   };

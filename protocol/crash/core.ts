@@ -11,6 +11,7 @@ import type { Core, Stall } from '../core.ts';
 import { adoptState, type CertifiedState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
 import { handOn } from '../engine/forward.ts';
+import type { Grants } from '../engine/grants.ts';
 import type { Extension } from '../engine/ledger.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverLedger } from '../engine/recover.ts';
 import type { CoreOptions, Recovery } from '../engine/start.ts';
@@ -330,6 +331,10 @@ export abstract class CrashCore extends Shell implements Core {
   explainHeight(height: Height): HeightExplanation {
     const accepted = height <= this.s.ledger.height ? [] : this.acceptedBy(height);
     return explainHeight(this.s, { height, ballot: this.ballot, accepted });
+  }
+
+  grants(): Grants {
+    return this.s.ledger.grants();
   }
 
   explainPool(): PoolExplanation {

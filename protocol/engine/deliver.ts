@@ -14,6 +14,7 @@ import { encodeCertificate, encodeCheckpointCertificate, encodeCheckpointPlace }
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import { type Checkpoints, checkpointOf, logTreeOf } from './checkpoints.ts';
 import { opensMost } from './client-sessions.ts';
+import { endsBetween } from './grants.ts';
 import type { Extension, Ledger } from './ledger.ts';
 import type { Pool } from './pool.ts';
 
@@ -21,6 +22,7 @@ export interface DeliveryHost {
   readonly now: Millis;
   readonly parameters: Parameters;
   readonly ledger: Ledger;
+  readonly chain: readonly Extension[];
   readonly pool: Pool;
   readonly checkpoints: Checkpoints;
   readonly out: { readonly records: LogRecord[]; readonly deliver: Decided[]; readonly admissions: Admission[] };
@@ -29,6 +31,7 @@ export interface DeliveryHost {
 /** The block's bytes must be in the log or among the records. If a checkpoint is due, the caller takes it. */
 export function deliver(s: DeliveryHost, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
+  const endsGrant = endsBetween(s.ledger.grants(), s.ledger.head.header.time, block.header.time);
   s.ledger.apply(extension);
   s.out.records.push({
     type: 'decided',
@@ -40,13 +43,15 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
   if (isFrontierKept(s.ledger.height)) s.out.records.push(logTreeOf(s.ledger));
   s.out.deliver.push({ block, certificate });
   s.out.admissions.push(...s.pool.settle(block.bundles, { now: s.now, hadRoom: hadRoom(s.parameters, block) }));
+  // [GRANT-7] If these bundles stayed until a new grant, they would look as if the primary had skipped them.
+  if (endsGrant || extension.grants !== null) s.out.admissions.push(...s.pool.sweep(s.ledger, s.chain));
 }
 
 /** [REQ-3] Periodically drops and reports the bundles that can no longer be ordered. */
 export function sweep(s: DeliveryHost & { sweptAt: Millis }): void {
   if (s.now - s.sweptAt < s.parameters.viewTimeoutMs) return;
   s.sweptAt = s.now;
-  s.out.admissions.push(...s.pool.sweep(s.ledger));
+  s.out.admissions.push(...s.pool.sweep(s.ledger, s.chain));
 }
 
 interface EndingHost {

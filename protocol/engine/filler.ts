@@ -3,7 +3,7 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { domainTag } from '../base/layout.ts';
-import { asHeight, type Height } from '../base/types.ts';
+import { asHeight, type Height, type Member } from '../base/types.ts';
 import type { Bundle } from '../chain/bundle.ts';
 import type { Explanation } from '../explanation.ts';
 
@@ -23,6 +23,15 @@ export const fillerAt = (height: Height, client: Bytes): Bundle => ({
   validUntil: asHeight(height + VALID_BLOCKS),
   transactions: [tag.slice()],
 });
+
+/** [GRANT-6] True if this is a member's filler for a height up to `head`. Each member has one for each height, with no free content. */
+export const isMemberFiller = (bundle: Bundle, members: readonly Member[], head: Height): boolean =>
+  bundle.transactions.length === 1 &&
+  bundle.transactions.every(isFiller) &&
+  bundle.sequence === 1 &&
+  bundle.session <= head + 1 &&
+  bundle.validUntil === bundle.session - 1 + VALID_BLOCKS &&
+  members.some(({ publicKey }) => equalBytes(publicKey, bundle.client));
 
 /** The chain is quiet if no block from another source was decided for this many heartbeats. */
 const QUIET_LOOKS = 10;

@@ -4,7 +4,6 @@
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { Frontier, leafHash, merkleRoot } from '../../crypto/merkle.ts';
 import { assert } from '../base/assert.ts';
-import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { isByzantine } from '../base/modes.ts';
 import { asHash, asHeight, type Hash, type Height, type ReplicaId, type WallTime } from '../base/types.ts';
 import type { Block, BlockHeader, BodyMarks, Sha256 } from '../chain/block.ts';
@@ -12,9 +11,10 @@ import { blockHash, encodeHeader, logLeafData } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Genesis } from '../chain/genesis.ts';
 import { genesisBlock } from '../chain/genesis-block.ts';
+import { grantIn } from '../chain/grant.ts';
 import { bodyMarks } from '../chain/transaction-tree.ts';
 import { decodeControl, isControl } from '../epoch/control.ts';
-import { decodeEpoch, type EpochDocument, encodeEpoch, genesisEpoch } from '../epoch/document.ts';
+import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { type ControlRefusal, judgeControl, nextEpoch, type Successor } from '../epoch/successor.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import type { ClientSession, Placed, SessionKey } from './client-sessions.ts';
@@ -27,8 +27,18 @@ import {
   sessionKey,
   validBlocksMax,
 } from './client-sessions.ts';
+import {
+  type AccessProblem,
+  accessProblem,
+  type Grants,
+  grantsAtStart,
+  isSelfAuthorised,
+  withChange,
+} from './grants.ts';
+import { decodeLogChunk, encodeLogChunk } from './log-chunk.ts';
 
 export { genesisBlock } from '../chain/genesis-block.ts';
+export { documentIn } from './log-chunk.ts';
 
 /** A valid block and its changes to the state. Undecided extensions form a chain above the ledger. */
 export interface Extension {
@@ -37,6 +47,8 @@ export interface Extension {
   readonly sessions: ReadonlyMap<SessionKey, Placed>;
   /** New sessions per bucket. */
   readonly opened: ReadonlyMap<number, number>;
+  /** The grants after this block. Null if the block changes none. */
+  readonly grants: Grants | null;
   /** The epoch that starts from this block. Null if the current epoch continues. */
   readonly next: EpochDocument | null;
 }
@@ -55,6 +67,7 @@ export type BlockProblem =
   | 'block-bundle-out-of-date'
   | 'block-sessions-full'
   | 'block-control'
+  | `block-${AccessProblem}`
   | 'block-after-epoch-end';
 
 /** The reason why a control transaction is invalid in the current epoch, or in every epoch. */
@@ -71,6 +84,7 @@ class Execution {
   readonly opened = new Map<number, number>();
   /** The size of each bucket. Null until a new session meets a bucket that may be full. */
   sizes: number[] | null = null;
+  grants: Grants | null = null;
   openings = 0;
   transactions = 0;
 }
@@ -87,6 +101,7 @@ export class Ledger {
   readonly document: EpochDocument;
   readonly genesisBlock: Block;
   #frontier: Frontier;
+  #grants: Grants;
   #head: { header: BlockHeader; hash: Hash };
   #ended: { readonly next: EpochDocument; readonly control: Bytes } | null = null;
   #successor: Ledger | null = null;
@@ -105,6 +120,7 @@ export class Ledger {
     this.#mayBeEmpty = !isByzantine(this.document.protocol);
     this.genesisBlock = genesisBlock({ sha256, genesis, memberSetHash: this.document.hash });
     this.#frontier = Frontier.empty(sha256);
+    this.#grants = grantsAtStart(this.document);
     this.#head = this.genesisBlock;
     const empty = leafHash(sha256, new Uint8Array(0));
     this.#chunkLeaves = Array.from({ length: STATE_CHUNKS }, () => empty);
@@ -133,6 +149,16 @@ export class Ledger {
     return this.#sessions.size;
   }
 
+  /** Returns the grants after the undecided blocks in `chain`. */
+  grants(chain: readonly Extension[] = []): Grants {
+    return chain.reduce((before, { grants }) => grants ?? before, this.#grants);
+  }
+
+  /** [GRANT-5] Returns why the grants forbid this bundle in a block on top of `chain`, or null. */
+  accessProblem(chain: readonly Extension[], bundle: SignedBundle): AccessProblem | null {
+    return accessProblem(this.grants(chain), this.document, (chain.at(-1)?.block ?? this.#head).header, bundle);
+  }
+
   /** Returns the session after the undecided blocks in `chain`. Undefined if it is new, or has expired at `height`. */
   session(chain: readonly Extension[], bundle: SignedBundle, height: Height): ClientSession | undefined {
     const found = this.#placed(chain, sessionKey(bundle))?.session;
@@ -153,7 +179,7 @@ export class Ledger {
 
   /** [SES-5] True if the decided blocks leave no place for the session that this bundle would open. */
   isSessionTableFull(bundle: SignedBundle): boolean {
-    return this.#sessions.isFull && controlIn([bundle]) === null;
+    return this.#sessions.isFull && !isSelfAuthorised(bundle);
   }
 
   /** [SES-5] Takes a place for a new session, and returns its bucket. Null if every bucket is full. */
@@ -221,8 +247,8 @@ export class Ledger {
     const frontier = (chain.at(-1)?.frontier ?? this.#frontier).clone();
     frontier.append(leafHash(this.#sha256, logLeafData(header)));
     if (!equalBytes(frontier.root(), header.logRoot)) return refuse('block-log-root-wrong'); // BLK-3
-    const { sessions, opened } = running;
-    return { block, frontier, sessions, opened, next: this.#nextAfter(successor, block) };
+    const { sessions, opened, grants } = running;
+    return { block, frontier, sessions, opened, grants, next: this.#nextAfter(successor, block) };
   }
 
   /** [EPO-9] [ACC-4] True if the last block of `chain` ends the epoch. If `chain` is empty, checks the head. */
@@ -268,9 +294,19 @@ export class Ledger {
     const before = live?.session;
     if (bundle.sequence !== (before?.lastSequence ?? 0) + 1) return 'block-bundle-out-of-sequence';
     if (before === undefined && running.openings >= BLOCK_OPENINGS_MAX) return 'block-sessions-full'; // SES-7
+    const parent = (chain.at(-1)?.block ?? this.#head).header;
+    const change = grantIn(bundle);
+    // [GRANT-3] Only grant transactions see the earlier changes of their own block.
+    const grants = (change === null ? null : running.grants) ?? this.grants(chain);
+    const forbidden = accessProblem(grants, this.document, parent, bundle);
+    if (forbidden !== null) return `block-${forbidden}`;
     const bucket = live?.bucket ?? this.#place(chain, bundle, height, running);
     // [SES-8] A control transaction can end only one epoch, so it runs once without a session too.
-    if (bucket === null) return controlIn([bundle]) === null ? 'block-sessions-full' : null;
+    if (bucket === null && !isSelfAuthorised(bundle)) return 'block-sessions-full';
+    if (change !== null) running.grants = withChange(grants, change, parent.time);
+    const firstTransaction = running.transactions;
+    running.transactions += bundle.transactions.length;
+    if (bucket === null) return null;
     if (before === undefined) {
       running.openings += 1;
       running.opened.set(bucket, (running.opened.get(bucket) ?? 0) + 1);
@@ -284,11 +320,10 @@ export class Ledger {
         lastSequence: bundle.sequence,
         expires: asHeight(Math.max(before?.expires ?? 0, bundle.validUntil)),
         height,
-        firstTransaction: running.transactions,
+        firstTransaction,
         transactionCount: bundle.transactions.length,
       },
     });
-    running.transactions += bundle.transactions.length;
     return null;
   }
 
@@ -342,8 +377,8 @@ export class Ledger {
     const header: BlockHeader = { ...withoutLogRoot, logRoot: asHash(frontier.root()) };
     const headerBytes = encodeHeader(header);
     const block: Block = { header, headerBytes, hash: blockHash(this.#sha256, headerBytes), bundles };
-    const { sessions, opened } = running;
-    return { block, frontier, sessions, opened, next: this.#nextAfter(successor, block) };
+    const { sessions, opened, grants } = running;
+    return { block, frontier, sessions, opened, grants, next: this.#nextAfter(successor, block) };
   }
 
   #choose(chain: readonly Extension[], candidates: readonly SignedBundle[], height: Height) {
@@ -366,6 +401,7 @@ export class Ledger {
     assert(equalBytes(block.header.parent, this.#head.hash), 'a decided block follows the head');
     for (const [key, placed] of extension.sessions) this.#sessions.set(key, placed);
     this.#frontier = extension.frontier;
+    this.#grants = extension.grants ?? this.#grants;
     this.#head = { header: block.header, hash: block.hash };
     if (extension.next !== null) this.#ended = { next: extension.next, control: controlIn(block.bundles)! }; // only a control transaction sets `next`
   }
@@ -382,6 +418,7 @@ export class Ledger {
     ledger.#sessions = this.#sessions;
     ledger.#chunkLeaves = this.#chunkLeaves;
     ledger.#frontier = this.#frontier;
+    ledger.#grants = grantsAtStart(document, this.#grants);
     ledger.#head = this.#head;
     this.#successor = ledger;
     return ledger;
@@ -397,7 +434,7 @@ export class Ledger {
     this.#sessions.forget(this.height);
     this.#forgottenAt = this.height;
     const changed = [
-      { chunk: 0, bytes: this.#encodeLog() },
+      { chunk: 0, bytes: encodeLogChunk(this.#frontier, this.#grants, this.document) },
       ...this.#sessions.takeChanged().map(({ bucket, bytes }) => ({ chunk: 1 + bucket, bytes })),
     ];
     for (const { chunk, bytes } of changed) this.#chunkLeaves[chunk] = leafHash(this.#sha256, bytes);
@@ -405,29 +442,10 @@ export class Ledger {
     return { stateDigest: this.stateDigest, logRoot: this.logRoot, changed };
   }
 
-  #encodeLog(): Bytes {
-    const { size, hashes } = this.#frontier.state();
-    // [EPO-10] The state includes its epoch document, except in epoch 0, which the genesis document defines.
-    const document = this.document.epoch === 0 ? new Uint8Array(0) : encodeEpoch(this.document);
-    const layout = new LayoutWriter(8 + 4 + 32 * hashes.length + document.length).u64(size).u32(hashes.length);
-    for (const hash of hashes) layout.bytes(hash, 32);
-    return layout.bytes(document, document.length).done();
-  }
-
   /** Restores a checkpoint from chunks that were verified against its digest or written by this replica. Absent chunks are empty. */
   restore(header: BlockHeader, hash: Hash, chunks: ReadonlyMap<number, Bytes>): void {
-    const log = chunks.get(0);
-    assert(log !== undefined && log.length >= 12, 'a certified state has its log chunk');
-    const reader = new LayoutReader(log);
-    const size = reader.u64();
-    const hashes = Array.from({ length: reader.u32() }, () => reader.bytes(32));
-    const frontier = Frontier.restore(this.#sha256, { size, hashes });
-    assert(frontier !== undefined && size === header.height, 'a certified log chunk is well formed');
-    const document = documentIn(this.#sha256, log);
-    assert(
-      document === null ? this.document.epoch === 0 : equalBytes(document.hash, this.document.hash),
-      'the state is of this epoch',
-    );
+    const { frontier, grants } = decodeLogChunk(this.#sha256, chunks.get(0), this.document, header.height);
+    this.#grants = grants;
     this.#frontier = frontier;
     this.#head = { header, hash };
     const nothing = new Uint8Array(0);
@@ -464,11 +482,13 @@ export class Ledger {
       frontier: this.#frontier,
       head: { header, hash },
       ended: this.#ended,
+      grants: this.#grants,
     };
   }
 
-  load({ sessions, chunkLeaves, frontier, head, ended }: ReturnType<Ledger['dump']>): void {
+  load({ sessions, chunkLeaves, frontier, head, ended, grants }: ReturnType<Ledger['dump']>): void {
     this.#ended = ended;
+    this.#grants = grants;
     this.#forgottenAt = 0;
     this.#stateDigest = null;
     this.#sessions.load(sessions);
@@ -476,13 +496,4 @@ export class Ledger {
     this.#frontier = frontier;
     this.#head = head;
   }
-}
-
-/** [EPO-10] Returns the epoch document in a log chunk, or null for epoch 0. The chunk must be certified or written by this replica. */
-export function documentIn(sha256: Sha256, logChunk: Bytes): EpochDocument | null {
-  const at = 12 + 32 * new LayoutReader(logChunk.subarray(8, 12)).u32();
-  if (logChunk.length === at) return null;
-  const document = decodeEpoch(sha256, logChunk.subarray(at));
-  assert(!('refused' in document), 'the state holds a document of its epoch');
-  return document;
 }

@@ -22,6 +22,7 @@ import {
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import { epochOf } from './begin-epoch.ts';
 import { checkpointOf, logTreeOf } from './checkpoints.ts';
+import type { Grants } from './grants.ts';
 import { documentIn, Ledger } from './ledger.ts';
 
 /** A stable checkpoint and its state. Each chunk was verified against the digest that a quorum signed (verify/verify-message.ts). */
@@ -67,6 +68,10 @@ export class Observer {
   /** The epoch of the next block. */
   get document(): EpochDocument {
     return this.#ledger.document;
+  }
+
+  grants(): Grants {
+    return this.#ledger.grants();
   }
 
   #restore({ checkpoint, decided }: RecoveredLog): void {

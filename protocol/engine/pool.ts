@@ -17,6 +17,10 @@ const hex = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is
 /** The most bundles that `owedSince` examines. Those that it skips cannot be ordered, and the next sweep removes them. */
 const OWED_LOOKED_AT_MAX = 16;
 
+/** [GRANT-7] A backup may decide a grant before the primary does. So the primary must not refuse a client that its accepted blocks allow. */
+const forbidden = (ledger: Ledger, chain: readonly Extension[], bundle: SignedBundle) =>
+  ledger.accessProblem([], bundle) && ledger.accessProblem(chain, bundle);
+
 export class Pool {
   /** [DISK-2] While true, ordinary bundles are refused. Waiting ones are held back, and no primary is blamed for them. */
   controlOnly = false;
@@ -107,6 +111,8 @@ export class Pool {
     if (bundle.validUntil > ledger.height + validBlocksMax(bundle.sequence, parameters)) return 'valid-until-too-far';
     const nextSequence = ledger.nextSequence([], bundle, nextHeight);
     if (bundle.sequence < nextSequence) return 'sequence-passed';
+    const problem = forbidden(ledger, chain, bundle);
+    if (problem !== null) return problem;
     if (bundle.sequence >= nextSequence + this.#limits.sessionWindowMax) return 'sequence-gap';
     const name = toHex(bundle.client) as Hex; // as above
     const client = this.#clients.get(name) ?? { name, sessions: new Map(), bundles: 0, cost: 0 };
@@ -160,6 +166,7 @@ export class Pool {
     let postponed: Client | undefined;
     const mayStand = ({ bundle, client }: Entry): boolean => {
       if (bundle.validUntil < height || this.#holdsBack(bundle)) return false;
+      if (ledger.accessProblem(chain, bundle) !== null) return false;
       if (bundle.sequence > 1) return true;
       if (openings < BLOCK_OPENINGS_MAX) return !ledger.isSessionTableFull(bundle); // SES-7
       postponed ??= client;
@@ -251,7 +258,7 @@ export class Pool {
   }
 
   /** Drops bundles that have expired or whose sequence number is used. Takes linear time, so it runs periodically and not for each block. */
-  sweep(ledger: Ledger): { readonly digest: Hash; readonly code: AdmissionCode }[] {
+  sweep(ledger: Ledger, chain: readonly Extension[] = []): { readonly digest: Hash; readonly code: AdmissionCode }[] {
     const nextHeight = plus.height(ledger.height, 1);
     const dropped: { digest: Hash; code: AdmissionCode }[] = [];
     const drop = (entry: Entry, code: AdmissionCode) => {
@@ -261,9 +268,10 @@ export class Pool {
     for (const entry of [...this.#entries.values()]) {
       if (!this.#entries.has(hex(entry.bundle.digest))) continue;
       const { sequence, validUntil } = entry.bundle;
+      const problem = validUntil < nextHeight ? 'expired' : forbidden(ledger, chain, entry.bundle);
       if (sequence < ledger.nextSequence([], entry.bundle, nextHeight)) drop(entry, 'sequence-passed');
-      else if (validUntil < nextHeight || ledger.controlProblem(entry.bundle, nextHeight) !== null) {
-        drop(entry, validUntil < nextHeight ? 'expired' : 'control-refused');
+      else if (problem !== null || ledger.controlProblem(entry.bundle, nextHeight) !== null) {
+        drop(entry, problem ?? 'control-refused');
         // The later bundles of this session now follow a gap that will never be filled.
         for (let next = sequence + 1; ; next++) {
           const follower = entry.session.bySequence.get(next);
@@ -320,6 +328,7 @@ export class Pool {
       if (bundle.validUntil < height || this.#holdsBack(bundle)) continue;
       const next = ledger.nextSequence(chain, bundle, height);
       if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle))) continue;
+      if (ledger.accessProblem(chain, bundle) !== null) continue; // GRANT-7
       return Math.max(handedAt ?? 0, this.#fullAt ?? 0) as Millis; // the later of two Millis; an owed bundle has `handedAt`
     }
     return null;
@@ -372,6 +381,7 @@ export class Pool {
       const next = ledger.nextSequence([], bundle, nextHeight);
       if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle))) continue;
       if (ledger.controlProblem(bundle, nextHeight) !== null) continue;
+      if (ledger.accessProblem([], bundle) !== null) continue; // GRANT-7
       const from = [blocksBefore, session.advanced?.blocks ?? blocksBefore, this.#view.blocks];
       const passed = (kind: keyof Blocks) => this.#blocks[kind] - Math.max(...from.map((blocks) => blocks[kind]));
       found.push({

@@ -8,7 +8,7 @@ import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { decodeMsgpack, encodeMsgpack, type WireValue } from '../base/msgpack.ts';
 import { asHash, type Epoch, type Hash, type Height, type Policy } from '../base/types.ts';
 import { HEADER_BYTES, type Sha256 } from '../chain/block.ts';
-import { ADDRESS_PATTERN, NAME_PATTERN, type Parameters, parameterNames } from '../chain/genesis.ts';
+import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, type Parameters, parameterNames } from '../chain/genesis.ts';
 import { own } from '../wire/bytes.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
 import { Fields, MEMBERS_MAX, Problem } from '../wire/fields.ts';
@@ -30,6 +30,8 @@ export type Change =
   | { readonly change: 'replace-replica-key'; readonly name: string; readonly publicKey: Bytes }
   | { readonly change: 'replace-operator-key'; readonly name: string; readonly operatorKey: Bytes | null }
   | { readonly change: 'change-address'; readonly name: string; readonly address: string | null }
+  /** [GRANT-1] An empty list opens the chain. */
+  | { readonly change: 'set-issuers'; readonly issuers: readonly Bytes[] }
   | { readonly change: 'set-parameter'; readonly parameter: keyof Parameters; readonly value: number }
   | { readonly change: 'set-policy'; readonly policy: Policy }
   /** Any name decodes. successor.ts refuses a protocol that this program does not have. */
@@ -115,6 +117,8 @@ function changeValue(change: Change): readonly WireValue[] {
       return [change.change, change.name, change.operatorKey];
     case 'change-address':
       return [change.change, change.name, change.address];
+    case 'set-issuers':
+      return [change.change, concat(...change.issuers)];
     case 'set-parameter':
       return [change.change, change.parameter, change.value];
     case 'set-policy':
@@ -153,6 +157,7 @@ const changeWords = [
   'replace-replica-key',
   'replace-operator-key',
   'change-address',
+  'set-issuers',
   'set-parameter',
   'set-policy',
   'set-protocol',
@@ -181,6 +186,11 @@ function readChange(fields: Fields): Change {
       return { change, name: name(), operatorKey: fields.nullable(key('operatorKey')) };
     case 'change-address':
       return { change, name: name(), address: address() };
+    case 'set-issuers': {
+      const keys = own(fields.bytes('issuers', 0, 32 * ISSUERS_MAX));
+      if (keys.length % 32 !== 0) fields.problem.note('field-out-of-range', 'changes.issuers');
+      return { change, issuers: Array.from({ length: keys.length >> 5 }, (_, i) => keys.slice(32 * i, 32 * i + 32)) };
+    }
     case 'set-parameter': {
       const [first, ...rest] = parameterNames;
       assert(first !== undefined, 'there are parameters');
@@ -282,7 +292,7 @@ export function newKeyFlaw(crypto: Crypto, chainId: Hash, { body, digest, joins 
       return { refused: 'control-signature', field: `joins.${index}` };
   for (const [index, change] of body.changes.entries()) {
     const keys = ['publicKey' in change ? change.publicKey : null, 'operatorKey' in change ? change.operatorKey : null];
-    for (const key of keys)
+    for (const key of 'issuers' in change ? change.issuers : keys)
       if (key !== null && crypto.admitKey(key) !== 'ok') return { refused: 'control-key', field: `changes.${index}` };
   }
   return null;

@@ -13,6 +13,8 @@ import { memberSetHash, type Sha256 } from '../chain/block.ts';
 import {
   ADDRESS_PATTERN,
   type Genesis,
+  ISSUERS_MAX,
+  issuersField,
   MEMBERS_MIN,
   NAME_PATTERN,
   type Parameters,
@@ -31,6 +33,8 @@ export interface EpochDocument {
   readonly protocol: Protocol;
   /** `members[i].id` is i. A replica's id is valid for one epoch only. */
   readonly members: readonly Member[];
+  /** [GRANT-1] Absent on an open chain. */
+  readonly issuers?: readonly Bytes[];
   readonly parameters: Parameters;
   readonly policy: Policy;
   /** [EPO-1] The member set hash in every header of the epoch. */
@@ -53,6 +57,7 @@ export function genesisEpoch(sha256: Sha256, genesis: Genesis): EpochDocument {
     start: { height: asHeight(0), hash: genesisBlock({ sha256, genesis, memberSetHash: hash }).hash },
     protocol: genesis.protocol,
     members: genesis.members,
+    ...issuersField(genesis.issuers),
     parameters: genesis.parameters,
     policy: genesis.policy ?? { signatures: 'quorum' },
     hash,
@@ -74,6 +79,7 @@ function encodeFields({
   start,
   protocol,
   members,
+  issuers,
   parameters,
   policy,
 }: Omit<EpochDocument, 'hash'>): Bytes {
@@ -87,6 +93,7 @@ function encodeFields({
     members.map(({ name, publicKey, operatorKey, address }) => [name, publicKey, operatorKey ?? null, address ?? null]),
     parameterValues(parameters),
     policy.signatures === 'quorum' ? 0 : policy.signatures,
+    ...(issuers === undefined ? [] : [issuers]),
   ]);
 }
 
@@ -103,11 +110,12 @@ function parameterValues(parameters: Parameters): number[] {
 
 /** Decodes a document and checks only its form. Only an epoch proof shows that it belongs to a chain (verify/epoch-chain.ts). */
 export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireRefusal {
-  const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 32 + 5 * MEMBERS_MAX };
+  const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 33 + ISSUERS_MAX + 5 * MEMBERS_MAX };
   const decoded = decodeMsgpack(bytes, limits);
   if ('refused' in decoded) return refuse('payload-malformed', 'epoch', '', decoded.refused);
   const problem = new Problem();
-  const fields = Fields.of(decoded.value, DOCUMENT_FIELDS, '', problem);
+  const isClosed = Array.isArray(decoded.value) && Array.isArray(decoded.value.at(-1));
+  const fields = Fields.of(decoded.value, DOCUMENT_FIELDS + Number(isClosed), '', problem);
   fields.uint('version', VERSION, VERSION);
   const chainId = fields.hash('chainId');
   const epoch = asEpoch(fields.uint('epoch', Number.MAX_SAFE_INTEGER, 1));
@@ -120,6 +128,9 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const isLonger = values.length > FIRST_PARAMETERS && last !== undefined && values.at(-1) === parameterDefaults[last];
   if (isLonger) problem.note('field-out-of-range', 'parameters');
   const policy = fields.uint('policy', MEMBERS_MAX);
+  const issuers = isClosed
+    ? fields.values('issuers', { min: 1, max: ISSUERS_MAX }, (item) => item.owned('issuers', 32))
+    : [];
   if (problem.found !== undefined) return refuse(problem.found.code, 'epoch', problem.found.field);
   // The cast is safe: every name has a value.
   const parameters = Object.fromEntries(
@@ -131,6 +142,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
     start,
     protocol,
     members,
+    ...issuersField(issuers),
     parameters,
     policy: { signatures: policy === 0 ? 'quorum' : policy },
     hash: asHash(sha256(concat(tag, bytes))),
@@ -166,8 +178,12 @@ export function signaturesNeeded({
 }
 
 /** Returns the genesis document with this epoch's settings. The epoch's core and limits are built from the result. */
-export const genesisOf = (genesis: Genesis, { members, parameters, protocol, policy }: EpochDocument): Genesis => ({
+export const genesisOf = (
+  { issuers: _, ...genesis }: Genesis,
+  { members, issuers, parameters, protocol, policy }: EpochDocument,
+): Genesis => ({
   ...genesis,
+  ...issuersField(issuers),
   members,
   parameters,
   protocol,

@@ -6,7 +6,7 @@ import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
 import { asEpoch, asReplicaId, type Hash, type Height, type Member } from '../base/types.ts';
 import { decodeHeader, type Sha256 } from '../chain/block.ts';
-import { parameterProblem } from '../chain/genesis.ts';
+import { issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
 import { type Change, type Control, recoveryIn } from './control.ts';
 import { type EpochDocument, epochDocument, signaturesNeeded } from './document.ts';
@@ -45,7 +45,7 @@ export interface ControlRefusal {
 export const JOIN_INTERVALS_MAX = 16;
 
 /** The next epoch, without its starting block. */
-export type Successor = Pick<EpochDocument, 'protocol' | 'members' | 'parameters' | 'policy'>;
+export type Successor = Pick<EpochDocument, 'protocol' | 'members' | 'issuers' | 'parameters' | 'policy'>;
 
 /**
  * [EPO-7] Returns the next epoch if this control transaction is valid at `height`, otherwise a refusal. If `height` is null, the rules
@@ -90,7 +90,7 @@ export function judgeAuthority(epoch: EpochDocument, control: Control, height: H
 export function nextEpoch(
   sha256: Sha256,
   epoch: EpochDocument,
-  { protocol, members, parameters, policy }: Successor,
+  { protocol, members, issuers, parameters, policy }: Successor,
   start: { readonly height: Height; readonly hash: Hash },
 ): EpochDocument {
   const { chainId } = epoch;
@@ -100,6 +100,7 @@ export function nextEpoch(
     start,
     protocol,
     members,
+    ...issuersField(issuers),
     parameters,
     policy,
   });
@@ -170,6 +171,7 @@ function successorOf(epoch: EpochDocument, control: Control, height: Height | nu
   const draft: Draft = {
     protocol: epoch.protocol,
     members: [...epoch.members],
+    ...issuersField(epoch.issuers),
     parameters: epoch.parameters,
     policy: epoch.policy,
   };
@@ -211,6 +213,11 @@ function apply(draft: Draft, change: Change, at: string): ControlRefusal | null 
       return replace(draft, change.name, at, ({ address: _, ...member }) => [
         change.address === null ? member : { ...member, address: change.address },
       ]);
+    case 'set-issuers':
+      if (new Set(change.issuers.map(toHex)).size < change.issuers.length)
+        return refuse('control-key-taken', `${at}.issuers`, 'an issuer appears twice');
+      draft.issuers = change.issuers;
+      return null;
     case 'set-parameter':
       draft.parameters = { ...draft.parameters, [change.parameter]: change.value };
       return null;
@@ -302,7 +309,7 @@ function discontinuous(
 }
 
 function same(epoch: EpochDocument, draft: Draft): boolean {
-  const shape = ({ protocol, members, parameters, policy }: Successor) =>
+  const shape = ({ protocol, members, issuers, parameters, policy }: Successor) =>
     JSON.stringify([
       protocol,
       members.map(({ name, publicKey, operatorKey, address }) => [
@@ -311,6 +318,7 @@ function same(epoch: EpochDocument, draft: Draft): boolean {
         operatorKey === undefined ? null : toHex(operatorKey),
         address ?? null,
       ]),
+      (issuers ?? []).map(toHex).sort(),
       Object.entries(parameters).sort(),
       policy.signatures,
     ]);

@@ -10,6 +10,7 @@ import type { Core, Stall } from '../core.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
 import { heedDisks } from '../engine/disk-low.ts';
+import type { Grants } from '../engine/grants.ts';
 import type { Ledger } from '../engine/ledger.ts';
 import { Outbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
@@ -249,6 +250,10 @@ export class Pbft extends Shell implements Core {
 
   explainHeight(height: Height): HeightExplanation {
     return explainHeight(this.s, height);
+  }
+
+  grants(): Grants {
+    return this.s.ledger.grants();
   }
 
   explainPool(): PoolExplanation {

@@ -70,6 +70,8 @@ export const admissionCodes = [
   'bundle-invalid',
   'app-refused',
   'disk-low',
+  'not-granted',
+  'grant-refused',
 ] as const satisfies readonly BundleAdmission['code'][];
 const endCodes = ['reached', 'pruned', 'draining'] as const;
 

@@ -21,8 +21,10 @@ import { asHeight, asMillis, asReplicaId, asView, type Hash, type Height } from 
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { type AdmissionCode, bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis, Parameters } from '../../protocol/chain/genesis.ts';
+import type { Grant } from '../../protocol/chain/grant.ts';
 import type { CoreEvent, Decided, EpochEnd } from '../../protocol/core.ts';
 import type { Proven } from '../../protocol/engine/crash-proof.ts';
+import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { EpochChain, type EpochDocument, genesisEpoch } from '../../protocol/verify/verify.ts';
 import {
@@ -126,6 +128,7 @@ export class FakeReplica implements ReplicaPort {
   /** The result of submit, and the verdict; undefined: no verdict comes. */
   takes = true;
   verdict: (bundle: SignedBundle) => AdmissionCode | undefined = () => 'pooled';
+  lists: Grants = [];
   explanation: Explanation;
   unproposed: HeightExplanation = { height: asHeight(0), stage: 'unknown', view: asView(0), candidates: [] };
   nowhere: BundleExplanation = { digest: null, transaction: null, height: null, pool: null };
@@ -145,6 +148,14 @@ export class FakeReplica implements ReplicaPort {
     this.document = genesisEpoch(sha256, this.genesis);
     this.#head = { height: asHeight(0), hash: fixture.hashOf(9), certificate: null };
     this.explanation = fixture.calm(this.self);
+  }
+
+  grants(): Grants {
+    return this.lists;
+  }
+
+  grantOf(key: Uint8Array): Grant | null {
+    return grantAt(this.grants(), key, Date.now());
   }
 
   submit(bundle: SignedBundle): boolean {

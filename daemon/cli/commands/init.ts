@@ -18,6 +18,7 @@ import {
 import { writeLine } from '../output.ts';
 import { findPassphrase } from '../passphrase.ts';
 import { freePortRange } from '../ports.ts';
+import { keyOf } from './member.ts';
 
 interface Options {
   readonly protocol: Protocol;
@@ -28,6 +29,7 @@ interface Options {
   readonly hosts?: readonly HostAndPort[];
   readonly unsealed?: true;
   readonly passphraseFile?: string;
+  readonly issuer?: readonly string[];
   readonly param?: readonly string[];
 }
 
@@ -48,6 +50,7 @@ export function initCommand(): Command {
     .option('--passphrase-file <file>', 'seal the keys under the passphrase in this file (or: SYNOD_PASSPHRASE)')
     .addOption(new Option('--unsealed', 'keep the keys without a passphrase').conflicts('passphraseFile'))
     .option('--param <name=value>', 'a protocol parameter, such as viewTimeoutMs=1000; may be repeated', collected)
+    .option('--issuer <key>', 'close the chain: this key (file or hex) grants clients; may be repeated', collected)
     .addHelpText(
       'after',
       `
@@ -76,6 +79,7 @@ async function init(directory: string, options: Options): Promise<void> {
     protocol,
     replicas,
     parameters: parametersOf(options.param ?? []),
+    issuers: options.issuer?.map((key) => toHex(keyOf(key))),
     passphrase,
     // On other hosts the path differs, so their operators add it to the config.
     passphraseFile: hosts === undefined && passphrase !== null ? (options.passphraseFile ?? null) : null,

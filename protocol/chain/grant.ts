@@ -1,0 +1,73 @@
+// A grant transaction: an issuer allows one client to write, or revokes that. This file checks its form and signature, which needs no
+// state. engine/grants.ts decides whether it is valid in a block.
+
+import { type Bytes, concat } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import { domainTag, LayoutReader, LayoutWriter } from '../base/layout.ts';
+import type { Hash } from '../base/types.ts';
+import type { Bundle } from './bundle.ts';
+
+export const SHARE_MAX = 100;
+/** The end of a grant that lasts until it is revoked: the last time that a JavaScript date can hold. */
+export const NO_END = 8_640_000_000_000_000;
+
+export interface Grant {
+  readonly issuer: Bytes;
+  readonly client: Bytes;
+  /** The client's weight at a busy replica, up to SHARE_MAX. In a transaction, 0 revokes the grant. */
+  readonly share: number;
+  /** Milliseconds since 1970. */
+  readonly end: number;
+}
+
+export interface GrantChange extends Grant {
+  readonly epoch: number;
+  readonly serial: number;
+}
+
+const tag = domainTag('synod-v1:grant');
+const BODY_BYTES = 16 + 32 + 8 + 8 + 32 + 1 + 8;
+
+/** True if the transaction begins with the reserved tag, whether or not it is valid. */
+export const isGrant = (transaction: Bytes): boolean =>
+  transaction[0] === tag[0] && tag.every((byte, i) => transaction[i] === byte);
+
+/** Returns the transaction. `sign` signs with the issuer's key. */
+export function encodeGrant(chainId: Hash, change: GrantChange, sign: (bytes: Bytes) => Bytes): Bytes {
+  const layout = new LayoutWriter(BODY_BYTES).bytes(tag, 16).bytes(change.issuer, 32);
+  const body = layout
+    .u64(change.epoch)
+    .u64(change.serial)
+    .bytes(change.client, 32)
+    .u8(change.share)
+    .u64(change.end)
+    .done();
+  return concat(body, sign(concat(body, chainId)));
+}
+
+/** [GRANT-2] Returns the change if the bundle holds one well-formed grant transaction and nothing else. Otherwise null. */
+export function grantIn({ transactions }: Pick<Bundle, 'transactions'>): GrantChange | null {
+  const [only] = transactions;
+  if (transactions.length !== 1 || only?.length !== BODY_BYTES + 64 || !isGrant(only)) return null;
+  // A copy: a view would keep all of its frame in memory.
+  const reader = new LayoutReader(Uint8Array.from(only.subarray(tag.length, BODY_BYTES)));
+  const change = {
+    issuer: reader.bytes(32),
+    epoch: reader.u64(),
+    serial: reader.u64(),
+    client: reader.bytes(32),
+    share: reader.u8(),
+    end: reader.u64(),
+  };
+  // A number above 2^53 is read as NaN, and fails its comparison.
+  return change.epoch >= 0 && change.serial > 0 && change.share <= SHARE_MAX && change.end <= NO_END ? change : null;
+}
+
+/** [GRANT-2] True if the bundle has no grant transaction, or a single signed one. The verdict is the same in every epoch. */
+export function isGrantSound(bundle: Pick<Bundle, 'transactions'>, crypto: Crypto, chainId: Hash): boolean {
+  const transaction = bundle.transactions.find(isGrant);
+  if (transaction === undefined) return true;
+  const change = grantIn(bundle);
+  const signed = concat(transaction.subarray(0, BODY_BYTES), chainId);
+  return change !== null && crypto.verify(change.issuer, signed, transaction.subarray(BODY_BYTES));
+}

@@ -1,0 +1,112 @@
+// The grants after a block, as an immutable value. Blocks that change no grant share one value, and giving up a block undoes nothing.
+
+import { type Bytes, concat, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { LayoutReader, LayoutWriter } from '../base/layout.ts';
+import type { BlockHeader } from '../chain/block.ts';
+import type { Bundle } from '../chain/bundle.ts';
+import { type Grant, type GrantChange, grantIn, isGrant } from '../chain/grant.ts';
+import { isControl } from '../epoch/control.ts';
+import type { EpochDocument } from '../epoch/document.ts';
+import { isMemberFiller } from './filler.ts';
+
+/** With 16 issuers, the lists take at most 329 KiB of a state chunk. */
+export const ISSUER_GRANTS_MAX = 512;
+const ROW_BYTES = 32 + 1 + 8;
+
+export interface IssuerList {
+  readonly issuer: Bytes;
+  /** The serial of the issuer's last transaction in this epoch, or 0. */
+  readonly serial: number;
+  /** By client key in hex, oldest change first. */
+  readonly grants: ReadonlyMap<string, Grant>;
+}
+
+/** One list for each issuer, in the order of the epoch's document. Empty on an open chain. */
+export type Grants = readonly IssuerList[];
+
+export type AccessProblem = 'not-granted' | 'grant-refused';
+
+/** [GRANT-8] Returns the grants with which an epoch begins. */
+export const grantsAtStart = ({ issuers = [] }: EpochDocument, before: Grants = []): Grants =>
+  issuers.map((issuer) => ({ issuer, serial: 0, grants: listOf(before, issuer)?.grants ?? new Map() }));
+
+const listOf = (lists: Grants, key: Bytes) => lists.find(({ issuer }) => equalBytes(issuer, key));
+
+/** Returns the client's grant with the largest share, among those that have not ended at `time`. Null if there is none. */
+export function grantAt(lists: Grants, client: Bytes, time: number): Grant | null {
+  const name = toHex(client);
+  let best: Grant | null = null;
+  for (const { grants } of lists) {
+    const grant = grants.get(name);
+    if (grant !== undefined && grant.end > time && grant.share > (best?.share ?? 0)) best = grant;
+  }
+  return best;
+}
+
+/** True if a grant ends after `from`, and no later than `to`. */
+export function endsBetween(lists: Grants, from: number, to: number): boolean {
+  for (const { grants } of lists) for (const { end } of grants.values()) if (end > from && end <= to) return true;
+  return false;
+}
+
+/** True if the bundle is one grant or control transaction. Such a transaction carries its own authority, and runs at most once. */
+export const isSelfAuthorised = ({ transactions }: Pick<Bundle, 'transactions'>): boolean =>
+  transactions.length === 1 && transactions.every((only) => isGrant(only) || isControl(only));
+
+/** [GRANT-3] [GRANT-5] Returns why the bundle may not be in the block after `parent`, or null. verifyBundle has checked the signatures. */
+export function accessProblem(
+  lists: Grants,
+  document: EpochDocument,
+  parent: BlockHeader,
+  bundle: Bundle,
+): AccessProblem | null {
+  if (bundle.transactions.some(isGrant)) {
+    const change = grantIn(bundle);
+    return change?.epoch === document.epoch && mayChange(lists, change, parent.time) ? null : 'grant-refused';
+  }
+  if (lists.length === 0 || grantAt(lists, bundle.client, parent.time) !== null) return null;
+  return isSelfAuthorised(bundle) || isMemberFiller(bundle, document.members, parent.height) ? null : 'not-granted';
+}
+
+function mayChange(lists: Grants, { issuer, serial, client, share }: GrantChange, time: number): boolean {
+  const list = listOf(lists, issuer);
+  if (list === undefined || serial <= list.serial) return false;
+  const { grants } = list;
+  return share === 0 || grants.size < ISSUER_GRANTS_MAX || grants.has(toHex(client)) || endsBetween([list], -1, time);
+}
+
+/** [GRANT-4] Returns the grants after a valid change. */
+export function withChange(lists: Grants, { issuer, serial, client, share, end }: GrantChange, time: number): Grants {
+  const name = toHex(client);
+  return lists.map((list) => {
+    if (!equalBytes(list.issuer, issuer)) return list;
+    const grants = new Map<string, Grant>();
+    for (const [key, grant] of list.grants) if (key !== name && grant.end > time) grants.set(key, grant);
+    if (share > 0) grants.set(name, { issuer, client, share, end });
+    return { issuer, serial, grants };
+  });
+}
+
+export function encodeGrants(lists: Grants): Bytes {
+  const parts = lists.map(({ serial, grants }) => {
+    const layout = new LayoutWriter(8 + 4 + ROW_BYTES * grants.size).u64(serial).u32(grants.size);
+    for (const { client, share, end } of grants.values()) layout.bytes(client, 32).u8(share).u64(end);
+    return layout.done();
+  });
+  return concat(...parts);
+}
+
+/** The bytes must be certified, or written by this replica. */
+export function decodeGrants({ issuers = [] }: EpochDocument, bytes: Bytes): Grants {
+  const reader = new LayoutReader(new Uint8Array(bytes));
+  return issuers.map((issuer) => {
+    const serial = reader.u64();
+    const rows = Array.from({ length: reader.u32() }, () => ({
+      issuer,
+      client: reader.bytes(32),
+      share: reader.u8(),
+      end: reader.u64(),
+    }));
+    return { issuer, serial, grants: new Map(rows.map((grant) => [toHex(grant.client), grant])) };
+  });
+}
