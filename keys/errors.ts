@@ -46,6 +46,8 @@ export class KeyError extends Error {
 export type GuardErrorCode =
   /** There is no sign-state file. The key's earlier votes are unknown, so it must not vote. */
   | 'guard-missing'
+  /** The sign-state is a founder's, and no start has bound it to a chain. */
+  | 'guard-unbound'
   /** The file cannot be trusted. The key's earlier votes are unknown, so it must not vote. */
   | 'guard-damaged'
   /** The file is a copy, or was restored from a backup. It may lack later votes, so the key must not vote. */

@@ -14,7 +14,7 @@ import type { CheckpointPlace, ReplicaPledge } from '../protocol/wire/replica-me
 import { GuardError } from './errors.ts';
 import { type SecretKey, signBytes } from './keypair.ts';
 import type { PledgeLayouts } from './pledges.ts';
-import { beginEpoch, encodeSignState, firstState, type SignState } from './sign-state.ts';
+import { beginEpoch, encodeSignState, firstState, isBound, type SignState } from './sign-state.ts';
 import { openSignState } from './sign-state-file.ts';
 import { SlotFile } from './slot-file.ts';
 import type { FrameSigningBytes } from './statement.ts';
@@ -106,6 +106,7 @@ export async function openGuard(options: GuardOptions): Promise<Guard> {
   if (opened === undefined) throw new GuardError('guard-missing', { path });
   const { file, state } = opened;
   try {
+    if (!isBound(state)) throw new GuardError('guard-unbound', { path });
     const epoch = options.epoch ?? state.marks.epoch;
     if (epoch < state.marks.epoch) throw new GuardError('guard-epoch-passed', { path, epoch, file: state.marks.epoch });
     const guard = new FileGuard(options, file, epoch === state.marks.epoch ? state : beginEpoch(state, epoch));

@@ -4,7 +4,7 @@
 import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
-import type { Epoch } from '../protocol/base/types.ts';
+import { asEpoch, type Epoch } from '../protocol/base/types.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { GuardError } from './errors.ts';
 import { assertAtHome, homeFileOf } from './home.ts';
@@ -13,7 +13,9 @@ import {
   encodeSignState,
   firstState,
   hasSigned,
+  isBound,
   isSealed,
+  NO_CHAIN,
   type SignState,
   type SignStateOwner,
   sealed,
@@ -32,7 +34,7 @@ export async function openSignState(
   try {
     const state = decodeSignState(content);
     if (state === undefined) throw new GuardError('guard-damaged', { path });
-    if (!equalBytes(state.publicKey, publicKey) || !equalBytes(state.chainId, chainId))
+    if (!equalBytes(state.publicKey, publicKey) || (isBound(state) && !equalBytes(state.chainId, chainId)))
       throw new GuardError('guard-wrong-owner', { path });
     return { file, state };
   } catch (error) {
@@ -53,6 +55,34 @@ export function createQuarantined(
   replaced: Bytes | null = null,
 ): Promise<boolean> {
   return SlotFile.create(path, encodeSignState({ ...firstState(owner, epoch, true), replaced }));
+}
+
+/** [FND-4] Creates an empty file that belongs to no chain yet. This is safe only for a key that was just generated. */
+export async function createUnbound(path: string, publicKey: Bytes): Promise<void> {
+  await SlotFile.create(path, encodeSignState(firstState({ publicKey, chainId: NO_CHAIN }, asEpoch(0), false)));
+  // Without the note, two copies of the new directory could both start.
+  await assertAtHome(path);
+}
+
+/**
+ * [FND-4] Binds an unbound file to the owner's chain, in one write under its lock.
+ * @param hasRun true if the replica has run before, so that an unbound file must be an old copy
+ * @returns false, without a change, if the file is missing or already bound to this chain
+ * @throws GuardError as `inspectSignState`; guard-copied
+ */
+export async function bindSignState({ path, owner }: SignStatePlace, hasRun: boolean): Promise<boolean> {
+  const opened = await openSignState(path, owner);
+  if (opened === undefined) return false;
+  const { file, state } = opened;
+  try {
+    if (isBound(state)) return false;
+    if (hasRun) throw new GuardError('guard-copied', { path });
+    await assertAtHome(path);
+    await file.write(encodeSignState({ ...state, chainId: owner.chainId }));
+    return true;
+  } finally {
+    await file.close();
+  }
 }
 
 const digestOf = (state: SignState): Bytes => hash('sha256', encodeSignState(state), 'buffer');

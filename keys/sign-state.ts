@@ -45,6 +45,11 @@ export interface SignState {
 /** The expected owner of a file. 32 bytes each. */
 export type SignStateOwner = Pick<SignState, 'publicKey' | 'chainId'>;
 
+/** The chain id in a founder's sign-state before its first start. No document has this hash. */
+export const NO_CHAIN = asHash(new Uint8Array(32));
+
+export const isBound = ({ chainId }: SignStateOwner): boolean => chainId.some((byte) => byte !== 0);
+
 const noFloor: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
 
 /** [REC-1] Returns the first state for a key that has never signed or, if `quarantined`, whose signatures are unknown. */

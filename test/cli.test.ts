@@ -52,6 +52,7 @@ tap.test('help, version, usage', async (t) => {
   const commands = [
     'init',
     'keys',
+    'genesis',
     'start',
     'dev',
     'demo',

@@ -4,7 +4,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../config.ts';
 import { orComplain, usageError } from './errors.ts';
-import { findNetwork, httpOf } from './network.ts';
+import { findNetwork, httpOf, ownConfigIn } from './network.ts';
 import { duration } from './options.ts';
 
 export interface EndpointOptions {
@@ -35,7 +35,7 @@ export function addEndpointOptions(command: Command): Command {
   return command
     .option('--config <file>', 'ask the replica of this config.json')
     .addOption(
-      new Option('--network <dir>', 'ask all replicas of a directory that `synod init` wrote').conflicts('config'),
+      new Option('--network <dir>', 'ask the replicas whose configs are in this directory').conflicts('config'),
     )
     .addOption(httpOption().conflicts(['config', 'network']))
     .option('--timeout <time>', 'for each replica', duration, 3_000)
@@ -54,8 +54,10 @@ function httpUrl(text: string, before: readonly string[] = []): readonly string[
 }
 
 export function findEndpoints({ config: file, network, http }: EndpointOptions): Endpoints {
-  if (file !== undefined) {
-    const config = orComplain(loadConfig(file));
+  // [FND-6] One replica's directory names no HTTP API of the others.
+  const own = network === undefined ? null : ownConfigIn(network);
+  const config = file === undefined ? own : orComplain(loadConfig(file));
+  if (config !== null) {
     const { genesis } = orComplain(loadGenesis(native, config.genesis));
     const endpoint = { name: config.member, http: httpOf(config, 'ws://127.0.0.1') };
     return { ...known(genesis), endpoints: [endpoint] };

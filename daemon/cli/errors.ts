@@ -93,6 +93,7 @@ const keySentences: Record<KeyErrorCode | GuardErrorCode, string> = {
   'guard-sealed': 'this epoch was sealed for a recovery, so the replica no longer votes in it',
   'guard-memory-lost': 'some promises of this key are lost, and this protocol cannot recover from that',
   'guard-wrong-owner': 'the sign-state file belongs to another key or another chain',
+  'guard-unbound': 'this key was made to found a network, but the genesis document does not give it to this member',
   'guard-epoch-passed': 'the sign-state file has seen a later epoch',
   'guard-locked': "another process uses this replica's sign-state file",
   'guard-lock-unavailable': 'this system offers no file lock',
@@ -120,11 +121,14 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'guard-damaged': '`synod repair CONFIG --readmit` brings the replica back, at first without its vote.',
   'guard-copied':
     'If the replica it was copied from still runs, stop here. If it ended before the copy and has not run since, `synod repair CONFIG --moved`. Else `synod repair CONFIG --readmit` brings it back, at first without its vote.',
+  'guard-unbound':
+    'Check the document: `synod genesis show FILE --party DIR`. To join a running network, make a key with `synod keys generate FILE --sign-state GENESIS`.',
   'guard-sealed':
     'Accept the recovery: `synod recover accept FILE --config CONFIG`. There is no other way to continue.',
   'guard-memory-lost':
     'Do not start this replica with this key again. Give it a new one (`synod member rotate`), start it with `--observe`, and let the other operators sign.',
-  'guard-locked': 'Is the replica running already? One key must never run twice. A backup or convert-log also holds the lock.',
+  'guard-locked':
+    'Is the replica running already? One key must never run twice. A backup or convert-log also holds the lock.',
   'guard-lock-unavailable': 'On Linux, install the flock command (util-linux).',
 };
 

@@ -24,7 +24,7 @@ export const CLIENT_KEY_FILE = 'client.key';
 export const OPERATORS_DIRECTORY = 'operators';
 export const DATA_DIRECTORY = 'data';
 /** On a real host the HTTP API listens this far above the replica's port, on the loopback interface. */
-const HTTP_PORT_OFFSET = 1000;
+export const HTTP_PORT_OFFSET = 1000;
 
 export interface NetworkPlan {
   readonly directory: string;
@@ -209,4 +209,4 @@ export function refuseToOverwrite(directory: string): void {
   });
 }
 
-const json = (value: unknown): Bytes => encodeUtf8(`${JSON.stringify(value, null, 2)}\n`);
+export const json = (value: unknown): Bytes => encodeUtf8(`${JSON.stringify(value, null, 2)}\n`);

@@ -6,6 +6,7 @@ import { type Command, Option } from 'commander';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { loadConfig, loadGenesis, type NodeConfig } from '../config.ts';
 import { loadEpochs } from './epochs-file.ts';
@@ -26,7 +27,7 @@ export interface KnownReplica {
   readonly url: string;
   /** The HTTP API, as far as known. */
   readonly http: string | null;
-  /** True if given on the command line. A config may be older than the current epoch. */
+  /** True if given on the command line, or the replica's own port. A config's `peers` may be older than the current epoch. */
   readonly isGiven: boolean;
 }
 
@@ -42,8 +43,13 @@ export interface Network {
 
 export function addNetworkOptions(command: Command): Command {
   return command
-    .option('--network <dir>', 'directory that `synod init` wrote')
-    .addOption(new Option('--genesis <file>', 'genesis.json of the network, with --replica').conflicts('network'))
+    .option('--network <dir>', "one replica's directory, or the one that `synod init` wrote")
+    .addOption(
+      new Option(
+        '--genesis <file>',
+        'genesis.json of the network; without --replica, its addresses are used',
+      ).conflicts('network'),
+    )
     .option(
       '--replica <name=url>',
       'address of a replica, such as node-0=ws://10.0.0.1:7000; may be repeated',
@@ -62,7 +68,11 @@ export function genesisPath({ network, genesis }: NetworkOptions): string {
 export function findNetwork(options: NetworkOptions): Network {
   const { network, replica } = options;
   const { genesis, document } = orComplain(loadGenesis(native, genesisPath(options)));
-  const epochs = loadEpochs(genesis, options.epochs);
+  const own = network === undefined ? null : ownConfigIn(network);
+  const epochs = loadEpochs(
+    genesis,
+    options.epochs ?? (own !== null && existsSync(own.epochsFile) ? own.epochsFile : undefined),
+  );
   const given = (replica ?? []).map(parseReplica);
   for (const { name } of given)
     if (![...genesis.members, ...epochs.last.members].some((member) => member.name === name))
@@ -70,7 +80,10 @@ export function findNetwork(options: NetworkOptions): Network {
         `--replica ${name}: no member in the genesis document${epochs.last.epoch === 0 ? '' : `, or in epoch ${epochs.last.epoch}`}`,
         'For members that joined later, give --epochs FILE (GET /v1/epochs of a replica). Or give the name of any genesis member with an address: the replica there reports the others.',
       );
-  const found = network === undefined ? [] : replicasOf(network, genesis);
+  let found: KnownReplica[] = [];
+  if (own !== null) found = seenFrom(own, epochs);
+  else if (network !== undefined) found = replicasOf(network, genesis);
+  if (found.length + given.length === 0) found = membersOf(epochs, new Map());
   const replicas = [...given, ...found.filter(({ name }) => !given.some((other) => other.name === name))];
   if (replicas.length === 0)
     throw usageError('no replica of this network is known', 'Give --replica NAME=URL for each replica.');
@@ -82,6 +95,28 @@ export function findNetwork(options: NetworkOptions): Network {
     replicas,
     clientKey: clientKey !== undefined && existsSync(clientKey) ? clientKey : null,
   };
+}
+
+/** Returns the config, if this is the directory of one replica. */
+export function ownConfigIn(directory: string): NodeConfig | null {
+  const file = join(directory, CONFIG_FILE);
+  return existsSync(file) ? orComplain(loadConfig(file)) : null;
+}
+
+/** Returns the members of the last epoch that have an address, there or in `peers`. */
+function membersOf(epochs: EpochChain, peers: NodeConfig['peers']): KnownReplica[] {
+  return epochs.last.members.flatMap(({ name, address }) => {
+    const url = addressOf(address, givenByConfig(epochs, name, peers.get(name)));
+    return url === undefined ? [] : [{ name, url, http: null, isGiven: false }];
+  });
+}
+
+/** [FND-6] Returns this replica and its peers. The replica is dialled locally, since a host may not reach its own public address. */
+function seenFrom(config: NodeConfig, epochs: EpochChain): KnownReplica[] {
+  const { member: name, listen, peers } = config;
+  const url = `ws://${['0.0.0.0', '::'].includes(listen.host) ? '127.0.0.1' : urlHost(listen.host)}:${listen.port}`;
+  const others = membersOf(epochs, peers).filter((other) => other.name !== name);
+  return [{ name, url, http: httpOf(config, url), isGiven: true }, ...others];
 }
 
 function parseReplica(text: string): KnownReplica {

@@ -1,6 +1,7 @@
 // The keys of a node and their vote guards: which key is a member's in an epoch, and which guard has signed last.
 
 import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { KeyError } from '../../keys/errors.ts';
 import { type Guard, openGuard } from '../../keys/guard.ts';
@@ -8,7 +9,9 @@ import { assertAtHome } from '../../keys/home.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
 import { readOnce } from '../../keys/passphrase.ts';
+import { bindSignState } from '../../keys/sign-state-file.ts';
 import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { checkpointSigningBytes } from '../../protocol/verify/verify.ts';
 import { type NodeConfig, passphraseSource } from '../config.ts';
@@ -38,6 +41,20 @@ function signStateOf({ signState }: NodeConfig, keyPath: string): string {
   return existsSync(beside) ? beside : signState;
 }
 
+/** [FND-4] Binds a founder's sign-state at its first start, if the genesis document gives the key to this member. Returns true if it did. */
+export async function bindFounder(
+  config: NodeConfig,
+  keys: readonly OwnKey[],
+  { members, chainId }: Genesis,
+): Promise<boolean> {
+  const member = members.find(({ name }) => name === config.member);
+  const key = member && keys.find(({ secret }) => equalBytes(secret.publicKey, member.publicKey));
+  if (key === undefined) return false;
+  const owner = { publicKey: key.secret.publicKey, chainId };
+  return bindSignState({ path: signStateOf(config, key.path), owner }, existsSync(join(config.logDir, 'BACKEND')));
+}
+
+/** [FND-5] Never creates the file. Otherwise deleting it would let the key vote twice. */
 async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey, chainId: Hash): Promise<Guard> {
   const path = signStateOf(config, keyPath);
   const guard = await openGuard({

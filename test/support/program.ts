@@ -15,6 +15,8 @@ export interface Run {
 export interface RunOptions {
   readonly cwd?: string;
   readonly input?: string;
+  /** A command that executes Node, such as `nsenter` with its options. */
+  readonly through?: readonly string[];
   /** Added to the test's environment. A passphrase is never inherited. */
   readonly env?: Readonly<Record<string, string>>;
 }
@@ -25,9 +27,10 @@ export class Program {
   stdout = '';
   stderr = '';
 
-  constructor(args: readonly string[], { cwd, input = '', env = {} }: RunOptions = {}) {
+  constructor(args: readonly string[], { cwd, input = '', env = {}, through = [] }: RunOptions = {}) {
     const { SYNOD_PASSPHRASE: _, ...inherited } = process.env;
-    const child = spawn(process.execPath, [program, ...args], {
+    const [command, ...words] = [...through, process.execPath, program, ...args];
+    const child = spawn(command!, words, {
       ...(cwd === undefined ? {} : { cwd }),
       env: { ...inherited, ...env },
       stdio: ['pipe', 'pipe', 'pipe'],

@@ -118,7 +118,7 @@ async function passphraseOf({ unsealed, passphraseFile }: Options): Promise<stri
 }
 
 /** Names and ranges are judged by the genesis schema, which every replica applies. */
-function parametersOf(params: readonly string[]): Record<string, number> {
+export function parametersOf(params: readonly string[]): Record<string, number> {
   return Object.fromEntries(
     params.map((param) => {
       const [, name, value] = /^([A-Za-z]+)=(\d+)$/.exec(param) ?? [];

@@ -9,11 +9,16 @@ import { orComplain, usageError } from '../errors.ts';
 import { inspectKeyFile, openKeyFile, rewriteKeyFile, writeKeyFile } from '../key-files.ts';
 import { createSignState } from '../network-files.ts';
 import { writeLine } from '../output.ts';
+import { createParty } from '../party-files.ts';
 import { needPassphrase } from '../passphrase.ts';
 
 interface GenerateOptions {
   readonly unsealed?: true;
   readonly signState?: string;
+  readonly party?: string;
+  readonly address?: string;
+  readonly operator?: string;
+  readonly operatorPassphraseFile?: string;
   readonly passphraseFile?: string;
 }
 
@@ -38,6 +43,7 @@ export function keysCommand(): Command {
     `
 Examples:
   $ synod keys generate operator.key
+  $ synod keys generate north --party north --address ws://10.0.0.1:7000 --operator operator.key
   $ synod keys show net/node-0/replica.key
   $ synod keys seal net/client.key --passphrase-file passphrase.txt`,
   );
@@ -51,6 +57,15 @@ Examples:
       '--sign-state <genesis>',
       'for a replica of this network: also create an empty sign-state file beside the key',
     )
+    .addOption(
+      new Option(
+        '--party <name>',
+        'for a founder: <file> is a new directory for keys, sign-state and party.json',
+      ).conflicts('signState'),
+    )
+    .option('--address <url>', 'with --party: where the others reach this replica, such as ws://10.0.0.1:7000')
+    .option('--operator <file>', "with --party: the operator's key, which signs party.json and is not copied")
+    .option('--operator-passphrase-file <file>', "for a sealed operator's key (default: ask on the terminal)")
     .action(generate);
   keys
     .command('show')
@@ -75,10 +90,30 @@ Examples:
   return keys;
 }
 
-async function generate(file: string, { unsealed, signState, passphraseFile }: GenerateOptions): Promise<void> {
+const newPassphrase = async ({ unsealed, passphraseFile }: GenerateOptions): Promise<string | null> =>
+  unsealed === true ? null : needPassphrase({ file: passphraseFile, purpose: 'the new key', isNew: true });
+
+async function generateParty(directory: string, options: GenerateOptions): Promise<void> {
+  const { party: name, address, operator } = options;
+  if (name === undefined || address === undefined || operator === undefined)
+    throw usageError(
+      'a founder needs --party, --address and --operator',
+      "Give all three. `synod keys generate FILE` makes the operator's key.",
+    );
+  if (inspectKeyFile(operator).sealed && options.operatorPassphraseFile === undefined && !process.stdin.isTTY)
+    throw usageError(`${operator} is sealed, and there is no terminal`, 'Give --operator-passphrase-file FILE.');
+  // SYNOD_PASSPHRASE can be read only once, and is meant for the new keys.
+  const passphrase = await newPassphrase(options);
+  const secret = await openKeyFile(operator, options.operatorPassphraseFile);
+  const file = await createParty(directory, { name, address }, secret, passphrase);
+  await writeLine(`next: send ${file}, which holds no secret, to the assembler; keep ${operator} offline`);
+}
+
+async function generate(file: string, options: GenerateOptions): Promise<void> {
+  const { signState, party, address, operator } = options;
+  if ((party ?? address ?? operator) !== undefined) return generateParty(file, options);
   const genesis = signState === undefined ? null : orComplain(loadGenesis(native, signState)).genesis;
-  const passphrase =
-    unsealed === true ? null : await needPassphrase({ file: passphraseFile, purpose: 'the new key', isNew: true });
+  const passphrase = await newPassphrase(options);
   const secret = SecretKey.generate();
   await writeKeyFile(file, secret, passphrase);
   if (genesis !== null) await createSignState(`${file}.sign-state`, secret, genesis);

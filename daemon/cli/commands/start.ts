@@ -88,10 +88,12 @@ async function start(configFile: string, { observe: asObserver, withParent, app 
   try {
     // Loaded only here: the other commands need neither the database nor the sockets.
     const { MemberNode } = await import('../../node.ts');
-    const { loadKeys, placeIn } = await import('../../epochs/node-keys.ts');
+    const { bindFounder, loadKeys, placeIn } = await import('../../epochs/node-keys.ts');
     const { EpochOver } = await import('../../epochs/epochs.ts');
     const { askBeforeStart } = await import('../../epochs/epoch-scout.ts');
     const keys = await loadKeys(config, logger);
+    if (await bindFounder(config, keys, genesis))
+      logger.info({ chain: genesis.name }, 'the key is now bound to this chain');
     /** Returns false if following ended before the goal. */
     const follow = async (until: 'member' | 'latest' | Epoch): Promise<boolean> => {
       const ending = new AbortController();

@@ -1,0 +1,126 @@
+// A founding with a dishonest assembler or party, and the binding of a founder's sign-state.
+
+import { hash } from 'node:crypto';
+import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { toHex } from '../crypto/bytes.ts';
+import { native } from '../crypto/native.ts';
+import { chainWords } from '../daemon/cli/chain-words.ts';
+import { genesisCommand } from '../daemon/cli/commands/genesis.ts';
+import { orComplain } from '../daemon/cli/errors.ts';
+import { genesisInWords } from '../daemon/cli/genesis-words.ts';
+import { openKeyFile } from '../daemon/cli/key-files.ts';
+import { createParty, readParty } from '../daemon/cli/party-files.ts';
+import { loadConfig, loadGenesis } from '../daemon/config.ts';
+import { bindFounder, hasGuard } from '../daemon/epochs/node-keys.ts';
+import { SecretKey } from '../keys/keypair.ts';
+import { signParty } from '../keys/party.ts';
+
+const root = t.testdir();
+const at = (path: string) => join(root, path);
+const run = (...args: string[]) => genesisCommand().parseAsync(args, { from: 'user' });
+const read = (file: string) => JSON.parse(readFileSync(file, 'utf8'));
+const load = (file: string) => orComplain(loadGenesis(native, file)).genesis;
+const accept = (file: string, chain = load(file).chainId) =>
+  run('accept', file, '--party', at('north'), '--chain', toHex(chain));
+let copies = 0;
+function changed(file: string, fields: object): string {
+  const copy = at(`${copies++}.json`);
+  writeFileSync(copy, JSON.stringify({ ...read(file), ...fields }));
+  return copy;
+}
+
+const thief = SecretKey.generate();
+const thiefKey = toHex(thief.publicKey);
+const issuer = toHex(SecretKey.generate().publicKey);
+const files = await Promise.all(
+  ['north', 'south', 'east', 'west'].map((name) =>
+    createParty(at(name), { name, address: `ws://${name}:7000` }, SecretKey.generate(), null),
+  ),
+);
+const honest = at('genesis.json');
+await run('assemble', ...files, '--name', 'harbour', '--issuer', issuer, '--param', 'window=4', '--out', honest);
+const [own, ...others] = read(honest).members;
+const withOwn = (fields: object) => changed(honest, { members: [{ ...own, ...fields }, ...others] });
+const forgeries = [{ name: 'thief' }, { address: 'ws://thief:1' }, { publicKey: thiefKey }, { operatorKey: thiefKey }];
+
+t.test('[FND-1] both keys sign every field of a party', async (t) => {
+  const file = files[0]!;
+  for (const fields of forgeries)
+    t.throws(() => readParty(changed(file, { party: { ...own, ...fields } })), { code: 'party-invalid' });
+  for (const [held, claimed] of [
+    ['publicKey', 'operatorKey'],
+    ['operatorKey', 'publicKey'],
+  ] as const) {
+    const party = { ...own, [held]: thiefKey };
+    const signatures = { ...read(file).signatures, [held]: signParty(thief, party) };
+    t.throws(() => readParty(changed(file, { party, signatures })), {
+      message: new RegExp(`${claimed} has not signed`),
+    });
+  }
+  await t.rejects(run('assemble', ...files, file, '--name', 'a', '--out', at('a')), {
+    message: /both have the address/,
+  });
+});
+
+t.test('[FND-2] a party refuses a changed entry, and a document that it has not compared', async (t) => {
+  for (const file of [...forgeries, { operatorKey: undefined }, { address: undefined }].map(withOwn)) {
+    await t.rejects(run('show', file, '--party', at('north')), { code: 'party-changed' });
+    await t.rejects(accept(file), { code: 'party-changed' });
+  }
+  await t.rejects(accept(changed(honest, {}), load(honest).chainId), { code: 'genesis-differs' });
+  t.notOk(existsSync(at('north/config.json')));
+  cpSync(at('east/party.json'), at('west/party.json'));
+  await t.rejects(run('show', honest, '--party', at('west')), { code: 'party-invalid' });
+});
+
+t.test("[FND-3] a party sees the assembler's choices, and every bit of the chain id", async (t) => {
+  const shown = (file: string) => genesisInWords(load(file), Date.now()).join('\n');
+  for (const part of [issuer, /window +4 +\(default: 8\)/, 'tolerates 1 faulty', '3 of 4 operators'])
+    t.match(shown(honest), part);
+  t.notMatch(shown(honest), 'warning');
+  t.match(shown(changed(honest, { policy: { signatures: 1 } })), /warning: .*take over/);
+  t.match(shown(changed(honest, { policy: { signatures: 4 } })), /warning: .*unable to replace/);
+  t.match(shown(changed(honest, { protocol: 'raft' })), /warning: .*fork/);
+  t.match(shown(changed(honest, { createdAt: Number.MAX_SAFE_INTEGER })), /warning: .*future/);
+  const list = chainWords(Uint8Array.from({ length: 256 }, (_, byte) => byte));
+  t.equal(
+    hash('sha256', list.join(' ')),
+    'ebb1a99bda0f399614579b642ce6ae021a1aff5c62872ab0d4fa6a2aac5d39d2',
+    'the list never changes',
+  );
+  t.equal(new Set(list).size, 256);
+  const spoken = shown(honest)
+    .split(/chain id \w+/)[1]
+    ?.match(/[a-z]+/g);
+  t.strictSame(
+    spoken?.map((word) => list.indexOf(word)),
+    [...load(honest).chainId],
+  );
+});
+
+t.test('[FND-4] a sign-state is bound once, and only to a chain that has its key', async (t) => {
+  const rival = changed(honest, { name: 'rival' });
+  await accept(rival);
+  await accept(honest);
+  const configIn = (directory: string) => orComplain(loadConfig(at(`${directory}/config.json`)));
+  const config = configIn('north');
+  const key = { path: config.key, secret: await openKeyFile(config.key, undefined) };
+  const bind = (file: string) => bindFounder(config, [key], load(file));
+  cpSync(at('north'), at('copy'), { recursive: true });
+  await t.rejects(bindFounder(configIn('copy'), [key], load(honest)), { code: 'guard-copied' });
+  t.equal(await bind(withOwn({ publicKey: thiefKey })), false);
+  await t.rejects(hasGuard(config, key, load(honest).chainId), { code: 'guard-unbound' });
+
+  const results = await Promise.allSettled([bind(honest), bind(rival)]);
+  t.strictSame(results.map(({ status }) => status).sort(), ['fulfilled', 'rejected'], 'one of two starts wins');
+  const [winner, loser] = results[0].status === 'fulfilled' ? [honest, rival] : [rival, honest];
+  const bound = readFileSync(config.signState);
+  t.equal(await bind(winner), false);
+  await t.rejects(bind(loser), { code: 'guard-wrong-owner' });
+  await t.rejects(accept(loser), { code: 'guard-wrong-owner' });
+  await t.rejects(accept(winner), { message: /already started/ });
+  t.ok(readFileSync(config.signState).equals(bound));
+  t.equal(await hasGuard(config, key, load(winner).chainId), true);
+});
