@@ -174,8 +174,8 @@ t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and
   };
   await refuses(east, variant({ nextKey: 'client.key' }), 'guard-missing');
   const joining = launch(east, `${variant({ member: 'fifth', key: 'client.key', dataDir: 'fifth' })} --observe`);
-  await printed(joining, /has no sign-state.*\n.+/);
-  await stop(joining);
+  await printed(joining, /has no sign-state.*"msg":"observing"/s);
+  t.match(await stop(joining), { code: 0 }, 'an observer stops while it connects');
   t.strictSame(
     readdirSync(east.cwd, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('sign-state')),
     [],

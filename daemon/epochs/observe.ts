@@ -302,6 +302,8 @@ async function follow(following: Following): Promise<boolean> {
   /** Set when the goal is reached. */
   let leaving: NodeJS.Timeout | null = null;
   try {
+    // The listener misses a stop that came while the client was connecting.
+    if (signal.aborted) return false;
     port.saw(client.head().height);
     const least = observer.document.parameters.retainBlocksMin;
     const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
