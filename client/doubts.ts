@@ -9,8 +9,17 @@ import type { ChainView } from './chain-view.ts';
 import type { Doubt, DoubtCode, InFlight } from './in-flight.ts';
 import type { ReplicaConnection } from './replica-connection.ts';
 import { randomQuestion } from './runtime.ts';
+import { isForbidden } from './session-rules.ts';
 
-const codes: readonly DoubtCode[] = ['bundle-invalid', 'app-refused', 'expired', 'sequence-passed', 'outcome-unknown'];
+const codes: readonly DoubtCode[] = [
+  'bundle-invalid',
+  'app-refused',
+  'not-granted',
+  'grant-refused',
+  'expired',
+  'sequence-passed',
+  'outcome-unknown',
+];
 
 export interface DoubtsWorld {
   readonly chain: ChainView;
@@ -134,10 +143,11 @@ function verdictOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryAnsw
   // If the session had passed the sequence, the block that advanced it is at or below `doubt.height`. A replica that is behind may mean an
   // earlier session with the same number, which was forgotten since.
   const passed = doubt.code === 'sequence-passed' && doubt.height >= bundle.signedAt && height >= doubt.height;
-  if (!passed && !over) return null;
+  const forbidden = isForbidden(doubt.code) && height >= doubt.height;
+  if (!passed && !over && !forbidden) return null;
   // The replica cannot know the content of blocks that it has pruned or never had.
   if (lowest > bundle.signedAt + 1) return 'outcome-unknown';
-  return over ? 'expired' : 'sequence-passed';
+  return over ? 'expired' : doubt.code;
 }
 
 /** True if another query may change the verdict. A session past the sequence may still be forgotten, but expiry is final. */

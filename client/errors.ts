@@ -35,6 +35,9 @@ export type ClientErrorCode =
   | 'outcome-unknown'
   // submit: not ordered so far, but a replica that is faulty or runs no application may still order it
   | 'app-refused'
+  // submit: not ordered, and cannot be unless the grants change while the bundle is valid
+  | 'not-granted'
+  | 'grant-refused'
   // certifiedQuery, verifyState
   | 'state-uncertified'
   // outbox
@@ -80,6 +83,9 @@ const sentences: Record<ClientErrorCode, string> = {
   'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed',
   'app-refused':
     'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction',
+  'not-granted': 'the chain is closed, and this client key has no grant; ask an issuer to run `synod grant add`',
+  'grant-refused':
+    'the grant transaction is invalid or outdated, or its issuer has a full list; check `synod grant list`, and sign a new one',
   'state-uncertified':
     'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
   'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',

@@ -7,6 +7,7 @@ import type { BundleAdmission } from '../protocol/wire/client-messages.ts';
 import type { Client } from './client.ts';
 import { ClientError } from './errors.ts';
 import type { ReplicaConnection } from './replica-connection.ts';
+import { isForbidden } from './session-rules.ts';
 
 /** Only blocks above `signedAt`, up to `validUntil`, can hold the bundle. */
 export interface Validity {
@@ -53,7 +54,12 @@ export class Sender {
     let refusedAt = 0;
     const listener: Sender['admission'] = (link, admission) => {
       const { code } = admission;
-      if ((code !== 'app-refused' && code !== 'bundle-invalid') || toHex(admission.digest) !== digest) return;
+      if (isForbidden(code) && admission.height < prepared.signedAt) return;
+      if (
+        (code !== 'app-refused' && code !== 'bundle-invalid' && !isForbidden(code)) ||
+        toHex(admission.digest) !== digest
+      )
+        return;
       answers.set(link, admission);
       const equal = links.flatMap((each) => answers.get(each) ?? []).filter((each) => each.code === code);
       if (equal.length < quorumsOf(client.epochs.last).oneHonest) return;

@@ -15,7 +15,14 @@ import {
 import type { Batch } from './queue.ts';
 
 /** Why a bundle can never be ordered; `outcome-unknown`: nobody can tell any more whether it was. */
-export type DoubtCode = 'expired' | 'sequence-passed' | 'bundle-invalid' | 'app-refused' | 'outcome-unknown';
+export type DoubtCode =
+  | 'expired'
+  | 'sequence-passed'
+  | 'bundle-invalid'
+  | 'app-refused'
+  | 'not-granted'
+  | 'grant-refused'
+  | 'outcome-unknown';
 
 /** One replica's claim that a bundle can never be ordered, and what it has shown since. */
 export interface Doubt {

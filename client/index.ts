@@ -1,6 +1,7 @@
 // The client SDK: submit transactions, get proofs, follow the order. See docs/client.md.
 
 export { UserKey } from '../keys/user-key.ts';
+export { isGrant } from '../protocol/chain/grant.ts';
 export { isFiller } from '../protocol/engine/filler.ts';
 export type { ProvenTransaction, TransactionReceipt } from '../protocol/verify/verify.ts';
 export type * from './application.ts';

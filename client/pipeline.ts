@@ -22,7 +22,7 @@ import type { Settings } from './options.ts';
 import { SubmitQueue } from './queue.ts';
 import type { ReplicaConnection } from './replica-connection.ts';
 import { randomSession, soon } from './runtime.ts';
-import { isSoonForgotten, lacksRoom, validBlocksOf } from './session-rules.ts';
+import { isForbidden, isSoonForgotten, lacksRoom, validBlocksOf } from './session-rules.ts';
 
 /** Bundles retransmitted while there is no progress. The rest follows when progress resumes. */
 const retryBundlesMax = 16;
@@ -329,6 +329,12 @@ export class Pipeline {
         // A replica below that height cannot know this.
         if (height >= bundle.lastHeight) this.#doubt(link, bundle, { code, height });
         return;
+      case 'not-granted':
+      case 'grant-refused':
+        // [GRANT-9] A replica that is behind may not know the grant yet.
+        if (height < bundle.signedAt) this.#pause(link, bundle, false);
+        else this.#doubt(link, bundle, { code, height });
+        return;
       case 'sequence-passed':
       case 'app-refused':
       case 'bundle-invalid':
@@ -412,7 +418,8 @@ export class Pipeline {
 
   #reject(bundle: InFlight, code: DoubtCode): void {
     const { session, sequence, validUntil } = bundle;
-    const never = code === 'expired' || code === 'bundle-invalid' || code === 'app-refused';
+    const mayReturn = code === 'app-refused' || isForbidden(code);
+    const never = code === 'expired' || code === 'bundle-invalid' || mayReturn;
     const later = !never
       ? []
       : [...this.#flight.values()].filter((other) => other.session === session && other.sequence > sequence);
@@ -426,7 +433,7 @@ export class Pipeline {
       for (const other of later) {
         this.#settle(other);
         // [APP-4] A faulty primary may still order a bundle that the application refuses, and then the later ones too.
-        for (const waiter of other.batch.waiters) waiter.failed(code === 'app-refused' ? error : ended);
+        for (const waiter of other.batch.waiters) waiter.failed(mayReturn ? error : ended);
       }
       this.queue.fail(ended);
       if (this.#session.id === session) this.#begin();

@@ -5,6 +5,7 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Parameters } from '../protocol/chain/genesis.ts';
+import { isGrant } from '../protocol/chain/grant.ts';
 import { isControl } from '../protocol/verify/verify.ts';
 import { ClientError } from './errors.ts';
 import type { Settings } from './options.ts';
@@ -78,7 +79,7 @@ export class SubmitQueue {
   push(transaction: Bytes, waiter: Waiter): void {
     this.check(transaction);
     // [EPO-8] A control transaction gets its own bundle. Otherwise the rest of the bundle would be refused with it.
-    if (isControl(transaction)) return this.pushBundle([transaction], waiter);
+    if (isControl(transaction) || isGrant(transaction)) return this.pushBundle([transaction], waiter);
     this.#room(1, transaction.length);
     const added = transaction.length + transactionOverheadBytes;
     if (this.#open !== null && this.#open.bytes + added > this.#parameters.bundleBytesMax) this.#close();

@@ -220,7 +220,7 @@ export class MemberNode {
       logger,
     });
     // [REC-13]
-    if (guards.current.state.quarantined) fillWhileQuiet(replica, this.#stopping.signal);
+    if (guards.current.state.quarantined) fillWhileQuiet(replica, guards.current, this.#stopping.signal);
   }
 
   /** [EPO-22] Enters the next epoch with the same log, connections and APIs. */

@@ -67,6 +67,8 @@ export interface Guard {
    * @throws GuardRefusal guard-conflict
    */
   signDecided(place: Omit<ProposalPlace, 'view'>): Bytes;
+  /** Signs this key's filler bundle for a height (64 bytes). A filler binds nobody, so a quarantine allows it. */
+  signFiller(height: Height): Bytes;
   /** Signs a non-binding message (64 bytes). @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
   signStatement(kind: string, payload: Bytes): Bytes;
   /**
@@ -184,6 +186,10 @@ class FileGuard implements Guard {
 
   signStatement(kind: string, payload: Bytes): Bytes {
     return this.#signed(this.#alive.statementBytes(kind, payload));
+  }
+
+  signFiller(height: Height): Bytes {
+    return this.#signed(this.#alive.fillerBytes(height, this.publicKey));
   }
 
   async abstain(givenUp: GivenUp): Promise<void> {

@@ -5,11 +5,15 @@
 // `written` when that is durable. A change made after `beginWrite` is not part of that write (GRD-1).
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
+import { native } from '../crypto/native.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { GUARDED_HEIGHTS_MAX } from '../protocol/base/bounds.ts';
 import { decidedSigningBytes, type VotePlace, voteSigningBytes } from '../protocol/base/certificate.ts';
-import { asView, type Epoch, type Height, type View } from '../protocol/base/types.ts';
+import { asHash, asView, type Epoch, type Height, type View } from '../protocol/base/types.ts';
+import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
+import { fillerAt } from '../protocol/engine/filler.ts';
+import { encodeBundlePayload } from '../protocol/wire/encode-bundle.ts';
 import type { ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { GuardRefusal } from './errors.ts';
 import {
@@ -305,6 +309,12 @@ export class VoteGuard {
   /** Returns the bytes to sign for a non-binding message. @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
   statementBytes(kind: string, payload: Bytes): Bytes {
     return statementBytes(this.#layouts.frameSigningBytes, kind, payload);
+  }
+
+  /** [GRANT-6] Builds the bundle itself, so that no caller can get another bundle signed. */
+  fillerBytes(height: Height, publicKey: Bytes): Bytes {
+    const payload = encodeBundlePayload(fillerAt(height, publicKey));
+    return bundleSigningBytes(this.#layouts.chainId, asHash(native.sha256(payload)));
   }
 
   // ---- abstaining -------------------------------------------------------------------------------------------------

@@ -93,8 +93,9 @@ export class Cluster {
     history = true,
     Replica = SimReplica,
     diskOf,
+    issuers,
   }: ClusterOptions = {}) {
-    const setting = settingOf(memberCount, parameters, { realSignatures, protocol, operators: withOperators });
+    const setting = settingOf(memberCount, parameters, { realSignatures, protocol, operators: withOperators, issuers });
     const { genesis } = setting;
     const n = memberCount + spare;
     const more = (kind: string) =>

@@ -9,7 +9,7 @@ import type { Cluster } from './cluster.ts';
 export function fillWhileQuiet(cluster: Cluster, keyOf: (name: string) => SimulationKey): void {
   const { heartbeatMs } = cluster.genesis.parameters;
   for (const node of cluster.nodes) {
-    const key = keyOf(`filler-${node.id}`);
+    const key = cluster.genesis.issuers === undefined ? keyOf(`filler-${node.id}`) : cluster.keyOf(node.id);
     let chain = new QuietChain();
     let { life } = node;
     const look = () => {

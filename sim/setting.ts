@@ -24,7 +24,13 @@ export function settingOf(
     realSignatures = true,
     protocol = 'pbft',
     operators: withOperators = false,
-  }: { readonly realSignatures?: boolean; readonly protocol?: Protocol; readonly operators?: boolean } = {},
+    issuers,
+  }: {
+    readonly realSignatures?: boolean;
+    readonly protocol?: Protocol;
+    readonly operators?: boolean;
+    readonly issuers?: string[] | undefined;
+  } = {},
 ): Setting {
   const keyOf = realSignatures ? keyPair : standInKey;
   const keys = Array.from({ length: n }, (_, i) => keyOf(`replica-${i}`));
@@ -40,6 +46,7 @@ export function settingOf(
       ...(operators[i] === undefined ? {} : { operatorKey: toHex(operators[i].publicKey) }),
     })),
     parameters,
+    issuers,
   } satisfies GenesisDocument);
   const document = new TextEncoder().encode(text);
   const genesis = parseGenesis(native, document, text);

@@ -116,6 +116,7 @@ class TestNetwork implements PeerTransport {
 
 /** Promises and signs anything, possibly after a delay. */
 class TestGuard implements Guard {
+  readonly signFiller = () => new Uint8Array(64);
   readonly batches: PledgeBatch[] = [];
   readonly floor = { sequence: 0, hash: new Uint8Array(32) };
   readonly #stage: Stage;
@@ -211,6 +212,7 @@ class TestGuard implements Guard {
 /** A core that the test scripts. */
 
 class TestCore implements Core {
+  readonly grants = () => [];
   readonly steps: { readonly inputs: readonly Input[]; readonly now: Millis }[] = [];
   answer: (inputs: readonly Input[], now: Millis) => Partial<Ready> = () => ({});
   wants: Core['wants'] = () => true;

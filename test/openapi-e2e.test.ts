@@ -24,6 +24,7 @@ const answers = (bundle: string): Record<string, number> => ({
   '/v1/blocks/999': 404,
   '/v1/read-point': 501,
   '/v1/status': 200,
+  '/v1/grants': 200,
   '/v1/evidence': 200,
   '/v1/evidence/new-view-99': 404,
   '/v1/why': 200,

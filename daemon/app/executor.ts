@@ -8,6 +8,7 @@ import type { State } from '../../client/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { type Block, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import { isGrant } from '../../protocol/chain/grant.ts';
 import { isFiller } from '../../protocol/engine/filler.ts';
 import { isControl } from '../../protocol/verify/verify.ts';
 import { reasonOf } from '../../storage/errors.ts';
@@ -29,7 +30,8 @@ const RESTART_MS = { min: 100, max: 10_000 };
 /** The log does not announce its writes, so an idle executor looks at it this often. */
 const LOOK_MS = 100;
 
-export const isForApp = (transaction: Bytes): boolean => !isControl(transaction) && !isFiller(transaction);
+export const isForApp = (transaction: Bytes): boolean =>
+  !isControl(transaction) && !isFiller(transaction) && !isGrant(transaction);
 export const hex = (bytes: Bytes): string => Buffer.from(bytes).toString('hex');
 
 export interface ExecutorParts {

@@ -22,6 +22,8 @@ export const BUDGET_LIMITS = {
 
 interface Debt {
   micros: number;
+  /** The share of a granted key, or 1. */
+  weight: number;
   /** Called in this order when the account may go on. */
   readonly waiting: Set<() => void>;
   /** Jobs that have not ended, and the end of the last one. */
@@ -34,6 +36,8 @@ export interface BudgetOptions {
   readonly isBusy: () => boolean;
   /** Keys in hex. Each counts as an address of its own. */
   readonly named?: ReadonlySet<string> | undefined;
+  /** Returns the share of a key that has a grant. Such a key counts as named. */
+  readonly shareOf?: (key: Bytes) => number | undefined;
   /** Default: measured now. */
   readonly prices?: Prices;
   /** A monotonic clock, in milliseconds. */
@@ -57,7 +61,7 @@ export class Budget {
   }
 
   isNamed(key: Bytes): boolean {
-    return this.#options.named?.has(toHex(key)) === true;
+    return this.#options.named?.has(toHex(key)) === true || this.#options.shareOf?.(key) !== undefined;
   }
 
   /** Returns the account for what an address does without a key. */
@@ -68,21 +72,25 @@ export class Budget {
   /** [BUD-3] Returns the account of a connection that has just proved this key. */
   ofClient(address: string, key: Bytes): Account {
     const name = toHex(key);
-    if (this.isNamed(key)) return this.#account(() => this.#debt(name, name));
     const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
-    return this.#account(() => this.#debt(address, this.#now() < ownFrom ? '' : name));
+    return this.#account(() => {
+      // [GRANT-10] A grant may begin or end while the connection lasts.
+      const weight = this.#options.shareOf?.(key) ?? (this.#options.named?.has(name) === true ? 1 : null);
+      if (weight === null) return this.#debt(address, this.#now() < ownFrom ? '' : name);
+      const debt = this.#debt(name, name, Number.POSITIVE_INFINITY);
+      debt.weight = weight;
+      return debt;
+    });
   }
 
   #account(debt: () => Debt): Account {
     return new Account(this.prices, debt, () => this.#wakeSoon());
   }
 
-  #debt(address: string, name: string): Debt {
+  #debt(address: string, name: string, room: number = BUDGET_LIMITS.addressesMax): Debt {
     this.#pay();
-    const { addressesMax, keysPerAddressMax } = BUDGET_LIMITS;
-    const room = this.#options.named?.has(address) === true ? Number.POSITIVE_INFINITY : addressesMax;
     const debts = entryOf(this.#debts, address, room, () => new Map<string, Debt>());
-    return entryOf(debts, name, keysPerAddressMax, noDebt);
+    return entryOf(debts, name, BUDGET_LIMITS.keysPerAddressMax, noDebt);
   }
 
   /** [BUD-2] Pays with the time that has passed, and forgets accounts that owe nothing. */
@@ -93,7 +101,7 @@ export class Budget {
     this.#paidAt += ms;
     const addresses = [...this.#debts.values()].map((accounts) => {
       const debts = [...accounts.values()];
-      return { debts, micros: debts.reduce((sum, { micros }) => sum + micros, 0) };
+      return { debts, weight: debts[0]?.weight ?? 1, micros: debts.reduce((sum, { micros }) => sum + micros, 0) };
     });
     for (const [{ debts }, part] of evenly(1_000 * ms * (this.#options.isBusy() ? share : surcharge), addresses))
       for (const [debt, micros] of evenly(part, debts)) debt.micros -= micros;
@@ -170,7 +178,7 @@ export class Account {
   }
 }
 
-const noDebt = (): Debt => ({ micros: 0, waiting: new Set(), jobs: 0, lastJob: Promise.resolve() });
+const noDebt = (): Debt => ({ micros: 0, weight: 1, waiting: new Set(), jobs: 0, lastJob: Promise.resolve() });
 const isSolvent = ({ micros }: Debt): boolean => micros <= BUDGET_LIMITS.creditMicros;
 
 /** Returns the entry of this name, or makes it. If the map is full, returns the entry that all others share. */
@@ -181,13 +189,15 @@ function entryOf<Entry>(map: Map<string, Entry>, name: string, entriesMax: numbe
   return entry;
 }
 
-/** Divides an amount evenly. A debtor gets no more than it owes, and the others share the rest. */
-function evenly<Debtor extends { readonly micros: number }>(amount: number, debtors: Debtor[]): [Debtor, number][] {
+/** Divides an amount by weight. A debtor gets no more than it owes, and the others share the rest. */
+function evenly<Debtor extends Pick<Debt, 'micros' | 'weight'>>(amount: number, debtors: Debtor[]): [Debtor, number][] {
   let left = amount;
+  let weights = debtors.reduce((sum, { weight }) => sum + weight, 0);
   return debtors
-    .sort((a, b) => a.micros - b.micros)
-    .map((debtor, index) => {
-      const part = Math.min(debtor.micros, left / (debtors.length - index));
+    .sort((a, b) => a.micros / a.weight - b.micros / b.weight)
+    .map((debtor) => {
+      const part = Math.min(debtor.micros, (left * debtor.weight) / weights);
+      weights -= debtor.weight;
       left -= part;
       return [debtor, part];
     });

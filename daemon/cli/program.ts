@@ -39,6 +39,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
   'Change members and parameters:': {
     member: async () => (await import('./commands/member.ts')).memberCommand(),
     param: async () => (await import('./commands/member.ts')).paramCommand(),
+    grant: async () => (await import('./commands/grant.ts')).grantCommand(),
     control: async () => (await import('./commands/control.ts')).controlCommand(),
   },
   'Back up and repair:': {

@@ -12,7 +12,7 @@ const named = z.object({ replica: z.int(), name: z.string() });
 
 const statusSchema = z.object({
   node: named.extend({ version: z.string(), startedAt: z.number() }),
-  chain: z.object({ chainId: z.string() }),
+  chain: z.object({ chainId: z.string(), access: z.string().optional() }),
   ready: z.boolean(),
   epoch: z.int().default(0),
   reason: z.object({ code: z.string(), message: z.string() }).nullable(),

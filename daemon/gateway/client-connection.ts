@@ -38,6 +38,7 @@ import { Outbox } from './outbox.ts';
 import type { PoolShares } from './pool-shares.ts';
 import type { ReceiptTracker, TrackerCode, Waiting } from './receipt-tracker.ts';
 import type { FrameSealer } from './seal-frames.ts';
+import { writeProblem } from './write-access.ts';
 
 /** The parts that all connections share. */
 export interface GatewayParts {
@@ -82,7 +83,7 @@ const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costO
 export class ClientConnection implements ClientEvents, Worker, Waiting {
   readonly account: Account;
   merit = 0;
-  /** The owner of the pool share that this client uses: its address, or its key if the operator has named it. */
+  /** The owner of the pool share that this client uses: its address, or its key if that is named or granted. */
   readonly #holder: string;
   /** The bundles of `#waiting`, by signature. */
   readonly #checked = new Map<string, SignedBundle>();
@@ -257,6 +258,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       this.#waiting.size + this.#judging >= Math.min(limits.connectionBundlesMax, this.#gateway.evenShare())
     )
       return this.#answer(bundle.digest, 'busy');
+    const forbidden = writeProblem(replica, bundle);
+    if (forbidden !== null) return this.#answer(bundle.digest, forbidden);
     const signed = bundleSigningBytes(replica.genesis.chainId, bundle.digest);
     // The check is as expensive as signing, and no honest client or relay sends a bad signature.
     if (!replica.crypto.verify(bundle.client, signed, bundle.signature)) return this.#end('bundle-signature');

@@ -76,7 +76,8 @@ export class Gateway {
     this.#replica = replica;
     this.#meter = meter;
     this.#publicKey = publicKey;
-    this.budget = new Budget({ isBusy: () => now() < this.#busyUntil, named: options.named, now });
+    const shareOf = (key: Bytes) => options.replica.grantOf(key)?.share;
+    this.budget = new Budget({ isBusy: () => now() < this.#busyUntil, named: options.named, shareOf, now });
     this.#sealer = frameSealer({ publicKey, signStatement });
     this.#server = new Server({
       log: replica.log,

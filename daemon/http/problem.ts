@@ -37,6 +37,8 @@ const statuses = {
   'disk-low': 503,
   'sessions-full': 503,
   'control-refused': 422,
+  'not-granted': 403,
+  'grant-refused': 422,
   'app-absent': 501,
   'app-not-kept': 404,
   'app-refused': 422,

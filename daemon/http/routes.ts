@@ -11,6 +11,7 @@ import { appRoutes } from './app-routes.ts';
 import type { Events } from './events.ts';
 import { evidenceFile, evidenceList } from './evidence.ts';
 import { json, type Route } from './exchange.ts';
+import { grantsForm } from './grants.ts';
 import type { LoopHealth } from './loop-health.ts';
 import { problem } from './problem.ts';
 import type { Reads } from './reads.ts';
@@ -75,6 +76,7 @@ export function routesOf(parts: RouteParts): readonly Route[] {
     get('/v1/read-point', [], () => reads.readPoint()),
     ...appRoutes(parts.app, epochs),
     get('/v1/status', [], () => json(200, statusForm(replica, node, draining()))),
+    get('/v1/grants', [], () => json(200, grantsForm(replica))),
     get('/v1/evidence', [], () => evidenceList(evidence)),
     get('/v1/evidence/{id}', [], (exchange) => evidenceFile(evidence, exchange)),
     get('/v1/why', [], () => json(200, why.why())),

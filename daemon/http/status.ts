@@ -68,6 +68,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boole
       name: genesis.name,
       chainId: toHex(genesis.chainId),
       protocol: genesis.protocol,
+      access: replica.document.issuers === undefined ? 'open' : 'closed',
       members: genesis.members.map(({ id, name, publicKey }) => ({ replica: id, name, publicKey: toHex(publicKey) })),
     },
     ready: reason === null,

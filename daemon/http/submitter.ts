@@ -11,12 +11,14 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { asHash, asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
-import { isControl, isControlSound } from '../../protocol/verify/verify.ts';
+import { type AccessProblem, isSelfAuthorised } from '../../protocol/engine/grants.ts';
+import { isControlSound } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import { deferred } from '../deferred.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
 import type { ReceiptTracker, TrackerCode, Waiting } from '../gateway/receipt-tracker.ts';
+import { writeProblem } from '../gateway/write-access.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { SHARE_FACTOR } from './limits.ts';
 import type { Submission } from './submission.ts';
@@ -30,7 +32,7 @@ const validBlocksWanted = 3584;
 const attemptsMax = 3;
 
 /** Why transactions were not taken, or will never be ordered. */
-export type SubmitRefusal = 'busy' | 'draining' | NoRoom | 'control-refused' | 'not-ordered';
+export type SubmitRefusal = 'busy' | 'draining' | NoRoom | AccessProblem | 'control-refused' | 'not-ordered';
 
 /** The bundle that carries the transactions of a request. */
 export interface Placed {
@@ -78,6 +80,8 @@ interface Flight {
   readonly jobs: readonly OpenJob[];
   /** The decided height at signing. The bundle can only be in a higher block. */
   readonly above: Height;
+  /** True once the bundle was pooled. From then on, other replicas may have it. */
+  isOut: boolean;
 }
 
 interface Landed extends Flight {
@@ -105,12 +109,19 @@ export class Submitter implements Waiting {
     this.#signer = options.signer;
   }
 
+  /** Returns why the grants forbid these transactions under this submitter's key, or null. */
+  forbids({ transactions }: Pick<Submission, 'transactions'>): AccessProblem | null {
+    return writeProblem(this.#replica, { client: this.#signer.publicKey, transactions });
+  }
+
   submit({ transactions, bundleBytes }: Submission, address: string): Job | { readonly refused: SubmitRefusal } {
     if (this.#draining) return { refused: 'draining' };
     if (!this.#shares.hasRoom(address)) return { refused: 'busy' };
     // Peers would punish this replica for an invalid control transaction, as for a bad signature.
     if (!isControlSound({ transactions }, this.#replica.crypto, this.#replica.document))
       return { refused: 'control-refused' };
+    const forbidden = this.forbids({ transactions });
+    if (forbidden !== null) return { refused: forbidden };
     const job = openJob(transactions, bundleBytes, address);
     this.#queue.push(job);
     this.#shares.hold(address, bundleBytes);
@@ -168,6 +179,7 @@ export class Submitter implements Waiting {
     const flight = this.#byDigest.get(toHex(digest))?.flight;
     if (flight === undefined || flight === null) return;
     if (!final) {
+      flight.isOut = true;
       for (const job of flight.jobs) if (job.placed !== null) job.accept(job.placed);
       return;
     }
@@ -181,6 +193,10 @@ export class Submitter implements Waiting {
         // Passed: only this process has the key, and it abandons a session if a bundle's outcome is unknown. So this same bundle was
         // ordered, in blocks that a state transfer skipped. Busy: the tracker could not check whether the bundle was ordered.
         return this.#elsewhere(landed);
+      case 'not-granted':
+      case 'grant-refused':
+        // After a change of the grants, another replica could still order its copy.
+        return landed.isOut ? this.#elsewhere(landed) : this.#refuseAll(landed.jobs, code);
       case 'sequence-gap':
       case 'sequence-taken':
         // The replicas forgot the session. Retry in a new one.
@@ -241,8 +257,8 @@ export class Submitter implements Waiting {
     for (const job of this.#queue) {
       bytes += job.bundleBytes;
       transactions += job.transactions.length;
-      // [EPO-8] A control transaction gets its own bundle, so that no other request is refused with it.
-      const isAlone = job.transactions.some(isControl);
+      // [EPO-8] A control or grant transaction gets its own bundle, so that no other request is refused with it.
+      const isAlone = isSelfAuthorised(job);
       if (count > 0 && (bytes > bundleBytesMax || transactions > bundleTransactionsMax || isAlone)) break;
       this.#shares.hold(job.address, -job.bundleBytes);
       count += 1;
@@ -276,7 +292,7 @@ export class Submitter implements Waiting {
       firstInBundle += job.transactions.length;
     }
     session.validUntil = validUntil;
-    session.flight = { digest, jobs, above: height };
+    session.flight = { digest, jobs, above: height, isOut: false };
     this.#byDigest.set(toHex(digest), session);
     if (this.#tracker.wait(digest, this) && this.#replica.submit(bundle)) return;
     this.#tracker.forget(digest, this);

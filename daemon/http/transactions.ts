@@ -31,6 +31,10 @@ const sentences: Record<SubmitRefusal, string> = {
   'client-quota': 'too many transactions from this HTTP API wait to be ordered',
   'sessions-full': 'the chain has no room for another session',
   'control-refused': 'the control transaction is invalid, or may not end this epoch; `synod control show` says why',
+  'not-granted':
+    'the chain is closed, and the client key of this request has no grant; ask an issuer to run `synod grant add`',
+  'grant-refused':
+    'the grant transaction is invalid or outdated, or its issuer has a full list; check `synod grant list`, and sign a new one',
   'not-ordered': 'the transactions were not ordered and never will be, so they may be sent again',
 };
 
@@ -99,6 +103,8 @@ export class Transactions {
     const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
     if (isFault(submission)) return inVain(submission);
     micros += submission.transactions.length * prices.transaction;
+    const forbidden = submitter.forbids(submission);
+    if (forbidden !== null) return inVain(refusal(forbidden));
     let verdict = this.#options.app?.admit(submission.transactions, account) ?? 'sound';
     if (verdict instanceof Promise) {
       // Charge before the wait, or the account would let its next request through for free.
@@ -171,8 +177,8 @@ function underWay(status: 'accepted' | 'pending', bundle: string, { first, count
 }
 
 function refusal(refused: SubmitRefusal): Problem {
-  // A retry of a refused control transaction would fail again.
-  return problem(refused, sentences[refused], refused === 'control-refused' ? {} : { retryAfterSeconds: 1 });
+  const isFinal = refused === 'control-refused' || refused === 'grant-refused' || refused === 'not-granted';
+  return problem(refused, sentences[refused], isFinal ? {} : { retryAfterSeconds: 1 });
 }
 
 function digestOf(body: Bytes, contentType: string | undefined): string {

@@ -1,18 +1,16 @@
 // [REC-13] Ends a quarantine on a quiet chain: submits fillers (protocol/engine/filler.ts) as a client does, while nothing else is ordered.
 
-import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';
-import { SecretKey } from '../../keys/keypair.ts';
+import type { Guard } from '../../keys/guard.ts';
 import { assert } from '../../protocol/base/assert.ts';
-import { asHash, type Height } from '../../protocol/base/types.ts';
+import type { Height } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { fillerAt, QuietChain } from '../../protocol/engine/filler.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { ReplicaPort } from '../ports.ts';
 
 /** Goes on until this replica's quarantine ends, its epoch ends, or the process is stopping. */
-export function fillWhileQuiet(replica: ReplicaPort, stopping: AbortSignal): void {
+export function fillWhileQuiet(replica: ReplicaPort, signer: Guard, stopping: AbortSignal): void {
   const chain = new QuietChain();
-  const signer = clientSigner(SecretKey.generate(), replica.genesis.chainId);
   const stop = () => {
     clearInterval(timer);
     stopping.removeEventListener('abort', stop);
@@ -28,9 +26,9 @@ export function fillWhileQuiet(replica: ReplicaPort, stopping: AbortSignal): voi
   stopping.addEventListener('abort', stop);
 }
 
-function fillerBundle({ crypto, genesis }: ReplicaPort, signer: ClientSigner, height: Height): SignedBundle {
+function fillerBundle({ crypto, genesis }: ReplicaPort, signer: Guard, height: Height): SignedBundle {
   const payload = encodeBundlePayload(fillerAt(height, signer.publicKey));
-  const signature = signer.signBundle(asHash(crypto.sha256(payload)));
+  const signature = signer.signFiller(height);
   const bundle = decodeBundle({ payload, signature }, { sha256: crypto.sha256, parameters: genesis.parameters });
   assert(!isRefusal(bundle), 'a filler fits into every limit');
   return bundle;

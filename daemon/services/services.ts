@@ -55,6 +55,8 @@ export interface Services {
 export async function openServices(context: NodeContext, role: Role): Promise<Services> {
   const { config, logger, metrics, resources } = context;
   const { replica, epochs, disk } = role;
+  if (replica.document.issuers === undefined)
+    logger.info({}, 'the chain is open: anybody who reaches a replica may write; `synod param issuers` closes it');
   metrics.watch(replica);
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
   const limits = socketLimits(config, replica.genesis.members.length, logger);

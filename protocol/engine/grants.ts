@@ -34,6 +34,7 @@ const listOf = (lists: Grants, key: Bytes) => lists.find(({ issuer }) => equalBy
 
 /** Returns the client's grant with the largest share, among those that have not ended at `time`. Null if there is none. */
 export function grantAt(lists: Grants, client: Bytes, time: number): Grant | null {
+  if (lists.length === 0) return null;
   const name = toHex(client);
   let best: Grant | null = null;
   for (const { grants } of lists) {

@@ -72,14 +72,16 @@ export class Solo {
     parameters = {},
     recovery = { log: null, guard: { view: asView(0), led: null, lock: null } },
     now,
+    issuers,
   }: {
+    issuers?: string[];
     n?: number;
     self?: number;
     parameters?: GenesisDocument['parameters'];
     recovery?: Recovery;
     now?: number;
   } = {}) {
-    this.genesis = settingOf(n, parameters).genesis;
+    this.genesis = settingOf(n, parameters, { issuers }).genesis;
     this.self = self;
     this.now = now ?? this.now;
     this.quorum = byzantineQuorums(n).quorum;

@@ -8,7 +8,7 @@ import { native } from '../../../crypto/native.ts';
 import { signJoin } from '../../../keys/operator-key.ts';
 import { type Protocol, protocols } from '../../../protocol/base/modes.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
-import { ADDRESS_PATTERN, NAME_PATTERN, parameterNames } from '../../../protocol/chain/genesis.ts';
+import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, parameterNames } from '../../../protocol/chain/genesis.ts';
 import { type Change, type Control, encodeControlBody } from '../../../protocol/verify/verify.ts';
 import { changeInWords } from '../../why/change.ts';
 import { inOrder, readControlFile, writeControlFile } from '../control-file.ts';
@@ -132,6 +132,15 @@ Examples:
   changing(param.command('set').description('protocol parameters').argument('<name=value...>')).action(
     (given: readonly string[], options: ChangeOptions) => write(options, given.map(parameterOf)),
   );
+  changing(
+    param
+      .command('issuers')
+      .description('replace the keys that may grant clients')
+      .argument('<keys...>', `each a ${keyArgument}; or "none", to let anybody write`),
+  ).action((keys: readonly string[], options: ChangeOptions) => {
+    if (keys.length > ISSUERS_MAX) throw usageError(`a chain has at most ${ISSUERS_MAX} issuers`);
+    return write(options, [{ change: 'set-issuers', issuers: keys.join() === 'none' ? [] : keys.map(keyOf) }]);
+  });
   changing(
     param
       .command('policy')

@@ -124,6 +124,8 @@ async function print(rows: readonly Row[]): Promise<void> {
     const paint = row === undefined ? dim : row.status === null ? red : row.detail?.ready === false ? yellow : green;
     await writeLine(paint(line));
   }
+  if (rows.some(({ detail }) => detail?.chain.access === 'open'))
+    await writeLine(dim('the chain is open: anybody who reaches a replica may write'));
   for (const { name, detail } of rows) {
     if (detail?.reason !== null && detail !== null)
       await writeLine(`${name}: not ready, ${detail.reason.message} [${detail.reason.code}]`);

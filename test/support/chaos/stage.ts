@@ -26,6 +26,7 @@ export interface StageOptions {
   /** Default: pbft, of four replicas. */
   readonly protocol?: Protocol;
   readonly replicas?: number;
+  readonly issuers?: string[];
   readonly parameters?: NonNullable<GenesisDocument['parameters']>;
   /** For every replica's config.json. */
   readonly config?: Readonly<Record<string, unknown>>;
@@ -96,6 +97,7 @@ export class ChaosStage {
       protocol,
       replicas: localReplicas(replicas, host, await freePortRange(host, 2 * replicas)),
       parameters,
+      issuers: options.issuers,
       passphrase: null,
       passphraseFile: null,
       logFormat: 'json',
