@@ -44,10 +44,15 @@ export interface KnownHistory {
   readonly recoveries?: readonly Bytes[];
 }
 
+interface HttpNode {
+  readonly url: string;
+  readonly token?: string;
+}
+
 export interface CertifiedQuery extends KnownHistory {
   readonly genesis: Bytes;
-  /** The HTTP APIs of at least a quorum of members. */
-  readonly urls: readonly string[];
+  /** The HTTP APIs of at least a quorum of members. [AUTH-8] A token is sent only to its own URL. */
+  readonly urls: readonly (string | HttpNode)[];
   readonly path: string;
   readonly data?: Bytes;
   /** The answer is for this height or a later one. Without it, a faulty node may answer from an old state. */
@@ -99,15 +104,16 @@ export function verifyState(text: string, genesis: Bytes, known: KnownHistory = 
 /** Asks one node after another, and returns the first certified answer as JSON. @throws ClientError state-uncertified, epoch-fork */
 export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
   const { genesis, path, data = new Uint8Array(), height = 0, check, timeoutMs = 12_000 } = request;
-  const urls = request.urls.map((url) => url.replace(/\/$/, ''));
+  const nodes = request.urls.map((node) => (typeof node === 'string' ? { url: node } : node));
   const chain = chainOf(genesis, request);
   const route = `/v1/query/${path.split('/').map(encodeURIComponent).join('/')}?data=${toHex(data)}&height=${height}`;
   const because: string[] = [];
-  for (const url of urls) {
+  for (const node of nodes) {
+    const { url } = node;
     try {
-      const answer = await get(answerSchema, url + route, AbortSignal.timeout(timeoutMs));
+      const answer = await get(answerSchema, node, route, AbortSignal.timeout(timeoutMs));
       if (answer.height < height) throw new Error('the answer is too old');
-      const statements = await gather(chain, answer, urls, timeoutMs);
+      const statements = await gather(chain, answer, nodes, timeoutMs);
       const text = JSON.stringify({ ...answer, statements, epochs: chain.links.map(toHex) });
       const state = verifyState(text, genesis, request);
       if ((await check?.(state)) !== false) return text;
@@ -124,7 +130,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
 async function gather(
   chain: EpochChain,
   state: z.output<typeof stateSchema>,
-  urls: readonly string[],
+  nodes: readonly HttpNode[],
   timeoutMs: number,
 ) {
   const ending = new AbortController();
@@ -132,8 +138,8 @@ async function gather(
   let grace: typeof timeout | undefined;
   const found = new Map<string, Statement>();
   let isForked = false;
-  const fetchStatement = async (url: string, height: number | 'latest') => {
-    const { epochs, ...statement } = await get(servedSchema, `${url}/v1/statements/${height}`, ending.signal);
+  const fetchStatement = async (node: HttpNode, height: number | 'latest') => {
+    const { epochs, ...statement } = await get(servedSchema, node, `/v1/statements/${height}`, ending.signal);
     const before = chain.last;
     if (learn(chain, epochs.map(bytesOf)) === 'epoch-fork') isForked = true;
     if (chain.last !== before) {
@@ -144,20 +150,28 @@ async function gather(
     }
     return statement;
   };
-  const ask = async (url: string) => {
-    const statement = await fetchStatement(url, state.height);
+  const ask = async (node: HttpNode) => {
+    const statement = await fetchStatement(node, state.height);
     for (const each of confirming(portable, chain.last, state, [statement])) found.set(each.key, each);
     if (found.size >= quorumsOf(chain.last).quorum) grace ??= setTimeout(() => ending.abort(), GRACE_MS);
   };
   // An honest node refuses a height below its epoch. Its latest statement still tells of that epoch.
-  await Promise.allSettled(urls.flatMap((url) => [ask(url), fetchStatement(url, 'latest')]));
+  await Promise.allSettled(nodes.flatMap((node) => [ask(node), fetchStatement(node, 'latest')]));
   for (const timer of [timeout, grace]) clearTimeout(timer);
   if (isForked) throw new ClientError('epoch-fork');
   return [...found.values()];
 }
 
-async function get<Value>(schema: z.ZodType<Value>, url: string, signal: AbortSignal): Promise<Value> {
-  const reader = (await fetch(url, { signal, redirect: 'error' })).body?.getReader();
+async function get<Value>(
+  schema: z.ZodType<Value>,
+  { url, token }: HttpNode,
+  route: string,
+  signal: AbortSignal,
+): Promise<Value> {
+  const headers = token === undefined ? {} : { authorization: `Bearer ${token.trim()}` };
+  const reader = (
+    await fetch(url.replace(/\/$/, '') + route, { headers, signal, redirect: 'error' })
+  ).body?.getReader();
   const decoder = new TextDecoder();
   let text = '';
   for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) {

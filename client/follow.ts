@@ -69,6 +69,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   readonly #avoided = new Set<ReplicaId>();
   /** Replicas that have pruned the next height, each with its lowest remaining height. */
   readonly #pruned = new Map<ReplicaId, Height>();
+  /** Nodes that have refused this client's key since the last block, each with the time of its first refusal. */
+  readonly #refusals = new Map<string, number>();
   #prunedAnswers = 0;
   /** Counts `place-unproven` failures since the last block. Each doubles the pause before all nodes are asked again. */
   #unplaced = 0;
@@ -109,7 +111,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     return this;
   }
 
-  /** Waits for the next block. Rejects with ClientError: pruned, history-fork, closed. */
+  /** Waits for the next block. Rejects with ClientError: read-refused, pruned, history-fork, closed. */
   next(): Promise<Result> {
     const block = this.#buffer.shift();
     if (block !== undefined) {
@@ -177,6 +179,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (fresh.length === 0) {
       this.#avoided.clear();
       this.#nextAttemptAt = now + Math.min(settings.reconnectMs * 2 ** this.#unplaced, settings.reconnectMsMax);
+      if (this.#isRefused(now))
+        return this.#finish(new ClientError('read-refused', { replicas: [...this.#refusals.keys()] }));
       // Give up if f+1 replicas have pruned the block, and all others have failed twice.
       if (this.#pruned.size < (links.length === 0 ? 1 : this.#world.chain.quorums.oneHonest)) return;
       this.#prunedRounds += 1;
@@ -212,6 +216,14 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#source.start();
   }
 
+  /** [AUTH-7] True if f+1 replicas refuse this key, and the other nodes have had time to connect. */
+  #isRefused(now: number): boolean {
+    const { links, sources, chain, settings } = this.#world;
+    const refuses = ({ name }: ReplicaConnection) => this.#refusals.has(name);
+    if (links.length > 0 && links.filter(refuses).length < chain.quorums.oneHonest) return false;
+    return [...links, ...sources].every(refuses) || now - Math.min(...this.#refusals.values()) > settings.withholdMs;
+  }
+
   #leave(code: string, judgement: 'keep' | 'distrust' | 'suspect'): void {
     const link = this.#sourceLink;
     const source = this.#source;
@@ -222,6 +234,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#credit = 0;
     this.#chain.restart();
     this.#avoided.add(link.id);
+    if (code !== 'read-refused') this.#refusals.delete(link.name);
+    else if (!this.#refusals.has(link.name)) this.#refusals.set(link.name, performance.now());
     source.close();
     if (judgement === 'suspect') link.suspect(code);
     if (judgement === 'distrust') link.distrust(code);
@@ -297,6 +311,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
         this.#avoided.clear();
         this.#pruned.clear();
         this.#prunedRounds = 0;
+        this.#refusals.clear();
         this.#unplaced = 0;
         this.#behindSince = null;
       }

@@ -11,6 +11,7 @@ import type { PassphraseSource } from '../keys/passphrase.ts';
 import { asHash, type Hash } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import { reasonOf } from '../storage/errors.ts';
+import { type RoleSettings, roleSettingsSchema } from './access/roles.ts';
 
 /** The largest config file or genesis document. */
 export const fileBytesMax = 1 << 20;
@@ -56,6 +57,7 @@ const configSchema = z.strictObject({
   clients: z
     .record(memberName, z.string().regex(/^[0-9a-f]{64}$/, 'a public key: 64 lower-case hex digits'))
     .default({}),
+  reading: z.enum(['open', 'closed']).optional(),
   peers: z.record(memberName, peerUrl),
   sources: z.record(memberName, peerUrl).default({}),
   http: z
@@ -65,6 +67,7 @@ const configSchema = z.strictObject({
       /** Host names that the HTTP API accepts besides `host` (DOOR-1). */
       names: z.array(hostName).max(64).default([]),
       keepAliveSeconds: count(1, 3_600).default(120),
+      roles: roleSettingsSchema.optional(),
     })
     .nullable(),
   log: z
@@ -119,6 +122,8 @@ export interface NodeConfig {
   readonly listen: Address & { readonly behindProxy?: boolean | undefined };
   /** Public keys in hex, by name. These clients can always connect, and each has its own budget. */
   readonly clients: Readonly<Record<string, string>>;
+  /** If absent, reading is closed while the chain has issuers. */
+  readonly reading?: 'open' | 'closed' | undefined;
   /** Where the other members listen. */
   readonly peers: ReadonlyMap<string, string>;
   /** Addresses of non-members that serve the chain. An observer uses them beside the members, or alone if it reaches no member. */
@@ -145,6 +150,7 @@ export interface Address {
 export interface HttpAddress extends Address {
   readonly names: readonly string[];
   readonly keepAliveSeconds: number;
+  readonly roles?: RoleSettings | undefined;
 }
 
 export type LogLevel = 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'fatal' | 'silent';

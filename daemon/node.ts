@@ -175,6 +175,7 @@ export class MemberNode {
       replica,
       epochs,
       disk,
+      keys: this.#parts.keys,
       gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
       transport: { ...transport, events: replica, overloaded: () => replica.overloaded() },
       http: { signer: clientSigner(SecretKey.generate(), first.chainId), evidence },

@@ -8,6 +8,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Account } from '../budget/budget.ts';
+import type { OwnKey } from '../epochs/node-keys.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { AppTrouble } from '../ports.ts';
@@ -25,7 +26,10 @@ const BACKLOG_MAX = 512;
 const JUDGED_BYTES_MAX = 16 << 20;
 
 type Parts = Omit<ExecutorParts, 'peers' | 'signal' | 'reached'> &
-  Pick<GatewayOptions, 'publicKey' | 'signStatement'> & { readonly epochs: EpochChain };
+  Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
+    readonly epochs: EpochChain;
+    readonly keys: readonly OwnKey[];
+  };
 
 export class AppService implements AppGate {
   readonly executor: Executor;
@@ -42,7 +46,7 @@ export class AppService implements AppGate {
     const { signal } = this.#closing;
     setMaxListeners(0, signal);
     this.#parts = parts;
-    this.#peers = new Peers(parts.config, parts.epochs, signal);
+    this.#peers = new Peers(parts.config, parts.epochs, parts.keys, signal);
     this.statements = new Statements(parts);
     this.executor = new Executor({ ...parts, peers: this.#peers, signal, reached: (state) => this.#reached(state) });
     this.#comparing = this.#compare();

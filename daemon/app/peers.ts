@@ -6,8 +6,7 @@ import { openWebSocket } from '../../client/socket.ts';
 import { confirming, parseAs, type State, statementSchema } from '../../client/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';
-import { SecretKey } from '../../keys/keypair.ts';
+import { clientSigner } from '../../keys/client-key.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
@@ -15,6 +14,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';
 import type { NodeConfig } from '../config.ts';
 import { deferred } from '../deferred.ts';
+import { type OwnKey, readingKey } from '../epochs/node-keys.ts';
 
 const STATEMENT_MS_MAX = 3_000;
 
@@ -28,13 +28,13 @@ export class Peers {
   readonly #config: NodeConfig;
   readonly #epochs: EpochChain;
   readonly #signal: AbortSignal;
-  readonly #signer: ClientSigner;
+  readonly #keys: readonly OwnKey[];
 
-  constructor(config: NodeConfig, epochs: EpochChain, signal: AbortSignal) {
+  constructor(config: NodeConfig, epochs: EpochChain, keys: readonly OwnKey[], signal: AbortSignal) {
     this.#config = config;
     this.#epochs = epochs;
     this.#signal = signal;
-    this.#signer = clientSigner(SecretKey.generate(), epochs.last.chainId);
+    this.#keys = keys;
   }
 
   /** The addresses of the other members and of the sources. */
@@ -75,7 +75,7 @@ export class Peers {
         epochs,
         chainId: epochs.last.chainId,
         crypto: native,
-        signer: this.#signer,
+        signer: clientSigner(readingKey(this.#keys, epochs.last), epochs.last.chainId),
         openSocket: openWebSocket,
       },
       {

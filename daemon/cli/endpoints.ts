@@ -6,6 +6,7 @@ import { loadConfig, loadGenesis } from '../config.ts';
 import { orComplain, usageError } from './errors.ts';
 import { findNetwork, httpOf } from './network.ts';
 import { duration } from './options.ts';
+import { accessWords } from './replica-http.ts';
 
 export interface EndpointOptions {
   readonly config?: string;
@@ -88,4 +89,5 @@ const problems: Readonly<Record<string, string>> = {
 };
 
 /** `code` comes from synod or the system, never from a remote server. */
-export const problemWords = (code: string): string => problems[code] ?? 'the connection failed';
+export const problemWords = (code: string): string =>
+  problems[code] ?? accessWords.get(code) ?? 'the connection failed';

@@ -7,6 +7,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { addressOfRole, type Role } from '../access/roles.ts';
 import { loadConfig, loadGenesis, type NodeConfig } from '../config.ts';
 import { loadEpochs } from './epochs-file.ts';
 import { orComplain, usageError } from './errors.ts';
@@ -108,8 +109,9 @@ function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
 }
 
 /** Returns the URL of the HTTP API, or null. If the API listens on every interface, the host comes from `url`. */
-export function httpOf({ http }: NodeConfig, url: string): string | null {
-  if (http === null) return null;
+export function httpOf(config: NodeConfig, url: string, role: Role = 'read'): string | null {
+  if (config.http === null) return null;
+  const http = addressOfRole(config.http, role);
   const isAny = http.host === '0.0.0.0' || http.host === '::';
   return `http://${isAny ? new URL(url).hostname : urlHost(http.host)}:${http.port}`;
 }

@@ -15,6 +15,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
   'Set up and run:': {
     init: async () => (await import('./commands/init.ts')).initCommand(),
     keys: async () => (await import('./commands/keys.ts')).keysCommand(),
+    token: async () => (await import('./commands/token.ts')).tokenCommand(),
     app: async () => (await import('./commands/app.ts')).appCommand(),
     start: async () => (await import('./commands/start.ts')).startCommand(),
   },

@@ -4,6 +4,8 @@ import { z } from 'zod';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { decodeEpochsFile } from '../proofs/epochs-file.ts';
+import { note } from './output.ts';
+import { authorizationFor } from './token-file.ts';
 
 /** More than the largest piece of evidence: two new-views of 128 members. */
 const fileBytesMax = 4 << 20;
@@ -81,12 +83,14 @@ export async function postTransaction(
   transaction: Uint8Array,
   timeoutMs: number,
 ): Promise<{ readonly code: string | null; readonly message: string } | null> {
+  const url = `${base}/v1/transactions?wait=accepted`;
+  const request = requestTo(url, timeoutMs);
   try {
-    const response = await fetch(`${base}/v1/transactions?wait=accepted`, {
+    const response = await fetch(url, {
+      ...request,
       method: 'POST',
-      headers: { 'content-type': 'application/octet-stream' },
+      headers: { ...request.headers, 'content-type': 'application/octet-stream' },
       body: transaction,
-      signal: AbortSignal.timeout(timeoutMs),
     });
     if (response.ok) return { code: null, message: '' };
     const parsed = problemSchema.safeParse(await boundedJson(response));
@@ -96,9 +100,22 @@ export async function postTransaction(
   }
 }
 
+/** A redirect is an error, because it could take the token to another node behind the same proxy. */
+const requestTo = (url: string, timeoutMs: number) =>
+  ({ headers: authorizationFor(url), redirect: 'error', signal: AbortSignal.timeout(timeoutMs) }) as const;
+
+/** The refusals that no retry can change. */
+export const accessWords: ReadonlyMap<string, string> = new Map([
+  ['token-missing', 'it wants a token; see `synod token --help` for SYNOD_TOKEN_FILE'],
+  ['token-unknown', 'it does not know the token in SYNOD_TOKEN_FILE; ask its operator for a new one'],
+  ['role-missing', 'the token in SYNOD_TOKEN_FILE lacks the role; ask its operator for another one'],
+  ['role-not-served', 'this port does not serve the role; see http.roles in its config'],
+]);
+
 async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | null> {
+  const request = requestTo(url, timeoutMs);
   try {
-    const response = await fetch(url, { signal: AbortSignal.timeout(timeoutMs) });
+    const response = await fetch(url, request);
     const bytes = response.ok ? await boundedBytes(response, fileBytesMax) : null;
     return bytes && new Uint8Array(bytes);
   } catch {
@@ -108,6 +125,8 @@ async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | 
 
 async function fetchJson(url: string, timeoutMs: number): Promise<unknown> {
   const answer = await fetchAnswer(url, timeoutMs);
+  if ('problem' in answer && accessWords.has(answer.problem))
+    note(`${url}: ${accessWords.get(answer.problem)} [${answer.problem}]`);
   return 'json' in answer ? answer.json : null;
 }
 
@@ -118,9 +137,12 @@ const answerBytesMax = 8 << 20;
 export type Answer = { readonly status: number; readonly json: unknown } | { readonly problem: string };
 
 export async function fetchAnswer(url: string, timeoutMs: number): Promise<Answer> {
+  const request = requestTo(url, timeoutMs);
   try {
-    const response = await fetch(url, { signal: AbortSignal.timeout(timeoutMs) });
+    const response = await fetch(url, request);
     const json = await boundedJson(response);
+    const code = problemSchema.safeParse(json).data?.error.code ?? '';
+    if (accessWords.has(code)) return { problem: code };
     return json === undefined ? { problem: 'too-large' } : { status: response.status, json };
   } catch (error) {
     return { problem: problemOf(error) };

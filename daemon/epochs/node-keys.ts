@@ -101,6 +101,12 @@ export function placeIn(
   return { self: member.id, key };
 }
 
+/** [AUTH-6] Returns the key with which this node reads from others: its member's key in this epoch, or else its newest key. */
+export function readingKey(keys: readonly OwnKey[], { members }: EpochDocument): SecretKey {
+  const own = keys.find(({ secret }) => members.some(({ publicKey }) => equalBytes(publicKey, secret.publicKey)));
+  return (own ?? keys.at(-1)!).secret; // never empty
+}
+
 /** Returns the open guard for this key, or opens it. Closes none. */
 export async function guardOf(
   open: readonly (Guard | null)[],

@@ -25,7 +25,7 @@ import { type NodeContext, openContext, openServices } from '../services/service
 import { SpentBytes } from '../transport/minor-gc.ts';
 import { keepEpochs, writeEpochs } from './epochs.ts';
 import { forkedHistory, unknownHistory } from './history-error.ts';
-import { hasGuard, type OwnKey } from './node-keys.ts';
+import { hasGuard, type OwnKey, readingKey } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { openNodeLog } from './own-log.ts';
 
@@ -82,7 +82,7 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
       (until !== 'member' || isMember(observer.document));
     if (isThere()) return true;
     const port = new ObserverPort({ observer, genesis, log, now: monotonicNow });
-    await serveReaders(context, port, epochs, key.secret);
+    await serveReaders(context, port, epochs, keys, key.secret);
     const following: Following = {
       observer,
       port,
@@ -96,6 +96,7 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
       config,
       genesis,
       epochs,
+      keys,
       signer: clientSigner(SecretKey.generate(), genesis.chainId),
       logger,
       signal,
@@ -116,6 +117,7 @@ async function serveReaders(
   context: NodeContext,
   port: ObserverPort,
   epochs: EpochChain,
+  keys: readonly OwnKey[],
   secret: SecretKey,
 ): Promise<void> {
   const { config, metrics, logger, resources } = context;
@@ -127,6 +129,7 @@ async function serveReaders(
     replica: port,
     epochs,
     disk,
+    keys,
     gateway: { publicKey: () => secret.publicKey, signStatement },
     transport: {
       self: null,
@@ -162,6 +165,8 @@ interface Following {
   readonly config: NodeConfig;
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
+  readonly keys: readonly OwnKey[];
+  /** A temporary key, for the public epoch proofs. */
   readonly signer: ClientSigner;
   readonly logger: Logger;
   readonly signal: AbortSignal;
@@ -185,7 +190,7 @@ export function addressesOf(
  * Connects to the members and the sources. If fewer than f+1 members answer at the configured addresses, tries the epoch's addresses, and
  * then only the sources.
  */
-async function reach({ config, genesis, epochs, logger }: Following): Promise<Client | null> {
+async function reach({ keys, config, genesis, epochs, logger }: Following): Promise<Client | null> {
   const sources = [...config.sources].map(([name, url]) => ({ name, url }));
   const given = addressesOf(config, epochs);
   const named = addressesOf({ peers: new Map(), member: config.member }, epochs);
@@ -195,7 +200,7 @@ async function reach({ config, genesis, epochs, logger }: Following): Promise<Cl
   for (const replicas of choices) {
     if (replicas.length + sources.length === 0) continue;
     try {
-      return await connect({ genesis, epochs, replicas, sources });
+      return await connect({ genesis, epochs, replicas, sources, key: readingKey(keys, epochs.last) });
     } catch (error) {
       logger.warn({ error: String(error) }, 'too few members can be reached');
     }
@@ -347,7 +352,7 @@ async function follow(following: Following): Promise<boolean> {
     if (signal.aborted || isThere() || isIdle) return isIdle;
     if (!(error instanceof ClientError)) throw error;
     if (error.code === 'history-fork') throw forkedHistory(observer.head.epoch ?? 0, observer.height);
-    logger.warn({ height: observer.height, code: error.code }, 'cannot follow from here');
+    logger.warn({ height: observer.height, code: error.code, error: error.message }, 'cannot follow from here');
     if (error.code !== 'pruned' || !(await takeCheckpoint(following, client))) await later(pauseMs, signal);
   } finally {
     clearInterval(comparing);
@@ -360,7 +365,8 @@ async function follow(following: Following): Promise<boolean> {
 
 /** [EPO-20] Installs a checkpoint above the head, from any node. False if no node has one. */
 async function takeCheckpoint(following: Following, client: Client): Promise<boolean> {
-  const { observer, port, write, learnt, genesis, epochs, signer, logger } = following;
+  const { observer, port, write, learnt, genesis, epochs, keys, logger } = following;
+  const signer = clientSigner(readingKey(keys, epochs.last), genesis.chainId);
   for (const { name, url } of client.status()) {
     const state = await fetchCheckpoint({
       url,

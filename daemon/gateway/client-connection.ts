@@ -25,6 +25,7 @@ import {
   isRefusal,
   type WireContext,
 } from '../../protocol/wire/codec.ts';
+import { needsReader } from '../access/access.ts';
 import { type Account, type Budget, ownTurn } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
@@ -53,6 +54,7 @@ export interface GatewayParts {
   readonly shares: PoolShares;
   readonly turns: FairTurns;
   readonly now: () => number;
+  mayRead(key: Bytes): boolean;
   draining(): boolean;
   /** Returns one connection's share of the limit on waiting bundles. */
   evenShare(): number;
@@ -188,6 +190,10 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (!crypto.verify(frame.sender, frameSigningBytes(genesis.chainId, frame.kind, frame.payload), frame.signature))
       return this.#end('frame-signature');
     if (message.kind !== 'query-head' || !this.#isPoll()) this.account.surcharge(prices.frame);
+    if (needsReader[frame.kind] && !this.#gateway.mayRead(this.#socket.clientKey))
+      return message.kind === 'query-bundle'
+        ? this.#outbox.unsearched(message, this.#gateway.replica.head().height)
+        : this.#end('read-refused');
     switch (message.kind) {
       case 'follow':
         return this.#follow(message);
@@ -371,6 +377,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       account: this.account,
       writable: () => this.#writable(),
       send: (frame, blocks) => {
+        if (!this.#gateway.mayRead(this.#socket.clientKey)) return this.#end('read-refused');
         this.send(frame);
         this.merit += 1;
         this.#gateway.meter.count('synod_followed_blocks_total', {}, blocks);

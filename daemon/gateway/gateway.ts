@@ -39,6 +39,8 @@ export interface GatewayOptions {
   readonly epochs?: Pick<EpochChain, 'links' | 'endOf'>;
   /** Keys of the clients that the operator has named, in hex. */
   readonly named?: ReadonlySet<string>;
+  /** Default: every key may read. */
+  readonly mayRead?: (key: Bytes) => boolean;
   readonly limits?: Partial<GatewayLimits>;
   /** A monotonic clock, in milliseconds. Default: performance.now. */
   readonly now?: () => number;
@@ -99,6 +101,7 @@ export class Gateway {
     });
     this.#parts = {
       app: options.app,
+      mayRead: options.mayRead ?? (() => true),
       report: options.report ?? (() => new Uint8Array()),
       replica,
       limits,

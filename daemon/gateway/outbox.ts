@@ -2,8 +2,9 @@
 // frame costs a signature.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
-import type { BundleAdmission, BundleReceipt, QueryAnswer } from '../../protocol/wire/client-messages.ts';
+import type { BundleAdmission, BundleReceipt, QueryAnswer, QueryBundle } from '../../protocol/wire/client-messages.ts';
 import { ADMISSIONS_MAX, certificateBytesMax, RECEIPTS_MAX } from '../../protocol/wire/codec.ts';
 import type { FrameSealer } from './seal-frames.ts';
 
@@ -36,6 +37,11 @@ export class Outbox {
   answer(answer: QueryAnswer, receipt: BundleReceipt | null): void {
     this.flush();
     this.#send(this.#sealer.seal({ kind: 'receipts', answer, receipts: receipt === null ? [] : [receipt] }));
+  }
+
+  /** [AUTH-5] Answers that no block was searched. The connection stays open, because a client that may not read may still await receipts. */
+  unsearched({ question, digest }: QueryBundle, height: Height): void {
+    this.answer({ question, digest, lowest: asHeight(height + 1), height }, null);
   }
 
   flush(): void {

@@ -21,6 +21,7 @@ type Answer = (app: AppService, height: number, exchange: Exchange) => ReturnTyp
 
 export function appRoutes(app: AppService | undefined, epochs: EpochChain): Route[] {
   const get = (path: string, query: string[], answer: Answer): Route => ({
+    role: 'read',
     method: 'GET',
     path,
     query,

@@ -87,6 +87,8 @@ export class Events {
     } = reader;
     if (response === null || !this.#readers.has(reader) || (position !== null && response.writableLength > 0)) return;
     try {
+      // [AUTH-3]
+      if (reader.exchange.isRevoked?.()) return this.#end(reader);
       this.#picture ??= JSON.stringify(this.#feed.picture());
     } catch (error) {
       // A bug in the console must not stop a replica.

@@ -2,6 +2,8 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Role } from '../access/roles.ts';
+import type { Bearer } from '../access/tokens.ts';
 import type { Account } from '../budget/budget.ts';
 import { type Problem, problem } from './problem.ts';
 
@@ -40,11 +42,17 @@ export interface Exchange {
   readonly address: string;
   /** The account of the client's address. */
   readonly account: Account;
+  /** The holder of the request's token, if one was checked. */
+  readonly bearer?: Bearer | null;
+  /** True if the same request would now be refused. An endless answer must keep asking. */
+  readonly isRevoked?: () => boolean;
   /** Resolves when the client has gone away. */
   readonly gone: Promise<void>;
 }
 
 export interface Route {
+  /** A `public` route never needs a token. */
+  readonly role: Role | 'public';
   readonly method: 'GET' | 'POST';
   /** As in openapi.json: `/v1/blocks/{height}`. */
   readonly path: string;
@@ -75,6 +83,7 @@ export function json(status: number, value: object, headers: Readonly<Record<str
 
 export function problemReply({ status, code, message, field, retryAfterSeconds }: Problem): Reply {
   const error = { code, message, ...(field === undefined ? {} : { field }) };
+  if (status === 401) return json(status, { error }, { 'www-authenticate': 'Bearer' });
   return json(status, { error }, retryAfterSeconds === undefined ? {} : { 'retry-after': String(retryAfterSeconds) });
 }
 

@@ -1,4 +1,4 @@
-// Protects the HTTP API from web pages. The API has no login, and trusts anyone who reaches its port. A browser on the same host or behind
+// Protects the HTTP API from web pages. An open role trusts anyone who reaches its port. A browser on the same host or behind
 // the same firewall reaches the port too, and runs untrusted pages.
 
 import type { IncomingHttpHeaders } from 'node:http';

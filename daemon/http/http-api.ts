@@ -1,12 +1,15 @@
 // The HTTP API: a small JSON interface for programs without the client SDK, with probes and metrics for operators. It has its own port, so
 // that monitoring needs no access to the peers' port.
 
+import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { Access } from '../access/access.ts';
+import { type Listener, listenersOf, type RoleSettings } from '../access/roles.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { Account } from '../budget/budget.ts';
 import type { EvidenceSource } from '../evidence/evidence.ts';
@@ -37,7 +40,7 @@ import { Reads } from './reads.ts';
 import { matchRoute } from './router.ts';
 import { type MetricsSource, routesOf } from './routes.ts';
 import type { NodeInfo } from './status.ts';
-import { Submitter } from './submitter.ts';
+import { Submitters } from './submitters.ts';
 import { Transactions } from './transactions.ts';
 import { Why } from './why.ts';
 
@@ -49,10 +52,13 @@ export interface HttpListen {
   readonly names?: readonly string[];
   /** How long a connection may wait for its next request. */
   readonly keepAliveSeconds?: number;
+  readonly roles?: RoleSettings | undefined;
 }
 
 export interface HttpApiOptions {
   readonly listen: HttpListen;
+  /** Default: no role needs a token. */
+  readonly access?: Access;
   readonly replica: ReplicaPort;
   /** The HTTP API shares the gateway's tracker and log reader. */
   readonly gateway: Gateway;
@@ -64,7 +70,7 @@ export interface HttpApiOptions {
   readonly epochs: EpochChain;
   readonly node: NodeInfo;
   readonly feed: Feed;
-  /** Signs the bundles for HTTP submissions. Null makes the API read-only. */
+  /** Signs the bundles of requests without a token. Null makes the API read-only. */
   readonly signer: ClientSigner | null;
   /** Default: none is kept. */
   readonly evidence?: EvidenceSource;
@@ -77,12 +83,11 @@ export class HttpApi {
   readonly routes: readonly Route[];
   readonly #options: HttpApiOptions;
   readonly #limits: HttpLimits;
-  readonly #page = pageRoutes();
   readonly #served: readonly Route[];
   readonly #events: Events;
-  readonly #server: Server;
+  readonly #servers: ReadonlyMap<Listener, Server>;
   readonly #names: HostNames;
-  readonly #submitter: Submitter | null;
+  readonly #submitters: Submitters | null;
   readonly #health = new LoopHealth();
   readonly #refusals: RecentRefusals;
   /** Connections whose last request was answered, perhaps before its whole body arrived. */
@@ -99,14 +104,15 @@ export class HttpApi {
   /** Resolves when the server listens. Rejects if it cannot bind the address. */
   static async listen(options: HttpApiOptions): Promise<HttpApi> {
     const door = new HttpApi(options);
-    await new Promise<void>((resolve, reject) => {
-      door.#server.once('error', reject);
-      door.#server.listen(options.listen.port, options.listen.host, () => {
-        door.#server.off('error', reject);
-        door.#server.on('error', (error) => options.onError?.(error, 'listener'));
-        resolve();
-      });
-    });
+    try {
+      for (const [{ host, port }, server] of door.#servers) {
+        await once(server.listen(port, host), 'listening');
+        server.on('error', (error) => options.onError?.(error, 'listener'));
+      }
+    } catch (error) {
+      await door.close();
+      throw error;
+    }
     return door;
   }
 
@@ -119,9 +125,9 @@ export class HttpApi {
     this.#options = options;
     this.#limits = limits;
     const { tracker, reader } = gateway;
-    this.#submitter = signer === null ? null : new Submitter({ replica, tracker, signer });
+    this.#submitters = signer === null ? null : new Submitters({ replica, tracker, signer });
     this.#refusals = new RecentRefusals(replica);
-    replica.subscribe({ ended: () => this.#submitter?.handOver() });
+    replica.subscribe({ ended: () => this.#submitters?.handOver() });
     const draining = () => this.#draining;
     this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.#events = new Events(options.feed, (error) => options.onError?.(error, '/v1/events'));
@@ -133,7 +139,7 @@ export class HttpApi {
       why: new Why({ replica, tracker, refusals: this.#refusals, draining, app }),
       transactions: new Transactions({
         app,
-        submitter: this.#submitter,
+        submitters: this.#submitters,
         parameters: () => replica.genesis.parameters,
         memory: new PoolShares(limits.bodiesBytesMax, SHARE_FACTOR),
         epochs,
@@ -146,8 +152,13 @@ export class HttpApi {
       epochs,
       draining,
     });
-    this.#served = [...this.routes, ...this.#page];
-    this.#server = createServer(
+    this.#served = [...this.routes, ...pageRoutes()];
+    this.#servers = new Map(listenersOf(options.listen).map((listener) => [listener, this.#serverFor(listener)]));
+  }
+
+  #serverFor(listener: Listener): Server {
+    const limits = this.#limits;
+    const server = createServer(
       {
         maxHeaderSize: limits.headerBytesMax,
         headersTimeout: limits.headersMsMax,
@@ -158,47 +169,53 @@ export class HttpApi {
         insecureHTTPParser: false,
         noDelay: true,
       },
-      (request, response) => void this.#answer(request, response),
+      (request, response) => void this.#answer(listener, request, response),
     );
-    this.#server.maxConnections = limits.connectionsMax + limits.probeConnectionsMax;
-    this.#server.setTimeout(limits.idleMsMax);
-    this.#server.on('connection', (socket: Socket) => this.#connected(socket));
-    this.#server.on('clientError', (error: NodeJS.ErrnoException, socket: Duplex) => {
+    server.setTimeout(limits.idleMsMax);
+    server.on('connection', (socket: Socket) => this.#connected(socket));
+    server.on('clientError', (error: NodeJS.ErrnoException, socket: Duplex) => {
       // No second answer to one request.
       if (this.#answered.has(socket)) socket.destroy();
       else refuseConnection(error, socket);
     });
+    return server;
   }
 
   get port(): number {
-    const address = this.#server.address();
+    const [main] = this.#servers.values();
+    const address = main?.address();
     return typeof address === 'object' && address !== null ? address.port : 0;
   }
 
   /** Refuses new submissions, and makes /readyz report that. Requests in flight are still answered. */
   drain(): void {
     this.#draining = true;
-    this.#submitter?.drain();
+    this.#submitters?.drain();
   }
 
   /** Gives open requests a moment to finish, then closes. */
   close(): Promise<void> {
     this.drain();
     this.#events.close();
-    this.#closing ??= new Promise((resolve) => {
-      const timer = setTimeout(() => this.#server.closeAllConnections(), this.#limits.closeMsMax);
-      this.#server.close(() => {
-        clearTimeout(timer);
-        this.#health.close();
-        this.#refusals.close();
-        resolve();
-      });
-      this.#server.closeIdleConnections();
+    const closeOne = async (server: Server) => {
+      const timer = setTimeout(() => server.closeAllConnections(), this.#limits.closeMsMax);
+      await new Promise((resolve) => server.close(resolve).closeIdleConnections());
+      clearTimeout(timer);
+    };
+    this.#closing ??= Promise.all([...this.#servers.values()].map(closeOne)).then(() => {
+      this.#health.close();
+      this.#refusals.close();
     });
     return this.#closing;
   }
 
+  /** The limit for all ports together. */
+  get #socketsMax(): number {
+    return this.#limits.connectionsMax + this.#limits.probeConnectionsMax;
+  }
+
   #connected(socket: Socket): void {
+    if (this.#connections.size >= this.#socketsMax) return void socket.destroy();
     const { meter } = this.#options;
     const changed = () => meter.gauge('synod_http_connections', this.#connections.size);
     const left = (each: Duplex) => {
@@ -223,7 +240,7 @@ export class HttpApi {
   }
 
   /** Never rejects. */
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #answer(listener: Listener, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const startedAt = performance.now();
     const { socket } = request;
     this.#answered.delete(socket);
@@ -241,7 +258,7 @@ export class HttpApi {
       const answer =
         this.#names.refuse(request.headers) ??
         ('route' in matched
-          ? await this.#ask(matched.route, { request, gone, address, account, ...matched })
+          ? await this.#ask(listener, matched.route, { request, gone, address, account, ...matched })
           : matched.problem);
       reply = isFault(answer) ? problemReply(answer) : answer;
       if (!('route' in matched) && matched.allow !== null)
@@ -251,7 +268,7 @@ export class HttpApi {
       this.#options.onError?.(error, name);
       reply = problemReply(problem('internal', 'this replica could not answer'));
     }
-    if (request.method === 'POST' && reply.status >= 400) await this.#payRefusal(socket, account);
+    if (request.method === 'POST' ? reply.status >= 400 : reply.status === 401) await this.#payRefusal(socket, account);
     this.#send(request, response, reply);
     const { meter } = this.#options;
     meter.count('synod_http_requests_total', { route: name, status: String(response.statusCode) });
@@ -259,16 +276,25 @@ export class HttpApi {
   }
 
   async #ask(
+    { serves }: Listener,
     route: Route,
     { search, ...rest }: Omit<Exchange, 'query'> & { readonly search: string },
   ): Promise<Reply | Problem> {
+    if (!serves.has(route.role))
+      return problem(
+        'role-not-served',
+        `the role ${route.role} is off, or has another port: see http.roles in the config file`,
+      );
+    const admit = () => this.#options.access?.admit(route.role, rest.request.headers.authorization) ?? null;
+    const bearer = admit();
+    if (isFault(bearer)) return bearer;
     // [DOOR-3] Probes are answered whatever else is going on.
-    const isProbe = !route.path.startsWith('/v1/') && !this.#page.includes(route);
+    const isProbe = route.role === 'probe' || route.role === 'metrics';
     if ((this.#isFull || !this.#requests.hasRoom(rest.address)) && !isProbe)
       return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
     const query = parseQuery(search, route.query);
     if (isFault(query)) return query;
-    const exchange = { ...rest, query };
+    const exchange = { ...rest, query, bearer, isRevoked: () => isFault(admit()) };
     if (isProbe) return await route.answer(exchange);
     this.#requests.hold(rest.address, 1);
     try {
@@ -281,7 +307,7 @@ export class HttpApi {
   /** [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one. */
   async #payRefusal(socket: Socket, account: Account): Promise<void> {
     // With more waiting steps than connections, the client sends without waiting for answers.
-    if (account.waiting > this.#server.maxConnections) socket.destroy();
+    if (account.waiting > this.#socketsMax) socket.destroy();
     if (socket.destroyed) return;
     this.#idle.add(socket);
     await whenSolvent(account, () => account.surcharge(account.prices.frame));

@@ -49,8 +49,8 @@ export function pageRoutes(folder = PAGE_FOLDER): Route[] {
       const takesGzip = /\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))/.test(String(request.headers['accept-encoding']));
       return takesGzip ? { ...reply, body: packed, headers: { ...headers, 'content-encoding': 'gzip' } } : reply;
     };
-    return { method: 'GET', path: name === 'index.html' ? '/' : `/${name}`, query: [], answer };
+    return { role: 'public', method: 'GET', path: name === 'index.html' ? '/' : `/${name}`, query: [], answer };
   });
   const answer = () => problem('not-found', 'the page is not built: run `npm run build`, and restart');
-  return routes.length > 0 ? routes : [{ method: 'GET', path: '/', query: [], answer }];
+  return routes.length > 0 ? routes : [{ role: 'public', method: 'GET', path: '/', query: [], answer }];
 }

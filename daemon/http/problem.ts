@@ -4,6 +4,10 @@
 const statuses = {
   'host-unknown': 421,
   'origin-refused': 403,
+  'token-missing': 401,
+  'token-unknown': 401,
+  'role-missing': 403,
+  'role-not-served': 403,
   'not-found': 404,
   'block-not-found': 404,
   'block-pruned': 410,

@@ -42,7 +42,8 @@ export interface RouteParts {
   draining(): boolean;
 }
 
-export const get = (path: string, query: readonly string[], answer: Route['answer']): Route => ({
+export const get = (role: Route['role'], path: string, query: readonly string[], answer: Route['answer']): Route => ({
+  role,
   method: 'GET',
   path,
   query,
@@ -51,8 +52,8 @@ export const get = (path: string, query: readonly string[], answer: Route['answe
 
 /** The routes that a verifier needs. `synod console` serves them too. */
 export const proofRoutes = (genesisDocument: Bytes, epochs: EpochChain): Route[] => [
-  get('/v1/genesis', [], () => ({ status: 200, contentType: 'application/json', body: genesisDocument })),
-  get('/v1/epochs', [], () => ({
+  get('public', '/v1/genesis', [], () => ({ status: 200, contentType: 'application/json', body: genesisDocument })),
+  get('public', '/v1/epochs', [], () => ({
     status: 200,
     contentType: 'application/octet-stream',
     body: encodeEpochsFile(epochs.last.chainId, epochs.links),
@@ -64,37 +65,42 @@ export function routesOf(parts: RouteParts): readonly Route[] {
     parts;
   return [
     {
+      role: 'submit',
       method: 'POST',
       path: '/v1/transactions',
       query: ['wait', 'timeout', 'receipts'],
       answer: (exchange) => transactions.post(exchange),
     },
-    get('/v1/bundles/{digest}', ['first', 'count', 'receipts'], (exchange) => reads.bundle(exchange)),
-    get('/v1/blocks', ['from', 'limit'], (exchange) => reads.headers(exchange)),
-    get('/v1/blocks/{height}', ['encoding'], (exchange) => reads.block(exchange)),
-    get('/v1/read-point', [], () => reads.readPoint()),
+    get('read', '/v1/bundles/{digest}', ['first', 'count', 'receipts'], (exchange) => reads.bundle(exchange)),
+    get('read', '/v1/blocks', ['from', 'limit'], (exchange) => reads.headers(exchange)),
+    get('read', '/v1/blocks/{height}', ['encoding'], (exchange) => reads.block(exchange)),
+    get('read', '/v1/read-point', [], () => reads.readPoint()),
     ...appRoutes(parts.app, epochs),
-    get('/v1/status', [], () => json(200, statusForm(replica, node, draining()))),
-    get('/v1/evidence', [], () => evidenceList(evidence)),
-    get('/v1/evidence/{id}', [], (exchange) => evidenceFile(evidence, exchange)),
-    get('/v1/why', [], () => json(200, why.why())),
-    get('/v1/explain/{place}', [], (exchange) => why.explain(exchange)),
-    get('/v1/events', [], (exchange) => parts.events.answer(exchange)),
+    get('read', '/v1/status', [], () => json(200, statusForm(replica, node, draining()))),
+    get('read', '/v1/evidence', [], () => evidenceList(evidence)),
+    get('read', '/v1/evidence/{id}', [], (exchange) => evidenceFile(evidence, exchange)),
+    get('read', '/v1/why', [], () => json(200, why.why())),
+    get('read', '/v1/explain/{place}', [], (exchange) => why.explain(exchange)),
+    get('read', '/v1/events', [], (exchange) => parts.events.answer(exchange)),
     ...proofRoutes(genesisDocument, epochs),
-    get('/v1/log/checkpoint', [], () => checkpointNote(replica, epochs)),
-    get('/v1/log/tile/{path}', [], (exchange) => tile(replica, exchange)),
-    get('/v1/openapi.json', [], () => json(200, openapi)),
-    get('/healthz', [], () => {
+    get('public', '/v1/log/checkpoint', [], () => checkpointNote(replica, epochs)),
+    get('read', '/v1/log/tile/{path}', [], (exchange) => tile(replica, exchange)),
+    get('public', '/v1/openapi.json', [], () => json(200, openapi)),
+    get('probe', '/healthz', [], () => {
       const { responsive, medianMs, maxMs } = health.read();
       if (!responsive) return problem('loop-slow', `the event loop is late by ${medianMs} ms`);
       return json(200, { alive: true, eventLoopDelayMs: { median: medianMs, max: maxMs } });
     }),
-    get('/readyz', [], () => {
+    get('probe', '/readyz', [], () => {
       const explanation = replica.explain();
       const reason = notReady(explanation, replica.genesis, draining());
       if (reason !== null) return problem(reason.code, reason.message, { retryAfterSeconds: 1 });
       return json(200, { ready: true, height: explanation.height, view: explanation.view });
     }),
-    get('/metrics', [], async () => ({ status: 200, contentType: metrics.contentType, body: await metrics.scrape() })),
+    get('metrics', '/metrics', [], async () => ({
+      status: 200,
+      contentType: metrics.contentType,
+      body: await metrics.scrape(),
+    })),
   ];
 }

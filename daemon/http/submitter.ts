@@ -1,4 +1,4 @@
-// Submits transactions from HTTP as bundles, signed with this replica's own client key. Requests that arrive together share a bundle and
+// Submits transactions from HTTP as bundles, signed with one client key (submitters.ts). Requests that arrive together share a bundle and
 // its signature.
 //
 // Each of a few sessions has at most one bundle in flight. So a refused bundle leaves no gap: the next bundle reuses its sequence, and
@@ -15,15 +15,12 @@ import { isControl, isControlSound } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import { deferred } from '../deferred.ts';
 import type { Delivered } from '../gateway/block-source.ts';
-import { PoolShares } from '../gateway/pool-shares.ts';
+import type { PoolShares } from '../gateway/pool-shares.ts';
 import type { ReceiptTracker, TrackerCode, Waiting } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { SHARE_FACTOR } from './limits.ts';
 import type { Submission } from './submission.ts';
 
 const sessionsMax = 8;
-/** Bytes of the requests that wait for a bundle. The limit on open requests bounds their number. */
-const queuedBytesMax = 16 << 20;
 /** How long a bundle is valid, in blocks. An expired bundle is never ordered, so its transactions may be sent again. */
 const validBlocksWanted = 3584;
 /** New sessions tried for one request before it is given up. */
@@ -91,7 +88,7 @@ export class Submitter implements Waiting {
   readonly #sessions: Session[] = Array.from({ length: sessionsMax }, newSession);
   readonly #byDigest = new Map<string, Session>();
   #queue: OpenJob[] = [];
-  readonly #shares = new PoolShares(queuedBytesMax, SHARE_FACTOR);
+  readonly #shares: PoolShares;
   #scheduled = false;
   #draining = false;
 
@@ -99,10 +96,13 @@ export class Submitter implements Waiting {
     readonly replica: ReplicaPort;
     readonly tracker: ReceiptTracker;
     readonly signer: ClientSigner;
+    /** The bytes of queued requests, by address. */
+    readonly shares: PoolShares;
   }) {
     this.#replica = options.replica;
     this.#tracker = options.tracker;
     this.#signer = options.signer;
+    this.#shares = options.shares;
   }
 
   submit({ transactions, bundleBytes }: Submission, address: string): Job | { readonly refused: SubmitRefusal } {

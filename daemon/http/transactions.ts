@@ -14,6 +14,7 @@ import { IdempotencyKeys } from './idempotency.ts';
 import { type Problem, problem } from './problem.ts';
 import { parseSubmission } from './submission.ts';
 import type { Job, SubmitRefusal, Submitter } from './submitter.ts';
+import type { Submitters } from './submitters.ts';
 
 const waitMsDefault = 10_000;
 export const waitMsMax = 60_000;
@@ -35,7 +36,7 @@ const sentences: Record<SubmitRefusal, string> = {
 };
 
 export interface TransactionsOptions {
-  readonly submitter: Submitter | null;
+  readonly submitters: Submitters | null;
   readonly app?: AppGate | undefined;
   /** Returns the parameters of the current epoch. */
   readonly parameters: () => Parameters;
@@ -54,9 +55,10 @@ export class Transactions {
 
   async post(exchange: Exchange): Promise<Reply | Problem> {
     const { query, gone, account } = exchange;
-    const { submitter, memory } = this.#options;
+    const { submitters, memory } = this.#options;
     const parameters = this.#options.parameters();
-    if (submitter === null) return problem('submissions-disabled', 'this replica has no client key of its own');
+    if (submitters === null) return problem('submissions-disabled', 'this replica has no client key of its own');
+    const submitter = submitters.of(exchange.bearer ?? null);
     const wait = word(query.get('wait'), { name: 'wait', words: ['committed', 'accepted'] });
     const receipts = word(query.get('receipts'), { name: 'receipts', words: ['each', 'none'] });
     const waitMs = integer(query.get('timeout'), { name: 'timeout', min: 1, max: waitMsMax, fallback: waitMsDefault });
@@ -85,7 +87,7 @@ export class Transactions {
   async #submit(
     submitter: Submitter,
     body: Bytes,
-    { request: { headers }, address, account }: Exchange,
+    { request: { headers }, address, account, bearer }: Exchange,
   ): Promise<Job | Problem> {
     const { prices } = account;
     let micros = prices.frame + passesPerByte * body.length * prices.byte;
@@ -94,7 +96,8 @@ export class Transactions {
       return answer;
     };
     const key = headers['idempotency-key'];
-    const known = this.#keys.find(key, () => digestOf(body, headers['content-type']));
+    const owner = bearer?.clientKey ?? '';
+    const known = this.#keys.find(owner, key, () => digestOf(body, headers['content-type']));
     if (known !== null) return inVain(known);
     const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
     if (isFault(submission)) return inVain(submission);
@@ -105,7 +108,7 @@ export class Transactions {
       account.charge(micros);
       micros = prices.frame;
       verdict = await verdict;
-      const meanwhile = this.#keys.find(key, () => digestOf(body, headers['content-type']));
+      const meanwhile = this.#keys.find(owner, key, () => digestOf(body, headers['content-type']));
       if (meanwhile !== null) return inVain(meanwhile);
     }
     if (verdict === 'busy')
@@ -116,7 +119,7 @@ export class Transactions {
     const job = submitter.submit(submission, address);
     if ('refused' in job) return inVain(refusal(job.refused));
     account.charge(micros);
-    this.#keys.keep(key, () => digestOf(body, headers['content-type']), job);
+    this.#keys.keep(owner, key, () => digestOf(body, headers['content-type']), job);
     return job;
   }
 

@@ -4,9 +4,11 @@
 import { mkdir } from 'node:fs/promises';
 import { native } from '../../crypto/native.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { Access } from '../access/access.ts';
 import { AppService } from '../app/app-service.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { Reporter } from '../console/reporter.ts';
+import type { OwnKey } from '../epochs/node-keys.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { Logger, PeerEvents, ReplicaPort } from '../ports.ts';
@@ -39,6 +41,7 @@ export interface Role {
   readonly replica: ReplicaPort;
   readonly epochs: EpochChain;
   readonly disk: DiskWatch;
+  readonly keys: readonly OwnKey[];
   readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
   readonly transport: TransportEpoch & { readonly events: PeerEvents; readonly overloaded: () => boolean };
   readonly http: Pick<HttpApiOptions, 'signer' | 'evidence'>;
@@ -62,9 +65,19 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
     config.app === undefined
       ? undefined
       : resources.use(
-          new AppService({ ...role.gateway, module: config.app, config, replica, epochs, meter: metrics, logger }),
+          new AppService({
+            ...role.gateway,
+            keys: role.keys,
+            module: config.app,
+            config,
+            replica,
+            epochs,
+            meter: metrics,
+            logger,
+          }),
         );
   const reporter = resources.use(new Reporter({ replica, epochs, disk, app, name: config.member, version: version() }));
+  const access = new Access(config, replica, epochs);
   const gateway = resources.use(
     new Gateway({
       ...role.gateway,
@@ -73,6 +86,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
       meter: metrics,
       epochs,
       report: () => reporter.encoded(),
+      mayRead: (key) => access.mayRead(key),
       named: new Set(Object.values(config.clients)),
       limits: limits.gateway,
     }),
@@ -94,6 +108,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
     resources.use(
       await HttpApi.listen({
         ...role.http,
+        access,
         app,
         listen: config.http,
         feed: reporter,

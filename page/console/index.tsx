@@ -19,9 +19,9 @@ const TONES = { well: 'good', warning: 'warn', stopped: 'bad' } as const;
 const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
 
 export function Console() {
-  const { history, lost, heardAt } = useFeed();
+  const { history, lost, heardAt, refusal, giveToken } = useFeed();
   const picture = history?.picture;
-  const verdict = verdictOf(picture, lost, heardAt);
+  const verdict = refusal ? closedVerdict(refusal) : verdictOf(picture, lost, heardAt);
   const title = `${TITLES[verdict.tone]}${picture?.chain.name ?? 'synod'} console`;
   useEffect(() => {
     document.title = title;
@@ -30,6 +30,7 @@ export function Console() {
     <div class={lost ? 'console lost' : 'console'}>
       {picture && <Origin {...picture} />}
       <Headline {...verdict} />
+{refusal && <TokenForm give={giveToken} />}
       {history && <Network history={history} lost={lost} />}
       {!history && lost && (
         <p class="more">
@@ -44,6 +45,23 @@ export function Console() {
       )}
     </div>
   );
+}
+
+const closedVerdict = (code: string): Verdict => ({
+tone: 'warn',
+words: code === 'token-missing' ? 'this console needs a token' : `this node refuses the token (${code})`,
+action: 'ask its operator for a token with the role "read", from "synod token create"',
+});
+
+function TokenForm({ give }: { give: (token: string) => void }) {
+return (
+<Card title="Sign in">
+<form onSubmit={(event) => { event.preventDefault(); give(String(new FormData(event.currentTarget).get('token'))); }}>
+<label>Token <input name="token" type="password" autocomplete="off" pattern="synod_[!-~]+" required /></label>{' '}
+<button type="submit">Open</button>
+</form>
+</Card>
+);
 }
 
 function verdictOf(picture: Picture | undefined, lost: boolean, heardAt: number): Verdict {

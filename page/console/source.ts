@@ -14,13 +14,33 @@ interface Feed {
   readonly lost: boolean;
   /** The time of the last update, by the browser's clock. */
   readonly heardAt: number;
+  /** The server's code, if it wants another token. */
+  readonly refusal?: string;
 }
 
-export function useFeed(): Feed {
+/** [AUTH-8] Kept only in memory. Nodes behind one proxy share the browser's storage, and nodes on one host share cookies. */
+let token = '';
+
+const request = (path: string, signal: AbortSignal): Promise<Response> =>
+  fetch(path, { signal, redirect: 'error', headers: token === '' ? {} : { authorization: `Bearer ${token}` } });
+
+/** Yields the data of each server-sent event. EventSource cannot send a token. */
+async function* eventsOf({ body }: Response): AsyncGenerator<string> {
+  const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = '';
+  for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) {
+    const lines = (rest + part.value).split('\n');
+    rest = lines.pop() ?? '';
+    for (const line of lines) if (line.startsWith('data:')) yield line.slice('data:'.length);
+  }
+}
+
+export function useFeed(): Feed & { giveToken(token: string): void } {
+  const [attempt, setAttempt] = useState(0);
   const [feed, setFeed] = useState<Feed>({ history: null, lost: false, heardAt: 0 });
   useLayoutEffect(() => {
     let history: History | null = null;
-    let source: EventSource | undefined;
+    let source: AbortController | undefined;
     let timer: number | undefined;
     const after = (ms: number, action: () => void) => {
       clearTimeout(timer);
@@ -30,30 +50,44 @@ export function useFeed(): Feed {
       setFeed((last) => ({ ...last, lost: true }));
       after(retryMs, open);
     };
-    // EventSource gives up after an HTTP error and never notices silence, so this function reconnects instead.
-    const open = () => {
-      source?.close();
-      source = new EventSource('v1/events');
+    const open = async () => {
+      source?.abort();
+      source = new AbortController();
+      const { signal } = source;
       after(ANSWER_MS, () => lose(0));
-      source.onerror = () => lose(RETRY_MS);
-      source.onmessage = ({ data }) => {
-        history = advance(history, JSON.parse(data));
-        setFeed({ history, lost: false, heardAt: Date.now() });
-        after(SILENCE_MS, () => lose(ANSWER_MS));
-      };
+      try {
+        const response = await request('v1/events', signal);
+        const { code = '' } = response.ok ? {} : (await response.json()).error;
+        if (['token-missing', 'token-unknown', 'role-missing'].includes(code)) {
+          clearTimeout(timer);
+          return setFeed({ history: null, lost: false, heardAt: 0, refusal: code });
+        }
+        for await (const data of eventsOf(response)) {
+          history = advance(history, JSON.parse(data));
+          setFeed({ history, lost: false, heardAt: Date.now() });
+          after(SILENCE_MS, () => lose(ANSWER_MS));
+        }
+      } catch {
+        // Any failure counts as a lost connection.
+      }
+      if (!signal.aborted) lose(RETRY_MS);
     };
-    open();
+    void open();
     return () => {
       clearTimeout(timer);
-      source?.close();
+      source?.abort();
     };
-  }, []);
-  return feed;
+  }, [attempt]);
+  const giveToken = (given: string) => {
+    token = given;
+    setAttempt(attempt + 1);
+  };
+  return { ...feed, giveToken };
 }
 
 /** Rejects unless the server answers with success, and in time. */
 export async function ask(path: string): Promise<Response> {
-  const response = await fetch(path, { signal: AbortSignal.timeout(ANSWER_MS) });
+  const response = await request(path, AbortSignal.timeout(ANSWER_MS));
   if (!response.ok) throw new Error(`HTTP status ${response.status}`);
   return response;
 }

@@ -6,7 +6,7 @@ import { openWebSocket } from '../../../client/socket.ts';
 import { equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
-import { SecretKey } from '../../../keys/keypair.ts';
+import type { SecretKey } from '../../../keys/keypair.ts';
 import type { Control } from '../../../protocol/verify/verify.ts';
 import type { Picture } from '../../console/feed.ts';
 import { Overview } from '../../console/overview.ts';
@@ -19,13 +19,14 @@ import { get, proofRoutes } from '../../http/routes.ts';
 import { latestEpochs, urlOf } from '../clients.ts';
 import { readControlFile } from '../control-file.ts';
 import { usageError } from '../errors.ts';
-import { addNetworkOptions, findNetwork, type Network, type NetworkOptions } from '../network.ts';
+import { findNetwork, type Network } from '../network.ts';
 import { note, writeLine } from '../output.ts';
 import { portOption, servePage } from '../page-server.ts';
+import { addReaderOptions, type ReaderOptions, readerKey } from '../reader-key.ts';
 import { fetchAnswer } from '../replica-http.ts';
 
 export function consoleCommand(): Command {
-  return addNetworkOptions(
+  return addReaderOptions(
     new Command('console').description('watch a network in your browser, trusting no single replica'),
   )
     .addOption(portOption())
@@ -37,11 +38,12 @@ export function consoleCommand(): Command {
     .action(watch);
 }
 
-async function watch(options: NetworkOptions & { readonly port: number; readonly change?: string }): Promise<void> {
+async function watch(options: ReaderOptions & { readonly port: number; readonly change?: string }): Promise<void> {
   const found = findNetwork(options);
   const change = options.change === undefined ? null : changeReader(options.change, found);
   const network = { ...found, epochs: await latestEpochs(found) };
   const { genesis, epochs, document } = network;
+  const key = await readerKey(options, network);
   const overview = new Overview(genesis, epochs);
   let latest = overview.update(new Map(), performance.now());
   const picture = (): Picture => {
@@ -50,24 +52,42 @@ async function watch(options: NetworkOptions & { readonly port: number; readonly
   };
   const events = new Events({ ring: overview.ring, picture }, (error) => note(String(error)));
   const url = await servePage(options.port, [
-    get('/v1/events', [], (exchange) => events.answer(exchange)),
-    get('/v1/explain/{place}', [], ({ path }) => explain(path.get('place') ?? '', network, latest)),
+    get('read', '/v1/events', [], (exchange) => events.answer(exchange)),
+    get('read', '/v1/explain/{place}', [], ({ path }) => explain(path.get('place') ?? '', network, latest)),
     ...proofRoutes(document, epochs),
   ]);
   await writeLine(`The console is at ${url}#console (Ctrl-C ends it).`);
-  const pollers = pollersOf(network);
+  const pollers = pollersOf(network, key);
   for (;;) {
     const before = latest.causes[0]?.code;
     latest = overview.update(pollers(), performance.now());
+    latest = withRefusals(latest, pollers());
     // A new cause does not wait for the next regular update.
     if (latest.causes[0]?.code !== before) events.tick();
     await sleep(POLL_MS / 2);
   }
 }
 
+/** Corrects the headline if members refuse the console's key. Otherwise a healthy network would look like an outage. */
+function withRefusals(picture: Picture, pollers: ReadonlyMap<string, Poller>): Picture {
+  const names = [...pollers].filter(([, { problem }]) => problem === 'read-refused').map(([name]) => name);
+  // A faulty member must not be able to hide the diagnosis.
+  if (names.length <= picture.members.length - picture.quorum) return picture;
+  return {
+    ...picture,
+    level: 'warning',
+    causes: [],
+    headline: `reading is closed to this console at ${names.join(', ')}`,
+    action: 'give --key with a key that has a grant, or that their config files name in `clients`',
+  };
+}
+
 /** Returns a function that gives the pollers of the current members. A member with a new key or address gets a new poller. */
-function pollersOf({ genesis: { chainId }, epochs, replicas }: Network): () => ReadonlyMap<string, Poller> {
-  const signer = clientSigner(SecretKey.generate(), chainId);
+function pollersOf(
+  { genesis: { chainId }, epochs, replicas }: Network,
+  key: SecretKey,
+): () => ReadonlyMap<string, Poller> {
+  const signer = clientSigner(key, chainId);
   const request = { chainId, epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs: 5_000 };
   const pollers = new Map<string, Poller>();
   let { members } = epochs.last;
@@ -118,5 +138,8 @@ async function explain(place: string, { replicas }: Network, { members }: Pictur
     .sort((a, b) => stages.indexOf(b.stage) - stages.indexOf(a.stage));
   return best
     ? json(200, best)
-    : problem('not-found', 'no HTTP API of a replica answers: start the console with --network');
+    : problem(
+        'not-found',
+        'no HTTP API of a replica answers: start the console with --network, and SYNOD_TOKEN_FILE if reading is closed',
+      );
 }

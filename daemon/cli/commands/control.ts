@@ -27,7 +27,7 @@ import { openKeyFile } from '../key-files.ts';
 import { addNetworkOptions, findNetwork, type NetworkOptions } from '../network.ts';
 import { duration, wholeNumber } from '../options.ts';
 import { note, writeLine } from '../output.ts';
-import { fetchEpochs, longestOf, postTransaction } from '../replica-http.ts';
+import { accessWords, fetchEpochs, longestOf, postTransaction } from '../replica-http.ts';
 import { askEpochs, askTwice } from '../standings.ts';
 
 /** The sources for the current epoch, and the replicas to ask. */
@@ -228,12 +228,15 @@ async function submit(file: string, options: SubmitOptions): Promise<void> {
   const { genesis, endpoints } = endpointsOf(options);
   const deadline = performance.now() + options.timeout;
   let last = 'no replica answers';
+  const refusing = new Set<string>();
   for (;;) {
     for (const endpoint of endpoints) {
       const epochs = await fetchEpochs(endpoint, genesis, askMs);
       if (epochs !== null && epochs.last.epoch > control.body.epoch) return reportEnd(epochs, control);
       const answer = await postTransaction(endpoint, encodeControl(control), askMs);
       if (answer === null) continue;
+const refusal = accessWords.get(answer.code ?? '');
+if (refusal !== undefined && refusing.add(endpoint).size === endpoints.length) throw usageError(`${endpoint}: ${refusal}`, 'A change needs the role submit at one member.');
       last = answer.code === null ? 'accepted, but not decided yet' : `${answer.message} [${answer.code}]`;
       if (answer.code !== 'control-refused') continue;
       // Trust a refusal only if the replica was in this epoch both before and after the request.

@@ -17,11 +17,12 @@ import { ChainFileWriter } from '../chain-file.ts';
 import { withClient } from '../clients.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, orComplain, usageError } from '../errors.ts';
-import { addNetworkOptions, findNetwork, type NetworkOptions } from '../network.ts';
+import { findNetwork } from '../network.ts';
 import { wholeNumber } from '../options.ts';
 import { note, writeLine } from '../output.ts';
+import { addReaderOptions, type ReaderOptions, readerKey } from '../reader-key.ts';
 
-interface Options extends NetworkOptions {
+interface Options extends ReaderOptions {
   readonly from?: number;
   readonly to?: number;
   readonly out: string;
@@ -57,13 +58,13 @@ Examples:
   $ synod export --config /etc/synod/config.json --out north.chain
   $ synod verify net.chain --genesis net/genesis.json`,
     );
-  return addNetworkOptions(command).action(exportChain);
+  return addReaderOptions(command).action(exportChain);
 }
 
 async function exportChain(options: Options): Promise<void> {
   if (options.config !== undefined) return exportLog(options.config, options);
   const network = findNetwork(options);
-  await withClient({ network }, async (client) => {
+  await withClient({ network, key: await readerKey(options, network) }, async (client) => {
     const to = lastBlock(options, client.head().height);
     const blocks = client.follow({ from: options.from ?? 'oldest' });
     await writeChain(options.out, { genesis: network.genesis, epochs: () => client.epochs, to, blocks });

@@ -10,13 +10,14 @@ import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../../protocol/verify/verify.ts';
 import { withClient } from '../clients.ts';
 import { Complaint, EXIT } from '../errors.ts';
-import { addNetworkOptions, findNetwork, type NetworkOptions } from '../network.ts';
+import { findNetwork } from '../network.ts';
 import { wholeNumber } from '../options.ts';
 import { ReaderGone, writeLine } from '../output.ts';
+import { addReaderOptions, type ReaderOptions, readerKey } from '../reader-key.ts';
 
 type From = 'oldest' | 'newest' | number;
 
-interface Options extends NetworkOptions {
+interface Options extends ReaderOptions {
   readonly from?: From;
   readonly to?: number;
   readonly headersOnly?: true;
@@ -46,7 +47,7 @@ Examples:
   $ synod follow --network net --from oldest --json | jq .height
   $ synod follow --network net --from oldest --state ledger.place --json >> ledger.log`,
     );
-  return addNetworkOptions(command).action(follow);
+  return addReaderOptions(command).action(follow);
 }
 
 function parseFrom(text: string): From {
@@ -64,7 +65,7 @@ async function follow(options: Options): Promise<void> {
   if (to !== undefined && typeof from === 'number' && from > to) return;
   const saver = new PlaceSaver(options.state, network.genesis);
   try {
-    await withClient({ network }, async (client) => {
+    await withClient({ network, key: await readerKey(options, network) }, async (client) => {
       let last = place;
       const request = { from, headersOnly: options.headersOnly === true, ...(to === undefined ? {} : { to }) };
       for await (const block of client.follow(request)) {

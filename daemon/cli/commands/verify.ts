@@ -23,14 +23,15 @@ import { withClient } from '../clients.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';
 import { firstBytes } from '../input-files.ts';
-import { addNetworkOptions, findNetwork, genesisPath, type NetworkOptions } from '../network.ts';
+import { findNetwork, genesisPath } from '../network.ts';
 import { collected } from '../options.ts';
 import { writeLine } from '../output.ts';
+import { addReaderOptions, type ReaderOptions, readerKey } from '../reader-key.ts';
 
 /** More than the largest receipt. */
 const receiptBytesMax = 2 << 20;
 
-interface Options extends NetworkOptions {
+interface Options extends ReaderOptions {
   readonly complete?: true;
   readonly recovery?: readonly string[];
   readonly json?: true;
@@ -60,7 +61,7 @@ Examples:
   $ synod verify net.chain --genesis net/genesis.json --json
   $ synod verify net.witness --genesis net/genesis.json`,
     );
-  return addNetworkOptions(command).action(verify);
+  return addReaderOptions(command).action(verify);
 }
 
 async function verify(file: string, options: Options): Promise<void> {
@@ -81,7 +82,8 @@ async function verify(file: string, options: Options): Promise<void> {
 async function complete(file: string, options: Options): Promise<EpochChain> {
   const receipt = parseReceipt(readReceipt(file));
   if ('refused' in receipt) throw notProved(file, receipt.refused, receipt.field);
-  return withClient({ network: findNetwork(options) }, async (client) => {
+  const network = findNetwork(options);
+  return withClient({ network, key: await readerKey(options, network) }, async (client) => {
     const completed = await client.complete(receipt);
     const draft = `${file}.${process.pid}.partial`;
     writeFileSync(draft, `${JSON.stringify(completed)}\n`, { flag: 'wx' });

@@ -1,0 +1,81 @@
+// Decides who may use the routes of the HTTP API, and who may read through the client API.
+
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
+import type { NodeConfig } from '../config.ts';
+import { type Problem, problem } from '../http/problem.ts';
+import type { ReplicaPort } from '../ports.ts';
+import type { Role } from './roles.ts';
+import { type Bearer, Tokens } from './tokens.ts';
+
+/** True for the messages that only a reader may send. Grants decide about `submit`. */
+export const needsReader: Readonly<Record<ClientMessage['kind'], boolean>> = {
+  submit: false,
+  'query-head': false,
+  'query-epochs': false,
+  follow: true,
+  credit: true,
+  'query-bundle': true,
+  'query-checkpoint': true,
+  'query-state': true,
+  'query-app': true,
+  'query-explain': true,
+};
+
+export const hasIssuers = ({ issuers }: EpochDocument): boolean => (issuers?.length ?? 0) > 0;
+
+export class Access {
+  readonly #config: NodeConfig;
+  readonly #replica: ReplicaPort;
+  readonly #epochs: EpochChain;
+  readonly #named: ReadonlySet<string>;
+  readonly #tokens: Tokens;
+
+  constructor(config: NodeConfig, replica: ReplicaPort, epochs: EpochChain) {
+    this.#config = config;
+    this.#replica = replica;
+    this.#epochs = epochs;
+    this.#named = new Set(Object.values(config.clients));
+    this.#tokens = new Tokens(config.dataDir);
+  }
+
+  /** A node that is behind closes as soon as it knows of a later epoch with issuers. */
+  get #hasIssuers(): boolean {
+    return hasIssuers(this.#replica.document) || hasIssuers(this.#epochs.last);
+  }
+
+  get #isClosed(): boolean {
+    const { reading } = this.#config;
+    return reading === undefined ? this.#hasIssuers : reading === 'closed';
+  }
+
+  /** [AUTH-5] True if the client that has proved this key may read now. */
+  mayRead(key: Bytes): boolean {
+    if (!this.#isClosed || this.#named.has(toHex(key))) return true;
+    if (this.#epochs.last.members.some(({ publicKey }) => equalBytes(publicKey, key))) return true;
+    return hasIssuers(this.#replica.document) && this.#replica.grantOf(key) !== null;
+  }
+
+  /** [AUTH-1] Returns the holder of the request's token, null if the request may pass without one, or a refusal. */
+  admit(role: Role | 'public', authorization = ''): Bearer | Problem | null {
+    if (role === 'public') return null;
+    const isOpen = this.#isOpen(role);
+    // Other credentials may be meant for a proxy.
+    const token = /^Bearer +(synod_.*)$/i.exec(authorization)?.[1];
+    // A submission with a token must never be ordered under the anonymous key.
+    if (isOpen && (token === undefined || role !== 'submit')) return null;
+    const remedy = `ask this node's operator for a token with the role ${role} (synod token create)`;
+    if (token === undefined) return problem('token-missing', `send "Authorization: Bearer TOKEN"; ${remedy}`);
+    const bearer = this.#tokens.find(token);
+    if (bearer === null) return problem('token-unknown', `the token is revoked, or not from this node; ${remedy}`);
+    return bearer.roles.includes(role) ? bearer : problem('role-missing', `the token has other roles; ${remedy}`);
+  }
+
+  #isOpen(role: Role): boolean {
+    const access = this.#config.http?.roles?.[role]?.access;
+    if (access !== undefined) return access === 'open';
+    return role === 'probe' || !(this.#isClosed || (role !== 'read' && this.#hasIssuers));
+  }
+}

@@ -1,0 +1,52 @@
+// The roles of the HTTP API, and their settings in the config file.
+
+import { z } from 'zod';
+
+export const roles = ['probe', 'metrics', 'read', 'submit'] as const;
+export type Role = (typeof roles)[number];
+
+export const roleSettingsSchema = z.partialRecord(
+  z.enum(roles),
+  z
+    .strictObject({
+      access: z.enum(['open', 'token', 'off']).optional(),
+      host: z.string().min(1).max(255).optional(),
+      port: z.int().min(1).max(65_535).optional(),
+    })
+    .refine(({ host, port }) => host === undefined || port !== undefined, 'a role with its own host needs a port'),
+);
+export type RoleSettings = z.output<typeof roleSettingsSchema>;
+
+export interface Listening {
+  readonly host: string;
+  readonly port: number;
+  readonly roles?: RoleSettings | undefined;
+}
+
+/** Returns the address at which a role is served. */
+export const addressOfRole = (http: Listening, role: Role) => ({
+  host: http.roles?.[role]?.host ?? http.host,
+  port: http.roles?.[role]?.port ?? http.port,
+});
+
+export interface Listener {
+  readonly host: string;
+  readonly port: number;
+  readonly serves: Set<Role | 'public'>;
+}
+
+/** [AUTH-2] Returns the addresses to listen on, the main one first. */
+export function listenersOf(http: Listening): Listener[] {
+  const listeners: Listener[] = [{ host: http.host, port: http.port, serves: new Set(['public']) }];
+  for (const role of roles) {
+    if (http.roles?.[role]?.access === 'off') continue;
+    const { host, port } = addressOfRole(http, role);
+    const known = listeners.find((each) => each.host === host && each.port === port);
+    const listener: Listener = known ?? { host, port, serves: new Set() };
+    if (known === undefined) listeners.push(listener);
+    listener.serves.add(role);
+    // Readers and submitters need the public proofs to verify their answers.
+    if (role === 'read' || role === 'submit') listener.serves.add('public');
+  }
+  return listeners;
+}

@@ -1,0 +1,99 @@
+// The tokens of one node. Each has its own file, so commands need no lock, and a running node sees every change at once.
+
+import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { mkdir, rm } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { z } from 'zod';
+import { parseAs } from '../../client/state-statement.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { errnoOf } from '../../keys/errors.ts';
+import { nameFirst } from '../../keys/first-file.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { syncDirectory, writeWhole } from '../../storage/files.ts';
+import { type Role, roles } from './roles.ts';
+
+export const TOKENS_MAX = 256;
+export const TOKEN_NAME = /^[a-z0-9-]{1,32}$/;
+export const TOKEN = /^synod_([a-z0-9-]{1,32})_[0-9a-f]{64}$/;
+
+const hex = z.string().regex(/^[0-9a-f]{64}$/);
+const recordSchema = z.object({
+  roles: z.array(z.enum(roles)),
+  created: z.string(),
+  hash: hex,
+  salt: hex,
+  clientKey: hex,
+});
+type TokenRecord = z.output<typeof recordSchema>;
+
+/** The holder of a valid token. */
+export interface Bearer {
+  readonly roles: readonly Role[];
+  /** The public half of `secret`, in hex. */
+  readonly clientKey: string;
+  secret(): SecretKey;
+}
+
+const hashOf = (token: string): Buffer => createHash('sha256').update(token).digest();
+
+/** [AUTH-4] Returns a token's client key. The holder lacks the salt and the disk lacks the token, so neither can sign alone. */
+const keyOf = (token: string, salt: string): SecretKey =>
+  SecretKey.fromSeed(createHmac('sha256', salt).update(token).digest());
+
+export class Tokens {
+  readonly #directory: string;
+
+  constructor(dataDir: string) {
+    this.#directory = join(dataDir, 'tokens');
+  }
+
+  /** [AUTH-3] Returns null unless the token is valid now. */
+  find(token: string): Bearer | null {
+    const record = this.read(TOKEN.exec(token)?.[1] ?? '');
+    if (record === null || !timingSafeEqual(hashOf(token), Buffer.from(record.hash, 'hex'))) return null;
+    return { roles: record.roles, clientKey: record.clientKey, secret: () => keyOf(token, record.salt) };
+  }
+
+  names(): string[] {
+    return existsSync(this.#directory)
+      ? readdirSync(this.#directory)
+          .filter((name) => TOKEN_NAME.test(name))
+          .sort()
+      : [];
+  }
+
+  /** Returns null if the file is missing or damaged. The read is synchronous, to keep strangers out of the threads that write the log. */
+  read(name: string): TokenRecord | null {
+    if (!TOKEN_NAME.test(name)) return null;
+    try {
+      return parseAs(recordSchema, readFileSync(join(this.#directory, name), 'utf8'));
+    } catch (error) {
+      if (errnoOf(error) === 'ENOENT') return null;
+      throw error;
+    }
+  }
+
+  /** Returns the only copy of a new token. `name` must match TOKEN_NAME. Rejects with EEXIST if the name is taken. */
+  async create(name: string, given: readonly Role[]): Promise<{ token: string; clientKey: string }> {
+    const token = `synod_${name}_${toHex(randomBytes(32))}`;
+    const salt = toHex(randomBytes(32));
+    const clientKey = toHex(keyOf(token, salt).publicKey);
+    const record = { roles: given, created: new Date().toISOString(), hash: toHex(hashOf(token)), salt, clientKey };
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    const draft = join(this.#directory, `${name}.${process.pid}`);
+    await writeWhole(draft, Buffer.from(`${JSON.stringify(record)}\n`));
+    await nameFirst(draft, join(this.#directory, name)).finally(() => rm(draft, { force: true }));
+    await syncDirectory(this.#directory);
+    await syncDirectory(dirname(this.#directory));
+    return { token, clientKey };
+  }
+
+  /** Returns false if there is no such token. */
+  async revoke(name: string): Promise<boolean> {
+    if (!this.names().includes(name)) return false;
+    await rm(join(this.#directory, name));
+    await syncDirectory(this.#directory);
+    return true;
+  }
+}
