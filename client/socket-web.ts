@@ -33,7 +33,8 @@ export const openWebSocket: OpenSocket = (url, events) => {
     if (data instanceof ArrayBuffer && data.byteLength <= FRAME_BYTES_MAX) events.message(new Uint8Array(data));
     else end('the message is no frame');
   };
-  socket.onclose = () => end('closed');
+  // [AUTH-7] Take no other reason from the node, or it could pass one off as a finding of this client.
+  socket.onclose = ({ reason }) => end(reason === 'read-refused' ? reason : 'closed');
   return {
     send(bytes) {
       if (socket.readyState === WebSocket.OPEN) socket.send(bytes);

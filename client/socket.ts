@@ -63,7 +63,8 @@ export const openWebSocket: OpenSocket = (url, events) => {
   socket.on('error', (error) => {
     reason = error.message;
   });
-  socket.on('close', () => end(reason));
+  // [AUTH-7] Take no other reason from the node, or it could pass one off as a finding of this client.
+  socket.on('close', (_, said) => end(String(said) === 'read-refused' ? 'read-refused' : reason));
   // Frames that are sent in the same task share one write.
   let corked = false;
   return {
