@@ -1,11 +1,13 @@
 // A closed network of real processes, run by the commands of docs/access.md.
 // Suite: long, 30 s.
 
-import { rmSync } from 'node:fs';
+import { appendFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
+import { Tokens } from '../daemon/access/tokens.ts';
 import { writeKeyFile } from '../daemon/cli/key-files.ts';
+import { dataPaths } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { ChaosStage } from './support/chaos/stage.ts';
 import { synod } from './support/program.ts';
@@ -21,6 +23,11 @@ t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and op
     issuers: [toHex(issuer.publicKey)],
     parameters: { viewTimeoutMs: 5_000, checkpointInterval: 4, window: 2 },
   });
+  process.env.SYNOD_TOKEN_FILE = join(cwd, 'tokens');
+  for (const { name, http } of stage.network.replicas) {
+    const { token } = await new Tokens(join(cwd, 'net', name, 'data')).create('ops', ['read', 'submit']);
+    appendFileSync(join(cwd, 'tokens'), `${http} ${token}\n`);
+  }
   const says = async (line: string, words: RegExp, where = '--network net') => {
     const { stdout, stderr } = await synod(`${line} ${where}`.trim().split(' '), { cwd });
     if (!t.match(stdout + stderr, words, line)) throw new Error(await stage.describe());
@@ -39,7 +46,7 @@ t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and op
     await says('submit x', /not-granted/);
 
     await stage.kill('node-3');
-    rmSync(join(cwd, 'net/node-3/data'), { recursive: true });
+    rmSync(dataPaths(join(cwd, 'net/node-3/data')).signState);
     await says('repair net/node-3/config.json --readmit --force', /quarantine/, '');
     stage.start('node-3');
     await stage.until('readmitted', () => stage.counts.has('readmitted'));

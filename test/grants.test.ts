@@ -6,6 +6,8 @@ import { type Bytes, concat, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { isForApp } from '../daemon/app/executor.ts';
 import { Budget } from '../daemon/budget/budget.ts';
+import { ClientPlaces } from '../daemon/transport/client-places.ts';
+import { SecretKey } from '../keys/keypair.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId, asWallTime, type Hash } from '../protocol/base/types.ts';
 import type { Bundle, SignedBundle } from '../protocol/chain/bundle.ts';
@@ -243,7 +245,7 @@ t.test('GRANT-9: both APIs refuse strangers, ended grants and forged grants', as
       (await connection.admission()).code,
       status,
       headers.has('retry-after'),
-      gateway.budget.isNamed(doorKey.publicKey),
+      gateway.budget.hasOwnShare(doorKey.publicKey),
     ];
   };
   t.same(await answers(0, NO_END), ['not-granted', 403, false, false]);
@@ -273,4 +275,41 @@ t.test('GRANT-10: a client keeps its share while others flood from the same addr
   t.same(percents(), [40, 18, 2]);
   shares.delete(north.publicKey);
   t.equal(percents()[1], 54, 'a revoked key is a stranger at once');
+});
+
+t.test('GRANT-10: a granted key has a few protected connections, while its grant lasts', async (t) => {
+  const places = new ClientPlaces({ clientsMax: 20, connectionsPerAddressMax: 2, regularAfterMs: 10 });
+  let isRevoked = false;
+  const from = (key: string) => ({
+    host: 'a',
+    isNamed: false,
+    since: 0,
+    merit: () => 0,
+    grant: { key, holds: () => key !== 'calm' || !isRevoked },
+  });
+  const flood = () => Array.from({ length: 30 }, () => places.add(from('flooder')));
+  const calm = from('calm');
+  places.add(calm);
+  t.same([flood().includes(calm), places.all.size], [false, 1 + 4 + 2]);
+  isRevoked = true;
+  places.promote(0);
+  t.ok(flood().includes(calm));
+});
+
+t.test('GRANT-10: both APIs serve a granted key while its address has no time left', async (t) => {
+  const secret = SecretKey.generate();
+  const admit = () => ({ roles: [], clientKey: toHex(secret.publicKey), secret: () => secret });
+  // The clock stands still, so no debt is ever paid.
+  const { replica, url, client, gateway } = await world(t, { now: () => 0, access: { admit } });
+  const connection = await client();
+  replica.document = { ...replica.document, issuers: [north.publicKey] };
+  replica.lists = grantsAtStart(replica.document);
+  for (const { publicKey } of [secret, connection.key])
+    replica.lists = withChange(replica.lists, { ...usual, client: publicKey }, 0);
+  gateway.budget.ofAddress('127.0.0.1', 'http').charge(1e9);
+  gateway.budget.ofClient('127.0.0.1', south.publicKey).charge(1e9);
+  connection.submit(bundleOf());
+  t.equal((await connection.admission()).code, 'pooled');
+  const headers = { 'content-type': 'application/octet-stream' };
+  t.equal((await fetch(`${url}/v1/transactions?wait=accepted`, { method: 'POST', headers, body: 'x' })).status, 202);
 });

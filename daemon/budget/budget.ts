@@ -36,7 +36,7 @@ export interface BudgetOptions {
   readonly isBusy: () => boolean;
   /** Keys in hex. Each counts as an address of its own. */
   readonly named?: ReadonlySet<string> | undefined;
-  /** Returns the share of a key that has a grant. Such a key counts as named. */
+  /** Returns the share of a key that has a grant. Such a key counts as an address of its own. */
   readonly shareOf?: (key: Bytes) => number | undefined;
   /** Default: measured now. */
   readonly prices?: Prices;
@@ -61,7 +61,12 @@ export class Budget {
   }
 
   isNamed(key: Bytes): boolean {
-    return this.#options.named?.has(toHex(key)) === true || this.#options.shareOf?.(key) !== undefined;
+    return this.#options.named?.has(toHex(key)) === true;
+  }
+
+  /** True if the key is named, or has a grant. */
+  hasOwnShare(key: Bytes): boolean {
+    return this.isNamed(key) || this.#options.shareOf?.(key) !== undefined;
   }
 
   /** Returns the account for what an address does without a key. */

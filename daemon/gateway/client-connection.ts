@@ -4,7 +4,6 @@
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
-import { costOf, POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
 import { controlVerdict } from '../../protocol/verify/verify.ts';
 import type {
   BundleAdmission,
@@ -36,7 +35,7 @@ import type { FollowSource } from './follow-source.ts';
 import { FollowStream } from './follow-stream.ts';
 import type { GatewayLimits } from './limits.ts';
 import { Outbox } from './outbox.ts';
-import type { PoolShares } from './pool-shares.ts';
+import { type PoolShares, roomOf } from './pool-shares.ts';
 import type { ReceiptTracker, TrackerCode, Waiting } from './receipt-tracker.ts';
 import type { FrameSealer } from './seal-frames.ts';
 import { writeProblem } from './write-access.ts';
@@ -73,14 +72,11 @@ export interface GatewayParts {
 
 /** The bundles of a closed connection are still in the pool. They count against its address for this long. */
 const LEFT_BEHIND_MS = 5_000;
-/** The pool also limits the number of bundles, so a small bundle counts as this many bytes. */
-const BUNDLE_COST_MIN = POOL_LIMITS.poolCostMax / POOL_LIMITS.poolBundlesMax;
 /** The handshake has paid for this many sessions. */
 const SESSIONS_FREE = 1;
 const POLL_MS_MIN = 900;
 /** A transaction costs two hashes however small it is. Below this size its bytes do not pay for them. */
 const TRANSACTION_BYTES_USUAL = 8;
-const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costOf(bundle));
 
 export class ClientConnection implements ClientEvents, Worker, Waiting {
   readonly account: Account;
@@ -111,7 +107,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.#socket = socket;
     this.#gateway = door;
     this.account = door.budget.ofClient(socket.host, socket.clientKey);
-    this.#holder = door.budget.isNamed(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
+    this.#holder = door.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
     this.#outbox = new Outbox({ sealer: door.sealer, send: (frame) => this.send(frame) });
   }
 
@@ -191,10 +187,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (!crypto.verify(frame.sender, frameSigningBytes(genesis.chainId, frame.kind, frame.payload), frame.signature))
       return this.#end('frame-signature');
     if (message.kind !== 'query-head' || !this.#isPoll()) this.account.surcharge(prices.frame);
-    if (needsReader[frame.kind] && !this.#gateway.mayRead(this.#socket.clientKey))
-      return message.kind === 'query-bundle'
-        ? this.#outbox.unsearched(message, this.#gateway.replica.head().height)
-        : this.#end('read-refused');
+    const isBarred = needsReader[frame.kind] && !this.#gateway.mayRead(this.#socket.clientKey);
+    if (isBarred && message.kind !== 'query-bundle') return this.#end('read-refused');
     switch (message.kind) {
       case 'follow':
         return this.#follow(message);
@@ -205,7 +199,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
         this.send(this.#gateway.headFrame());
         return;
       case 'query-bundle':
-        return this.#query(message);
+        return this.#query(message, isBarred);
       case 'query-checkpoint':
       case 'query-state':
       case 'query-app':
@@ -326,7 +320,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.#gateway.shares.hold(this.#holder, -roomOf(bundle));
   }
 
-  #query({ question, digest }: QueryBundle): void {
+  /** [GRANT-9] A revoked client must learn which of its bundles were ordered. */
+  #query({ question, digest }: QueryBundle, isOwnOnly: boolean): void {
     const { limits, tracker } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
@@ -337,6 +332,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       // The lookup failed. An empty answer would claim that the bundle is not there.
       if (looked === null) return this.#end('log-read-failed');
       const { found, lowest, height } = looked;
+      if (isOwnOnly && found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey))
+        return this.#outbox.unsearched({ kind: 'query-bundle', question, digest }, height);
       this.#outbox.answer({ question, digest, lowest, height }, found?.receipt ?? null);
       if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
     });

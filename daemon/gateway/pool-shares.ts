@@ -1,5 +1,12 @@
 // How much of the pool the clients of one address may fill through this replica. The pool's own quota is for each key, and keys cost nothing.
 
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import { costOf, POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
+
+/** The pool also limits the number of bundles, so a small bundle counts as this many bytes. */
+const BUNDLE_COST_MIN = POOL_LIMITS.poolCostMax / POOL_LIMITS.poolBundlesMax;
+export const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costOf(bundle));
+
 /** [BUD-5] An address may hold as much as is still free. So one address gets half of the room, three get a quarter each, and a newcomer finds some. */
 export class PoolShares {
   /** By address, in the unit of the room. */

@@ -288,20 +288,28 @@ export class HttpApi {
     const admit = () => this.#options.access?.admit(route.role, rest.request.headers.authorization) ?? null;
     const bearer = admit();
     if (isFault(bearer)) return bearer;
+    const payer = (bearer && this.#payerOf(bearer.clientKey, rest.address)) ?? rest;
     // [DOOR-3] Probes are answered whatever else is going on.
     const isProbe = route.role === 'probe' || route.role === 'metrics';
-    if ((this.#isFull || !this.#requests.hasRoom(rest.address)) && !isProbe)
+    if ((this.#isFull || !this.#requests.hasRoom(payer.address)) && !isProbe)
       return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
     const query = parseQuery(search, route.query);
     if (isFault(query)) return query;
-    const exchange = { ...rest, query, bearer, isRevoked: () => isFault(admit()) };
+    const exchange = { ...rest, ...payer, query, bearer, isRevoked: () => isFault(admit()) };
     if (isProbe) return await route.answer(exchange);
-    this.#requests.hold(rest.address, 1);
+    this.#requests.hold(payer.address, 1);
     try {
       return await (route.method === 'POST' ? route.answer(exchange) : this.#read(route, exchange));
     } finally {
-      this.#requests.hold(rest.address, -1);
+      this.#requests.hold(payer.address, -1);
     }
+  }
+
+  /** [GRANT-10] Returns the account of a token's key, which counts as an address of its own. Null if the key has no share. */
+  #payerOf(clientKey: string, address: string): Pick<Exchange, 'address' | 'account'> | null {
+    const { budget } = this.#options.gateway;
+    const key = Buffer.from(clientKey, 'hex');
+    return budget.hasOwnShare(key) ? { address: clientKey, account: budget.ofClient(address, key) } : null;
   }
 
   /** [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one. */

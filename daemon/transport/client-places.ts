@@ -6,16 +6,22 @@ import type { TransportOptions } from './options.ts';
 export interface PlacedClient {
   readonly host: string;
   readonly isNamed: boolean;
+  /** Set if the client had a grant when it connected. */
+  readonly grant?: { readonly key: string; holds(): boolean } | undefined;
   readonly since: number;
   /** Receipts and blocks that it has been given. */
   merit(): number;
 }
+
+/** [GRANT-10] Connections of one granted key that count as named. Without a limit, one client could take all places. */
+const GRANTED_CONNECTIONS_MAX = 4;
 
 type Limits = Pick<TransportOptions, 'clientsMax' | 'connectionsPerAddressMax' | 'regularAfterMs'>;
 
 export class ClientPlaces<Client extends PlacedClient> {
   readonly all = new Set<Client>();
   readonly #limits: Limits;
+  readonly #granted = new Set<Client>();
   readonly #regulars = new Crowd<Client>();
   readonly #strangers = new Crowd<Client>();
 
@@ -25,26 +31,35 @@ export class ClientPlaces<Client extends PlacedClient> {
 
   /** [NET-4] Returns the client that must leave for this one; null if there is room. Returns the newcomer itself if all others come first. */
   add(client: Client): Client | null {
-    const leaves = this.#displacedBy(client);
+    const isGranted = this.#hasGrantedPlace(client);
+    const leaves = this.#displacedBy(client, client.isNamed || isGranted);
     if (leaves === client) return client;
     if (leaves !== null) this.delete(leaves);
     this.all.add(client);
-    if (!client.isNamed) this.#strangers.add(client);
+    if (isGranted) this.#granted.add(client);
+    else if (!client.isNamed) this.#strangers.add(client);
     return leaves;
   }
 
-  #displacedBy(client: Client): Client | null {
+  /** Regulars may take half of the places. Some must stay for strangers, since an issuer needs one to revoke. */
+  #hasGrantedPlace({ isNamed, grant }: Client): boolean {
+    if (isNamed || grant === undefined || this.#granted.size >= 0.4 * this.#limits.clientsMax) return false;
+    return [...this.#granted].filter((other) => other.grant?.key === grant.key).length < GRANTED_CONNECTIONS_MAX;
+  }
+
+  #displacedBy(client: Client, isNamed: boolean): Client | null {
     const { clientsMax, connectionsPerAddressMax } = this.#limits;
     const neighbours = this.#strangers.at(client.host);
-    if (!client.isNamed && neighbours.size + this.#regulars.at(client.host).size >= connectionsPerAddressMax)
+    if (!isNamed && neighbours.size + this.#regulars.at(client.host).size >= connectionsPerAddressMax)
       return idlestOf(neighbours) ?? client;
     if (this.all.size < clientsMax) return null;
-    const crowd = this.#strangers.size === 0 && client.isNamed ? this.#regulars : this.#strangers;
+    const crowd = this.#strangers.size === 0 && isNamed ? this.#regulars : this.#strangers;
     return idlestOf(crowd.largest()) ?? client;
   }
 
   delete(client: Client): void {
     this.all.delete(client);
+    this.#granted.delete(client);
     this.#regulars.delete(client);
     this.#strangers.delete(client);
   }
@@ -52,6 +67,11 @@ export class ClientPlaces<Client extends PlacedClient> {
   /** Makes regulars of strangers that have been served for a while. An attacker can wait too, so regulars get only half of the places. */
   promote(now: number): void {
     const { clientsMax, connectionsPerAddressMax, regularAfterMs } = this.#limits;
+    for (const client of this.#granted) {
+      if (client.grant?.holds() === true) continue;
+      this.#granted.delete(client);
+      this.#strangers.add(client);
+    }
     for (const client of this.all) {
       if (now - client.since < regularAfterMs || this.#regulars.size + 1 > clientsMax / 2) return;
       if (client.merit() === 0 || !this.#strangers.at(client.host).has(client)) continue;

@@ -275,10 +275,12 @@ export class Server {
     const { onClient, context, credentials, budget } = this.#parts;
     let events: ClientEvents | undefined;
     const isNamed = budget.isNamed(clientKey);
+    const holds = () => budget.hasOwnShare(clientKey);
     const client = {
       connection,
       host: connection.host,
       isNamed,
+      grant: holds() ? { key: Buffer.from(clientKey).toString('hex'), holds } : undefined,
       since: context.now(),
       merit: () => events?.merit ?? 0,
     };

@@ -5,6 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { WebSocket } from 'ws';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { Access } from '../../daemon/access/access.ts';
 import { Reporter } from '../../daemon/console/reporter.ts';
 import type { EvidenceSource } from '../../daemon/evidence/evidence.ts';
 import { Gateway, type GatewayOptions } from '../../daemon/gateway/gateway.ts';
@@ -404,6 +405,7 @@ export interface World {
 }
 
 interface WorldOptions {
+  readonly access?: Pick<Access, 'admit'>;
   readonly evidence?: EvidenceSource;
   /** The clock of the gateway and its budget. */
   readonly now?: () => number;
@@ -466,6 +468,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
   });
   const errors: unknown[] = [];
   const http = await HttpApi.listen({
+    ...(options.access && { access: options.access as Access }),
     listen: { host: '127.0.0.1', port: 0, ...options.listen },
     replica,
     gateway,
