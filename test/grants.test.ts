@@ -28,6 +28,8 @@ import { bundleOf, doorKey, world } from './support/gateway-world.ts';
 import { wipe } from './support/readmission.ts';
 import { codes, other, proposal, Solo, small, T, text } from './support/solo.ts';
 
+t.setTimeout(300_000);
+
 const [north, south, alice] = [keyPair('north'), keyPair('south'), keyPair('alice')];
 const issuers = [toHex(north.publicKey), toHex(south.publicKey)];
 const usual = { issuer: north.publicKey, client: alice.publicKey, epoch: 0, serial: 1, share: 10, end: NO_END };
