@@ -175,6 +175,7 @@ export class MemberNode {
       replica,
       epochs,
       disk,
+      keys: this.#parts.keys,
       gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
       transport: { ...transport, events: replica, overloaded: () => replica.overloaded() },
       http: { signer: clientSigner(SecretKey.generate(), first.chainId), evidence },
@@ -220,7 +221,7 @@ export class MemberNode {
       logger,
     });
     // [REC-13]
-    if (guards.current.state.quarantined) fillWhileQuiet(replica, this.#stopping.signal);
+    if (guards.current.state.quarantined) fillWhileQuiet(replica, guards.current, this.#stopping.signal);
   }
 
   /** [EPO-22] Enters the next epoch with the same log, connections and APIs. */

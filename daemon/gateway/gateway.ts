@@ -39,6 +39,8 @@ export interface GatewayOptions {
   readonly epochs?: Pick<EpochChain, 'links' | 'endOf'>;
   /** Keys of the clients that the operator has named, in hex. */
   readonly named?: ReadonlySet<string>;
+  /** Default: every key may read. */
+  readonly mayRead?: (key: Bytes) => boolean;
   readonly limits?: Partial<GatewayLimits>;
   /** A monotonic clock, in milliseconds. Default: performance.now. */
   readonly now?: () => number;
@@ -76,7 +78,8 @@ export class Gateway {
     this.#replica = replica;
     this.#meter = meter;
     this.#publicKey = publicKey;
-    this.budget = new Budget({ isBusy: () => now() < this.#busyUntil, named: options.named, now });
+    const shareOf = (key: Bytes) => options.replica.grantOf(key)?.share;
+    this.budget = new Budget({ isBusy: () => now() < this.#busyUntil, named: options.named, shareOf, now });
     this.#sealer = frameSealer({ publicKey, signStatement });
     this.#server = new Server({
       log: replica.log,
@@ -99,6 +102,7 @@ export class Gateway {
     });
     this.#parts = {
       app: options.app,
+      mayRead: options.mayRead ?? (() => true),
       report: options.report ?? (() => new Uint8Array()),
       replica,
       limits,

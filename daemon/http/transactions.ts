@@ -14,6 +14,7 @@ import { IdempotencyKeys } from './idempotency.ts';
 import { type Problem, problem } from './problem.ts';
 import { parseSubmission } from './submission.ts';
 import type { Job, SubmitRefusal, Submitter } from './submitter.ts';
+import type { Submitters } from './submitters.ts';
 
 const waitMsDefault = 10_000;
 export const waitMsMax = 60_000;
@@ -31,11 +32,15 @@ const sentences: Record<SubmitRefusal, string> = {
   'client-quota': 'too many transactions from this HTTP API wait to be ordered',
   'sessions-full': 'the chain has no room for another session',
   'control-refused': 'the control transaction is invalid, or may not end this epoch; `synod control show` says why',
+  'not-granted':
+    'the chain is closed, and the client key of this request has no grant; ask an issuer to run `synod grant add`',
+  'grant-refused':
+    'the grant transaction is invalid or outdated, or its issuer has a full list; check `synod grant list`, and sign a new one',
   'not-ordered': 'the transactions were not ordered and never will be, so they may be sent again',
 };
 
 export interface TransactionsOptions {
-  readonly submitter: Submitter | null;
+  readonly submitters: Submitters | null;
   readonly app?: AppGate | undefined;
   /** Returns the parameters of the current epoch. */
   readonly parameters: () => Parameters;
@@ -54,9 +59,10 @@ export class Transactions {
 
   async post(exchange: Exchange): Promise<Reply | Problem> {
     const { query, gone, account } = exchange;
-    const { submitter, memory } = this.#options;
+    const { submitters, memory } = this.#options;
     const parameters = this.#options.parameters();
-    if (submitter === null) return problem('submissions-disabled', 'this replica has no client key of its own');
+    if (submitters === null) return problem('submissions-disabled', 'this replica has no client key of its own');
+    const submitter = submitters.of(exchange.bearer ?? null);
     const wait = word(query.get('wait'), { name: 'wait', words: ['committed', 'accepted'] });
     const receipts = word(query.get('receipts'), { name: 'receipts', words: ['each', 'none'] });
     const waitMs = integer(query.get('timeout'), { name: 'timeout', min: 1, max: waitMsMax, fallback: waitMsDefault });
@@ -85,7 +91,7 @@ export class Transactions {
   async #submit(
     submitter: Submitter,
     body: Bytes,
-    { request: { headers }, address, account }: Exchange,
+    { request: { headers }, address, account, bearer }: Exchange,
   ): Promise<Job | Problem> {
     const { prices } = account;
     let micros = prices.frame + passesPerByte * body.length * prices.byte;
@@ -94,18 +100,21 @@ export class Transactions {
       return answer;
     };
     const key = headers['idempotency-key'];
-    const known = this.#keys.find(key, () => digestOf(body, headers['content-type']));
+    const owner = bearer?.clientKey ?? '';
+    const known = this.#keys.find(owner, key, () => digestOf(body, headers['content-type']));
     if (known !== null) return inVain(known);
     const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
     if (isFault(submission)) return inVain(submission);
     micros += submission.transactions.length * prices.transaction;
+    const forbidden = submitter.forbids(submission);
+    if (forbidden !== null) return inVain(refusal(forbidden));
     let verdict = this.#options.app?.admit(submission.transactions, account) ?? 'sound';
     if (verdict instanceof Promise) {
       // Charge before the wait, or the account would let its next request through for free.
       account.charge(micros);
       micros = prices.frame;
       verdict = await verdict;
-      const meanwhile = this.#keys.find(key, () => digestOf(body, headers['content-type']));
+      const meanwhile = this.#keys.find(owner, key, () => digestOf(body, headers['content-type']));
       if (meanwhile !== null) return inVain(meanwhile);
     }
     if (verdict === 'busy')
@@ -116,7 +125,7 @@ export class Transactions {
     const job = submitter.submit(submission, address);
     if ('refused' in job) return inVain(refusal(job.refused));
     account.charge(micros);
-    this.#keys.keep(key, () => digestOf(body, headers['content-type']), job);
+    this.#keys.keep(owner, key, () => digestOf(body, headers['content-type']), job);
     return job;
   }
 
@@ -171,8 +180,8 @@ function underWay(status: 'accepted' | 'pending', bundle: string, { first, count
 }
 
 function refusal(refused: SubmitRefusal): Problem {
-  // A retry of a refused control transaction would fail again.
-  return problem(refused, sentences[refused], refused === 'control-refused' ? {} : { retryAfterSeconds: 1 });
+  const isFinal = refused === 'control-refused' || refused === 'grant-refused' || refused === 'not-granted';
+  return problem(refused, sentences[refused], isFinal ? {} : { retryAfterSeconds: 1 });
 }
 
 function digestOf(body: Bytes, contentType: string | undefined): string {
