@@ -37,9 +37,7 @@ try {
     files: [
       'CHANGELOG.md',
       'SECURITY.md',
-      // Files with a source map come from the compiler, and are no part of the bundled page.
-      ...filesIn('dist/page').filter((path) => !path.endsWith('.map') && !existsSync(`${path}.map`)),
-      ...['docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
+      ...['dist/www', 'docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
     ],
   });
 } finally {

@@ -107,11 +107,13 @@ function build() {
     (path) => !path.endsWith('.d.ts'),
   );
   const outputs = new Set(sources.map((path) => join(root, 'dist', `${relative(root, path).slice(0, -3)}.js`)));
-  const page = join(root, 'dist', 'page');
+  const page = join(root, 'dist', 'www');
   for (const name of ['index.html', 'main.js', 'main.css']) outputs.add(join(page, name));
   // Nothing may stay in dist/ without a source. Another file may still import the deleted one, so compile again.
   for (const path of filesIn(join(root, 'dist'), '.js')) {
     if (outputs.has(path) || path.startsWith(join(page, sep))) continue;
+    // Tests import some modules of the page.
+    if (existsSync(join(root, `${relative(join(root, 'dist'), path).slice(0, -3)}.ts`))) continue;
     rmSync(builtStamp, { force: true });
     rmSync(path);
     rmSync(`${path}.map`, { force: true });

@@ -27,7 +27,7 @@ t.setTimeout(600_000);
 t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
   const server = createServer(async ({ url = '' }, response) => {
     const [, name, type = ''] = /^\/any\/path\/([\w-]+\.(\w+))$/.exec(url) ?? [];
-    const body = await readFile(new URL(`../page/${name}`, import.meta.url)).catch(() => null);
+    const body = await readFile(new URL(`../www/${name}`, import.meta.url)).catch(() => null);
     response.setHeader('content-security-policy', "default-src 'self'; require-trusted-types-for 'script'");
     response.writeHead(body ? 200 : 404, { 'content-type': TYPES[type] ?? 'text/plain' }).end(body);
   }).listen(0, '127.0.0.1');

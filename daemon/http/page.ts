@@ -9,7 +9,7 @@ import { projectPath } from '../own-files.ts';
 import type { Route } from './exchange.ts';
 import { problem } from './problem.ts';
 
-export const PAGE_FOLDER = projectPath('dist/page');
+export const PAGE_FOLDER = projectPath('dist/www');
 
 const types: Readonly<Record<string, string>> = {
   '.html': 'text/html; charset=utf-8',
