@@ -68,6 +68,7 @@ tap.test('help, version, usage', async (t) => {
     'convert-log',
     'console',
     'playground',
+    'probe',
     'verify',
     'evidence',
     'audit',

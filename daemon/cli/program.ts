@@ -17,6 +17,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
     keys: async () => (await import('./commands/keys.ts')).keysCommand(),
     app: async () => (await import('./commands/app.ts')).appCommand(),
     start: async () => (await import('./commands/start.ts')).startCommand(),
+    probe: async () => (await import('./commands/probe.ts')).probeCommand(),
   },
   'Write and read the log:': {
     submit: async () => (await import('./commands/submit.ts')).submitCommand(),

@@ -16,6 +16,7 @@ import { EXIT, explainError, orComplain, usageError } from '../errors.ts';
 interface Options {
   readonly app?: string;
   readonly observe?: true;
+  readonly passphraseFile?: string;
   readonly withParent?: true;
 }
 
@@ -25,6 +26,7 @@ export function startCommand(): Command {
     .argument('<config>', 'its config.json')
     .option('--observe', 'if the node is not a member, follow the chain until an epoch change adds it')
     .option('--app <module>', 'run this application on the decided blocks (default: `app` in the config)')
+    .option('--passphrase-file <file>', 'its first line opens the keys (default: `passphraseFile` in the config)')
     .addOption(
       // For `dev` and `demo`: a replica must never outlive its parent process.
       new Option('--with-parent', 'stop when standard input ends').hideHelp(),
@@ -42,8 +44,8 @@ Examples:
     .action(start);
 }
 
-async function start(configFile: string, { observe: asObserver, withParent, app }: Options): Promise<void> {
-  const config = { ...orComplain(loadConfig(configFile)), ...(app === undefined ? {} : { app }) };
+async function start(configFile: string, { observe: asObserver, withParent, ...overrides }: Options): Promise<void> {
+  const config = { ...orComplain(loadConfig(configFile)), ...overrides };
   if (config.app !== undefined && !existsSync(config.app))
     throw usageError(`the application ${config.app} does not exist`, 'Give the path of its JavaScript module.');
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
