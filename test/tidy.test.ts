@@ -320,7 +320,7 @@ function textFiles(): string[] {
       (entry) => entry.isFile() && !['package-lock.json', '.git'].includes(entry.name) && !entry.name.endsWith('.log'),
     )
     .map((entry) => entry.name);
-  const inFolders = [...production, 'docs', 'test', '.ci'].flatMap(filesIn);
+  const inFolders = [...production, 'deploy', 'docs', 'test', '.ci'].flatMap(filesIn);
   return [...top, ...inFolders].filter((path) => !/^test\/(vectors|fixtures)\//.test(path));
 }
 

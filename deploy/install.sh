@@ -1,0 +1,36 @@
+#!/bin/sh
+# Installs the release folder that contains this script, on a host or in an image. It starts nothing and needs no network.
+# Usage, as root: sh install.sh [ID]. ID is the number of the user and group `synod`, if they are new.
+set -eu
+umask 022
+cd "$(dirname "$0")"
+
+fail() {
+  printf 'install: %s\n  %s\n' "$1" "$2" >&2
+  exit 2
+}
+
+[ "$(id -u)" -eq 0 ] || fail 'only root can install [install-user]' 'Use sudo, or run bin/synod in this folder.'
+command -v flock >/dev/null || fail 'the command flock is missing [install-flock]' 'Install the package util-linux.'
+[ -L /opt/synod ] || [ ! -e /opt/synod ] || fail '/opt/synod is not a link [install-occupied]' 'Move it away.'
+
+# Copy only the listed files, since an added file could replace a module. Then check the copy, which only root can change.
+draft=$(mktemp -d /opt/.synod-XXXXXX)
+trap 'rm -rf "$draft"' EXIT
+cp SHA256SUMS "$draft"
+{ cut -c 67- "$draft/SHA256SUMS" | xargs -d '\n' cp --parents -t "$draft" -- &&
+  (cd "$draft" && sha256sum --check --strict --quiet SHA256SUMS >&2); } ||
+  fail 'the files differ from SHA256SUMS [install-damaged]' 'Unpack the archive again.'
+chmod -R u+w,go=rX "$draft"
+"$draft/bin/synod" --version || fail 'this release does not run here [install-platform]' 'Build one for this processor and C library.'
+target=/opt/synod-$(sha256sum <"$draft/SHA256SUMS" | cut -c 1-12)
+[ -d "$target" ] || mv "$draft" "$target"
+
+getent group synod >/dev/null || groupadd --system ${1:+--gid "$1"} synod
+getent passwd synod >/dev/null ||
+  useradd --system ${1:+--uid "$1"} --gid synod --home-dir /var/lib/synod --shell /usr/sbin/nologin synod
+install -d -o synod -g synod -m 0700 /var/lib/synod
+install -D -m 0644 "$target/synod.service" /etc/systemd/system/synod.service
+ln -sfn "$target" /opt/synod
+ln -sfn /opt/synod/bin/synod /usr/local/bin/synod
+echo "installed in $target; the next steps are in /opt/synod/lib/docs/install.md"

@@ -1,0 +1,151 @@
+// Builds one folder that runs without Node or npm, and its archive (docs/install.md). It needs no network.
+
+import { execFileSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import * as fs from 'node:fs';
+import { basename, dirname, join, relative, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+
+const { values, positionals } = parseArgs({ options: { node: { type: 'string' } }, allowPositionals: true });
+const destination = resolve(positionals[0] ?? 'dist-release');
+const run = (command, ...args) => execFileSync(command, args, { encoding: 'utf8' });
+const readJson = (path) => JSON.parse(fs.readFileSync(path, 'utf8'));
+const sha256 = (path) => createHash('sha256').update(fs.readFileSync(path)).digest('hex');
+const node = inspectNode(values.node ?? process.execPath);
+process.chdir(dirname(import.meta.dirname));
+const { version, license } = readJson('package.json');
+const lock = readJson('package-lock.json').packages;
+const name = `synod-${version}-${node.target}`;
+const folder = join(destination, name);
+const lib = join(folder, 'lib');
+const tarballs = [`synod-${version}.tgz`, `synod-client-${version}.tgz`];
+
+run(process.execPath, 'pack.mjs', destination);
+fs.rmSync(folder, { recursive: true, force: true });
+fs.mkdirSync(lib, { recursive: true });
+run('tar', '-xzf', join(destination, tarballs[0]), '-C', lib, '--strip-components=1', '--no-same-owner');
+const direct = Object.keys(readJson(join(lib, 'package.json')).dependencies).map((each) => locate(each));
+const graph = copyPackages(direct);
+for (const path of fs.readdirSync(lib, { recursive: true }))
+  if (basename(dirname(path)) === 'prebuilds' && basename(path) !== node.target)
+    fs.rmSync(join(lib, path), { recursive: true });
+for (const [to, from] of Object.entries({
+  'node/node': node.path,
+  'node/LICENSE': node.license,
+  'lib/dist/www/LICENSE.preact': 'node_modules/preact/LICENSE',
+  'bin/synod': 'deploy/synod.sh',
+  'install.sh': 'deploy/install.sh',
+  'synod.service': 'deploy/synod.service',
+  Dockerfile: 'deploy/Dockerfile',
+}))
+  fs.cpSync(from, join(folder, to), { dereference: true });
+fs.writeFileSync(join(folder, 'sbom.cdx.json'), `${JSON.stringify(billOfMaterials(), null, 2)}\n`);
+const files = fs.readdirSync(folder, { recursive: true }).filter((path) => fs.statSync(join(folder, path)).isFile());
+writeChecksums(folder, files);
+// The archive records nothing about the user or the time of the build.
+const neutral = ['--sort=name', '--owner=0', '--group=0', '--numeric-owner', '--mode=u+w,go=rX', '--mtime=@946684800'];
+run('tar', ...neutral, '-I', 'gzip -1', '-cf', `${folder}.tar.gz`, '-C', destination, name);
+writeChecksums(destination, [...tarballs, `${name}.tar.gz`]);
+console.log(folder);
+
+/** Returns the facts about a Node program. Exits if other hosts could not run synod with a copy of it. */
+function inspectNode(program) {
+  const refuse = (reason) => {
+    console.error(`release: ${program} ${reason} [release-node]`);
+    console.error('  Unpack a build for Linux from https://nodejs.org, and pass its bin/node with --node.');
+    process.exit(2);
+  };
+  let facts;
+  try {
+    const question = "JSON.stringify(['execPath', 'platform', 'arch', 'versions', 'config'].map((k) => process[k]))";
+    facts = JSON.parse(run(program, '-p', question));
+  } catch {
+    refuse('is no Node that runs on this machine');
+  }
+  const [path, platform, arch, versions, { variables }] = facts;
+  if (platform !== 'linux') refuse('is not built for Linux');
+  const least = readJson(join(import.meta.dirname, '../package.json')).engines.node.replace('>=', '');
+  if (versions.node.localeCompare(least, 'en', { numeric: true }) < 0) refuse(`is older than ${least}`);
+  if (Object.entries(variables).some(([key, value]) => key.startsWith('node_shared') && `${value}` === 'true'))
+    refuse('needs shared libraries of its distribution');
+  const license = ['LICENSE', 'share/doc/nodejs/LICENSE']
+    .map((file) => join(path, '../..', file))
+    .find((file) => fs.existsSync(file));
+  if (license === undefined) refuse('comes without its licence');
+  return { path, license, version: versions.node, target: `${platform}-${arch}` };
+}
+
+/** Returns the lockfile's path of the package that an import in the folder `from` finds. */
+function locate(wanted, from = '.') {
+  const path = join(from, 'node_modules', wanted);
+  return path in lock || from === '.' ? path : locate(wanted, dirname(from));
+}
+
+/** Copies these packages and all that they need, and returns what each needs. `npm install` would ignore our lockfile. */
+function copyPackages(first) {
+  const paths = new Set(first);
+  const needs = new Map();
+  for (const path of paths) {
+    const filter = (file) => relative(path, file) !== 'node_modules';
+    fs.cpSync(path, join(lib, path), { recursive: true, dereference: true, filter });
+    const needed = Object.keys(lock[path].dependencies ?? {}).map((each) => locate(each, path));
+    needs.set(path, needed);
+    for (const each of needed) paths.add(each);
+  }
+  return needs;
+}
+
+function billOfMaterials() {
+  // The page's bundle contains preact.
+  const embedded = [...fs.readdirSync(join(lib, 'vendor')), 'preact'].map((each) => locate(each));
+  return {
+    bomFormat: 'CycloneDX',
+    specVersion: '1.5',
+    version: 1,
+    metadata: {
+      component: {
+        type: 'application',
+        'bom-ref': 'synod',
+        name: 'synod',
+        version,
+        licenses: [{ expression: license }],
+      },
+    },
+    components: [
+      {
+        type: 'platform',
+        'bom-ref': 'node',
+        name: 'node',
+        version: node.version,
+        cpe: `cpe:2.3:a:nodejs:node.js:${node.version}:*:*:*:*:*:*:*`,
+        licenses: [{ expression: 'MIT' }],
+        hashes: [{ alg: 'SHA-256', content: sha256(node.path) }],
+      },
+      ...[...graph.keys(), ...embedded].sort().map(componentOf),
+    ],
+    dependencies: [
+      { ref: 'synod', dependsOn: ['node', ...direct, ...embedded] },
+      ...[...graph].map(([ref, dependsOn]) => ({ ref, dependsOn })),
+    ],
+  };
+}
+
+function componentOf(path) {
+  const { name, version, license } = readJson(join(path, 'package.json'));
+  if (version !== lock[path].version) throw new Error(`${path} differs from the lockfile: run npm ci --ignore-scripts`);
+  const [, bits, digest] = /^sha(\d+)-(\S+)/.exec(lock[path].integrity);
+  return {
+    type: 'library',
+    'bom-ref': path,
+    name,
+    version,
+    purl: `pkg:npm/${name.replace('@', '%40')}@${version}`,
+    licenses: typeof license === 'string' ? [{ expression: license }] : undefined,
+    hashes: [{ alg: `SHA-${bits}`, content: Buffer.from(digest, 'base64').toString('hex') }],
+  };
+}
+
+function writeChecksums(base, paths) {
+  const lines = paths.toSorted().map((path) => `${sha256(join(base, path))}  ${path}\n`);
+  fs.writeFileSync(join(base, 'SHA256SUMS'), lines.join(''));
+}

@@ -1,0 +1,5 @@
+#!/bin/sh
+# Runs synod with the Node of its release folder. Links are resolved first, so an upgrade does not affect a running process.
+self=$(readlink -f "$0")
+release=${self%/bin/synod}
+exec "$release/node/node" "$release/lib/dist/daemon/main.js" "$@"
