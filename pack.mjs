@@ -27,6 +27,7 @@ try {
     manifest: { name: 'synod-client', description: 'The SDK and the verifier of synod, for Node and browsers' },
     readme: 'docs/client.md',
     dependencies: ['@noble/ed25519', '@noble/hashes', 'msgpackr', 'ws', 'zod'],
+    files: filesIn('docs'),
   });
   pack({
     manifest: { name: 'synod', description: project.description, bin: project.bin },
@@ -35,8 +36,10 @@ try {
     // Workers and child processes are started by path, so no import leads to them.
     modules: ['dist/daemon', 'dist/examples'].flatMap(filesIn).filter((path) => path.endsWith('.js')),
     files: [
+      'README.md',
       'CHANGELOG.md',
       'SECURITY.md',
+      'deploy/synod.service',
       ...['dist/www', 'docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
     ],
   });
@@ -51,7 +54,8 @@ function pack({ manifest, readme, dependencies, modules = [], files = [] }) {
   copyModules('.', folder, [...entries, ...Object.values(browser), ...modules], (path) => path);
   copyModules(scratch, folder, entries, (path) => path.replace(/\.[jt]s$/, '.d.ts'));
   for (const file of ['LICENSE', ...files]) cpSync(file, join(folder, file));
-  cpSync(readme, join(folder, 'README.md'));
+  for (const file of files) if (file.endsWith('.md')) copyDocument(file, folder, file);
+  copyDocument(readme, folder, 'README.md');
   const pinned = {};
   for (const name of dependencies) {
     if (name in vendored) vendor(name, join(folder, 'vendor', name));
@@ -59,6 +63,17 @@ function pack({ manifest, readme, dependencies, modules = [], files = [] }) {
   }
   writeManifest(folder, { ...manifest, version, license, type, engines, exports, browser, dependencies: pinned });
   run('npm', ['pack', '--loglevel=error', '--pack-destination', destination], folder);
+}
+
+/** Copies a Markdown file and corrects its links. A link to a file that the package lacks becomes plain text. */
+function copyDocument(from, folder, to) {
+  const link = /```.*?```|`[^`\n]*`|\[([^[\]\n]*)\]\((?![a-z]+:)([^)#\s]+)([^)]*)\)/gs;
+  const text = readFileSync(from, 'utf8').replace(link, (whole, label, target, anchor) => {
+    if (target === undefined) return whole;
+    const path = join(dirname(from), target);
+    return existsSync(join(folder, path)) ? `[${label}](${relative(dirname(to), path) || '.'}${anchor})` : label;
+  });
+  writeFileSync(join(folder, to), text);
 }
 
 /** Copies the entries and all that they import. `fileOf` returns the file for an imported path. */

@@ -17,6 +17,7 @@ import { modulePath, projectPath } from '../daemon/own-files.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { saveKey } from '../keys/keystore.ts';
 import { launchBrowser } from './support/browser.ts';
+import { deadReferences } from './support/english.ts';
 import { synod } from './support/program.ts';
 
 t.setTimeout(0);
@@ -106,6 +107,15 @@ t.test('the samples of the README and of docs/client.md compile and run', async 
   for (const sample of samples)
     printed.push((await node(`${sample}.js`, ...replicas.flatMap(({ http }) => http ?? []))).stdout);
   t.match(printed.slice(1), [/^\d+\npay bob 5\npay bob 5\n$/, /status: 'ordered'/, /^\d+ [0-9a-f]{64}\n$/]);
+});
+
+t.test('the links in the README of each package lead to its own files', async (t) => {
+  for (const name of ['synod', 'synod-client']) {
+    const path = join(root, name, 'node_modules', name, 'README.md');
+    const text = readFileSync(path, 'utf8');
+    t.match(text, '](docs/operations.md');
+    t.strictSame(deadReferences({ path, text }), []);
+  }
 });
 
 t.test('both packages export the file of an outbox', async (t) => {
