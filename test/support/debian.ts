@@ -1,0 +1,44 @@
+// A plain Debian root for tests. It is made once, and kept in the user's cache.
+
+import { execFileSync, spawnSync } from 'node:child_process';
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+
+const privately = ['--mount', '--propagation=private', '--pid', '--kill-child', '--mount-proc'];
+
+/** Returns why this machine cannot enter a Debian root, or false if it can. */
+export function whyNoRoot(): string | false {
+  if (process.geteuid?.() !== 0) return 'a Debian root needs root rights';
+  if (spawnSync('unshare', [...privately, 'true']).status !== 0) return 'this root user may not create namespaces';
+  return /^ID=debian$/m.test(readFileSync('/etc/os-release', 'utf8')) ? false : 'this machine does not run Debian';
+}
+
+/** Returns the cached root. Copy it before you change it. */
+export function plainDebian(suite: string): string {
+  const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'synod');
+  const root = join(cache, `debian-${suite}-${process.arch}`);
+  if (existsSync(root)) return root;
+  const [mirror] = `${execFileSync('apt-get', ['indextargets', '--format', '$(REPO_URI)', 'Label: Debian'])}`.split(
+    '\n',
+  );
+  if (!mirror) throw new Error('apt knows no mirror of Debian: run apt-get update');
+  mkdirSync(cache, { recursive: true });
+  const draft = mkdtempSync(`${root}-`);
+  try {
+    chmodSync(draft, 0o755);
+    const made = spawnSync('unshare', [...privately, 'debootstrap', '--variant=minbase', suite, draft, mirror]);
+    if (made.status !== 0) throw new Error(`debootstrap failed, or is not installed:\n${made.stdout}${made.stderr}`);
+    if (!existsSync(root)) renameSync(draft, root);
+  } finally {
+    rmSync(draft, { recursive: true, force: true });
+  }
+  return root;
+}
+
+/** Returns the folder of this process's control group, of version 2. Empty if none is writable. */
+export function ownControlGroup(): string {
+  const mount = /^\S+ (\S+) cgroup2 rw/m.exec(readFileSync('/proc/mounts', 'utf8'))?.[1];
+  const path = /^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1];
+  return mount === undefined || path === undefined ? '' : join(mount, path);
+}
