@@ -39,7 +39,8 @@ try {
       'README.md',
       'CHANGELOG.md',
       'SECURITY.md',
-      'deploy/synod.service',
+      // The scripts and the Dockerfile work only at the top of a release folder.
+      ...filesIn('deploy').filter((path) => !/(\.sh|\.mjs|Dockerfile)$/.test(path)),
       ...['dist/www', 'docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
     ],
   });
