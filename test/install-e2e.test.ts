@@ -155,7 +155,8 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
       cd etc/systemd/system
       echo '[Unit]' >sysinit.target
       mkdir synod.service.d
-      printf '%s\\n' '[Service]' 'Environment="START_OPTIONS=--app /opt/app.mjs"' StandardOutput=append:/output >synod.service.d/test.conf`,
+      printf '%s\\n' '[Service]' 'Environment="START_OPTIONS=--app /opt/app.mjs"' StandardOutput=append:/output \
+        'ExecStopPost=+/bin/echo the service ended' >synod.service.d/test.conf`,
       modulePath('test/support/counter-app.ts'),
     ]);
     t.ok(inspectKeyFile(join(state, 'replica.key')).sealed);
@@ -170,7 +171,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
     });
     await until(async () => {
       const said = `${read(root, 'console')}${read(root, 'output')}${await Promise.race([ended, ''])}`;
-      if (/Failed with result|Freezing|Command failed/.test(said)) throw new Error(said);
+      if (/the service ended|Freezing|Command failed/.test(said)) throw new Error(said);
       return said.includes('"msg":"started"');
     });
     const inside = ['-t', await childOf(systemd.child.pid), '--mount', '--pid', '--root'];
@@ -197,7 +198,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
     await until(
       () => fs.existsSync(join(state, 'data/app/state')) && read(state, 'data/app/state').includes('"count":1'),
     );
-    t.match(await sh('systemctl stop synod; cat /output'), '"reason":"SIGTERM"');
+    t.match(await sh('systemctl stop synod; cat /output'), /"reason":"SIGTERM".*the service ended/s);
     t.equal(await sh('systemctl show -P Result synod'), 'success\n');
   });
 

@@ -4,7 +4,7 @@
 #        enter-root.sh ROOT run VOLUME TARGET USER WORKDIR COMMAND...
 #        enter-root.sh ROOT boot CGROUP
 set -eu
-[ $$ -eq 1 ] || exec unshare --mount --propagation private --pid --ipc --uts --kill-child sh "$0" "$@"
+[ $$ -eq 1 ] || exec setpriv --pdeathsig KILL unshare --mount --propagation private --pid --ipc --uts --kill-child sh "$0" "$@"
 root=$1 mode=$2
 shift 2
 mount --bind "$root" "$root"
