@@ -35,6 +35,9 @@ export type ClientErrorCode =
   | 'outcome-unknown'
   // submit: not ordered so far, but a replica that is faulty or runs no application may still order it
   | 'app-refused'
+  // submit: not ordered, and cannot be unless the grants change while the bundle is valid
+  | 'not-granted'
+  | 'grant-refused'
   // certifiedQuery, verifyState
   | 'state-uncertified'
   // outbox
@@ -43,6 +46,7 @@ export type ClientErrorCode =
   // complete
   | 'receipt-invalid'
   // follow, complete
+  | 'read-refused'
   | 'pruned'
   | 'history-fork'
   // any time; a transaction in flight may still be ordered
@@ -80,11 +84,16 @@ const sentences: Record<ClientErrorCode, string> = {
   'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed',
   'app-refused':
     'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction',
+  'not-granted': 'the chain is closed, and this client key has no grant; ask an issuer to run `synod grant add`',
+  'grant-refused':
+    'the grant transaction is invalid or outdated, or its issuer has a full list; check `synod grant list`, and sign a new one',
   'state-uncertified':
     'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
   'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',
   'outbox-id-reused': 'the id belongs to other bytes or to another chain; use a new id',
   'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',
+  'read-refused':
+    'reading is closed to this key; use a key with a grant, or ask the operators to add the key to `clients` in their config files',
   pruned: 'no reachable replica has the block any more',
   'history-fork':
     'a block that was verified earlier is not in the certified chain: it is from another network, or somebody has signed two histories',

@@ -15,6 +15,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
   'Set up and run:': {
     init: async () => (await import('./commands/init.ts')).initCommand(),
     keys: async () => (await import('./commands/keys.ts')).keysCommand(),
+    token: async () => (await import('./commands/token.ts')).tokenCommand(),
     app: async () => (await import('./commands/app.ts')).appCommand(),
     start: async () => (await import('./commands/start.ts')).startCommand(),
     probe: async () => (await import('./commands/probe.ts')).probeCommand(),
@@ -40,6 +41,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
   'Change members and parameters:': {
     member: async () => (await import('./commands/member.ts')).memberCommand(),
     param: async () => (await import('./commands/member.ts')).paramCommand(),
+    grant: async () => (await import('./commands/grant.ts')).grantCommand(),
     control: async () => (await import('./commands/control.ts')).controlCommand(),
   },
   'Back up and repair:': {

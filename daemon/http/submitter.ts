@@ -1,4 +1,4 @@
-// Submits transactions from HTTP as bundles, signed with this replica's own client key. Requests that arrive together share a bundle and
+// Submits transactions from HTTP as bundles, signed with one client key (submitters.ts). Requests that arrive together share a bundle and
 // its signature.
 //
 // Each of a few sessions has at most one bundle in flight. So a refused bundle leaves no gap: the next bundle reuses its sequence, and
@@ -11,26 +11,25 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { asHash, asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
-import { isControl, isControlSound } from '../../protocol/verify/verify.ts';
+import { type AccessProblem, isSelfAuthorised } from '../../protocol/engine/grants.ts';
+import { isControlSound } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import { deferred } from '../deferred.ts';
 import type { Delivered } from '../gateway/block-source.ts';
-import { PoolShares } from '../gateway/pool-shares.ts';
+import type { PoolShares } from '../gateway/pool-shares.ts';
 import type { ReceiptTracker, TrackerCode, Waiting } from '../gateway/receipt-tracker.ts';
+import { writeProblem } from '../gateway/write-access.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { SHARE_FACTOR } from './limits.ts';
 import type { Submission } from './submission.ts';
 
 const sessionsMax = 8;
-/** Bytes of the requests that wait for a bundle. The limit on open requests bounds their number. */
-const queuedBytesMax = 16 << 20;
 /** How long a bundle is valid, in blocks. An expired bundle is never ordered, so its transactions may be sent again. */
 const validBlocksWanted = 3584;
 /** New sessions tried for one request before it is given up. */
 const attemptsMax = 3;
 
 /** Why transactions were not taken, or will never be ordered. */
-export type SubmitRefusal = 'busy' | 'draining' | NoRoom | 'control-refused' | 'not-ordered';
+export type SubmitRefusal = 'busy' | 'draining' | NoRoom | AccessProblem | 'control-refused' | 'not-ordered';
 
 /** The bundle that carries the transactions of a request. */
 export interface Placed {
@@ -78,6 +77,8 @@ interface Flight {
   readonly jobs: readonly OpenJob[];
   /** The decided height at signing. The bundle can only be in a higher block. */
   readonly above: Height;
+  /** True once the bundle was pooled. From then on, other replicas may have it. */
+  isOut: boolean;
 }
 
 interface Landed extends Flight {
@@ -91,7 +92,7 @@ export class Submitter implements Waiting {
   readonly #sessions: Session[] = Array.from({ length: sessionsMax }, newSession);
   readonly #byDigest = new Map<string, Session>();
   #queue: OpenJob[] = [];
-  readonly #shares = new PoolShares(queuedBytesMax, SHARE_FACTOR);
+  readonly #shares: PoolShares;
   #scheduled = false;
   #draining = false;
 
@@ -99,10 +100,18 @@ export class Submitter implements Waiting {
     readonly replica: ReplicaPort;
     readonly tracker: ReceiptTracker;
     readonly signer: ClientSigner;
+    /** The bytes of queued requests, by address. */
+    readonly shares: PoolShares;
   }) {
     this.#replica = options.replica;
     this.#tracker = options.tracker;
     this.#signer = options.signer;
+    this.#shares = options.shares;
+  }
+
+  /** Returns why the grants forbid these transactions under this submitter's key, or null. */
+  forbids({ transactions }: Pick<Submission, 'transactions'>): AccessProblem | null {
+    return writeProblem(this.#replica, { client: this.#signer.publicKey, transactions });
   }
 
   submit({ transactions, bundleBytes }: Submission, address: string): Job | { readonly refused: SubmitRefusal } {
@@ -111,6 +120,8 @@ export class Submitter implements Waiting {
     // Peers would punish this replica for an invalid control transaction, as for a bad signature.
     if (!isControlSound({ transactions }, this.#replica.crypto, this.#replica.document))
       return { refused: 'control-refused' };
+    const forbidden = this.forbids({ transactions });
+    if (forbidden !== null) return { refused: forbidden };
     const job = openJob(transactions, bundleBytes, address);
     this.#queue.push(job);
     this.#shares.hold(address, bundleBytes);
@@ -168,6 +179,7 @@ export class Submitter implements Waiting {
     const flight = this.#byDigest.get(toHex(digest))?.flight;
     if (flight === undefined || flight === null) return;
     if (!final) {
+      flight.isOut = true;
       for (const job of flight.jobs) if (job.placed !== null) job.accept(job.placed);
       return;
     }
@@ -181,6 +193,10 @@ export class Submitter implements Waiting {
         // Passed: only this process has the key, and it abandons a session if a bundle's outcome is unknown. So this same bundle was
         // ordered, in blocks that a state transfer skipped. Busy: the tracker could not check whether the bundle was ordered.
         return this.#elsewhere(landed);
+      case 'not-granted':
+      case 'grant-refused':
+        // After a change of the grants, another replica could still order its copy.
+        return landed.isOut ? this.#elsewhere(landed) : this.#refuseAll(landed.jobs, code);
       case 'sequence-gap':
       case 'sequence-taken':
         // The replicas forgot the session. Retry in a new one.
@@ -241,8 +257,8 @@ export class Submitter implements Waiting {
     for (const job of this.#queue) {
       bytes += job.bundleBytes;
       transactions += job.transactions.length;
-      // [EPO-8] A control transaction gets its own bundle, so that no other request is refused with it.
-      const isAlone = job.transactions.some(isControl);
+      // [EPO-8] A control or grant transaction gets its own bundle, so that no other request is refused with it.
+      const isAlone = isSelfAuthorised(job);
       if (count > 0 && (bytes > bundleBytesMax || transactions > bundleTransactionsMax || isAlone)) break;
       this.#shares.hold(job.address, -job.bundleBytes);
       count += 1;
@@ -276,7 +292,7 @@ export class Submitter implements Waiting {
       firstInBundle += job.transactions.length;
     }
     session.validUntil = validUntil;
-    session.flight = { digest, jobs, above: height };
+    session.flight = { digest, jobs, above: height, isOut: false };
     this.#byDigest.set(toHex(digest), session);
     if (this.#tracker.wait(digest, this) && this.#replica.submit(bundle)) return;
     this.#tracker.forget(digest, this);

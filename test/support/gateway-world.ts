@@ -5,6 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { WebSocket } from 'ws';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { Access } from '../../daemon/access/access.ts';
 import { Reporter } from '../../daemon/console/reporter.ts';
 import type { EvidenceSource } from '../../daemon/evidence/evidence.ts';
 import { Gateway, type GatewayOptions } from '../../daemon/gateway/gateway.ts';
@@ -21,8 +22,10 @@ import { asHeight, asMillis, asReplicaId, asView, type Hash, type Height } from 
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { type AdmissionCode, bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis, Parameters } from '../../protocol/chain/genesis.ts';
+import type { Grant } from '../../protocol/chain/grant.ts';
 import type { CoreEvent, Decided, EpochEnd } from '../../protocol/core.ts';
 import type { Proven } from '../../protocol/engine/crash-proof.ts';
+import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { EpochChain, type EpochDocument, genesisEpoch } from '../../protocol/verify/verify.ts';
 import {
@@ -126,6 +129,7 @@ export class FakeReplica implements ReplicaPort {
   /** The result of submit, and the verdict; undefined: no verdict comes. */
   takes = true;
   verdict: (bundle: SignedBundle) => AdmissionCode | undefined = () => 'pooled';
+  lists: Grants = [];
   explanation: Explanation;
   unproposed: HeightExplanation = { height: asHeight(0), stage: 'unknown', view: asView(0), candidates: [] };
   nowhere: BundleExplanation = { digest: null, transaction: null, height: null, pool: null };
@@ -145,6 +149,14 @@ export class FakeReplica implements ReplicaPort {
     this.document = genesisEpoch(sha256, this.genesis);
     this.#head = { height: asHeight(0), hash: fixture.hashOf(9), certificate: null };
     this.explanation = fixture.calm(this.self);
+  }
+
+  grants(): Grants {
+    return this.lists;
+  }
+
+  grantOf(key: Uint8Array): Grant | null {
+    return grantAt(this.grants(), key, Date.now());
   }
 
   submit(bundle: SignedBundle): boolean {
@@ -393,6 +405,7 @@ export interface World {
 }
 
 interface WorldOptions {
+  readonly access?: Pick<Access, 'admit'>;
   readonly evidence?: EvidenceSource;
   /** The clock of the gateway and its budget. */
   readonly now?: () => number;
@@ -455,6 +468,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
   });
   const errors: unknown[] = [];
   const http = await HttpApi.listen({
+    ...(options.access && { access: options.access as Access }),
     listen: { host: '127.0.0.1', port: 0, ...options.listen },
     replica,
     gateway,
