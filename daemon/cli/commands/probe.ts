@@ -18,7 +18,7 @@ export function probeCommand(): Command {
 }
 
 async function probe(file: string, { ready }: { readonly ready?: true }): Promise<void> {
-  const base = httpOf(orComplain(loadConfig(file)), 'ws://127.0.0.1');
+  const base = httpOf(orComplain(loadConfig(file)), 'ws://127.0.0.1', 'probe');
   if (base === null) throw usageError('this replica serves no probes', 'Set `http` in its config, and restart it.');
   const url = `${base}/${ready ? 'readyz' : 'healthz'}`;
   const answer = await fetchAnswer(url, timeoutMs);
