@@ -30,7 +30,7 @@ import {
 import { EpochScout, knownAddresses } from './epochs/epoch-scout.ts';
 import { addEpoch, EpochOver, keepEpochs, writeEpochs } from './epochs/epochs.ts';
 import { forkedHistory } from './epochs/history-error.ts';
-import { guardOf, type OwnKey, openLatestGuard, openSpare, placeIn } from './epochs/node-keys.ts';
+import { guardOf, type OwnKey, openLatestGuard, openSpare, placeIn, readingKey } from './epochs/node-keys.ts';
 import { openNodeLog } from './epochs/own-log.ts';
 import { EvidenceBook } from './evidence/evidence.ts';
 import type { Logger, PeerTransport, ReplicaPort } from './ports.ts';
@@ -175,7 +175,7 @@ export class MemberNode {
       replica,
       epochs,
       disk,
-      keys: this.#parts.keys,
+      readingKey: () => readingKey(this.#parts.keys, epochs.last),
       gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
       transport: { ...transport, events: replica, overloaded: () => replica.overloaded() },
       http: { signer: clientSigner(SecretKey.generate(), first.chainId), evidence },

@@ -18,6 +18,7 @@ import { openKeyFile } from '../daemon/cli/key-files.ts';
 import { findNetwork } from '../daemon/cli/network.ts';
 import { authorizationFor } from '../daemon/cli/token-file.ts';
 import { loadConfig } from '../daemon/config.ts';
+import { readingKey } from '../daemon/epochs/node-keys.ts';
 import openapi from '../daemon/openapi.json' with { type: 'json' };
 import { modulePath } from '../daemon/own-files.ts';
 import { clientSigner } from '../keys/client-key.ts';
@@ -231,7 +232,7 @@ t.test('[AUTH-6] applications, observers, the console and a member that is behin
   const peers = new Peers(
     orComplain(loadConfig(at('node-3', 'config.json'))),
     epochs,
-    keys,
+    () => readingKey(keys, epochs.last),
     new AbortController().signal,
   );
   t.match(await peers.stateAt(1), { height: 1 });

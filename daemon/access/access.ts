@@ -4,10 +4,8 @@ import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
-import type { NodeConfig } from '../config.ts';
-import { type Problem, problem } from '../http/problem.ts';
 import type { ReplicaPort } from '../ports.ts';
-import type { Role } from './roles.ts';
+import type { Listening, Role } from './roles.ts';
 import { type Bearer, Tokens } from './tokens.ts';
 
 /** True for the messages that only a reader may send. Grants decide about `submit`. */
@@ -26,14 +24,27 @@ export const needsReader: Readonly<Record<ClientMessage['kind'], boolean>> = {
 
 export const hasIssuers = ({ issuers }: EpochDocument): boolean => (issuers?.length ?? 0) > 0;
 
+/** The part of a node's config that decides about access. */
+interface Settings {
+  readonly dataDir: string;
+  readonly clients: Readonly<Record<string, string>>;
+  readonly reading?: 'open' | 'closed' | undefined;
+  readonly http: Listening | null;
+}
+
+interface Refusal {
+  readonly code: 'token-missing' | 'token-unknown' | 'role-missing';
+  readonly message: string;
+}
+
 export class Access {
-  readonly #config: NodeConfig;
+  readonly #config: Settings;
   readonly #replica: ReplicaPort;
   readonly #epochs: EpochChain;
   readonly #named: ReadonlySet<string>;
   readonly #tokens: Tokens;
 
-  constructor(config: NodeConfig, replica: ReplicaPort, epochs: EpochChain) {
+  constructor(config: Settings, replica: ReplicaPort, epochs: EpochChain) {
     this.#config = config;
     this.#replica = replica;
     this.#epochs = epochs;
@@ -59,7 +70,7 @@ export class Access {
   }
 
   /** [AUTH-1] Returns the holder of the request's token, null if the request may pass without one, or a refusal. */
-  admit(role: Role | 'public', authorization = ''): Bearer | Problem | null {
+  admit(role: Role | 'public', authorization = ''): Bearer | Refusal | null {
     if (role === 'public') return null;
     const isOpen = this.#isOpen(role);
     // Other credentials may be meant for a proxy.
@@ -67,10 +78,13 @@ export class Access {
     // A submission with a token must never be ordered under the anonymous key.
     if (isOpen && (token === undefined || role !== 'submit')) return null;
     const remedy = `ask this node's operator for a token with the role ${role} (synod token create)`;
-    if (token === undefined) return problem('token-missing', `send "Authorization: Bearer TOKEN"; ${remedy}`);
+    if (token === undefined) return { code: 'token-missing', message: `send "Authorization: Bearer TOKEN"; ${remedy}` };
     const bearer = this.#tokens.find(token);
-    if (bearer === null) return problem('token-unknown', `the token is revoked, or not from this node; ${remedy}`);
-    return bearer.roles.includes(role) ? bearer : problem('role-missing', `the token has other roles; ${remedy}`);
+    if (bearer === null)
+      return { code: 'token-unknown', message: `the token is revoked, or not from this node; ${remedy}` };
+    return bearer.roles.includes(role)
+      ? bearer
+      : { code: 'role-missing', message: `the token has other roles; ${remedy}` };
   }
 
   #isOpen(role: Role): boolean {

@@ -4,11 +4,11 @@ import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { State, Statement } from '../../client/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Account } from '../budget/budget.ts';
-import type { OwnKey } from '../epochs/node-keys.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { AppTrouble } from '../ports.ts';
@@ -28,7 +28,7 @@ const JUDGED_BYTES_MAX = 16 << 20;
 type Parts = Omit<ExecutorParts, 'peers' | 'signal' | 'reached'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
     readonly epochs: EpochChain;
-    readonly keys: readonly OwnKey[];
+    readonly readingKey: () => SecretKey;
   };
 
 export class AppService implements AppGate {
@@ -46,7 +46,7 @@ export class AppService implements AppGate {
     const { signal } = this.#closing;
     setMaxListeners(0, signal);
     this.#parts = parts;
-    this.#peers = new Peers(parts.config, parts.epochs, parts.keys, signal);
+    this.#peers = new Peers(parts.config, parts.epochs, parts.readingKey, signal);
     this.statements = new Statements(parts);
     this.executor = new Executor({ ...parts, peers: this.#peers, signal, reached: (state) => this.#reached(state) });
     this.#comparing = this.#compare();

@@ -7,6 +7,7 @@ import { confirming, parseAs, type State, statementSchema } from '../../client/s
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
@@ -14,7 +15,6 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';
 import type { NodeConfig } from '../config.ts';
 import { deferred } from '../deferred.ts';
-import { type OwnKey, readingKey } from '../epochs/node-keys.ts';
 
 const STATEMENT_MS_MAX = 3_000;
 
@@ -28,13 +28,13 @@ export class Peers {
   readonly #config: NodeConfig;
   readonly #epochs: EpochChain;
   readonly #signal: AbortSignal;
-  readonly #keys: readonly OwnKey[];
+  readonly #key: () => SecretKey;
 
-  constructor(config: NodeConfig, epochs: EpochChain, keys: readonly OwnKey[], signal: AbortSignal) {
+  constructor(config: NodeConfig, epochs: EpochChain, key: () => SecretKey, signal: AbortSignal) {
     this.#config = config;
     this.#epochs = epochs;
     this.#signal = signal;
-    this.#keys = keys;
+    this.#key = key;
   }
 
   /** The addresses of the other members and of the sources. */
@@ -75,7 +75,7 @@ export class Peers {
         epochs,
         chainId: epochs.last.chainId,
         crypto: native,
-        signer: clientSigner(readingKey(this.#keys, epochs.last), epochs.last.chainId),
+        signer: clientSigner(this.#key(), epochs.last.chainId),
         openSocket: openWebSocket,
       },
       {

@@ -129,7 +129,7 @@ async function serveReaders(
     replica: port,
     epochs,
     disk,
-    keys,
+    readingKey: () => readingKey(keys, epochs.last),
     gateway: { publicKey: () => secret.publicKey, signStatement },
     transport: {
       self: null,

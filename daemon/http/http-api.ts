@@ -285,7 +285,10 @@ export class HttpApi {
         'role-not-served',
         `the role ${route.role} is off, or has another port: see http.roles in the config file`,
       );
-    const admit = () => this.#options.access?.admit(route.role, rest.request.headers.authorization) ?? null;
+    const admit = () => {
+      const verdict = this.#options.access?.admit(route.role, rest.request.headers.authorization) ?? null;
+      return verdict !== null && 'code' in verdict ? problem(verdict.code, verdict.message) : verdict;
+    };
     const bearer = admit();
     if (isFault(bearer)) return bearer;
     const payer = (bearer && this.#payerOf(bearer.clientKey, rest.address)) ?? rest;

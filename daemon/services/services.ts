@@ -3,12 +3,12 @@
 
 import { mkdir } from 'node:fs/promises';
 import { native } from '../../crypto/native.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
 import { AppService } from '../app/app-service.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { Reporter } from '../console/reporter.ts';
-import type { OwnKey } from '../epochs/node-keys.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { Logger, PeerEvents, ReplicaPort } from '../ports.ts';
@@ -41,7 +41,7 @@ export interface Role {
   readonly replica: ReplicaPort;
   readonly epochs: EpochChain;
   readonly disk: DiskWatch;
-  readonly keys: readonly OwnKey[];
+  readonly readingKey: () => SecretKey;
   readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
   readonly transport: TransportEpoch & { readonly events: PeerEvents; readonly overloaded: () => boolean };
   readonly http: Pick<HttpApiOptions, 'signer' | 'evidence'>;
@@ -69,7 +69,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
       : resources.use(
           new AppService({
             ...role.gateway,
-            keys: role.keys,
+            readingKey: role.readingKey,
             module: config.app,
             config,
             replica,
