@@ -6,6 +6,7 @@ import { Command, Option } from 'commander';
 import { wholeNumber } from '../daemon/cli/options.ts';
 import { membersMin, type Protocol, protocols } from '../protocol/base/modes.ts';
 import { measureApplication } from './application.ts';
+import { measureCapacity } from './capacity.ts';
 import { type CatchUpResult, measureCatchUp } from './catch-up.ts';
 import { makeDirectory, removeDirectory } from './cluster.ts';
 import { type DelaysResult, measureDelays } from './delays.ts';
@@ -31,8 +32,9 @@ const parts = [
   'siege',
   'crowd',
   'application',
+  'capacity',
 ] as const;
-const skippedInHaste: readonly string[] = ['soak', 'family', 'delays', 'siege', 'crowd', 'application'];
+const skippedInHaste: readonly string[] = ['soak', 'family', 'delays', 'siege', 'crowd', 'application', 'capacity'];
 type Part = (typeof parts)[number];
 
 interface Options {
@@ -96,6 +98,12 @@ async function bench(options: Options): Promise<void> {
     );
   if (profileDirectory !== null) mkdirSync(profileDirectory, { recursive: true });
 
+  if (wants('capacity')) {
+    say('capacity');
+    process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
+    // This table needs no floors.
+    if (only?.length === 1 && options.json === undefined) return;
+  }
   say('floors');
   const floors = await inDirectory((directory) =>
     measureFloors({
