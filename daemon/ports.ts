@@ -103,3 +103,9 @@ export interface AppTrouble {
   readonly stage: (typeof appStages)[number];
   readonly height: number;
 }
+
+/** A member whose key is used by several processes at once, and their IP addresses. */
+export interface Duplicate {
+  readonly replica: number;
+  readonly addresses: string[];
+}

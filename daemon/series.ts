@@ -27,6 +27,9 @@ export const seriesTable = {
   synod_pool_bundles: { type: 'gauge', help: 'Admitted bundles that wait to be ordered.' },
   synod_pool_bytes: { type: 'gauge', help: 'Payload bytes of the admitted bundles.' },
   synod_peers_connected: { type: 'gauge', help: 'Other replicas with an authenticated connection.' },
+  synod_member_info: { type: 'gauge', help: 'Always 1. The label is the name of this node.', labels: ['member'] },
+  synod_quorum: { type: 'gauge', help: 'Members that are needed to order a block.' },
+  synod_peer_up: { type: 'gauge', help: '1 if a peer is connected and was heard recently.', labels: ['peer'] },
   synod_peer_height: { type: 'gauge', help: 'Height that a peer claims.', labels: ['peer'] },
   synod_peer_votes_ratio: {
     type: 'gauge',
@@ -106,6 +109,7 @@ export const seriesTable = {
   },
 
   // Transport.
+  synod_peer_duplicate: { type: 'gauge', help: '1 while two processes use the key of a peer.', labels: ['peer'] },
   synod_transport_connections: { type: 'gauge', help: 'Open sockets of the listener.' },
   synod_transport_connections_unauthenticated: { type: 'gauge', help: 'Sockets whose handshake is not finished.' },
   synod_transport_clients: { type: 'gauge', help: 'Clients after their handshake.' },

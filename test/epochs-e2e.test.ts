@@ -75,7 +75,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   const three = four.slice(0, 3);
   // Count only among the running replicas: the disconnect of the stopped one may not be counted yet.
   const between = async () =>
-    (await disconnects(three)).map((lines) => lines?.filter((line) => !line.includes('peer="3"')) ?? []);
+    (await disconnects(three)).map((lines) => lines?.filter((line) => !line.includes('peer="node-3"')) ?? []);
   const awake = await between();
   lost.splice(0);
   await change(

@@ -257,7 +257,7 @@ const figures = (...nodes: readonly Node[]) =>
   nodes.map((node) => [
     node.count('synod_transport_dials_total vote'),
     node.count('synod_transport_dials_total bulk'),
-    ...[0, 1, 2].map((id) => node.count(`synod_transport_disconnects_total ${id}`)),
+    ...[0, 1, 2].map((id) => node.count(`synod_transport_disconnects_total r${id}`)),
     node.logs.filter((line) => /refused|punished/.test(line)).length,
   ]);
 
@@ -433,7 +433,7 @@ t.test('[EPO-23] a penalty ends when its key is replaced, and the peer is dialle
     t.match(await toB(lane), { from: zero, key: undefined });
     t.match(await toA(lane), { from: one, key: undefined });
   }
-  t.equal(a.count('synod_transport_punished_total 1'), 1);
+  t.equal(a.count('synod_transport_punished_total r1'), 1);
 });
 
 t.test('[EPO-23] at most eight proofs per epoch, even if they return to the current key', async (t) => {
@@ -467,7 +467,7 @@ t.test('[EPO-23] at most eight proofs per epoch, even if they return to the curr
   t.ok(cutOff(), 'the ninth');
   t.notOk(isHeard());
   t.strictSame(b.transport.connectedPeers(), []);
-  t.equal(b.count('synod_transport_punished_total 0'), 0);
+  t.equal(b.count('synod_transport_punished_total r0'), 0);
 });
 
 t.test(
@@ -492,7 +492,7 @@ t.test(
       thief.got.some((bytes) => bytes.length === 200),
       'told nothing',
     );
-    t.equal(b.count('synod_transport_punished_total 0'), 0);
+    t.equal(b.count('synod_transport_punished_total r0'), 0);
   },
 );
 
@@ -544,7 +544,7 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
   const message = forged.renew({ key: next.publicKey, epoch: asEpoch(3) })!;
   forger.send(seal(message, { key: other, sender: next.publicKey }));
   t.match(await forger.ended, { code: 4001, reason: 'rekey-signature' });
-  t.equal(b.count('synod_transport_punished_total 0'), 0, 'nobody is punished for what a thief does');
+  t.equal(b.count('synod_transport_punished_total r0'), 0, 'nobody is punished for what a thief does');
 
   const early = new Stranger(b.port, '/peer/vote');
   await early.open();

@@ -353,7 +353,7 @@ function tests(): void {
     const started = performance.now();
     for (let i = 0; i < 100; i++) await alive(a, b);
     t.comment(`100 round trips beside a stalled bulk lane: ${(performance.now() - started).toFixed(0)} ms`);
-    const held = a.gauges.get('synod_transport_queue_bytes 1 bulk') ?? 0;
+    const held = a.gauges.get('synod_transport_queue_bytes r1 bulk') ?? 0;
     t.ok(held <= (8 << 20) + (2 << 20), `${held} bytes held`);
     const before = b.frames.filter(({ bytes }) => bytes.length === block.length).length;
     t.ok(before < 100, `${before} blocks arrived while it was overloaded`);

@@ -302,6 +302,10 @@ const sentences: readonly (readonly [Cause, string])[] = [
     'north, the primary, has proposed two blocks for height 7: east and west vote for another one',
   ],
   [
+    { code: 'duplicate-process', who: ids(0), since: null, addresses: ['10.0.0.1', '\u001b'] },
+    'two processes use the key of north, at 10.0.0.1 and ?',
+  ],
+  [
     { code: 'proven-faulty', who: ids(0), since: null },
     'north is proven faulty: the proof is two signed statements that contradict each other (`synod evidence`)',
   ],
@@ -332,6 +336,20 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
 ];
 
+t.test('[OPS-2] one member cannot frame another, or plant an address', async (t) => {
+  const told = (...claims: [by: number, address: string][]) => {
+    const asked = claims.map(([by, address]) => {
+      const claim = { replica: 3, addresses: [address, address] };
+      return { replica: ids(by)[0]!, report: { ...report({}), duplicates: [claim, claim] } };
+    });
+    const { causes } = diagnoseNetwork({ members: 4, quorum: 3, asked });
+    return causes.flatMap(({ cause }) => (cause.code === 'duplicate-process' ? [[cause.who, cause.addresses]] : []));
+  };
+  t.strictSame(told([0, 'planted']), []);
+  t.strictSame(told([0, 'planted'], [0, 'planted']), []);
+  t.strictSame(told([0, 'planted'], [1, 'real'], [2, 'real']), [[[3], ['real']]]);
+});
+
 t.test('each cause in words, and each has an action or none on purpose', async (t) => {
   for (const [cause, words] of sentences) t.equal(causeWords(cause, speech), words, cause.code);
   const told = new Set(sentences.map(([{ code }]) => code));
@@ -359,6 +377,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'not-voting': 'look',
     'two-proposals': 'wait',
     'proven-faulty': 'replace',
+    'duplicate-process': 'stop',
     'door-silent': 'look',
     'cut-off': 'connect',
     split: 'connect',
@@ -422,6 +441,12 @@ t.test('headlines, waits, peers, ages', async (t) => {
   t.equal(
     network('ordering', null),
     'healthy: 4 of 4 vote; 1 more may fail; ordering at height 9 in view 2 under east',
+  );
+  const away: Cause = { ...first, code: 'member-away' };
+  t.notMatch(network('idle', away), /primary/);
+  t.match(
+    network('idle', { ...away, who: [explanation.primary] }),
+    /^degraded: east, the primary, was .*; ordering waits for a new primary;/,
   );
   t.match(network('ordering', first), /^degraded: north runs .*; 1 more may fail$/);
   t.match(

@@ -7,6 +7,7 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import type { GatewayMessage } from '../../protocol/wire/client-messages.ts';
 import { type Frame, frameSigningBytes } from '../../protocol/wire/codec.ts';
+import { REPORT_MS } from './reporter.ts';
 import { decodeReport, type SelfReport } from './self-report.ts';
 
 export const POLL_MS = 250;
@@ -17,6 +18,8 @@ const REDIAL_MS = 1_000;
 export class Poller {
   /** The reason why there is no report. */
   problem = 'silent';
+  /** The least by which this host's clock is ahead of the member's; negative: behind. Null if unknown. */
+  aheadMs: number | null = null;
   readonly #name: string;
   readonly #request: ConversationRequest;
   #talk: Conversation | null = null;
@@ -74,6 +77,10 @@ export class Poller {
     // A new member briefly remains an observer, which has no peers.
     if (report.explanation.peers.length === 0) return 'still-observer';
     this.#last = { report, at: this.#query.at };
+    if (report.wallClock !== undefined) {
+      const most = Date.now() - report.wallClock;
+      this.aheadMs = Math.min(most, Math.max(0, most - (performance.now() - this.#query.at) - REPORT_MS));
+    }
     this.#query = null;
     this.problem = 'silent';
     this.#timer = setTimeout(() => this.#ask(report.explanation.epoch > epochs.last.epoch), POLL_MS);

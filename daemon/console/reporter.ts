@@ -5,7 +5,7 @@ import type { Block } from '../../protocol/chain/block.ts';
 import type { CoreEvent } from '../../protocol/core.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCertificate } from '../../protocol/wire/codec.ts';
-import type { AppTrouble, ReplicaPort } from '../ports.ts';
+import type { AppTrouble, Duplicate, ReplicaPort } from '../ports.ts';
 import { diagnose, isDiskStop } from '../why/diagnosis.ts';
 import { actionWords, headline, speechOf } from '../why/words.ts';
 import type { Picture } from './feed.ts';
@@ -16,7 +16,7 @@ import { COMMITS_MAX, encodeReport, type SelfReport } from './self-report.ts';
 const SAMPLES_PER_SECOND = 4;
 const TIMED_BUNDLES_MAX = 256;
 /** One report serves all queries for this long, because making it walks the pool. */
-const REPORT_MS = 100;
+export const REPORT_MS = 100;
 
 export interface ReporterParts {
   readonly replica: ReplicaPort;
@@ -24,6 +24,7 @@ export interface ReporterParts {
   readonly name: string;
   readonly version: string;
   readonly disk?: { readonly outlook: SelfReport['disk'] };
+  readonly duplicates?: (() => Duplicate[]) | undefined;
   readonly app?: { readonly trouble: AppTrouble | null } | undefined;
 }
 
@@ -121,6 +122,8 @@ export class Reporter {
     return {
       explanation: replica.explain(),
       draining: this.draining,
+      duplicates: this.#parts.duplicates?.(),
+      wallClock: Date.now(),
       writingMs: Math.round(replica.writingMs()),
       app: app?.trouble ?? undefined,
       version,

@@ -18,6 +18,7 @@ const bytes = z
 const schema = reportSchema.extend({
   version: z.string().regex(/^[\w.+-]{1,32}$/),
   disk: z.object({ freeBytes: count, daysToFull: count.nullable() }).nullable(),
+  wallClock: count.optional(),
   oldestMs: count.nullable(),
   controls: z.array(bytes).max(POOLED_CONTROLS_MAX),
   /** The newest certificate, and the header of the newest block. */

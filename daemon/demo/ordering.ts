@@ -120,7 +120,7 @@ export async function crashPrimary(stage: Stage, teller: Teller, progress: Progr
     );
   if (hasLeader(genesis)) await stage.until(() => entered() !== undefined, viewChangeMsMax);
   const event = entered();
-  const primary = genesis.members[Number(event?.entry.primary)]?.name ?? '?';
+  const primary = String(event?.entry.primary ?? '?');
   const viewChange = event === undefined ? null : { view: event.view ?? 0, primary, at: event.at };
 
   await stage.until(() => progress.committed >= total * restartShare);

@@ -12,7 +12,7 @@ import type { Account } from '../budget/budget.ts';
 import type { EvidenceSource } from '../evidence/evidence.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
-import type { Meter, ReplicaPort } from '../ports.ts';
+import type { Duplicate, Meter, ReplicaPort } from '../ports.ts';
 import { addressGroup } from '../transport/admission.ts';
 import { RecentRefusals } from '../why/refused.ts';
 import { Events, type Feed } from './events.ts';
@@ -56,6 +56,7 @@ export interface HttpApiOptions {
   readonly replica: ReplicaPort;
   /** The HTTP API shares the gateway's tracker and log reader. */
   readonly gateway: Gateway;
+  readonly duplicates?: (() => Duplicate[]) | undefined;
   readonly app?: AppService | undefined;
   readonly meter: Meter;
   readonly metrics: MetricsSource;
@@ -130,7 +131,7 @@ export class HttpApi {
       app,
       replica,
       reads: new Reads({ replica, reader, tracker, epochs }),
-      why: new Why({ replica, tracker, refusals: this.#refusals, draining, app }),
+      why: new Why({ replica, tracker, refusals: this.#refusals, draining, app, duplicates: options.duplicates }),
       transactions: new Transactions({
         app,
         submitter: this.#submitter,

@@ -10,7 +10,7 @@ import type { Candidate } from '../../protocol/explanation.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { Account } from '../budget/budget.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
-import type { ReplicaPort } from '../ports.ts';
+import type { Duplicate, ReplicaPort } from '../ports.ts';
 import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../why/diagnosis.ts';
 import { marginForm } from '../why/margin.ts';
 import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../why/place.ts';
@@ -29,6 +29,7 @@ export interface WhyParts {
   readonly replica: ReplicaPort;
   readonly tracker: Pick<ReceiptTracker, 'chain' | 'find'>;
   readonly refusals: Pick<RecentRefusals, 'of'>;
+  readonly duplicates?: (() => Duplicate[]) | undefined;
   readonly app?: AppService | undefined;
   draining(): boolean;
 }
@@ -45,7 +46,8 @@ export class Why {
   why() {
     const { replica, draining } = this.#parts;
     const { genesis, self } = replica;
-    const report = { ...reportOf(replica, draining()), app: this.#parts.app?.trouble };
+    const duplicates = this.#parts.duplicates?.() ?? [];
+    const report = { ...reportOf(replica, draining()), duplicates, app: this.#parts.app?.trouble };
     const { explanation } = report;
     const diagnosis = diagnose(report);
     const { state, causes, ready, action, margin } = diagnosis;
@@ -70,6 +72,7 @@ export class Why {
       draining: report.draining,
       writingMs: report.writingMs,
       ...(report.app ? { app: report.app } : {}),
+      ...(duplicates.length > 0 ? { duplicates } : {}),
       explanation: { ...explanation, hash: toHex(explanation.hash) },
     };
   }

@@ -225,6 +225,12 @@ export class Replica implements ReplicaPort, PeerEvents {
     this.#transport?.punish(from, code, what === 'message');
   }
 
+  /** [OPS-3] A member's number is valid for one epoch only. */
+  #withNames(event: Ready['events'][number]) {
+    if (event.type === 'view-entered') return { ...event, primary: this.#nameOf(event.primary) };
+    return event.type === 'handing-over' ? { ...event, to: this.#nameOf(event.to) } : { ...event };
+  }
+
   /** Reports the results of a turn to subscribers, metrics and the logger. */
   #tell(ready: Ready): void {
     for (const admission of ready.admissions) this.#admitted(admission);
@@ -237,7 +243,7 @@ export class Replica implements ReplicaPort, PeerEvents {
       this.#parts.meter.count('synod_events_total', { type: event.type });
       if (event.type === 'handing-over') this.#handsOver = true;
       if (event.type === 'prepared') this.#phases.prepared(event.height);
-      else this.#parts.logger.info({ ...event }, event.type);
+      else this.#parts.logger.info(this.#withNames(event), event.type);
       for (const subscriber of this.#subscribers) subscriber.event?.(event);
     }
     if (ready.ended !== null) return this.#end(ready.ended);

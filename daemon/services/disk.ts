@@ -21,7 +21,7 @@ const MARKS = 256;
 
 type DiskConfig = Pick<NodeConfig, 'dataDir' | 'recorderDir' | 'retainMiB' | 'diskReserveMiB'>;
 
-async function spaceOf({ dataDir, diskReserveMiB }: DiskConfig) {
+export async function spaceOf({ dataDir, diskReserveMiB }: DiskConfig) {
   const { bavail, blocks, bsize } = await statfs(dataDir);
   const reserve = diskReserveMiB === undefined ? Math.min(RESERVE_BYTES, (blocks * bsize) / 10) : diskReserveMiB * MIB;
   const free = bavail * bsize;

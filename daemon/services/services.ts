@@ -9,7 +9,7 @@ import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { Reporter } from '../console/reporter.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
-import type { Logger, PeerEvents, ReplicaPort } from '../ports.ts';
+import type { Duplicate, Logger, PeerEvents, ReplicaPort } from '../ports.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import { Transport, type TransportEpoch } from '../transport/peers.ts';
 import { version } from '../version.ts';
@@ -55,7 +55,7 @@ export interface Services {
 export async function openServices(context: NodeContext, role: Role): Promise<Services> {
   const { config, logger, metrics, resources } = context;
   const { replica, epochs, disk } = role;
-  metrics.watch(replica);
+  metrics.watch(replica, config.member);
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
   const limits = socketLimits(config, replica.genesis.members.length, logger);
   const app =
@@ -64,7 +64,10 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
       : resources.use(
           new AppService({ ...role.gateway, module: config.app, config, replica, epochs, meter: metrics, logger }),
         );
-  const reporter = resources.use(new Reporter({ replica, epochs, disk, app, name: config.member, version: version() }));
+  const duplicates = (): Duplicate[] => transport.duplicates();
+  const reporter = resources.use(
+    new Reporter({ replica, epochs, disk, app, duplicates, name: config.member, version: version() }),
+  );
   const gateway = resources.use(
     new Gateway({
       ...role.gateway,
@@ -97,6 +100,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
         app,
         listen: config.http,
         feed: reporter,
+        duplicates,
         limits: limits.http,
         replica,
         gateway,

@@ -7,7 +7,7 @@ import { assert } from '../../protocol/base/assert.ts';
 import { type Explanation, phases, waitKinds } from '../../protocol/explanation.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { type SeriesShape, seriesTable, slowSeconds } from '../series.ts';
-import { diagnose } from '../why/diagnosis.ts';
+import { answers, diagnose } from '../why/diagnosis.ts';
 import { Cells, Distribution, type Labels } from './fast-histogram.ts';
 
 const eventLoopResolutionMs = 10;
@@ -37,7 +37,7 @@ type Series = (Counted | Gauged | Observing) & {
 };
 
 /** The part of a replica that a scrape reads. Only a replica with a loop has queue depths. */
-export interface Watched extends Pick<ReplicaPort, 'explain' | 'log'> {
+export interface Watched extends Pick<ReplicaPort, 'explain' | 'log' | 'genesis'> {
   queueDepths?(): {
     readonly frames: number;
     readonly frameBytes: number;
@@ -83,7 +83,8 @@ export class Metrics implements Meter {
   }
 
   /** From now on every scrape reads this replica's status. */
-  watch(replica: Watched): void {
+  watch(replica: Watched, member: string): void {
+    this.gauge('synod_member_info', 1, { member });
     this.#watched = replica;
   }
 
@@ -95,7 +96,9 @@ export class Metrics implements Meter {
   async scrape(): Promise<string> {
     if (this.#watched !== null) {
       const { log } = this.#watched;
-      this.#explained(this.#watched.explain());
+      const names = this.#watched.genesis.members.map(({ name }) => name);
+      this.#forgetAllBut(names);
+      this.#explained(this.#watched.explain(), names);
       this.gauge('synod_log_lowest_height', log.lowest);
       const depths = this.#watched.queueDepths?.();
       if (depths !== undefined) {
@@ -121,7 +124,17 @@ export class Metrics implements Meter {
     this.registry.clear();
   }
 
-  #explained(now: Explanation): void {
+  /** [OPS-3] Removes the gauges of former members, which would keep an alert firing. Evidence stays. */
+  #forgetAllBut(names: readonly string[]): void {
+    for (const [name, series] of this.#series) {
+      if (series.type !== 'gauge' || name === 'synod_evidence_kept') continue;
+      for (const labels of series.cells.values())
+        if (labels.peer !== undefined && !names.includes(labels.peer)) series.metric.remove(labels);
+    }
+  }
+
+  #explained(now: Explanation, names: readonly string[]): void {
+    this.gauge('synod_quorum', now.quorum);
     this.gauge('synod_view', now.view);
     this.gauge('synod_epoch', now.epoch);
     this.gauge('synod_is_primary', now.primary === now.self ? 1 : 0);
@@ -134,10 +147,13 @@ export class Metrics implements Meter {
     this.gauge('synod_pool_bundles', now.pool.bundles);
     this.gauge('synod_pool_bytes', now.pool.bytes);
     this.gauge('synod_peers_connected', now.peers.filter((peer) => peer.connected).length);
-    for (const { replica, height, votes } of now.peers) {
-      this.gauge('synod_peer_height', height, { peer: String(replica) });
+    for (const view of now.peers) {
+      const { replica, height, votes } = view;
+      const peer = names[replica] ?? String(replica);
+      this.gauge('synod_peer_up', Number(answers(now, view)), { peer });
+      this.gauge('synod_peer_height', height, { peer });
       const ratio = votes === null || votes.of === 0 ? 1 : votes.heard / votes.of;
-      this.gauge('synod_peer_votes_ratio', ratio, { peer: String(replica) });
+      this.gauge('synod_peer_votes_ratio', ratio, { peer });
     }
     const { margin } = diagnose({ explanation: now, draining: false, writingMs: 0 });
     this.gauge('synod_failures_tolerated', margin.mayFail);

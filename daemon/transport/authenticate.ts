@@ -5,9 +5,16 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Epoch, Hash, Member } from '../../protocol/base/types.ts';
 import { decodeFrame, encodeFrame } from '../../protocol/wire/frame.ts';
-import { encodeHandshakePayload, Handshake, type HandshakeMessage, type Peer } from '../../protocol/wire/handshake.ts';
+import {
+  decodeHandshakePayload,
+  encodeHandshakePayload,
+  Handshake,
+  type HandshakeMessage,
+  type Peer,
+} from '../../protocol/wire/handshake.ts';
 import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import { type Connection, closeCode } from './connection.ts';
+import { markOf } from './processes.ts';
 
 /** This replica's identity, and the members that it accepts. */
 export interface Credentials {
@@ -23,7 +30,7 @@ export interface Credentials {
   readonly key: Bytes;
   /** The guard's function for signing statements that are not votes. Returns 64 bytes. */
   readonly signStatement: (kind: string, payload: Bytes) => Bytes;
-  /** 32 bytes, fresh from the system's random source. */
+  /** 32 bytes that nobody can predict. */
   readonly nonce: () => Bytes;
 }
 
@@ -76,6 +83,8 @@ export function authenticate({
     if ('refused' in frame) return refuse(frame.refused);
     const step = handshake.receive(frame);
     if ('refused' in step) return refuse(step.refused);
+    const hello = frame.kind === 'hello' ? decodeHandshakePayload(frame.kind, frame.payload) : null;
+    if (hello !== null && 'nonce' in hello) connection.mark = markOf(hello.nonce);
     for (const message of step.send) connection.send(sealed(message, credentials));
     if (step.peer === null) return;
     connection.authenticated();

@@ -44,6 +44,11 @@ export class Connection {
   readonly address: string;
   /** The IPv4 address or IPv6 network of the other end. */
   readonly host: string;
+  readonly ip: string;
+  /** Identifies the process at the other end, after the handshake (processes.ts). */
+  mark = '';
+  /** When the last answered ping was sent, or else when the connection was opened. */
+  provenAt: number;
   onFrame: (bytes: Bytes) => void = () => {};
   /** Called exactly once. The code is ours if this side closed. Otherwise it is `closed`, or `peer: ` and the other side's reason. */
   onClose: (code: string) => void = () => {};
@@ -92,8 +97,9 @@ export class Connection {
     this.#flusher = flusher;
     this.#now = now;
     this.#random = random;
-    this.#pingedAt = this.#aliveAt = this.#sweptAt = now();
+    this.provenAt = this.#pingedAt = this.#aliveAt = this.#sweptAt = now();
     this.address = `${socket.remoteAddress ?? '?'}:${socket.remotePort ?? 0}`;
+    this.ip = socket.remoteAddress?.replace(/^::ffff:/, '') ?? '?';
     this.host = addressGroup(socket.remoteAddress) ?? '';
     ws.on('message', (data, isBinary) => this.#message(data, isBinary));
     ws.on('pong', (data) => this.#pong(data));
@@ -282,6 +288,7 @@ export class Connection {
   #pong(data: Buffer): void {
     if (this.#pinged === '' || data.length > 16 || data.toString('latin1') !== this.#pinged) return;
     this.#pinged = '';
+    this.provenAt = this.#pingedAt;
     this.#aliveAt = this.#now();
     this.#probeUntil = undefined;
   }

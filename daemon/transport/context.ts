@@ -60,9 +60,9 @@ export class Context {
   }
 
   /** @param code ours, or text from the other side, which is not safe as a label */
-  handshakeRefused(code: string, address: string, direction: 'in' | 'out'): void {
+  handshakeRefused(code: string, address: string, direction: 'in' | 'out', peer?: string): void {
     this.tally.count('synod_transport_handshakes_refused_total', { direction, code: label(code) });
-    const fields = { code: printable(code), address, direction };
+    const fields = { code: printable(code), address, direction, peer };
     // Back-off keeps our own dials rare. Always log them, so that strangers cannot hide them.
     if (direction === 'out') this.log.warn(fields, 'handshake refused');
     else this.#refusals.warn(fields, 'handshake refused', this.now());

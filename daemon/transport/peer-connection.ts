@@ -33,6 +33,8 @@ export interface LinkEnds {
 export interface PeerConnectionParts {
   readonly context: Context;
   readonly ends: LinkEnds;
+  /** The peer's name, for the log. */
+  readonly name: string;
   readonly lane: Lane;
   /** With the lane's path. Absent: only the peer dials. */
   readonly url: string | undefined;
@@ -46,6 +48,8 @@ export interface PeerConnectionParts {
   readonly holds: () => boolean;
   /** `key` is set if the peer uses its key of a later epoch. */
   readonly frame: (bytes: Bytes, key?: Bytes) => void;
+  /** Called for each connection that proves the peer's current key, and for the live one at each sweep. */
+  readonly saw: (connection: Connection) => void;
   readonly up: () => void;
   readonly down: (code: string) => void;
 }
@@ -159,6 +163,7 @@ export class PeerConnection {
 
   /** Takes a connection that the peer dialled and authenticated with its current key. */
   arrived(connection: Connection, session: ConnectionKeys): void {
+    this.#parts.saw(connection);
     const { self, peer } = this.#ends;
     if (this.#closed) {
       connection.close(closeCode.goingAway, 'going-away');
@@ -202,6 +207,7 @@ export class PeerConnection {
   /** Called every sweepMs. Connections that came in are swept by the server. */
   sweep(now: number): void {
     const live = this.#live;
+    if (live?.standing === 'present') this.#parts.saw(live.connection);
     // While reading is paused, the proof may be in the unread data.
     if (live?.standing === 'nobody' && !this.#paused && now - live.judgedAt > this.#context.options.rekeyMsMax)
       this.#refuse(live, 'rekey-missing');
@@ -255,8 +261,7 @@ export class PeerConnection {
   #dial(url: string): void {
     if (this.#closed || this.#live !== undefined || this.#attempt !== undefined) return;
     const context = this.#context;
-    const { lane, tls } = this.#parts;
-    const { peer } = this.#ends;
+    const { lane, tls, name: peer } = this.#parts;
     const credentials = this.#parts.credentials();
     context.tally.count('synod_transport_dials_total', { lane });
     const attempt: Attempt = { deadline: undefined, give: () => dialling.abort(), connection: undefined };
@@ -271,7 +276,7 @@ export class PeerConnection {
     };
     const refused = (code: string): void => {
       if (this.#attempt === attempt && !/^(peer: )?duplicate$/.test(code))
-        context.handshakeRefused(code, attempt.connection?.address ?? '', 'out');
+        context.handshakeRefused(code, attempt.connection?.address ?? '', 'out', peer);
       over(code);
     };
     const failed = (why: string): void => {
@@ -324,6 +329,7 @@ export class PeerConnection {
   }
 
   #welcomed(connection: Connection, session: ConnectionKeys): void {
+    this.#parts.saw(connection);
     const { self, peer } = this.#ends;
     if (this.#closed || this.#parts.refusedFor() > 0) {
       connection.close(closeCode.goingAway, 'going-away');
@@ -401,7 +407,7 @@ export class PeerConnection {
 
   #refuse({ connection, dialledBySelf }: Live, code: string): void {
     const direction = dialledBySelf ? 'out' : 'in';
-    this.#context.handshakeRefused(code, connection.address, direction);
+    this.#context.handshakeRefused(code, connection.address, direction, this.#parts.name);
     this.cut(closeCode.handshake, code);
   }
 

@@ -5,16 +5,17 @@ import { randomBytes } from 'node:crypto';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { Budget } from '../budget/budget.ts';
-import type { Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
+import type { Duplicate, Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
 import type { ClientEvents, ClientSocket } from './client.ts';
-import { closeCode } from './connection.ts';
+import { type Connection, closeCode } from './connection.ts';
 import { Context } from './context.ts';
 import { type DialTls, isProxied } from './dial.ts';
 import { type Log, printable } from './log.ts';
 import { defaultOptions, lanes, type TransportOptions } from './options.ts';
 import { type LinkEnds, PeerConnection } from './peer-connection.ts';
 import { Penalty } from './penalties.ts';
+import { markedNonces, Processes } from './processes.ts';
 import { type Arrival, type Listen, Server } from './server.ts';
 
 /** The settings for one epoch. */
@@ -54,11 +55,15 @@ interface Peer {
   readonly links: Readonly<Record<Lane, PeerConnection>>;
   /** Belongs to the key: a new key starts without a penalty. */
   penalty: Penalty;
+  processes: Processes;
+  /** The addresses of processes that share the key, as of the last sweep. */
+  duplicates: readonly string[];
 }
 
 export class Transport implements PeerTransport {
   readonly #config: TransportConfig;
   readonly #context: Context;
+  readonly #nonce = markedNonces();
   readonly #peers = new Map<ReplicaId, Peer>();
   /** [EPO-24] Peers that joined or left at the last switch, until `meet` handles them. */
   #comers: readonly Peer[] = [];
@@ -81,7 +86,7 @@ export class Transport implements PeerTransport {
     this.#config = config;
     const { meter, log, now = () => performance.now(), random = systemRandom } = config;
     this.#context = new Context({ options: { ...defaultOptions, ...config.options }, meter, log, now, random });
-    this.#credentials = credentialsOf(config);
+    this.#credentials = { ...config.credentials, nonce: this.#nonce };
     this.#setPeers(config, [], true);
   }
 
@@ -109,10 +114,16 @@ export class Transport implements PeerTransport {
       return;
     }
     const forMs = peer.penalty.strike(this.#context.now());
-    this.#context.tally.count('synod_transport_punished_total', { peer: String(id) });
-    this.#context.log.warn({ peer: id, code: printable(code), forMs }, 'peer punished');
+    this.#context.tally.count('synod_transport_punished_total', { peer: peer.name });
+    this.#context.log.warn({ peer: peer.name, code: printable(code), forMs }, 'peer punished');
     // Send the code, so that the peer's operator finds it in their log.
     for (const lane of lanes) peer.links[lane].cut(closeCode.punished, code);
+  }
+
+  duplicates(): Duplicate[] {
+    return [...this.#peers.values()]
+      .filter(({ duplicates }) => duplicates.length > 0)
+      .map(({ id, duplicates }) => ({ replica: id, addresses: [...duplicates] }));
   }
 
   connectedPeers(): readonly ReplicaId[] {
@@ -128,7 +139,7 @@ export class Transport implements PeerTransport {
     const late = this.#comers;
     this.#cutLeavers();
     const isSameKey = equalBytes(this.#credentials.key, epoch.credentials.key);
-    this.#credentials = credentialsOf(epoch);
+    this.#credentials = { ...epoch.credentials, nonce: this.#nonce };
     const before = [...this.#peers.values()];
     this.#peers.clear();
     const kept = this.#setPeers(epoch, before, isSameKey);
@@ -203,7 +214,7 @@ export class Transport implements PeerTransport {
       this.#peers.set(id, known ?? this.#peer(ends, member, url));
       if (known === undefined) continue;
       const isAnew = !isSameKey || !equalBytes(known.key, publicKey);
-      if (!equalBytes(known.key, publicKey)) known.penalty = new Penalty(this.#context.options);
+      if (!equalBytes(known.key, publicKey)) Object.assign(known, this.#cleanRecord());
       known.id = id;
       known.key = publicKey;
       for (const lane of lanes) known.links[lane].enter(ends, publicKey, isAnew);
@@ -217,6 +228,8 @@ export class Transport implements PeerTransport {
     const common = {
       context: this.#context,
       ends,
+      name,
+      saw: (connection: Connection) => peer.processes.saw(connection, this.#context.now()),
       key,
       tls,
       credentials: () => this.#credentials,
@@ -229,12 +242,12 @@ export class Transport implements PeerTransport {
       holds: () => false,
       frame: (bytes, key) => events.frame(peer.id, bytes, key),
       up: () => {
-        this.#context.log.info({ peer: peer.id }, 'peer connected');
+        this.#context.log.info({ peer: name }, 'peer connected');
         events.connected(peer.id);
       },
       down: (code) => {
-        this.#context.tally.count('synod_transport_disconnects_total', { peer: String(peer.id) });
-        this.#context.log.info({ peer: peer.id, code: printable(code) }, 'peer disconnected');
+        this.#context.tally.count('synod_transport_disconnects_total', { peer: name });
+        this.#context.log.info({ peer: name, code: printable(code) }, 'peer disconnected');
         bulk.drop();
         // [LIVE-2] The same cause has often broken the other lane too, unnoticed by either side.
         bulk.probe();
@@ -255,9 +268,20 @@ export class Transport implements PeerTransport {
       up: () => {},
       down: () => vote.probe(),
     });
-    const penalty = new Penalty(this.#context.options);
-    const peer: Peer = { id: ends.peer, key, name, url, links: { vote, bulk }, penalty };
+    const peer: Peer = { id: ends.peer, key, name, url, links: { vote, bulk }, ...this.#cleanRecord() };
     return peer;
+  }
+
+  #cleanRecord(): Pick<Peer, 'penalty' | 'processes' | 'duplicates'> {
+    return { penalty: new Penalty(this.#context.options), processes: new Processes(), duplicates: [] };
+  }
+
+  #findDuplicates(peer: Peer, now: number): void {
+    const addresses = peer.processes.concurrent(now);
+    if (addresses.length > 0 && peer.duplicates.length === 0)
+      this.#context.log.error({ peer: peer.name, code: 'duplicate-process', addresses }, 'two processes use one key');
+    peer.duplicates = addresses;
+    this.#context.tally.gauge('synod_peer_duplicate', Number(addresses.length > 0), { peer: peer.name });
   }
 
   #arrived({ lane, connection, session }: Arrival): void {
@@ -291,10 +315,11 @@ export class Transport implements PeerTransport {
     const time = now();
     this.#server?.sweep(time);
     for (const peer of this.#peers.values()) for (const lane of lanes) peer.links[lane].sweep(time);
+    for (const peer of this.#peers.values()) this.#findDuplicates(peer, time);
     tally.gauge('synod_transport_peers_connected', this.connectedPeers().length);
-    for (const { id, links } of this.#peers.values()) {
+    for (const { name, links } of this.#peers.values()) {
       for (const lane of lanes) {
-        const labels = { peer: String(id), lane };
+        const labels = { peer: name, lane };
         tally.gauge('synod_transport_queue_frames', links[lane].queuedFrames, labels);
         tally.gauge('synod_transport_queue_bytes', links[lane].queuedBytes, labels);
       }
@@ -302,11 +327,6 @@ export class Transport implements PeerTransport {
     tally.flush();
   }
 }
-
-const credentialsOf = ({ credentials }: TransportEpoch): Credentials => ({
-  ...credentials,
-  nonce: () => randomBytes(32),
-});
 
 const systemRandom = (): number => randomBytes(6).readUIntBE(0, 6) / 2 ** 48;
 

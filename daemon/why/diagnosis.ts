@@ -3,7 +3,8 @@
 
 import { asMillis, type Height, type Millis, plus, type ReplicaId, type View } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../protocol/explanation.ts';
-import type { AppTrouble } from '../ports.ts';
+import type { AppTrouble, Duplicate } from '../ports.ts';
+import { type DuplicateCause, duplicatesOf } from './duplicates.ts';
 import { type Margin, marginOf, voteless } from './margin.ts';
 
 /** A replica's explain(), and whether it is shutting down. */
@@ -13,6 +14,7 @@ export interface Report {
   /** The age of the synced write in progress, in ms; 0 if there is none. */
   readonly writingMs: number;
   readonly app?: AppTrouble | null | undefined;
+  readonly duplicates?: readonly Duplicate[] | undefined;
 }
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
@@ -23,6 +25,7 @@ export type Cause = ReplicaCause | NetworkCause;
 /** Causes that one replica can detect alone. */
 export type ReplicaCause =
   | About<'draining'>
+  | DuplicateCause
   | (About<'application'> & AppTrouble)
   /**
    * This replica (`who`) does not vote, because it may have forgotten votes (REC-1). Standing: `have` of `need` peers have answered, and
@@ -128,7 +131,7 @@ interface Behind {
 
 /** The smallest fix, applied to any `count` of `who`. `wait`: the problem resolves itself. */
 export interface Action {
-  readonly code: 'start' | 'connect' | 'look' | 'disk' | 'free' | 'clock' | 'submit' | 'replace' | 'wait';
+  readonly code: 'start' | 'connect' | 'look' | 'disk' | 'free' | 'clock' | 'submit' | 'replace' | 'stop' | 'wait';
   readonly who: readonly ReplicaId[];
   readonly count: number;
 }
@@ -158,7 +161,7 @@ const notReadyCodes: readonly CauseCode[] = [
 
 export function diagnose(report: Report): Diagnosis {
   const { explanation, draining } = report;
-  const causes = draining ? [drainingOf(explanation)] : causesOf(report);
+  const causes = draining ? [drainingOf(explanation)] : [...duplicatesOf(report), ...causesOf(report)];
   if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
   const answering = explanation.peers.filter((peer) => answers(explanation, peer));
   return {
@@ -445,6 +448,7 @@ export function actionFor(cause: Cause): Action | null {
         who: cause.from.length === 0 ? who : cause.from,
         count: 1,
       };
+    case 'unreachable':
     case 'member-away':
       return { code: 'start', who, count: who.length };
     case 'split':
@@ -468,10 +472,9 @@ export function actionFor(cause: Cause): Action | null {
     case 'block-missing':
       return { code: 'look', who, count: Math.min(who.length, 1) };
     case 'application':
+    case 'not-voting':
     case 'door-silent':
       return { code: 'look', who, count: who.length };
-    case 'unreachable':
-      return { code: 'start', who, count: who.length };
     case 'disk-slow':
       return { code: 'disk', who, count: who.length };
     case 'disk-low':
@@ -480,8 +483,8 @@ export function actionFor(cause: Cause): Action | null {
       return { code: cause.what === 'disk' ? 'disk' : 'look', who, count: who.length };
     case 'clock-off':
       return { code: 'clock', who, count: who.length };
-    case 'not-voting':
-      return { code: 'look', who, count: who.length };
+    case 'duplicate-process':
+      return { code: 'stop', who, count: who.length };
     case 'proven-faulty':
       return { code: 'replace', who, count: who.length };
     case 'catching-up':

@@ -14,6 +14,7 @@ import {
   isDiskStop,
   latestOf,
 } from './diagnosis.ts';
+import { confirmedDuplicates } from './duplicates.ts';
 import { countsVotes, type Margin, marginFor } from './margin.ts';
 import type { Speech } from './words.ts';
 
@@ -76,6 +77,8 @@ export function diagnoseNetwork({
   const set = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
   const links = network.causes.flatMap((cause) => lessAway(cause, set)).map((cause) => ({ cause, by: [] }));
   const causes = isFull ? [...disks, ...first, ...links, ...others] : [...first, ...links, ...others, ...disks];
+  const duplicates = confirmedDuplicates(witnesses, Math.floor((members - 1) / 3));
+  causes.splice(network.stopped || isFull || set.length > 0 ? causes.length : 0, 0, ...duplicates);
   const main = witnesses.filter(({ replica }) => network.inQuorum.has(replica));
   return {
     state: network.stopped || isFull || set.length > 0 ? 'stopped' : stateOf(main, quorum),
@@ -264,7 +267,7 @@ function ownCauses(witnesses: readonly Witness[], links: Links): { cause: Cause;
   const found = new Map<string, { cause: Cause; by: ReplicaId[] }>();
   for (const witness of witnesses)
     for (const cause of witness.diagnosis.causes) {
-      if (linkCodes.includes(cause.code)) continue;
+      if (linkCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
       if (cause.code === 'working-set' && isLed) continue;
       if (isElection(cause) && isFollowing(cause, witness, witnesses, links)) continue;
       const isOwn = selfCodes.includes(cause.code) || cause.code === 'application';

@@ -99,5 +99,9 @@ export const reportSchema = z.object({
   draining: z.boolean(),
   writingMs: count,
   app: z.object({ stage: z.enum(appStages), height: count }).optional(),
+  duplicates: z
+    .array(z.object({ replica: id, addresses: z.array(word).max(8) }))
+    .max(127)
+    .optional(),
   explanation: explanationSchema,
 });

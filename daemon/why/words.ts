@@ -6,7 +6,7 @@ import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import { printable } from '../transport/log.ts';
 import { troubleWords } from './application.ts';
 import type { Action, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
-import { isDiskStop, waitBetweenViews } from './diagnosis.ts';
+import { isBetweenViews, isDiskStop, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
 
 /** The context for building sentences. */
@@ -60,6 +60,7 @@ const degradedCodes: readonly Cause['code'][] = [
   'member-away',
   'not-voting',
   'proven-faulty',
+  'duplicate-process',
   'quarantine',
   'cut-off',
   'catching-up',
@@ -184,6 +185,10 @@ export function causeWords(cause: Cause, speech: Speech): string {
       return `${who()}, the primary, has proposed two blocks for height ${cause.height}: ${named(cause.from, speech)} ${cause.from.length === 1 ? 'votes' : 'vote'} for another one`;
     case 'proven-faulty':
       return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} proven faulty: the proof is two signed statements that contradict each other (\`synod evidence\`)`;
+    case 'duplicate-process': {
+      const at = cause.addresses.map(printable).join(' and ') || 'addresses that the replicas see differently';
+      return `two processes use the key of ${who()}, at ${at}`;
+    }
     case 'not-voting':
       return `${who()} ${answer(cause.who)} and ${cause.who.length === 1 ? 'does' : 'do'} not vote${lasting}`;
     case 'member-away':
@@ -272,6 +277,8 @@ export function actionWords({ code, who, count }: Action, speech: Speech): strin
       return `set the clock of ${all} (NTP)`;
     case 'replace':
       return `replace ${all}: add another member first, then remove ${who.length === 1 ? 'this one' : 'these'} (\`synod member add\`, \`synod member remove\`)`;
+    case 'stop':
+      return `stop the second process of ${all}; if its operator did not start it, replace the key (\`synod member rotate\`)`;
     case 'submit':
       return 'submit transactions if the network is idle: new blocks end the quarantine';
     case 'wait':
@@ -293,13 +300,21 @@ export function networkHeadline(
     const members = margin === null ? '' : `${marginWords(margin)}; `;
     return `healthy: ${members}${state === 'ordering' ? 'ordering' : 'idle'}${where}${aheadWords(explanation)}`;
   }
-  const cause = causeWords(first, speech);
+  const isLed = (state === 'idle' || state === 'ordering') && explanation !== null && !isBetweenViews(explanation);
+  const cause = isLed ? ledWords(first, explanation.primary, speech) : causeWords(first, speech);
   if (state === 'unreachable' || first.code === 'working-set') return cause;
   if ((state === 'idle' || state === 'ordering') && goesOn(first))
     return `degraded: ${cause}${margin === null ? '' : `; ${mayFailWords(margin)}`}${aheadWords(explanation)}`;
   return state === 'stopped'
     ? `nothing is ordered: ${cause}`
     : `${states[state]}, not healthy: ${cause}${state === 'view-change' ? '' : aheadWords(explanation)}`;
+}
+
+/** Describes a cause, and says so if the absent member is the primary. */
+function ledWords(cause: Cause, primary: ReplicaId, speech: Speech): string {
+  if (cause.code !== 'member-away' || !cause.who.includes(primary)) return causeWords(cause, speech);
+  const nameOf = (id: ReplicaId) => `${speech.nameOf(id)}${id === primary ? ', the primary,' : ''}`;
+  return `${causeWords(cause, { ...speech, nameOf })}; ordering waits for a new primary`;
 }
 
 /** Describes a peer's last message, and [WHY-8] how many of its recent votes arrived. */

@@ -414,7 +414,7 @@ const httpSigner: ClientSigner = {
 export async function world(test: { teardown(done: () => unknown): void }, options: WorldOptions = {}): Promise<World> {
   const replica = await FakeReplica.open(options.parameters);
   const metrics = new Metrics();
-  metrics.watch(replica);
+  metrics.watch(replica, 'node-1');
   const self = replicas[1]!;
   // The cast: only kinds of frames get here.
   const signStatement = (kind: string, payload: Bytes) => self.sign(frameSigningBytes(chainId, kind as Kind, payload));

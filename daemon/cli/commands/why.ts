@@ -89,7 +89,7 @@ async function ask(endpoint: Endpoint, { chainId, members }: Endpoints, timeout:
   if ('problem' in answer) return failed(answer.problem);
   const parsed = whySchema.safeParse(answer.json);
   if (!parsed.success) return failed('not-synod');
-  const { replica, chain, draining, writingMs, app, explanation } = parsed.data;
+  const { replica, chain, draining, writingMs, app, duplicates, explanation } = parsed.data;
   const isSound = explanation.self === replica.replica && explanation.peers.length === chain.members.length - 1;
   const inRange = [
     explanation.primary,
@@ -102,7 +102,7 @@ async function ask(endpoint: Endpoint, { chainId, members }: Endpoints, timeout:
   if (chainId !== null && chain.chainId !== chainId) return failed('other-chain');
   if (members !== null && members[replica.replica] !== endpoint.name) return failed('other-replica');
   // The cast: numbers and hex become the core's own types, which differ in name only; nothing here signs or orders by them.
-  const report = { explanation: explanation as unknown as Explanation, draining, writingMs, app };
+  const report = { explanation: explanation as unknown as Explanation, draining, writingMs, app, duplicates };
   return { endpoint, chain, self: asReplicaId(replica.replica), report, problem: null };
 }
 

@@ -1,0 +1,46 @@
+// Notices that two processes use one member's key. Each process begins its handshake nonces with its own random mark, which the key signs.
+
+import { randomBytes } from 'node:crypto';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+
+const TAG = Buffer.from('proc');
+const MARK_BYTES = 12;
+const PROCESSES_MAX = 8;
+/** A refused process dials again several times within this time. */
+export const FORGET_MS = 20_000;
+
+/** Returns the source of one process's nonces. */
+export function markedNonces(): () => Bytes {
+  const mark = Buffer.concat([TAG, randomBytes(MARK_BYTES - TAG.length)]);
+  return () => Buffer.concat([mark, randomBytes(32 - MARK_BYTES)]);
+}
+
+/** All processes that use no mark count as one. */
+export const markOf = (nonce: Bytes): string =>
+  equalBytes(nonce.subarray(0, TAG.length), TAG) ? toHex(nonce.subarray(0, MARK_BYTES)) : '';
+
+export interface Sighting {
+  readonly mark: string;
+  readonly ip: string;
+  /** The process answered a challenge that was made at this time or later. */
+  readonly provenAt: number;
+}
+
+/** The recent processes of one key. */
+export class Processes {
+  readonly #seen = new Map<string, { readonly ip: string; readonly firstAt: number; readonly provenAt: number }>();
+
+  saw({ mark, ip, provenAt }: Sighting, now: number): void {
+    const known = this.#seen.get(mark) ?? { firstAt: now, provenAt };
+    this.#seen.delete(mark);
+    this.#seen.set(mark, { ip, firstAt: known.firstAt, provenAt: Math.max(provenAt, known.provenAt) });
+    if (this.#seen.size > PROCESSES_MAX) this.#seen.delete(this.#seen.keys().next().value!);
+  }
+
+  /** [OPS-1] Returns the addresses of processes that ran at the same time. Late packets of a dead process answer no new challenge. */
+  concurrent(now: number): string[] {
+    const recent = [...this.#seen.values()].filter(({ provenAt }) => now - provenAt < FORGET_MS);
+    const found = recent.filter((a) => recent.some((b) => a !== b && a.provenAt > b.firstAt && b.provenAt > a.firstAt));
+    return [...new Set(found.map(({ ip }) => ip))].sort();
+  }
+}
