@@ -94,7 +94,7 @@ t.test('[KEY-7] no signal ends a replica without a line in its log', async (t) =
   await until('it listens to SIGHUP', () => catches(replica, 'SIGHUP'));
   replica.child.kill('SIGHUP');
   await until('started', () => hasStarted(replica));
-  t.match(replica.stdout, /SIGHUP is ignored/);
+  t.match(replica.stdout, /SIGHUP: the log level is set/);
   const harmless: NodeJS.Signals[] = ['SIGALRM', 'SIGVTALRM', 'SIGXFSZ', 'SIGIO', 'SIGPROF', 'SIGTTOU', 'SIGTSTP'];
   for (const signal of harmless) replica.child.kill(signal);
   for (const signal of harmless)

@@ -3,7 +3,7 @@
 
 import pino, { type Logger } from 'pino';
 import { prettyFactory } from 'pino-pretty';
-import type { LogFormat, LogLevel } from '../config.ts';
+import { type LogFormat, type LogLevel, loadConfig } from '../config.ts';
 import { LogOutput } from './log-output.ts';
 
 export type { Logger } from 'pino';
@@ -35,4 +35,17 @@ export function createLogs({ level, format, member }: LogOptions): Logs {
   const inWords = prettyFactory({ colorize, ignore: 'pid,hostname', translateTime: 'HH:MM:ss.l' });
   const write = (line: string) => output.write(format === 'json' ? line : inWords(line));
   return { logger: pino(options, { write }), flush: () => output.flush() };
+}
+
+/** [OPS-4] Applies the log level of the config file. The outcome is logged at any level. */
+export function reloadLevel(logger: Logger, file: string): void {
+  const config = loadConfig(file);
+  const from = logger.level;
+  const to = 'refused' in config ? from : config.log.level;
+  logger.level = 'info';
+  if ('refused' in config) {
+    const { refused: code, field, problem } = config;
+    logger.warn({ code, field, problem }, 'SIGHUP: the log level stays; correct the config and send the signal again');
+  } else logger.info({ from, to }, 'SIGHUP: the log level is set; other settings need a restart');
+  logger.level = to;
 }

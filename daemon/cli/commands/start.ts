@@ -9,7 +9,7 @@ import { checkAgainstGenesis, loadConfig, loadGenesis } from '../../config.ts';
 import { deferred } from '../../deferred.ts';
 import type { Between } from '../../epochs/epoch-run.ts';
 import { asksToEnd, inWords, onSignals } from '../../signals.ts';
-import { createLogs } from '../../telemetry/logging.ts';
+import { createLogs, reloadLevel } from '../../telemetry/logging.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { EXIT, explainError, orComplain, usageError } from '../errors.ts';
 
@@ -33,7 +33,7 @@ export function startCommand(): Command {
       'after',
       `
 Logs go to standard output. The first SIGTERM or SIGINT finishes what is in flight and ends with exit code 0, a second one ends
-at once. SIGHUP is ignored: to apply a changed config, restart the replica. Exit code 1: something fatal happened, the last log line says what.
+at once. SIGHUP applies the config's log.level; other settings need a restart. Exit code 1: something fatal happened, the last log line says what.
 
 Examples:
   $ synod start net/node-0/config.json
@@ -78,7 +78,11 @@ async function start(configFile: string, { observe: asObserver, withParent, app 
     if (stop === undefined) end(EXIT.ok);
     stop?.().then(() => end(EXIT.ok), onBug);
   };
-  onSignals((event) => (asksToEnd(event) ? onEnd(event) : logger.warn(inWords(event))));
+  onSignals((event) => {
+    if (asksToEnd(event)) onEnd(event);
+    else if (event === 'SIGHUP') reloadLevel(logger, config.file);
+    else logger.warn(inWords(event));
+  });
   if (withParent === true) {
     process.stdin.resume();
     process.stdin.on('end', () => onEnd('parent ended'));
