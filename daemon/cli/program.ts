@@ -29,6 +29,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
     audit: async () => (await import('./commands/audit.ts')).auditCommand(),
   },
   'Diagnose:': {
+    doctor: async () => (await import('./commands/doctor.ts')).doctorCommand(),
     status: async () => (await import('./commands/status.ts')).statusCommand(),
     console: async () => (await import('./commands/console.ts')).consoleCommand(),
     why: async () => (await import('./commands/why.ts')).whyCommand(),
@@ -39,6 +40,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
   'Change members and parameters:': {
     member: async () => (await import('./commands/member.ts')).memberCommand(),
     param: async () => (await import('./commands/member.ts')).paramCommand(),
+    changes: async () => (await import('./commands/changes.ts')).changesCommand(),
     control: async () => (await import('./commands/control.ts')).controlCommand(),
   },
   'Back up and repair:': {

@@ -18,6 +18,7 @@ import { createQuarantined } from '../../../keys/sign-state-file.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { dataPaths, type NodeConfig, recoveriesFile } from '../../config.ts';
 import { WITNESS_SUFFIX } from '../../evidence/evidence.ts';
+import { noteBackup } from '../doctor/backup.ts';
 import {
   CONFIG_FILE,
   createWhole,
@@ -93,6 +94,11 @@ async function backup(configFile: string, { out, withLog }: Options): Promise<vo
       );
   });
   await writeLine(`${out}: ${config.member}, ${withLog === true ? 'with its log' : 'without its log'}, in quarantine`);
+  try {
+    noteBackup(config);
+  } catch {
+    note(`the backup is complete, but \`synod doctor\` will not know: ${config.dataDir} is not writable`);
+  }
   const problem = await votesProblem(files);
   if (problem !== null) note(`do not restore it now: ${problem.message} [${problem.code}]`);
 }

@@ -1,0 +1,22 @@
+// The result of one check of `synod doctor`.
+
+import { reasonOf } from '../../../storage/errors.ts';
+
+export interface Finding {
+  readonly result: 'ok' | 'warn' | 'fail';
+  readonly found: string;
+  readonly remedy: string | null;
+}
+
+export const ok = (found: string): Finding => ({ result: 'ok', found, remedy: null });
+export const warn = (found: string, remedy: string): Finding => ({ result: 'warn', found, remedy });
+export const fail = (found: string, remedy: string): Finding => ({ result: 'fail', found, remedy });
+
+/** Runs a check. An error becomes its finding, so that the other checks still run. */
+export async function attempt(check: string, run: () => Finding | Promise<Finding>) {
+  try {
+    return { check, ...(await run()) };
+  } catch (error) {
+    return { check, ...fail(reasonOf(error), "check the paths in the config, and run this as the replica's user") };
+  }
+}
