@@ -27,6 +27,7 @@ export const seriesTable = {
   synod_pool_bundles: { type: 'gauge', help: 'Admitted bundles that wait to be ordered.' },
   synod_pool_bytes: { type: 'gauge', help: 'Payload bytes of the admitted bundles.' },
   synod_peers_connected: { type: 'gauge', help: 'Other replicas with an authenticated connection.' },
+  // [OPS-7] The alerts and the board in deploy/ take the member's name from this series.
   synod_member_info: { type: 'gauge', help: 'Always 1. The label is the name of this node.', labels: ['member'] },
   synod_quorum: { type: 'gauge', help: 'Members that are needed to order a block.' },
   synod_peer_up: { type: 'gauge', help: '1 if a peer is connected and was heard recently.', labels: ['peer'] },

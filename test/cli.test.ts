@@ -57,6 +57,8 @@ tap.test('help, version, usage', async (t) => {
     'demo',
     'status',
     'why',
+    'doctor',
+    'changes',
     'explain',
     'submit',
     'follow',

@@ -197,7 +197,9 @@ t.test('only keys/ can sign', async (t) => {
 });
 
 t.test('no test is left out', async (t) => {
-  const found = tests.flatMap(({ path, text }) =>
+  // The one exception: promtool is no npm package, and .ci/run fetches it.
+  const checked = tests.filter(({ path }) => path !== 'test/support/promtool.ts');
+  const found = checked.flatMap(({ path, text }) =>
     linesWith(text, /\.(only|skip|todo)\(|\b(only|skip|todo): *(true|['"`])/).map((line) => `${path}:${line}`),
   );
   t.strictSame(found, [], 'tests that run alone or not at all');

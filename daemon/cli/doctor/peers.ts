@@ -41,7 +41,10 @@ export async function askMembers(config: NodeConfig, epochs: EpochChain, key: Se
     poller.close();
     return {
       name,
-      problem: report || problem === 'read-refused' ? null : printable(`${url}: ${problem}`),
+      problem:
+        report || problem === 'read-refused'
+          ? null
+          : printable(`${url}: ${/\bE[A-Z_]{4,}/.exec(problem)?.[0] ?? problem}`),
       version: report?.version ?? null,
       aheadMs,
     };
