@@ -11,7 +11,7 @@ import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { Reporter } from '../console/reporter.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
-import type { Logger, PeerEvents, ReplicaPort } from '../ports.ts';
+import type { Duplicate, Logger, PeerEvents, ReplicaPort } from '../ports.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import { Transport, type TransportEpoch } from '../transport/peers.ts';
 import { version } from '../version.ts';
@@ -60,7 +60,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
   const { replica, epochs, disk } = role;
   if (replica.document.issuers === undefined)
     logger.info({}, 'the chain is open: anybody who reaches a replica may write; `synod param issuers` closes it');
-  metrics.watch(replica);
+  metrics.watch(replica, config.member);
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
   const limits = socketLimits(config, replica.genesis.members.length, logger);
   const app =
@@ -78,8 +78,11 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
             logger,
           }),
         );
-  const reporter = resources.use(new Reporter({ replica, epochs, disk, app, name: config.member, version: version() }));
   const access = new Access(config, replica, epochs);
+  const duplicates = (): Duplicate[] => transport.duplicates();
+  const reporter = resources.use(
+    new Reporter({ replica, epochs, disk, app, duplicates, name: config.member, version: version() }),
+  );
   const gateway = resources.use(
     new Gateway({
       ...role.gateway,
@@ -114,6 +117,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
         app,
         listen: config.http,
         feed: reporter,
+        duplicates,
         limits: limits.http,
         replica,
         gateway,
