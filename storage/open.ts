@@ -8,6 +8,7 @@ import { openClassic } from './classic.ts';
 import { reasonOf, StorageError } from './errors.ts';
 import { makeDirectory, syncDirectory } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
+import { FORMAT_VERSION } from './layout.ts';
 import { openRocks } from './rocks.ts';
 
 export type Backend = 'rocksdb' | 'classic-level';
@@ -28,6 +29,9 @@ export interface EnginePlace {
 /** The file that names the engine. A slash after the name says that the engine has its own folder. */
 const MARK = 'BACKEND';
 
+/** The file that names the log's format. An engine rewrites files when it opens, so the number inside the log comes too late. */
+const FORMAT = 'FORMAT';
+
 /** From this major version of Node on, loading rocksdb 5.2.1 aborts the process. setup.mjs has the same limit. */
 const ROCKS_NODE_END = 22;
 
@@ -45,6 +49,7 @@ export async function openStore(directory: string, options: StoreOptions = {}): 
   const chosen = found ?? backend ?? ((await rocksMissing()) === undefined ? 'rocksdb' : 'classic-level');
   await assertAvailable(directory, chosen);
   const wanted = place ?? { backend: chosen, folder: directory };
+  if (place === undefined) await writeLine(directory, FORMAT, String(FORMAT_VERSION));
   // Before the first use, so that not even a power cut leaves files of an unknown engine.
   if (!(await namesIn(directory)).includes(MARK)) await writeMark(directory, wanted);
   return await withBulk({ engine: await lockEngine(directory, wanted), directory, bytesMin: options.bulkBytesMin });
@@ -69,6 +74,7 @@ export async function lockEngine(directory: string, place: EnginePlace): Promise
 export async function findEngine(directory: string): Promise<EnginePlace | undefined> {
   const damaged = (why: string) => new StorageError('storage-damaged', { kind: 'engine', directory, why });
   const names = await namesIn(directory);
+  if (names.includes(FORMAT)) await checkFormat(directory);
   if (!names.includes(MARK)) {
     if (names.some(isBackend)) throw damaged(`${MARK} is missing`);
     // RocksDB's directory has IDENTITY from its beginning on.
@@ -87,6 +93,12 @@ export async function findEngine(directory: string): Promise<EnginePlace | undef
   return { backend, folder };
 }
 
+/** [VER-5] Throws `storage-format-newer` before any file is changed. */
+async function checkFormat(directory: string): Promise<void> {
+  const found = Number(await attempt(directory, () => readFile(join(directory, FORMAT), 'utf8')));
+  if (found > FORMAT_VERSION) throw new StorageError('storage-format-newer', { supported: FORMAT_VERSION, found });
+}
+
 export const isBackend = (name: string): name is Backend => name === 'rocksdb' || name === 'classic-level';
 
 const namesIn = (directory: string): Promise<string[]> => attempt(directory, () => readdir(directory));
@@ -99,11 +111,15 @@ function backendByFiles(names: readonly string[]): Backend | undefined {
 
 /** Names the directory's engine, atomically and durably. */
 export async function writeMark(directory: string, { backend, folder }: EnginePlace): Promise<void> {
-  const path = join(directory, MARK);
+  await writeLine(directory, MARK, `${backend}${folder === directory ? '' : '/'}`);
+}
+
+async function writeLine(directory: string, name: string, line: string): Promise<void> {
+  const path = join(directory, name);
   await attempt(directory, async () => {
     const file = await open(`${path}.new`, 'w', 0o600);
     try {
-      await file.writeFile(`${backend}${folder === directory ? '' : '/'}\n`);
+      await file.writeFile(`${line}\n`);
       await file.sync();
     } finally {
       await file.close();

@@ -42,7 +42,7 @@ async function contents(path: string, backend: Backend): Promise<string[]> {
   return all.map(({ key, value }) => `${toHex(key)} ${toHex(options().sha256(value))}`);
 }
 
-const filesOf = (backend: Backend) => ['BACKEND', 'bodies-0000000001', backend];
+const filesOf = (backend: Backend) => ['BACKEND', 'FORMAT', 'bodies-0000000001', backend];
 
 if (hasBoth) {
   t.test('[LOG-17] a conversion keeps every record, in both directions', async (t) => {
