@@ -113,7 +113,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
       if ((await check?.(state)) !== false) return text;
       because.push(`${url}: the check failed`);
     } catch (error) {
-      if (error instanceof ClientError && error.code === 'epoch-fork') throw error;
+      if (error instanceof ClientError && (error.code === 'epoch-fork' || error.code === 'rules-unknown')) throw error;
       because.push(`${url}: ${String(error)}`);
     }
   }
@@ -136,6 +136,7 @@ async function gather(
     const { epochs, ...statement } = await get(servedSchema, `${url}/v1/statements/${height}`, ending.signal);
     const before = chain.last;
     if (learn(chain, epochs.map(bytesOf)) === 'epoch-fork') isForked = true;
+    if (chain.beyond !== null) throw new ClientError('rules-unknown');
     if (chain.last !== before) {
       // The quorum of an ended epoch must not cut off the current members.
       found.clear();

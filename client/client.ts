@@ -14,7 +14,7 @@ import { ChainView } from './chain-view.ts';
 import { BlockTrust } from './committed.ts';
 import { completeReceipt } from './complete.ts';
 import type { ReplicaAddress } from './connect.ts';
-import { EpochLearner, learnProofs, learnTimeoutMs } from './epochs.ts';
+import { closedError, EpochLearner, learnProofs, learnTimeoutMs } from './epochs.ts';
 import { ClientError } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
 import { type Outcome, type Prepared, Sender, search, type Validity } from './find.ts';
@@ -249,7 +249,7 @@ export class Client {
 
   /** Returns a promise that `run` settles. If `run` throws, the promise rejects. */
   #enqueue<R>(run: (resolve: (value: R) => void, reject: (error: ClientError) => void) => void): Promise<R> {
-    if (this.#closed) return Promise.reject(new ClientError('closed'));
+    if (this.#closed) return Promise.reject(closedError(this.epochs));
     if (!this.#maySubmit) return Promise.reject(new ClientError('no-key'));
     return new Promise(run);
   }
@@ -281,7 +281,7 @@ export class Client {
    * Throws ClientError option-invalid, closed; its `next` rejects with pruned, closed.
    */
   follow(request: FollowRequest): FollowStream {
-    if (this.#closed) throw new ClientError('closed');
+    if (this.#closed) throw closedError(this.epochs);
     refuseUnknown(request, { from: true, to: true, headersOnly: true, after: true });
     if (this.#streams.size >= streamsMax) throw new ClientError('option-invalid', { option: 'follow', streamsMax });
     const stream = new FollowStream(
@@ -330,9 +330,9 @@ export class Client {
     if (this.#closed) return Promise.resolve();
     this.#closed = true;
     clearInterval(this.#ticker);
-    const error = new ClientError('closed');
+    const error = closedError(this.epochs);
     this.#ready?.reject(error);
-    this.#pipeline.close();
+    this.#pipeline.close(error);
     for (const stream of [...this.#streams]) stream.fail(error);
     this.#learner.close();
     for (const link of [...this.#links, ...this.#sources]) link.close();
@@ -394,7 +394,7 @@ export class Client {
   #prove(link: ReplicaConnection, links: readonly Bytes[]): void {
     const refused = learnProofs(this.epochs, links);
     if (refused?.code === 'certificate-epoch') return this.#outdated(link);
-    if (refused !== null) return link.suspect(refused.code);
+    if (refused !== null && this.epochs.beyond === null) return link.suspect(refused.code);
     this.#learnt();
   }
 
@@ -470,6 +470,7 @@ export class Client {
 
   /** The epoch, a head or a view may have changed. */
   #learnt(): void {
+    if (this.epochs.beyond !== null) return void this.close();
     if (this.#closed) return;
     if (this.epochs.last.epoch > this.#chain.epoch) this.#enterEpoch();
     const { height, view } = this.#chain;

@@ -61,7 +61,7 @@ export interface ConnectRequest {
  * Connects to all replicas. Resolves when f+1 of them (one in crash-fault mode) have proved their keys and reported their heads: one of
  * those is honest. The client keeps trying the others until it is closed.
  * Rejects with ClientError: option-invalid, genesis-invalid, unknown-replica, too-few-replicas, connect-timeout, epoch-fork,
- * recovery-unknown, option-unknown, key-invalid.
+ * recovery-unknown, rules-unknown, option-unknown, key-invalid.
  */
 export async function connect(request: ConnectRequest): Promise<Client> {
   refuseUnknown(request, {
@@ -89,6 +89,7 @@ export async function connect(request: ConnectRequest): Promise<Client> {
   try {
     const unready = await client.ready().catch((error: unknown) => error);
     const known = { genesis, epochs, replicas: [...replicas, ...sources], settings, crypto };
+    if (epochs.beyond !== null) throw new ClientError('rules-unknown');
     // A fork of the epochs may be the reason that too few replicas answered.
     if (epochs.last.epoch > given) await compareEpochs(known, given);
     if (unready !== undefined && (await isRecovered(known))) throw new ClientError('recovery-unknown');

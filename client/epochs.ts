@@ -6,6 +6,7 @@ import { asEpoch, type Epoch } from '../protocol/base/types.ts';
 import { decodeHeader } from '../protocol/chain/block.ts';
 import { decodeEpochProof, type EpochChain } from '../protocol/verify/verify.ts';
 import { Conversation, type ConversationRequest } from './conversation.ts';
+import { ClientError } from './errors.ts';
 import type { Settings } from './options.ts';
 
 /** Learned epochs are added to the request's `epochs`. */
@@ -86,7 +87,7 @@ const addressesMax = 1_024;
 export interface LearnerWorld extends Omit<LearnRequest, 'url'> {
   /** The pause between two queries to one address. */
   readonly pauseMs: number;
-  /** More epochs are known. */
+  /** More epochs are known, or one with unknown rules. */
   readonly grown: () => void;
   /** A node gave an answer that no honest node sends. */
   readonly refused: (name: string, code: string) => void;
@@ -127,7 +128,7 @@ export class EpochLearner {
       this.#waiting.delete(url);
       const { epochs, code } = await learnEpochs({ ...this.#world, url });
       if (this.#closed) return;
-      if (epochs > 0) this.#world.grown();
+      if (epochs > 0 || code === 'rules-unknown') this.#world.grown();
       if (code !== null && isLie(code)) this.#world.refused(name, code);
     }
     this.#busy = false;
@@ -137,3 +138,7 @@ export class EpochLearner {
 /** True for invalid epoch proofs. False if the node is only unreachable or behind. */
 const isLie = (code: string): boolean =>
   code === 'epoch-control' || code === 'epoch-fork' || code.startsWith('certificate-') || code.startsWith('payload-');
+
+/** [VER-8] Returns the error of a closed client. A client closes by itself at an epoch whose rules it does not know. */
+export const closedError = ({ beyond }: EpochChain): ClientError =>
+  new ClientError(beyond === null ? 'closed' : 'rules-unknown');

@@ -12,6 +12,7 @@ export type ClientErrorCode =
   | 'connect-timeout'
   | 'epoch-fork'
   | 'recovery-unknown'
+  | 'rules-unknown'
   // provenValue, State
   | 'value-unproven'
   | 'sqlite-missing'
@@ -58,6 +59,7 @@ const sentences: Record<ClientErrorCode, string> = {
   'connect-timeout': 'not enough replicas could be reached in time',
   'epoch-fork':
     'replicas prove two histories with keys of an epoch that has ended; give the epochs of a replica that you trust',
+  'rules-unknown': 'the network has switched to rules that this version does not know; install a later version',
   'recovery-unknown':
     'operators have recovered this network after a loss of state; ask them for the hash of the recovery, and give it as one of `recoveries`',
   'value-unproven': 'the proof does not show this value for this key; check the key, or ask another replica',

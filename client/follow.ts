@@ -223,6 +223,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#chain.restart();
     this.#avoided.add(link.id);
     source.close();
+    // [VER-8] Every source would send the same proof.
+    if (code === 'rules-unknown') return this.fail(new ClientError(code));
     if (judgement === 'suspect') link.suspect(code);
     if (judgement === 'distrust') link.distrust(code);
     if (this.#end === null) this.#choose(performance.now());

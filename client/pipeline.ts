@@ -434,10 +434,9 @@ export class Pipeline {
     this.schedule();
   }
 
-  close(): void {
+  close(error: ClientError): void {
     this.#closed = true;
     clearTimeout(this.#pauseTimer);
-    const error = new ClientError('closed');
     for (const bundle of [...this.#flight.values()]) {
       this.#settle(bundle);
       for (const waiter of bundle.batch.waiters) waiter.failed(error);

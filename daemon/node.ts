@@ -15,6 +15,7 @@ import type { EpochEnd } from '../protocol/core.ts';
 import { epochOf } from '../protocol/engine/begin-epoch.ts';
 import { addressOf, givenByConfig } from '../protocol/epoch/address.ts';
 import { type EpochDocument, genesisOf } from '../protocol/epoch/document.ts';
+import { knowsRules } from '../protocol/epoch/rules.ts';
 import { tracesIn } from '../protocol/pbft/quarantine.ts';
 import type { EpochChain } from '../protocol/verify/verify.ts';
 import type { NodeConfig } from './config.ts';
@@ -29,7 +30,7 @@ import {
 } from './epochs/epoch-run.ts';
 import { EpochScout, knownAddresses } from './epochs/epoch-scout.ts';
 import { addEpoch, EpochOver, keepEpochs, writeEpochs } from './epochs/epochs.ts';
-import { forkedHistory } from './epochs/history-error.ts';
+import { forkedHistory, unknownRules } from './epochs/history-error.ts';
 import { guardOf, type OwnKey, openLatestGuard, openSpare, placeIn } from './epochs/node-keys.ts';
 import { openNodeLog } from './epochs/own-log.ts';
 import { EvidenceBook } from './evidence/evidence.ts';
@@ -216,6 +217,7 @@ export class MemberNode {
       head: () => this.#replica.head(),
       forked: (height) => this.#fail(forkedHistory(own.epoch, height)),
       learnt: () => writeEpochs(config.epochsFile, epochs, first),
+      outgrown: (epoch) => this.#fail(unknownRules(epoch)),
       behind: () => this.#end('behind'),
       logger,
     });
@@ -227,6 +229,11 @@ export class MemberNode {
   async #enterEpoch(end: EpochEnd, written: Promise<boolean>): Promise<void> {
     const { config, keys, guards, epochs, logger } = this.#parts;
     const { next } = end;
+    // [VER-8] A later build goes on from the last block, so wait until that is written.
+    if (!knowsRules(next)) {
+      if (await written) throw unknownRules(next);
+      return;
+    }
     const place = placeIn(next, config, keys);
     if ('refused' in place) {
       if (!(await written)) return;

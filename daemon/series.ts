@@ -123,6 +123,11 @@ export const seriesTable = {
   synod_transport_throttled_total: { type: 'counter', help: 'Times a flood was throttled.', labels: ['lane'] },
   synod_transport_dials_total: { type: 'counter', help: 'Attempts to connect to a peer.', labels: ['lane'] },
   synod_transport_disconnects_total: { type: 'counter', help: 'Connections to a peer that ended.', labels: ['peer'] },
+  synod_build_info: {
+    type: 'gauge',
+    help: 'Always 1. The labels give the version, its formats and the highest rules that it knows.',
+    labels: ['version', 'wire_min', 'wire_max', 'log', 'rules'],
+  },
   synod_transport_punished_total: { type: 'counter', help: 'Peers cut off for a broken rule.', labels: ['peer'] },
   synod_transport_overloads_total: { type: 'counter', help: 'Times the bulk lanes were not read for overload.' },
   synod_transport_peers_connected: { type: 'gauge', help: 'Peers with a vote lane.' },

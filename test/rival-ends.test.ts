@@ -151,6 +151,7 @@ t.test(
       const { header, hash } = world.blocks[height - 1]!.block;
       const found = new Promise<string>((resolve) => {
         const scout = new EpochScout({
+          outgrown: () => t.fail('the rules are known'),
           own: truth.documents[0]!,
           epochs,
           addresses: () => [node!.url],

@@ -5,7 +5,7 @@ import { concat } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { asEpoch } from '../protocol/base/types.ts';
 import { encodePayload, frameSigningBytes } from '../protocol/wire/codec.ts';
-import { Handshake, type HandshakeMessage, type HandshakeStep } from '../protocol/wire/handshake.ts';
+import { Handshake, type HandshakeMessage, type HandshakeStep, transcript } from '../protocol/wire/handshake.ts';
 import * as fx from './support/wire-fixtures.ts';
 
 const bin = (length: number) => new Uint8Array(length);
@@ -172,19 +172,57 @@ t.test('WIRE-13 WIRE-14: no message of one handshake is valid in another', async
   t.equal(outcome(twice.b.machine.receive(twice.helloA)), 'handshake-order', 'a second hello');
   const early = side('replica', 'responder', r1);
   t.equal(outcome(early.machine.receive(twice.helloA)), 'handshake-order', 'before the start');
-  const newer = side('replica', 'responder', r1);
-  newer.machine.start();
-  const hello = {
-    kind: 'hello',
-    protocol: 1,
-    chainId: fx.chainId,
-    epoch: fx.epoch,
-    role: 'replica',
-    nonce: bin(32),
-  } as const;
-  t.equal(outcome(newer.machine.receive(seal(hello, r0))), 'handshake-protocol');
   const torn = side('replica', 'responder', r1);
   torn.machine.start();
   t.equal(outcome(torn.machine.receive({ ...twice.helloA, payload: bin(3) })), 'payload-malformed');
   t.strictSame(torn.machine.start(), [], 'one start only');
+});
+
+const speaking = (at: 'initiator' | 'responder', wireMin: number, wireMax: number): Side =>
+  side('replica', at, fx.replicas[at === 'initiator' ? 0 : 1]!, { build: { version: at, wireMin, wireMax, rules: 1 } });
+
+t.test('VER-1: both ends choose the highest common format', async (t) => {
+  for (const [min, max, wire] of [
+    [1, 2, 2],
+    [3, 3, 3],
+    [1, 9, 4],
+    [4, 5, 4],
+  ] as const)
+    t.has(run(speaking('initiator', min, max), speaking('responder', 2, 4)), {
+      initiator: { wire, build: { version: 'responder' } },
+      responder: { wire, build: { version: 'initiator' } },
+    });
+  for (const [min, max] of [
+    [1, 1],
+    [5, 6],
+    [4, 2],
+  ] as const)
+    t.equal(run(speaking('initiator', min, max), speaking('responder', 2, 4)).responder, 'handshake-version');
+});
+
+t.test('VER-2 VER-3: unknown fields of a hello are signed, and a refusal waits for the proof', async (t) => {
+  for (const isCovered of [true, false]) {
+    const [a, b] = [speaking('initiator', 7, 8), speaking('responder', 1, 1)];
+    b.machine.start();
+    const plain = seal(a.machine.start()[0]!, a.key);
+    // One more field in the array: [1, [2]].
+    const payload = Uint8Array.of(plain.payload[0]! + 1, ...plain.payload.subarray(1), 0x92, 1, 0x91, 2);
+    const step = b.machine.receive({
+      ...plain,
+      payload,
+      signature: a.key.sign(frameSigningBytes(fx.chainId, 'hello', payload)),
+    });
+    if ('refused' in step) throw new Error(step.refused);
+    const hash = transcript(fx.sha256, 1, {
+      chainId: fx.chainId,
+      initiatorKey: a.key.publicKey,
+      responderKey: b.key.publicKey,
+      initiatorHello: isCovered ? payload : plain.payload,
+      responderHello: encodePayload(step.send[0]!),
+    });
+    const end = b.machine.receive(seal({ kind: 'auth', transcript: hash }, a.key));
+    if (isCovered)
+      t.has(end, { refused: 'handshake-version', proved: { send: [{ kind: 'auth' }], peer: { replica: 0 } } });
+    else t.strictSame(end, { refused: 'handshake-transcript' });
+  }
 });

@@ -798,6 +798,9 @@ const bounds: readonly Bound[] = [
   ['hello', 2, [0, max], [null]],
   ['hello', 3, [1, 2], [0, 3]],
   ['hello', 4, [bin(32)], [bin(31), bin(33)]],
+  ['hello', 5, [0, max], [null]],
+  ['hello', 6, [0, max], [null]],
+  ['hello', 7, ['', '1'.repeat(64)], ['1'.repeat(65), '1\n']],
   ['auth', 0, [bin(32)], [bin(31), bin(33)]],
   ['rekey', 0, [0, max], [null]],
   ['rekey', 1, [bin(32)], [bin(31), bin(33)]],
@@ -833,7 +836,11 @@ t.test('WIRE-8: every field at its limit passes, beyond it is refused', async (t
     if (kind === 'submit') continue;
     const values = valuesOf(kind);
     const code = (got: object) => ('refused' in got ? got.refused : 'accepted');
-    t.equal(code(decode(kind, [...values, null])), 'payload-malformed', `${kind} with one field more`);
+    t.equal(
+      code(decode(kind, [...values, null])),
+      kind === 'hello' ? 'accepted' : 'payload-malformed',
+      `${kind} with one field more`,
+    );
     if (values.length > 0)
       t.equal(code(decode(kind, values.slice(0, -1))), 'payload-malformed', `${kind} with one field less`);
     t.equal(code(decodePayload(kind, encodeMsgpack(null), fx.wire)), 'payload-malformed', `${kind} that is nil`);

@@ -116,7 +116,13 @@ export function planOf(
     catchUp: successor === null || isRecovery ? [] : catchUpsOf(epoch, successor, standings, later),
     refusals,
     live,
-    warnings: successor === null ? refusedWarnings(refusals) : warningsOf(epoch, successor, f, live),
+    warnings:
+      successor === null
+        ? refusedWarnings(refusals)
+        : [
+            ...warningsOf(epoch, successor, f, live),
+            ...control.body.changes.flatMap((change) => rulesWarnings(change, f)),
+          ],
   };
 }
 
@@ -281,6 +287,15 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
   if (operators - need < 1)
     warnings.push('the next change will need every operator: one lost operator key ends all changes');
   return warnings;
+}
+
+function rulesWarnings(change: Change, f: number): string[] {
+  if (change.change !== 'set-rules') return [];
+  const { rules, behind } = change;
+  return [
+    `this cannot be undone: replicas, clients and verifiers that do not know rules ${rules} will stop`,
+    ...(behind.length === 0 ? [] : [`until the upgrade of ${list(behind)}, ${f - behind.length} more may fail`]),
+  ];
 }
 
 /** Explains refusal codes that are not obvious. */

@@ -4,6 +4,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { native } from '../../crypto/native.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
+import { unknownRules } from '../epochs/history-error.ts';
 import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../proofs/epochs-file.ts';
 import { Complaint, EXIT } from './errors.ts';
 
@@ -16,6 +17,7 @@ export function loadEpochs(genesis: Genesis, file: string | undefined): EpochCha
       ? { refused: 'epochs-file-malformed', problem: `${size} bytes` }
       : decodeEpochsFile(readFileSync(file), genesis);
   if (chain instanceof EpochChain) return chain;
+  if ('beyond' in chain) throw unknownRules(chain.beyond);
   throw new Complaint({
     code: chain.refused,
     sentence: `not proved: ${file}: ${chain.problem}`,

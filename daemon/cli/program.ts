@@ -1,7 +1,7 @@
 // The command line as a whole: the list of commands, help, version, and the one place where errors become sentences.
 
 import { Command } from 'commander';
-import { version } from '../version.ts';
+import { buildInWords, formats, version } from '../version.ts';
 import { EXIT, explainError } from './errors.ts';
 import { installPipeHandling, ReaderGone } from './output.ts';
 
@@ -70,7 +70,7 @@ export async function run(args: readonly string[]): Promise<number> {
 async function program(first: string | undefined): Promise<Command> {
   const all = new Command('synod')
     .description('A Byzantine-tolerant Paxos daemon: a replicated log, with proofs anyone can check offline.')
-    .version(version(), '-V, --version')
+    .version(buildInWords({ version: version(), ...formats }), '-V, --version')
     .showHelpAfterError(false)
     .configureHelp({ showGlobalOptions: false })
     .addHelpText(

@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
+import { unknownRules } from '../epochs/history-error.ts';
 import { decodeEpochsFile } from '../proofs/epochs-file.ts';
 
 /** More than the largest piece of evidence: two new-views of 128 members. */
@@ -10,8 +11,22 @@ const fileBytesMax = 4 << 20;
 
 const named = z.object({ replica: z.int(), name: z.string() });
 
+export const rulesSchema = z.object({
+  active: z.int().nullable(),
+  statement: z.object({
+    publicKey: z.string().regex(/^[0-9a-f]{64}$/),
+    known: z.int().min(1),
+    signature: z.string().regex(/^[0-9a-f]{128}$/),
+  }),
+});
+
 const statusSchema = z.object({
-  node: named.extend({ version: z.string(), startedAt: z.number() }),
+  node: named.extend({
+    version: z.string(),
+    startedAt: z.number(),
+    formats: z.object({ wireMin: z.int(), wireMax: z.int(), log: z.int(), rules: z.int() }).optional(),
+  }),
+  rules: rulesSchema.optional(),
   chain: z.object({ chainId: z.string() }),
   ready: z.boolean(),
   epoch: z.int().default(0),
@@ -61,12 +76,14 @@ export async function fetchWitness(base: string, timeoutMs: number): Promise<rea
   return files;
 }
 
-/** Returns the epochs that a replica can prove. Null if the answer is missing or invalid. */
+/** Returns the epochs that a replica can prove. Null if the answer is missing or invalid. @throws HistoryError rules-unknown */
 export async function fetchEpochs(base: string, genesis: Genesis, timeoutMs: number): Promise<EpochChain | null> {
   const bytes = await fetchBytes(`${base}/v1/epochs`, timeoutMs);
   if (bytes === null) return null;
   const epochs = decodeEpochsFile(bytes, genesis);
-  return epochs instanceof EpochChain ? epochs : null;
+  if (epochs instanceof EpochChain) return epochs;
+  if (epochs.beyond !== undefined) throw unknownRules(epochs.beyond);
+  return null;
 }
 
 /** Returns the longest epoch chain. Every proof is verified, so the source does not matter. */

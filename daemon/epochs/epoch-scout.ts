@@ -14,6 +14,7 @@ import { EpochChain } from '../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 import { readEpochs, writeEpochs } from './epochs.ts';
+import { unknownRules } from './history-error.ts';
 
 /** The timeout for each step of a query. */
 const answerMsMax = 3_000;
@@ -41,6 +42,8 @@ export interface ScoutParts {
   readonly behind: () => void;
   /** [EPO-32] This replica has decided a block that is not in the history that ended the epoch. Called once. */
   readonly forked: (height: Height) => void;
+  /** [VER-8] Called once if a later epoch is proved, and this build does not know its rules. */
+  readonly outgrown: (epoch: EpochDocument) => void;
   readonly logger: Logger;
 }
 
@@ -76,6 +79,7 @@ export class EpochScout {
     const { isLonely, own, epochs, head, behind, forked, logger } = this.#parts;
     const { height, hash } = head();
     if (epochs.rulesOut({ epoch: own.epoch, height, hash })) return forked(height);
+    if (epochs.beyond !== null) return this.#parts.outgrown(epochs.beyond);
     if (!isLonely()) {
       this.#pauseMs = pauseMsMin;
       this.#stuckAt = null;
@@ -165,6 +169,7 @@ export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logge
   const before = epochs.last.epoch;
   const ask = async (url: string) => sayUnknownRecovery(url, await askAt(url, epochs), logger);
   await Promise.all(knownAddresses(epochs, config.peers.values()).map(ask));
+  if (epochs.beyond !== null) throw unknownRules(epochs.beyond);
   if (epochs.last.epoch === before) return;
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
   await writeEpochs(config.epochsFile, epochs, genesis);

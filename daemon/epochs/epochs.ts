@@ -17,7 +17,7 @@ import { writeWhole } from '../../storage/files.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { Logger } from '../ports.ts';
 import { decodeEpochsFile, encodeEpochsFile } from '../proofs/epochs-file.ts';
-import { forkedHistory } from './history-error.ts';
+import { forkedHistory, unknownRules } from './history-error.ts';
 
 /** [EPO-32] The epoch of the log has ended. The replica follows the others to this one before it votes. */
 export class EpochOver extends Error {
@@ -78,7 +78,7 @@ export function addEpoch(chain: EpochChain, { next, link: { certificate, ...link
     logger.warn({ epoch: next.epoch }, 'this epoch is not added to those that are served');
 }
 
-/** Returns null if the file is missing or invalid. */
+/** Returns null if the file is missing or invalid. @throws HistoryError rules-unknown */
 export async function readEpochs(path: string, genesis: Genesis, logger: Logger): Promise<EpochChain | null> {
   let bytes: Bytes;
   try {
@@ -89,6 +89,7 @@ export async function readEpochs(path: string, genesis: Genesis, logger: Logger)
   }
   const chain = decodeEpochsFile(bytes, genesis);
   if (chain instanceof EpochChain) return chain;
+  if (chain.beyond !== undefined) throw unknownRules(chain.beyond);
   logger.warn({ path, code: chain.refused, problem: chain.problem }, 'the epochs file is invalid');
   return null;
 }

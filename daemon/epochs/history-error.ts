@@ -1,8 +1,11 @@
-// [EPO-30] Two histories of one epoch are signed, and a node cannot go on before an operator has looked at it.
+// A node cannot go on without its operator: [EPO-30] two histories of one epoch are signed, or [VER-8] an epoch has unknown rules.
+
+import { thisBuild } from '../../protocol/base/versions.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 
 export class HistoryError extends Error {
   override readonly name = 'HistoryError';
-  readonly code: 'history-fork' | 'epoch-fork';
+  readonly code: 'history-fork' | 'epoch-fork' | 'rules-unknown';
   /** Advice for the operator. */
   readonly remedy: string;
 
@@ -27,4 +30,12 @@ export const unknownHistory = (epochsFile: string): HistoryError =>
     'epoch-fork',
     'two histories are signed with keys of an epoch that has ended, and nothing here says which one is right',
     `The log names the nodes that report a different history. Put the epochs of a replica that you trust (GET /v1/epochs) at ${epochsFile}, take nodes that disagree out of \`peers\` and \`sources\`, and start again.`,
+  );
+
+/** The error for an epoch whose rules this build does not know. */
+export const unknownRules = ({ epoch, rules }: EpochDocument): HistoryError =>
+  new HistoryError(
+    'rules-unknown',
+    `epoch ${epoch} has rules ${rules}, and this version knows rules up to ${thisBuild.rules}`,
+    'Install a version that knows these rules (`synod --version`), and start again. The data needs no repair.',
   );

@@ -24,7 +24,7 @@ import { DiskWatch } from '../services/disk.ts';
 import { type NodeContext, openContext, openServices } from '../services/services.ts';
 import { SpentBytes } from '../transport/minor-gc.ts';
 import { keepEpochs, writeEpochs } from './epochs.ts';
-import { forkedHistory, unknownHistory } from './history-error.ts';
+import { forkedHistory, unknownHistory, unknownRules } from './history-error.ts';
 import { hasGuard, type OwnKey } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { openNodeLog } from './own-log.ts';
@@ -236,6 +236,7 @@ async function learnAll({ observer, learnt, config, genesis, epochs, signer, log
     if (forks.some((fork) => fork !== null) && observer.height === 0 && before === 0)
       throw unknownHistory(config.epochsFile);
   }
+  if (epochs.beyond !== null) throw unknownRules(epochs.beyond);
   if (other > 0 && other >= same) throw unknownHistory(config.epochsFile);
   if (epochs.last.epoch > before) await learnt();
 }

@@ -6,6 +6,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogPosition, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { epochOf } from '../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
+import { knowsRules } from '../../protocol/epoch/rules.ts';
 import { decodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
 import { isRefusal } from '../../protocol/wire/codec.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
@@ -16,7 +17,7 @@ import type { Logger } from '../ports.ts';
 import type { NodeContext } from '../services/services.ts';
 import { blocksUpTo } from './accepted-chain.ts';
 import { readEpochs } from './epochs.ts';
-import { forkedHistory } from './history-error.ts';
+import { forkedHistory, unknownRules } from './history-error.ts';
 
 /** The log keeps this many bytes of decided blocks in memory, for nodes that are slightly behind. */
 const RECENT_BYTES_MAX = 16 << 20;
@@ -67,7 +68,9 @@ export async function openOwnLog(
 async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLogOptions, 'floor'>): Promise<OwnLog> {
   const { log, recovered } = own;
   const { sha256 } = native;
-  const { epoch } = epochOf(sha256, genesis, recovered);
+  const document = epochOf(sha256, genesis, recovered);
+  if (!knowsRules(document)) throw unknownRules(document);
+  const { epoch } = document;
   const epochs = await readEpochs(config.epochsFile, genesis, logger);
   const end = epochs?.endOf(epoch);
   if (epochs === null || end?.recovery === undefined) return own;

@@ -77,7 +77,7 @@ export function routesOf(parts: RouteParts): readonly Route[] {
     get('/v1/status', [], () => json(200, statusForm(replica, node, draining()))),
     get('/v1/evidence', [], () => evidenceList(evidence)),
     get('/v1/evidence/{id}', [], (exchange) => evidenceFile(evidence, exchange)),
-    get('/v1/why', [], () => json(200, why.why())),
+    get('/v1/why', [], () => json(200, { ...why.why(), mismatches: node.mismatches?.() ?? [] })),
     get('/v1/explain/{place}', [], (exchange) => why.explain(exchange)),
     get('/v1/events', [], (exchange) => parts.events.answer(exchange)),
     ...proofRoutes(genesisDocument, epochs),

@@ -1,10 +1,12 @@
 // This replica's status, for people and probes: explain() with the members' names, and whether the replica is ready, or why not.
 
 import { toHex } from '../../crypto/bytes.ts';
-import type { ReplicaId } from '../../protocol/base/types.ts';
+import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import type { ReplicaPort } from '../ports.ts';
+import type { Mismatch } from '../transport/builds.ts';
+import { formats } from '../version.ts';
 import { diagnose } from '../why/diagnosis.ts';
 import { marginForm } from '../why/margin.ts';
 import { causeWords, speechOf, waitWords } from '../why/words.ts';
@@ -43,12 +45,20 @@ export function notReady(explanation: Explanation, genesis: Genesis, draining: b
 
 const namesOf = ({ members }: Genesis): string[] => members.map(({ name }) => name);
 
+export interface RulesStatus {
+  /** The rules of the current epoch. Null if this node lacks the epoch's proof. */
+  readonly active: number | null;
+  readonly statement: { readonly publicKey: string; readonly known: number; readonly signature: string };
+}
+
 export interface NodeInfo {
   readonly version: string;
   /** Milliseconds since 1970, when the process started. */
   readonly startedAt: number;
   /** The node's name, if it is an observer. */
   readonly observer?: string;
+  readonly rules?: (epoch: Epoch) => RulesStatus;
+  readonly mismatches?: () => readonly Mismatch[];
 }
 
 export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boolean) {
@@ -61,6 +71,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boole
     node: {
       ...(node.observer === undefined ? named(self) : { replica: self, name: node.observer, observer: true }),
       version: node.version,
+      formats,
       startedAt: node.startedAt,
       runtime: `node ${process.versions.node}`,
     },
@@ -70,6 +81,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boole
       protocol: genesis.protocol,
       members: genesis.members.map(({ id, name, publicKey }) => ({ replica: id, name, publicKey: toHex(publicKey) })),
     },
+    rules: node.rules?.(epoch),
     ready: reason === null,
     reason,
     epoch,

@@ -6,7 +6,7 @@ import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { domainTag, LayoutWriter } from '../../protocol/base/layout.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { EpochChain } from '../../protocol/verify/verify.ts';
+import { EpochChain, type EpochDocument } from '../../protocol/verify/verify.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 
 const tag = domainTag('synod-v1:epochs');
@@ -18,7 +18,7 @@ export function encodeEpochsFile(chainId: Bytes, links: readonly Bytes[]): Bytes
   return concat(tag, chainId, ...links.flatMap((link) => [new LayoutWriter(4).u32(link.length).done(), link]));
 }
 
-export type EpochsFileProblem = { readonly refused: string; readonly problem: string };
+export type EpochsFileProblem = { readonly refused: string; readonly problem: string; readonly beyond?: EpochDocument };
 
 /** [EPO-11] Returns the epochs that these bytes prove, or the problem. */
 export function decodeEpochsFile(bytes: Bytes, genesis: Genesis): EpochChain | EpochsFileProblem {
@@ -35,6 +35,13 @@ export function decodeEpochsFile(bytes: Bytes, genesis: Genesis): EpochChain | E
     if (length > EPOCH_PROOF_BYTES_MAX || at + length > bytes.length)
       return malformed('it ends in the middle of a record');
     const known = chain.add(bytes.subarray(at, at + length));
+    const { beyond } = chain;
+    if (beyond !== null)
+      return {
+        refused: 'rules-unknown',
+        problem: `epoch ${beyond.epoch} has rules ${beyond.rules}: install a later version`,
+        beyond,
+      };
     if ('refused' in known) return { refused: known.refused, problem: `epoch ${chain.last.epoch + 1}: ${known.field}` };
     at += length;
   }

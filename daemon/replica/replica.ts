@@ -221,6 +221,8 @@ export class Replica implements ReplicaPort, PeerEvents {
 
   #refused(from: ReplicaId, code: string, kind: string, what: 'frame' | 'message'): void {
     this.#parts.meter.count('synod_refusals_total', { code, kind });
+    // [VER-4] A later build may have sent this frame. It cost no signature check.
+    if (code === 'frame-version' || code === 'frame-kind-unknown') return;
     this.#parts.logger.warn({ peer: this.#nameOf(from), code, kind }, `refused a ${what}`);
     this.#transport?.punish(from, code, what === 'message');
   }

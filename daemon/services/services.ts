@@ -2,17 +2,21 @@
 // Attach a part that every node needs in `openServices`, and give it to `resources` for closing.
 
 import { mkdir } from 'node:fs/promises';
+import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { Epoch } from '../../protocol/base/types.ts';
+import { rulesOf, rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { AppService } from '../app/app-service.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { Reporter } from '../console/reporter.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
+import type { RulesStatus } from '../http/status.ts';
 import type { Logger, PeerEvents, ReplicaPort } from '../ports.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import { Transport, type TransportEpoch } from '../transport/peers.ts';
-import { version } from '../version.ts';
+import { formats, version } from '../version.ts';
 import type { DiskWatch } from './disk.ts';
 import { Resources } from './resources.ts';
 import { socketLimits } from './sockets.ts';
@@ -56,6 +60,13 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
   const { config, logger, metrics, resources } = context;
   const { replica, epochs, disk } = role;
   metrics.watch(replica);
+  metrics.gauge('synod_build_info', 1, {
+    version: version(),
+    wire_min: String(formats.wireMin),
+    wire_max: String(formats.wireMax),
+    log: String(formats.log),
+    rules: String(formats.rules),
+  });
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
   const limits = socketLimits(config, replica.genesis.members.length, logger);
   const app =
@@ -104,7 +115,13 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
         metrics,
         genesisDocument: context.document,
         epochs,
-        node: { version: version(), startedAt: Date.now(), ...observer },
+        node: {
+          version: version(),
+          startedAt: Date.now(),
+          ...observer,
+          rules: rulesStatus(role),
+          mismatches: () => transport.mismatches(),
+        },
         onError: (error, route) => logger.error({ route, error: String(error) }, 'the HTTP API failed to answer'),
       }),
     );
@@ -122,5 +139,19 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
       await finish?.();
       gateway.close();
     },
+  };
+}
+
+/** [VER-6] Signs once in each epoch, so that requests for the status cost no signatures. */
+function rulesStatus({ gateway, epochs }: Role): (epoch: Epoch) => RulesStatus {
+  let last: { readonly epoch: Epoch; readonly statement: RulesStatus['statement'] } | undefined;
+  return (epoch) => {
+    if (last?.epoch !== epoch) {
+      const known = formats.rules;
+      const signature = toHex(gateway.signStatement('hello', rulesPayload(epoch, known)));
+      last = { epoch, statement: { publicKey: toHex(gateway.publicKey()), known, signature } };
+    }
+    const document = epochs.at(epoch);
+    return { active: document === undefined ? null : rulesOf(document), statement: last.statement };
   };
 }

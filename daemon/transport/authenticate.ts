@@ -7,6 +7,7 @@ import type { Epoch, Hash, Member } from '../../protocol/base/types.ts';
 import { decodeFrame, encodeFrame } from '../../protocol/wire/frame.ts';
 import { encodeHandshakePayload, Handshake, type HandshakeMessage, type Peer } from '../../protocol/wire/handshake.ts';
 import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
+import { ownBuild } from '../version.ts';
 import { type Connection, closeCode } from './connection.ts';
 
 /** This replica's identity, and the members that it accepts. */
@@ -23,6 +24,8 @@ export interface Credentials {
   readonly key: Bytes;
   /** The guard's function for signing statements that are not votes. Returns 64 bytes. */
   readonly signStatement: (kind: string, payload: Bytes) => Bytes;
+  /** Called when the other end has proved its key and its build, even if that build is refused. */
+  readonly met?: (peer: Peer) => void;
   /** 32 bytes, fresh from the system's random source. */
   readonly nonce: () => Bytes;
 }
@@ -59,6 +62,7 @@ export function authenticate({
     members: members(),
     ...(isRetired === undefined ? {} : { isRetired }),
     role: 'replica',
+    build: ownBuild(),
     nonce: nonce(),
     expected,
   });
@@ -75,8 +79,10 @@ export function authenticate({
     const frame = decodeFrame(bytes);
     if ('refused' in frame) return refuse(frame.refused);
     const step = handshake.receive(frame);
+    const reached = 'refused' in step ? step.proved : step;
+    for (const message of reached?.send ?? []) connection.send(sealed(message, credentials));
+    if (reached?.peer) credentials.met?.(reached.peer);
     if ('refused' in step) return refuse(step.refused);
-    for (const message of step.send) connection.send(sealed(message, credentials));
     if (step.peer === null) return;
     connection.authenticated();
     connection.onFrame = () => {};

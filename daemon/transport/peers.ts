@@ -7,6 +7,7 @@ import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { Budget } from '../budget/budget.ts';
 import type { Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
+import { type Mismatch, RefusedBuilds } from './builds.ts';
 import type { ClientEvents, ClientSocket } from './client.ts';
 import { closeCode } from './connection.ts';
 import { Context } from './context.ts';
@@ -63,6 +64,7 @@ export class Transport implements PeerTransport {
   /** [EPO-24] Peers that joined or left at the last switch, until `meet` handles them. */
   #comers: readonly Peer[] = [];
   #leavers: readonly Peer[] = [];
+  readonly #builds: RefusedBuilds;
   #credentials: Credentials;
   #server: Server | undefined;
   #meeting: NodeJS.Timeout | undefined;
@@ -81,7 +83,8 @@ export class Transport implements PeerTransport {
     this.#config = config;
     const { meter, log, now = () => performance.now(), random = systemRandom } = config;
     this.#context = new Context({ options: { ...defaultOptions, ...config.options }, meter, log, now, random });
-    this.#credentials = credentialsOf(config);
+    this.#builds = new RefusedBuilds(this.#context);
+    this.#credentials = credentialsOf(config, this.#builds);
     this.#setPeers(config, [], true);
   }
 
@@ -115,6 +118,10 @@ export class Transport implements PeerTransport {
     for (const lane of lanes) peer.links[lane].cut(closeCode.punished, code);
   }
 
+  mismatches(): readonly Mismatch[] {
+    return this.#builds.among(this.#credentials.members());
+  }
+
   connectedPeers(): readonly ReplicaId[] {
     return [...this.#peers.values()].filter((peer) => peer.links.vote.isUp).map((peer) => peer.id);
   }
@@ -128,7 +135,7 @@ export class Transport implements PeerTransport {
     const late = this.#comers;
     this.#cutLeavers();
     const isSameKey = equalBytes(this.#credentials.key, epoch.credentials.key);
-    this.#credentials = credentialsOf(epoch);
+    this.#credentials = credentialsOf(epoch, this.#builds);
     const before = [...this.#peers.values()];
     this.#peers.clear();
     const kept = this.#setPeers(epoch, before, isSameKey);
@@ -303,9 +310,10 @@ export class Transport implements PeerTransport {
   }
 }
 
-const credentialsOf = ({ credentials }: TransportEpoch): Credentials => ({
+const credentialsOf = ({ credentials }: TransportEpoch, builds: RefusedBuilds): Credentials => ({
   ...credentials,
   nonce: () => randomBytes(32),
+  met: (peer) => builds.met(peer, credentials.members()),
 });
 
 const systemRandom = (): number => randomBytes(6).readUIntBE(0, 6) / 2 ** 48;

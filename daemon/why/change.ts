@@ -19,6 +19,8 @@ export function changeInWords(change: Change): string {
       return `member ${change.name}: ${change.operatorKey === null ? 'no operator' : `new operator key ${toHex(change.operatorKey)}`}`;
     case 'change-address':
       return `member ${change.name}: ${change.address === null ? 'no address' : `address ${change.address}`}`;
+    case 'set-rules':
+      return `rules ${change.rules}${change.behind.length === 0 ? '' : `, leaving behind ${change.behind.join(', ')}`}`;
     case 'set-parameter':
       return `parameter ${change.parameter} = ${change.value}`;
     case 'set-policy':

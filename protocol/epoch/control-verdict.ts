@@ -38,7 +38,7 @@ export function controlVerdict(
   return newKeyFlaw(remembering, epoch.chainId, control) === null ? 'sound' : 'invalid';
 }
 
-/** More than the signatures of one control transaction: 128 of operators and 32 of joins. */
+/** More than the signatures of one control transaction: 128 of operators, and 32 joins or 128 rules statements. */
 const MEMORY_ENTRIES = 512;
 
 const memories = new WeakMap<EpochDocument, SeenSignatures>();

@@ -12,8 +12,10 @@ import { ADDRESS_PATTERN, NAME_PATTERN, type Parameters, parameterNames } from '
 import { own } from '../wire/bytes.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
 import { Fields, MEMBERS_MAX, Problem } from '../wire/fields.ts';
+import { frameSigningBytes } from '../wire/frame.ts';
 import { CHANGES_MAX, CONTROL_BYTES_MAX, CONTROL_PAYLOAD_BYTES_MAX } from '../wire/limits.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
+import { type RulesStatement, rulesPayload } from './rules.ts';
 
 export type Change =
   /** Appends a member to the list. Its key must sign the change (`Join`). */
@@ -23,6 +25,13 @@ export type Change =
       readonly publicKey: Bytes;
       readonly operatorKey: Bytes | null;
       readonly address: string | null;
+    }
+  /** [VER-7] Switches later rules on. Every member has made a statement, or is named in `behind`. */
+  | {
+      readonly change: 'set-rules';
+      readonly rules: number;
+      readonly statements: readonly RulesStatement[];
+      readonly behind: readonly string[];
     }
   /** The ids of all later members decrease by one. */
   | { readonly change: 'remove-member'; readonly name: string }
@@ -107,6 +116,10 @@ function changeValue(change: Change): readonly WireValue[] {
   switch (change.change) {
     case 'add-member':
       return [change.change, change.name, change.publicKey, change.operatorKey, change.address];
+    case 'set-rules': {
+      const statements = change.statements.map(({ publicKey, known, signature }) => [publicKey, known, signature]);
+      return [change.change, change.rules, statements, change.behind];
+    }
     case 'remove-member':
       return [change.change, change.name];
     case 'replace-replica-key':
@@ -130,8 +143,8 @@ function changeValue(change: Change): readonly WireValue[] {
 export function decodeControlBody(payload: Bytes): ControlBody | WireRefusal {
   const decoded = decodeMsgpack(payload, {
     bytesMax: CONTROL_PAYLOAD_BYTES_MAX,
-    depthMax: 3,
-    valuesMax: 8 + 6 * CHANGES_MAX,
+    depthMax: 5,
+    valuesMax: 8 + 6 * CHANGES_MAX + 4 * MEMBERS_MAX,
   });
   if ('refused' in decoded) return refuse('payload-malformed', 'control', '', decoded.refused);
   const problem = new Problem();
@@ -154,6 +167,7 @@ const changeWords = [
   'replace-operator-key',
   'change-address',
   'set-parameter',
+  'set-rules',
   'set-policy',
   'set-protocol',
   'recover',
@@ -172,6 +186,17 @@ function readChange(fields: Fields): Change {
         publicKey: key('publicKey')(fields),
         operatorKey: fields.nullable(key('operatorKey')),
         address: address(),
+      };
+    case 'set-rules':
+      return {
+        change,
+        rules: fields.uint('rules'),
+        statements: fields.tuples('statements', { max: MEMBERS_MAX }, 3, (item) => ({
+          publicKey: item.owned('publicKey', 32),
+          known: item.uint('known'),
+          signature: item.owned('signature', 64),
+        })),
+        behind: fields.values('behind', { max: MEMBERS_MAX }, (item) => item.text('behind', NAME_PATTERN)),
       };
     case 'remove-member':
       return { change, name: name() };
@@ -275,15 +300,28 @@ export function operatorFlaw(crypto: Crypto, chainId: Hash, { digest, signatures
   return null;
 }
 
-/** Returns the first invalid join signature or inadmissible new key. */
+/** Returns the first invalid join, invalid rules statement or inadmissible new key. */
 export function newKeyFlaw(crypto: Crypto, chainId: Hash, { body, digest, joins }: Control): ControlFlaw | null {
   for (const [index, { publicKey, height, signature }] of joins.entries())
     if (!crypto.verify(publicKey, joinSigningBytes(chainId, digest, height), signature))
       return { refused: 'control-signature', field: `joins.${index}` };
   for (const [index, change] of body.changes.entries()) {
+    if (
+      change.change === 'set-rules' &&
+      !change.statements.every((each) => isStated(crypto, chainId, body.epoch, each))
+    )
+      return { refused: 'control-signature', field: `changes.${index}.statements` };
     const keys = ['publicKey' in change ? change.publicKey : null, 'operatorKey' in change ? change.operatorKey : null];
     for (const key of keys)
       if (key !== null && crypto.admitKey(key) !== 'ok') return { refused: 'control-key', field: `changes.${index}` };
   }
   return null;
 }
+
+/** [VER-6] True if the key made this statement in this epoch. */
+export const isStated = (
+  crypto: Crypto,
+  chainId: Hash,
+  epoch: Epoch,
+  { publicKey, known, signature }: RulesStatement,
+): boolean => crypto.verify(publicKey, frameSigningBytes(chainId, 'hello', rulesPayload(epoch, known)), signature);

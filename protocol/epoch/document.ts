@@ -22,8 +22,9 @@ import {
 import { genesisBlock } from '../chain/genesis-block.ts';
 import { Fields, MEMBERS_MAX, Problem } from '../wire/fields.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
+import { type HasRules, rulesField } from './rules.ts';
 
-export interface EpochDocument {
+export interface EpochDocument extends HasRules {
   readonly chainId: Hash;
   readonly epoch: Epoch;
   /** The last block of the previous epoch, or the genesis block for epoch 0. */
@@ -38,7 +39,6 @@ export interface EpochDocument {
 }
 
 const tag = domainTag('synod-v1:epoch');
-const VERSION = 1;
 const DOCUMENT_FIELDS = 9;
 const MEMBER_FIELDS = 4;
 /** Exceeds the largest document: 128 members, each with a name, two keys and an address of 480 characters. */
@@ -69,6 +69,7 @@ export function epochDocument(sha256: Sha256, fields: Omit<EpochDocument, 'hash'
 export const encodeEpoch = (document: EpochDocument): Bytes => encodeFields(document);
 
 function encodeFields({
+  rules = 1,
   chainId,
   epoch,
   start,
@@ -78,7 +79,7 @@ function encodeFields({
   policy,
 }: Omit<EpochDocument, 'hash'>): Bytes {
   return encodeMsgpack([
-    VERSION,
+    rules,
     chainId,
     epoch,
     start.height,
@@ -108,7 +109,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   if ('refused' in decoded) return refuse('payload-malformed', 'epoch', '', decoded.refused);
   const problem = new Problem();
   const fields = Fields.of(decoded.value, DOCUMENT_FIELDS, '', problem);
-  fields.uint('version', VERSION, VERSION);
+  const rules = fields.uint('rules', Number.MAX_SAFE_INTEGER, 1);
   const chainId = fields.hash('chainId');
   const epoch = asEpoch(fields.uint('epoch', Number.MAX_SAFE_INTEGER, 1));
   const start = { height: fields.height('start.height', 1), hash: fields.hash('start.hash') };
@@ -126,6 +127,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
     parameterNames.map((name, i) => [name, values[i] ?? parameterDefaults[name]]),
   ) as unknown as Parameters;
   const document: EpochDocument = {
+    ...rulesField(rules),
     chainId,
     epoch,
     start,

@@ -10,6 +10,7 @@ import { parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
 import { type Change, type Control, recoveryIn } from './control.ts';
 import { type EpochDocument, epochDocument, signaturesNeeded } from './document.ts';
+import { rulesField, rulesOf } from './rules.ts';
 
 /** Stable codes, explained in docs/wire.md. */
 export type ControlCode =
@@ -26,6 +27,8 @@ export type ControlCode =
   | 'control-parameter'
   | 'control-policy'
   | 'control-protocol-unknown'
+  | 'control-rules'
+  | 'control-rules-unconfirmed'
   | 'control-nothing'
   | 'control-too-many-leave'
   | 'control-join-missing'
@@ -45,7 +48,7 @@ export interface ControlRefusal {
 export const JOIN_INTERVALS_MAX = 16;
 
 /** The next epoch, without its starting block. */
-export type Successor = Pick<EpochDocument, 'protocol' | 'members' | 'parameters' | 'policy'>;
+export type Successor = Pick<EpochDocument, 'protocol' | 'members' | 'parameters' | 'policy' | 'rules'>;
 
 /**
  * [EPO-7] Returns the next epoch if this control transaction is valid at `height`, otherwise a refusal. If `height` is null, the rules
@@ -90,11 +93,12 @@ export function judgeAuthority(epoch: EpochDocument, control: Control, height: H
 export function nextEpoch(
   sha256: Sha256,
   epoch: EpochDocument,
-  { protocol, members, parameters, policy }: Successor,
+  { protocol, members, parameters, policy, rules }: Successor,
   start: { readonly height: Height; readonly hash: Hash },
 ): EpochDocument {
   const { chainId } = epoch;
   return epochDocument(sha256, {
+    ...rulesField(rules),
     chainId,
     epoch: asEpoch(epoch.epoch + 1),
     start,
@@ -168,6 +172,7 @@ type Draft = { -readonly [K in keyof Successor]: Successor[K] };
 
 function successorOf(epoch: EpochDocument, control: Control, height: Height | null): Successor | ControlRefusal {
   const draft: Draft = {
+    ...rulesField(epoch.rules),
     protocol: epoch.protocol,
     members: [...epoch.members],
     parameters: epoch.parameters,
@@ -176,6 +181,8 @@ function successorOf(epoch: EpochDocument, control: Control, height: Height | nu
   const isRecovery = recoveryIn(control.body) !== null;
   for (const [index, change] of control.body.changes.entries()) {
     if (isRecovery && index === 0) continue;
+    if (change.change === 'set-rules' && control.body.changes.length > 1)
+      return refuse('control-rules', `changes.${index}`, 'a change of the rules must be the only change');
     const refused = apply(draft, change, `changes.${index}`);
     if (refused !== null) return refused;
   }
@@ -211,6 +218,8 @@ function apply(draft: Draft, change: Change, at: string): ControlRefusal | null 
       return replace(draft, change.name, at, ({ address: _, ...member }) => [
         change.address === null ? member : { ...member, address: change.address },
       ]);
+    case 'set-rules':
+      return raiseRules(draft, change, at);
     case 'set-parameter':
       draft.parameters = { ...draft.parameters, [change.parameter]: change.value };
       return null;
@@ -231,6 +240,31 @@ function apply(draft: Draft, change: Change, at: string): ControlRefusal | null 
     default:
       return unreachable(change);
   }
+}
+
+/** [VER-7] The verdict must not depend on the rules that this build knows, or builds would disagree about one block. */
+function raiseRules(
+  draft: Draft,
+  { rules, statements, behind }: Extract<Change, { change: 'set-rules' }>,
+  at: string,
+): ControlRefusal | null {
+  if (rules <= rulesOf(draft))
+    return refuse('control-rules', `${at}.rules`, `rules only rise, and this epoch has rules ${rulesOf(draft)}`);
+  const stranger = behind.find((name) => !draft.members.some((member) => member.name === name));
+  if (stranger !== undefined) return refuse('control-name-unknown', `${at}.behind`, `${stranger} is not a member`);
+  const { f } = quorumsOf(draft);
+  if (behind.length > f)
+    return refuse('control-too-many-leave', `${at}.behind`, `${behind.length} are left behind; at most ${f} may be`);
+  const ready = new Set(statements.filter(({ known }) => known >= rules).map(({ publicKey }) => toHex(publicKey)));
+  const missing = draft.members.filter(({ name, publicKey }) => !ready.has(toHex(publicKey)) && !behind.includes(name));
+  if (missing.length > 0) {
+    const names = missing.map(({ name }) => name).join(', ');
+    return refuse('control-rules-unconfirmed', `${at}.statements`, `no statement for rules ${rules} from ${names}`);
+  }
+  if (statements.length + behind.length !== draft.members.length)
+    return refuse('control-rules', `${at}.statements`, 'each member must appear exactly once');
+  draft.rules = rules;
+  return null;
 }
 
 function replace(draft: Draft, name: string, at: string, by: (member: Member) => Member[]): ControlRefusal | null {
@@ -314,5 +348,5 @@ function same(epoch: EpochDocument, draft: Draft): boolean {
       Object.entries(parameters).sort(),
       policy.signatures,
     ]);
-  return shape(epoch) === shape(draft);
+  return epoch.rules === draft.rules && shape(epoch) === shape(draft);
 }

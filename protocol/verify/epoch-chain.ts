@@ -14,6 +14,7 @@ import type { SignedBundle } from '../chain/bundle.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import { type Control, controlFlaw, decodeControl, isControl, recoveryIn } from '../epoch/control.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
+import { knowsRules } from '../epoch/rules.ts';
 import { judgeControl, judgeRecovery, nextEpoch } from '../epoch/successor.ts';
 import { own } from '../wire/bytes.ts';
 import { CERTIFICATE_FIELDS, CERTIFICATE_VALUES_MAX, certificateValue, readCertificate } from '../wire/certificate.ts';
@@ -85,6 +86,7 @@ export class EpochChain {
   readonly #documents: EpochDocument[];
   readonly #links: Bytes[] = [];
   readonly #spans: GrowingSpan[] = [];
+  #beyond: EpochDocument | null = null;
 
   constructor({ genesis, crypto, seen }: { genesis: Genesis; crypto: Crypto; seen?: Seen | undefined }) {
     this.#crypto = crypto;
@@ -98,6 +100,11 @@ export class EpochChain {
   /** The latest epoch that is known. */
   get last(): EpochDocument {
     return this.#documents.at(-1)!; // epoch 0 is always there
+  }
+
+  /** [VER-8] The epoch after `last`, if it is proved but has rules that this build does not know. */
+  get beyond(): EpochDocument | null {
+    return this.#beyond;
   }
 
   /** The encoded epoch proofs, in order. The genesis document is enough to verify them. */
@@ -172,6 +179,10 @@ export class EpochChain {
     if ('refused' in next) return next;
     const known = this.#documents[next.epoch];
     if (known === undefined) {
+      if (!knowsRules(next)) {
+        this.#beyond = next;
+        return refuseVerify('rules-unknown', 'epoch-link', 'control.rules');
+      }
       this.#push(next, own(bytes), header, recoveryOf(this.#crypto.sha256, link.control)?.control.digest);
       return next;
     }

@@ -75,6 +75,7 @@ export type VerifyCode =
   | 'epoch-control'
   | 'epoch-fork'
   | 'recovery-unknown'
+  | 'rules-unknown'
   | 'place-unproven'
   | 'history-fork';
 

@@ -15,19 +15,21 @@ import type { Crypto } from '../../crypto/provider.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import { asHash, type Epoch, type Hash, type Member, type ReplicaId } from '../base/types.ts';
+import { type Build, commonWire, thisBuild, VERSION_PATTERN } from '../base/versions.ts';
 import { Fields, Problem } from './fields.ts';
 import { type Frame, frameSigningBytes } from './frame.ts';
 import type { HandshakeKind } from './kinds.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
 
-export const PROTOCOL_VERSION = 2;
+const HELLO_FIELDS = 8;
+/** [VER-2] These limits leave room for the fields that later builds append to a hello. */
+const LIMITS = { bytesMax: 1024, depthMax: 4, valuesMax: 64 };
 
 export type PeerRole = 'replica' | 'client';
 
 export interface Hello {
   readonly kind: 'hello';
-  /** The version of the messages after the handshake. */
-  readonly protocol: number;
+  readonly build: Build;
   readonly chainId: Hash;
   /** The sender's epoch. A difference does not close the connection, because the lagging side must catch up. */
   readonly epoch: Epoch;
@@ -56,7 +58,7 @@ export type HandshakeMessage = Hello | Auth | Rekey;
 export type HandshakeCode =
   | WireRefusal['refused']
   | 'handshake-order'
-  | 'handshake-protocol'
+  | 'handshake-version'
   | 'handshake-chain'
   | 'handshake-self'
   | 'handshake-not-a-member'
@@ -73,12 +75,21 @@ export const sessionTag = domainTag('synod-v1:session');
 export function encodeHandshakePayload(message: HandshakeMessage): Bytes {
   if (message.kind === 'auth') return encodeMsgpack([message.transcript]);
   if (message.kind === 'rekey') return encodeMsgpack([message.epoch, message.transcript]);
-  const { protocol, chainId, epoch, role, nonce } = message;
-  return encodeMsgpack([protocol, chainId, epoch, numberOfRole[role], nonce]);
+  const { build, chainId, epoch, role, nonce } = message;
+  return encodeMsgpack([
+    build.wireMin,
+    chainId,
+    epoch,
+    numberOfRole[role],
+    nonce,
+    build.wireMax,
+    build.rules,
+    build.version,
+  ]);
 }
 
 export function decodeHandshakePayload(kind: HandshakeKind, payload: Bytes): HandshakeMessage | WireRefusal {
-  const decoded = decodeMsgpack(payload, { bytesMax: 128, depthMax: 1, valuesMax: 6 });
+  const decoded = decodeMsgpack(payload, LIMITS);
   if ('refused' in decoded) return refuse('payload-malformed', kind, '', decoded.refused);
   const problem = new Problem();
   const message = readers[kind](decoded.value, problem);
@@ -97,14 +108,15 @@ function readAuth(value: Parameters<typeof Fields.of>[0], problem: Problem): Aut
 }
 
 function readHello(value: Parameters<typeof Fields.of>[0], problem: Problem): Hello {
-  const f = Fields.of(value, 5, '', problem);
+  const f = Fields.of(Array.isArray(value) ? value.slice(0, HELLO_FIELDS) : value, HELLO_FIELDS, '', problem);
+  const wireMin = f.uint('wireMin');
   return {
     kind: 'hello',
-    protocol: f.uint('protocol'),
     chainId: f.hash('chainId'),
     epoch: f.epoch('epoch'),
     role: f.uint('role', 2, 1) === 1 ? 'replica' : 'client',
     nonce: f.owned('nonce', 32),
+    build: { wireMin, wireMax: f.uint('wireMax'), rules: f.uint('rules'), version: f.text('version', VERSION_PATTERN) },
   };
 }
 
@@ -148,6 +160,8 @@ export interface HandshakeOptions {
   readonly members: readonly Member[] | null;
   /** True if a key belonged to a member in an earlier epoch. Such a key is refused with its own code. Default: false. */
   readonly isRetired?: (key: Bytes) => boolean;
+  /** Default: `thisBuild`. */
+  readonly build?: Build | undefined;
   /** Whether this side opened the connection. */
   readonly side: 'initiator' | 'responder';
   readonly role: PeerRole;
@@ -168,6 +182,9 @@ export interface Peer {
   /** The index in the member list. Null for a client. */
   readonly replica: ReplicaId | null;
   readonly epoch: Epoch;
+  readonly build: Build;
+  /** The wire format of the connection. Null only in the refusal `handshake-version`. */
+  readonly wire: number | null;
   /** The connection's unique id, equal at both ends: the transcript of the initiator's auth. */
   readonly session: Hash;
 }
@@ -175,8 +192,11 @@ export interface Peer {
 export type HandshakeStep =
   /** Sign and send these messages in order. If `peer` is set, the connection is then established. */
   | { readonly send: readonly HandshakeMessage[]; readonly peer: Peer | null }
-  /** Close the connection without sending anything more. */
-  | { readonly refused: HandshakeCode };
+  /** Close the connection. If only the versions differ, `proved` has the peer, and the messages to send before closing. */
+  | {
+      readonly refused: HandshakeCode;
+      readonly proved?: { readonly send: readonly HandshakeMessage[]; readonly peer: Peer };
+    };
 
 /** One side of a handshake. Call `start` once, then `receive` for each frame until it returns a peer or a refusal. */
 export class Handshake {
@@ -187,8 +207,8 @@ export class Handshake {
 
   constructor(options: HandshakeOptions) {
     this.#options = options;
-    const { chainId, epoch, role, nonce } = options;
-    this.#hello = { kind: 'hello', protocol: PROTOCOL_VERSION, chainId, epoch, role, nonce };
+    const { chainId, epoch, role, nonce, build = thisBuild } = options;
+    this.#hello = { kind: 'hello', build, chainId, epoch, role, nonce };
   }
 
   /** Returns the initiator's hello. A responder sends nothing until it receives a hello. */
@@ -220,9 +240,8 @@ export class Handshake {
     return message.kind === 'hello' ? this.#helloCame(message, frame) : this.#authCame();
   }
 
-  #judgeHello({ protocol, chainId, role }: Hello, sender: Bytes): HandshakeCode | undefined {
+  #judgeHello({ chainId, role }: Hello, sender: Bytes): HandshakeCode | undefined {
     const { key, members, side, expected, isRetired } = this.#options;
-    if (protocol !== PROTOCOL_VERSION) return 'handshake-protocol';
     if (!equalBytes(chainId, this.#options.chainId)) return 'handshake-chain';
     if (equalBytes(sender, key)) return 'handshake-self';
     if (expected !== null && !equalBytes(sender, expected)) return 'handshake-unexpected-peer';
@@ -238,11 +257,15 @@ export class Handshake {
     return equalBytes(claimed, this.#transcript(theirDirection)) ? undefined : 'handshake-transcript';
   }
 
-  #helloCame({ role, epoch }: Hello, { payload, sender }: Frame): HandshakeStep {
+  #helloCame({ role, epoch, build }: Hello, { payload, sender }: Frame): HandshakeStep {
     const member = memberWith(this.#options.members ?? [], sender);
     const replica = role === 'replica' && member !== undefined ? member.id : null;
+    const wire = commonWire(this.#hello.build, build);
     // Copy the bytes, because they outlive the frame.
-    this.#theirs = { peer: { role, key: new Uint8Array(sender), replica, epoch }, payload: new Uint8Array(payload) };
+    this.#theirs = {
+      peer: { role, key: new Uint8Array(sender), replica, epoch, build, wire },
+      payload: new Uint8Array(payload),
+    };
     this.#state = 'auth';
     return { send: [this.#options.side === 'initiator' ? this.#auth() : this.#hello], peer: null };
   }
@@ -250,7 +273,9 @@ export class Handshake {
   #authCame(): HandshakeStep {
     this.#state = 'done';
     const send = this.#options.side === 'initiator' ? [] : [this.#auth()];
-    return { send, peer: { ...this.#theirs!.peer, session: this.#transcript(1) } }; // after their hello
+    const proved = { send, peer: { ...this.#theirs!.peer, session: this.#transcript(1) } }; // after their hello
+    // [VER-3] Refuse only now. A hello alone may be a replay, and would not show which build the peer runs today.
+    return proved.peer.wire === null ? { refused: 'handshake-version', proved } : proved;
   }
 
   #auth(): Auth {

@@ -13,6 +13,8 @@ export interface Run {
 }
 
 export interface RunOptions {
+  /** The main module of another build. */
+  readonly main?: string;
   readonly cwd?: string;
   readonly input?: string;
   /** Added to the test's environment. A passphrase is never inherited. */
@@ -25,9 +27,9 @@ export class Program {
   stdout = '';
   stderr = '';
 
-  constructor(args: readonly string[], { cwd, input = '', env = {} }: RunOptions = {}) {
+  constructor(args: readonly string[], { main = program, cwd, input = '', env = {} }: RunOptions = {}) {
     const { SYNOD_PASSPHRASE: _, ...inherited } = process.env;
-    const child = spawn(process.execPath, [program, ...args], {
+    const child = spawn(process.execPath, [main, ...args], {
       ...(cwd === undefined ? {} : { cwd }),
       env: { ...inherited, ...env },
       stdio: ['pipe', 'pipe', 'pipe'],

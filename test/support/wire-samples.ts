@@ -1,6 +1,7 @@
 // A message of every kind, with real signatures: for tests that must leave none out.
 
 import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../../protocol/base/types.ts';
+import { thisBuild } from '../../protocol/base/versions.ts';
 import { admissionCodes, type Message } from '../../protocol/wire/codec.ts';
 import * as fx from './wire-fixtures.ts';
 
@@ -198,7 +199,7 @@ export const samples: readonly Message[] = [
   },
   { kind: 'epochs', from: asEpoch(2 ** 40), links: [] },
   { kind: 'epochs', from: asEpoch(1), links: [fx.filled(1, 900), fx.filled(2, 1)] },
-  { kind: 'hello', protocol: 1, chainId: fx.chainId, epoch: asEpoch(0), role: 'client', nonce: fx.filled(9) },
+  { kind: 'hello', build: thisBuild, chainId: fx.chainId, epoch: asEpoch(0), role: 'client', nonce: fx.filled(9) },
   { kind: 'auth', transcript: fx.hashOf(4) },
   { kind: 'rekey', epoch: asEpoch(7), transcript: fx.hashOf(5) },
 ];

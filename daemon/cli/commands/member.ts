@@ -17,6 +17,7 @@ import { usageError } from '../errors.ts';
 import { inspectKeyFile, openKeyFile } from '../key-files.ts';
 import { wholeNumber } from '../options.ts';
 import { writeLine } from '../output.ts';
+import { type RulesOptions, rulesChange } from '../rules-change.ts';
 import { addEpochOptions, type EpochOptions, epochAtHand, heightOf, refused, showPlan } from './control.ts';
 
 interface ChangeOptions extends EpochOptions {
@@ -129,6 +130,18 @@ Examples:
   $ synod param policy 3 --genesis net/genesis.json --out policy.json
   $ synod param protocol raft --network net --plan`,
     );
+  changing(
+    param
+      .command('rules')
+      .description('switch later rules on, once the members have signed that they know them')
+      .argument('<number>', 'docs/upgrades.md lists them', wholeNumber(1))
+      .option('--status <files...>', 'saved answers to GET /v1/status, of members that cannot be asked')
+      .option('--leave-behind <names...>', 'go on without the statements of these members'),
+  ).action(async (rules: number, options: ChangeOptions & RulesOptions) => {
+    const leaveBehind = (options.leaveBehind ?? []).map(nameOf);
+    const { epoch } = await epochAtHand(options);
+    return write(options, [await rulesChange(epoch, rules, { ...options, leaveBehind })]);
+  });
   changing(param.command('set').description('protocol parameters').argument('<name=value...>')).action(
     (given: readonly string[], options: ChangeOptions) => write(options, given.map(parameterOf)),
   );

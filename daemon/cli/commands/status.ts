@@ -1,6 +1,8 @@
 // `synod status`: shows each replica's position, and what the stuck ones wait for.
 
 import { Command } from 'commander';
+import { printable } from '../../transport/log.ts';
+import { buildInWords } from '../../version.ts';
 import { openClient } from '../clients.ts';
 import { Complaint, EXIT } from '../errors.ts';
 import { addNetworkOptions, findNetwork, type KnownReplica, type Network, type NetworkOptions } from '../network.ts';
@@ -105,7 +107,7 @@ function votesOf(name: string, rows: readonly Row[]): string {
 async function print(rows: readonly Row[]): Promise<void> {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const lines = table([
-    ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'pool', 'peers', 'votes', 'address'],
+    ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'pool', 'peers', 'votes', 'address', 'version'],
     ...rows.map(({ name, address, status: standing, detail }) => [
       name,
       String(standing?.view ?? '-'),
@@ -117,6 +119,7 @@ async function print(rows: readonly Row[]): Promise<void> {
       detail === null ? '-' : `${detail.peers.filter((peer) => peer.connected).length}/${detail.peers.length}`,
       votesOf(name, rows),
       address,
+      detail?.node.formats ? printable(buildInWords({ ...detail.node, ...detail.node.formats })) : '-',
     ]),
   ]);
   for (const [index, line] of lines.entries()) {

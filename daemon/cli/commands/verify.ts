@@ -232,6 +232,7 @@ const remedies: Readonly<Record<string, string>> = {
   'evidence-epoch': unknownEpoch,
   'certificate-span': otherHistory,
   'epoch-fork': otherHistory,
+  'rules-unknown': 'The chain has switched to rules that this version does not know. Verify with a later version.',
   'recovery-unknown':
     'A quorum of this network had lost its memory, and its operators have recovered it. Ask them for the hash of the recovery, and give it with --recovery.',
   'place-unproven':

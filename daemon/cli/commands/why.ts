@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts';
 import { asReplicaId, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
+import type { Mismatch } from '../../transport/builds.ts';
 import { printable } from '../../transport/log.ts';
 import { type Cause, type Diagnosis, diagnose, type Report } from '../../why/diagnosis.ts';
 import { marginForm } from '../../why/margin.ts';
@@ -55,6 +56,10 @@ Examples:
 }
 
 const whySchema = reportSchema.extend({
+  mismatches: z
+    .array(z.object({ name: word, theirs: z.string().max(256), ours: z.string().max(256) }))
+    .max(127)
+    .default([]),
   replica: z.object({ replica: id, name: word }),
   chain: z.object({ name: word, chainId: z.string().regex(/^[0-9a-f]{64}$/), members: z.array(word).min(3).max(128) }),
 });
@@ -65,6 +70,7 @@ interface Reached {
   readonly chain: { readonly chainId: string; readonly members: readonly string[] } | null;
   readonly self: ReplicaId | null;
   readonly report: Report | null;
+  readonly mismatches?: readonly Mismatch[];
   /** Why there is no report. */
   readonly problem: string | null;
 }
@@ -103,7 +109,14 @@ async function ask(endpoint: Endpoint, { chainId, members }: Endpoints, timeout:
   if (members !== null && members[replica.replica] !== endpoint.name) return failed('other-replica');
   // The cast: numbers and hex become the core's own types, which differ in name only; nothing here signs or orders by them.
   const report = { explanation: explanation as unknown as Explanation, draining, writingMs, app };
-  return { endpoint, chain, self: asReplicaId(replica.replica), report, problem: null };
+  return {
+    endpoint,
+    chain,
+    self: asReplicaId(replica.replica),
+    report,
+    problem: null,
+    mismatches: parsed.data.mismatches,
+  };
 }
 
 /** If replicas are given only by address, all must belong to the first one's network. */
@@ -146,6 +159,7 @@ function oneForm(each: Reached, diagnosis: Diagnosis | null) {
     replica: speech.nameOf(explanation.self),
     http: each.endpoint.http,
     reached: true,
+    mismatches: each.mismatches,
     problem,
     healthy: diagnosis.causes.length === 0,
     ready: diagnosis.ready,
@@ -197,8 +211,24 @@ function oneLines(each: Reached, diagnosis: Diagnosis | null): string[] {
     `  stands ${standingWords(explanation, speech)}, ${counted(pool.bundles, 'bundle')} in the pool, ${counted(inFlight, 'block')} in flight`,
     ...explanation.waits.map((wait) => `  waits: ${waitWords(wait, speech)}`),
     ...explanation.peers.map((peer) => dim(`  heard: ${peerWords(peer, speech)}`)),
+    ...mismatchLines([each]),
     ...(diagnosis.action === null ? [] : [`  do: ${actionWords(diagnosis.action, speech)}`]),
   ];
+}
+
+/** [VER-3] Returns a line for each refused build, and the remedy. */
+function mismatchLines(reached: readonly Reached[]): string[] {
+  const lines = reached.flatMap(({ chain, self, mismatches = [] }) =>
+    chain === null || self === null
+      ? []
+      : mismatches.map(
+          ({ name, theirs, ours }) =>
+            `  refused: ${printable(name)} runs ${printable(theirs)}, ${nameIn(chain.members)(self)} runs ${printable(ours)} [handshake-version]`,
+        ),
+  );
+  return lines.length === 0
+    ? []
+    : [...lines, '  do first: install versions that share a wire format (docs/upgrades.md)'];
 }
 
 const startIt = (each: Reached): string[] =>
@@ -273,6 +303,7 @@ function networkLines(whole: Whole, reached: readonly Reached[], members: readon
   return [
     paint(first === undefined ? words : `${words} ${codeOf(first)}`),
     ...more.map((said) => paint(`  also: ${causeWords(said.cause, speech)} ${codeOf(said)}`)),
+    ...mismatchLines(reached),
     ...(network.action === null ? [] : [`  do: ${actionWords(network.action, speech)}`]),
     ...reached.flatMap((each) => {
       if (each.report === null) return [`  ${unreachedWords(each)}`];

@@ -1,0 +1,25 @@
+// The wire formats and the rules that this build knows. docs/upgrades.md says when each number rises.
+
+const WIRE_MIN = 1;
+const WIRE_MAX = 1;
+const RULES_MAX = 1;
+
+/** The description that a program gives of itself in its hello. */
+export interface Build {
+  /** The release, for people only. Empty for the SDK. */
+  readonly version: string;
+  readonly wireMin: number;
+  readonly wireMax: number;
+  /** The build knows all rules from 1 to this number. */
+  readonly rules: number;
+}
+
+export const VERSION_PATTERN = /^[0-9A-Za-z.+-]{0,64}$/;
+
+export const thisBuild: Build = { version: '', wireMin: WIRE_MIN, wireMax: WIRE_MAX, rules: RULES_MAX };
+
+/** [VER-1] Returns the highest wire format that both builds speak, or null if there is none. */
+export function commonWire(a: Build, b: Build): number | null {
+  const wire = Math.min(a.wireMax, b.wireMax);
+  return wire >= Math.max(a.wireMin, b.wireMin) ? wire : null;
+}

@@ -1,0 +1,31 @@
+// The number of an epoch's rules, and the statement in which a member says which rules it knows (ADR 22).
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { domainTag, LayoutWriter } from '../base/layout.ts';
+import type { Epoch } from '../base/types.ts';
+import { thisBuild } from '../base/versions.ts';
+
+export interface RulesStatement {
+  /** The member's replica key. */
+  readonly publicKey: Bytes;
+  /** The highest rules that the member knows. */
+  readonly known: number;
+  readonly signature: Bytes;
+}
+
+export interface HasRules {
+  /** Absent for rules 1, with which every chain begins. */
+  readonly rules?: number;
+}
+
+const tag = domainTag('synod-v1:rules');
+
+/** [VER-6] Returns the payload of a statement. Like a knock, it is signed as a `hello` frame, and never decodes as one. */
+export const rulesPayload = (epoch: Epoch, known: number): Bytes =>
+  new LayoutWriter(32).bytes(tag, 16).u64(epoch).u64(known).done();
+
+export const rulesOf = ({ rules = 1 }: HasRules): number => rules;
+
+export const rulesField = (rules = 1): HasRules => (rules === 1 ? {} : { rules });
+
+export const knowsRules = (epoch: HasRules): boolean => rulesOf(epoch) <= thisBuild.rules;
