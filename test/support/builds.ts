@@ -5,6 +5,7 @@ import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync
 import { join } from 'node:path';
 import { type Client, connect } from '../../client/index.ts';
 import { projectPath } from '../../daemon/own-files.ts';
+import { SecretKey } from '../../keys/keypair.ts';
 import { EpochNet } from './epoch-net.ts';
 import { Program, synod } from './program.ts';
 
@@ -97,6 +98,8 @@ export class MixedNet extends EpochNet {
 
   client(): Promise<Client> {
     return connect({
+      key: SecretKey.generate(),
+      options: { connectTimeoutMs: 60_000 },
       genesis: readFileSync(join(this.dir, 'net', 'genesis.json')),
       replicas: this.names.map((name) => ({ name, url: `ws://127.0.0.1:${this.config(name).listen.port}` })),
     });
