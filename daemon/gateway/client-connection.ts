@@ -4,7 +4,6 @@
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
-import { costOf, POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
 import { controlVerdict } from '../../protocol/verify/verify.ts';
 import type {
   BundleAdmission,
@@ -25,6 +24,7 @@ import {
   isRefusal,
   type WireContext,
 } from '../../protocol/wire/codec.ts';
+import { needsReader } from '../access/access.ts';
 import { type Account, type Budget, ownTurn } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
@@ -35,9 +35,10 @@ import type { FollowSource } from './follow-source.ts';
 import { FollowStream } from './follow-stream.ts';
 import type { GatewayLimits } from './limits.ts';
 import { Outbox } from './outbox.ts';
-import type { PoolShares } from './pool-shares.ts';
+import { type PoolShares, roomOf } from './pool-shares.ts';
 import type { ReceiptTracker, TrackerCode, Waiting } from './receipt-tracker.ts';
 import type { FrameSealer } from './seal-frames.ts';
+import { writeProblem } from './write-access.ts';
 
 /** The parts that all connections share. */
 export interface GatewayParts {
@@ -53,6 +54,7 @@ export interface GatewayParts {
   readonly shares: PoolShares;
   readonly turns: FairTurns;
   readonly now: () => number;
+  mayRead(key: Bytes): boolean;
   draining(): boolean;
   /** Returns one connection's share of the limit on waiting bundles. */
   evenShare(): number;
@@ -70,19 +72,16 @@ export interface GatewayParts {
 
 /** The bundles of a closed connection are still in the pool. They count against its address for this long. */
 const LEFT_BEHIND_MS = 5_000;
-/** The pool also limits the number of bundles, so a small bundle counts as this many bytes. */
-const BUNDLE_COST_MIN = POOL_LIMITS.poolCostMax / POOL_LIMITS.poolBundlesMax;
 /** The handshake has paid for this many sessions. */
 const SESSIONS_FREE = 1;
 const POLL_MS_MIN = 900;
 /** A transaction costs two hashes however small it is. Below this size its bytes do not pay for them. */
 const TRANSACTION_BYTES_USUAL = 8;
-const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costOf(bundle));
 
 export class ClientConnection implements ClientEvents, Worker, Waiting {
   readonly account: Account;
   merit = 0;
-  /** The owner of the pool share that this client uses: its address, or its key if the operator has named it. */
+  /** The owner of the pool share that this client uses: its address, or its key if that is named or granted. */
   readonly #holder: string;
   /** The bundles of `#waiting`, by signature. */
   readonly #checked = new Map<string, SignedBundle>();
@@ -108,7 +107,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.#socket = socket;
     this.#gateway = door;
     this.account = door.budget.ofClient(socket.host, socket.clientKey);
-    this.#holder = door.budget.isNamed(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
+    this.#holder = door.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
     this.#outbox = new Outbox({ sealer: door.sealer, send: (frame) => this.send(frame) });
   }
 
@@ -188,6 +187,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     if (!crypto.verify(frame.sender, frameSigningBytes(genesis.chainId, frame.kind, frame.payload), frame.signature))
       return this.#end('frame-signature');
     if (message.kind !== 'query-head' || !this.#isPoll()) this.account.surcharge(prices.frame);
+    const isBarred = needsReader[frame.kind] && !this.#gateway.mayRead(this.#socket.clientKey);
+    if (isBarred && message.kind !== 'query-bundle') return this.#end('read-refused');
     switch (message.kind) {
       case 'follow':
         return this.#follow(message);
@@ -198,7 +199,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
         this.send(this.#gateway.headFrame());
         return;
       case 'query-bundle':
-        return this.#query(message);
+        return this.#query(message, isBarred);
       case 'query-checkpoint':
       case 'query-state':
       case 'query-app':
@@ -257,6 +258,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       this.#waiting.size + this.#judging >= Math.min(limits.connectionBundlesMax, this.#gateway.evenShare())
     )
       return this.#answer(bundle.digest, 'busy');
+    const forbidden = writeProblem(replica, bundle);
+    if (forbidden !== null) return this.#answer(bundle.digest, forbidden);
     const signed = bundleSigningBytes(replica.genesis.chainId, bundle.digest);
     // The check is as expensive as signing, and no honest client or relay sends a bad signature.
     if (!replica.crypto.verify(bundle.client, signed, bundle.signature)) return this.#end('bundle-signature');
@@ -317,7 +320,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.#gateway.shares.hold(this.#holder, -roomOf(bundle));
   }
 
-  #query({ question, digest }: QueryBundle): void {
+  /** [GRANT-9] A revoked client must learn which of its bundles were ordered. */
+  #query({ question, digest }: QueryBundle, isOwnOnly: boolean): void {
     const { limits, tracker } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
@@ -328,6 +332,8 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       // The lookup failed. An empty answer would claim that the bundle is not there.
       if (looked === null) return this.#end('log-read-failed');
       const { found, lowest, height } = looked;
+      if (isOwnOnly && found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey))
+        return this.#outbox.unsearched({ kind: 'query-bundle', question, digest }, height);
       this.#outbox.answer({ question, digest, lowest, height }, found?.receipt ?? null);
       if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
     });
@@ -371,6 +377,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       account: this.account,
       writable: () => this.#writable(),
       send: (frame, blocks) => {
+        if (!this.#gateway.mayRead(this.#socket.clientKey)) return this.#end('read-refused');
         this.send(frame);
         this.merit += 1;
         this.#gateway.meter.count('synod_followed_blocks_total', {}, blocks);

@@ -21,6 +21,10 @@ export function changeInWords(change: Change): string {
       return `member ${change.name}: ${change.address === null ? 'no address' : `address ${change.address}`}`;
     case 'set-rules':
       return `rules ${change.rules}${change.behind.length === 0 ? '' : `, leaving behind ${change.behind.join(', ')}`}`;
+    case 'set-issuers':
+      return change.issuers.length === 0
+        ? 'no issuers: anybody may write, and all grants end'
+        : `issuers ${change.issuers.map(toHex).join(', ')}: only their clients may write, and all other grants end`;
     case 'set-parameter':
       return `parameter ${change.parameter} = ${change.value}`;
     case 'set-policy':
