@@ -1,6 +1,5 @@
 // All routes of the HTTP API. A test checks that openapi.json describes exactly these.
 
-import { grantsForm } from './grants.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { AppService } from '../app/app-service.ts';
@@ -12,6 +11,7 @@ import { appRoutes } from './app-routes.ts';
 import type { Events } from './events.ts';
 import { evidenceFile, evidenceList } from './evidence.ts';
 import { json, type Route } from './exchange.ts';
+import { grantsForm } from './grants.ts';
 import type { LoopHealth } from './loop-health.ts';
 import { problem } from './problem.ts';
 import type { Reads } from './reads.ts';
@@ -81,7 +81,7 @@ export function routesOf(parts: RouteParts): readonly Route[] {
     get('read', '/v1/grants', [], () => json(200, grantsForm(replica))),
     get('read', '/v1/evidence', [], () => evidenceList(evidence)),
     get('read', '/v1/evidence/{id}', [], (exchange) => evidenceFile(evidence, exchange)),
-    get('read', '/v1/why', [], () => json(200, why.why())),
+    get('read', '/v1/why', [], () => json(200, { ...why.why(), mismatches: node.mismatches?.() ?? [] })),
     get('read', '/v1/explain/{place}', [], (exchange) => why.explain(exchange)),
     get('read', '/v1/events', [], (exchange) => parts.events.answer(exchange)),
     ...proofRoutes(genesisDocument, epochs),

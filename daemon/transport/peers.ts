@@ -7,6 +7,7 @@ import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { Budget } from '../budget/budget.ts';
 import type { Duplicate, Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
+import { type Mismatch, RefusedBuilds } from './builds.ts';
 import type { ClientEvents, ClientSocket } from './client.ts';
 import { type Connection, closeCode } from './connection.ts';
 import { Context } from './context.ts';
@@ -68,6 +69,7 @@ export class Transport implements PeerTransport {
   /** [EPO-24] Peers that joined or left at the last switch, until `meet` handles them. */
   #comers: readonly Peer[] = [];
   #leavers: readonly Peer[] = [];
+  readonly #builds: RefusedBuilds;
   #credentials: Credentials;
   #server: Server | undefined;
   #meeting: NodeJS.Timeout | undefined;
@@ -86,7 +88,8 @@ export class Transport implements PeerTransport {
     this.#config = config;
     const { meter, log, now = () => performance.now(), random = systemRandom } = config;
     this.#context = new Context({ options: { ...defaultOptions, ...config.options }, meter, log, now, random });
-    this.#credentials = { ...config.credentials, nonce: this.#nonce };
+    this.#builds = new RefusedBuilds(this.#context);
+    this.#credentials = credentialsOf(config, this.#builds, this.#nonce);
     this.#setPeers(config, [], true);
   }
 
@@ -126,6 +129,10 @@ export class Transport implements PeerTransport {
       .map(({ id, duplicates }) => ({ replica: id, addresses: [...duplicates] }));
   }
 
+  mismatches(): readonly Mismatch[] {
+    return this.#builds.among(this.#credentials.members());
+  }
+
   connectedPeers(): readonly ReplicaId[] {
     return [...this.#peers.values()].filter((peer) => peer.links.vote.isUp).map((peer) => peer.id);
   }
@@ -139,7 +146,7 @@ export class Transport implements PeerTransport {
     const late = this.#comers;
     this.#cutLeavers();
     const isSameKey = equalBytes(this.#credentials.key, epoch.credentials.key);
-    this.#credentials = { ...epoch.credentials, nonce: this.#nonce };
+    this.#credentials = credentialsOf(epoch, this.#builds, this.#nonce);
     const before = [...this.#peers.values()];
     this.#peers.clear();
     const kept = this.#setPeers(epoch, before, isSameKey);
@@ -327,6 +334,12 @@ export class Transport implements PeerTransport {
     tally.flush();
   }
 }
+
+const credentialsOf = ({ credentials }: TransportEpoch, builds: RefusedBuilds, nonce: () => Bytes): Credentials => ({
+  ...credentials,
+  nonce,
+  met: (peer) => builds.met(peer, credentials.members()),
+});
 
 const systemRandom = (): number => randomBytes(6).readUIntBE(0, 6) / 2 ** 48;
 

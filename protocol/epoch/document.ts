@@ -24,8 +24,9 @@ import {
 import { genesisBlock } from '../chain/genesis-block.ts';
 import { Fields, MEMBERS_MAX, Problem } from '../wire/fields.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
+import { type HasRules, rulesField } from './rules.ts';
 
-export interface EpochDocument {
+export interface EpochDocument extends HasRules {
   readonly chainId: Hash;
   readonly epoch: Epoch;
   /** The last block of the previous epoch, or the genesis block for epoch 0. */
@@ -42,7 +43,6 @@ export interface EpochDocument {
 }
 
 const tag = domainTag('synod-v1:epoch');
-const VERSION = 1;
 const DOCUMENT_FIELDS = 9;
 const MEMBER_FIELDS = 4;
 /** Exceeds the largest document: 128 members, each with a name, two keys and an address of 480 characters. */
@@ -74,6 +74,7 @@ export function epochDocument(sha256: Sha256, fields: Omit<EpochDocument, 'hash'
 export const encodeEpoch = (document: EpochDocument): Bytes => encodeFields(document);
 
 function encodeFields({
+  rules = 1,
   chainId,
   epoch,
   start,
@@ -84,7 +85,7 @@ function encodeFields({
   policy,
 }: Omit<EpochDocument, 'hash'>): Bytes {
   return encodeMsgpack([
-    VERSION,
+    rules,
     chainId,
     epoch,
     start.height,
@@ -116,7 +117,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const problem = new Problem();
   const isClosed = Array.isArray(decoded.value) && Array.isArray(decoded.value.at(-1));
   const fields = Fields.of(decoded.value, DOCUMENT_FIELDS + Number(isClosed), '', problem);
-  fields.uint('version', VERSION, VERSION);
+  const rules = fields.uint('rules', Number.MAX_SAFE_INTEGER, 1);
   const chainId = fields.hash('chainId');
   const epoch = asEpoch(fields.uint('epoch', Number.MAX_SAFE_INTEGER, 1));
   const start = { height: fields.height('start.height', 1), hash: fields.hash('start.hash') };
@@ -137,6 +138,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
     parameterNames.map((name, i) => [name, values[i] ?? parameterDefaults[name]]),
   ) as unknown as Parameters;
   const document: EpochDocument = {
+    ...rulesField(rules),
     chainId,
     epoch,
     start,
