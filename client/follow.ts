@@ -237,6 +237,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (code !== 'read-refused') this.#refusals.delete(link.name);
     else if (!this.#refusals.has(link.name)) this.#refusals.set(link.name, performance.now());
     source.close();
+    // [VER-8] Every source would send the same proof.
+    if (code === 'rules-unknown') return this.fail(new ClientError(code));
     if (judgement === 'suspect') link.suspect(code);
     if (judgement === 'distrust') link.distrust(code);
     if (this.#end === null) this.#choose(performance.now());

@@ -197,7 +197,9 @@ t.test('only keys/ can sign', async (t) => {
 });
 
 t.test('no test is left out', async (t) => {
-  const found = tests.flatMap(({ path, text }) =>
+  // The one exception: promtool is no npm package, and .ci/run fetches it.
+  const checked = tests.filter(({ path }) => path !== 'test/support/promtool.ts');
+  const found = checked.flatMap(({ path, text }) =>
     linesWith(text, /\.(only|skip|todo)\(|\b(only|skip|todo): *(true|['"`])/).map((line) => `${path}:${line}`),
   );
   t.strictSame(found, [], 'tests that run alone or not at all');
@@ -320,7 +322,7 @@ function textFiles(): string[] {
       (entry) => entry.isFile() && !['package-lock.json', '.git'].includes(entry.name) && !entry.name.endsWith('.log'),
     )
     .map((entry) => entry.name);
-  const inFolders = [...production, 'docs', 'test', '.ci'].flatMap(filesIn);
+  const inFolders = [...production, 'deploy', 'docs', 'test', '.ci'].flatMap(filesIn);
   return [...top, ...inFolders].filter((path) => !/^test\/(vectors|fixtures)\//.test(path));
 }
 

@@ -1,7 +1,7 @@
 // The command line as a whole: the list of commands, help, version, and the one place where errors become sentences.
 
 import { Command } from 'commander';
-import { version } from '../version.ts';
+import { buildInWords, formats, version } from '../version.ts';
 import { EXIT, explainError } from './errors.ts';
 import { installPipeHandling, ReaderGone } from './output.ts';
 
@@ -19,6 +19,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
     token: async () => (await import('./commands/token.ts')).tokenCommand(),
     app: async () => (await import('./commands/app.ts')).appCommand(),
     start: async () => (await import('./commands/start.ts')).startCommand(),
+    probe: async () => (await import('./commands/probe.ts')).probeCommand(),
   },
   'Write and read the log:': {
     submit: async () => (await import('./commands/submit.ts')).submitCommand(),
@@ -31,6 +32,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
     audit: async () => (await import('./commands/audit.ts')).auditCommand(),
   },
   'Diagnose:': {
+    doctor: async () => (await import('./commands/doctor.ts')).doctorCommand(),
     status: async () => (await import('./commands/status.ts')).statusCommand(),
     console: async () => (await import('./commands/console.ts')).consoleCommand(),
     why: async () => (await import('./commands/why.ts')).whyCommand(),
@@ -42,6 +44,7 @@ const groups: Record<string, Record<string, () => Promise<Command>>> = {
     member: async () => (await import('./commands/member.ts')).memberCommand(),
     param: async () => (await import('./commands/member.ts')).paramCommand(),
     grant: async () => (await import('./commands/grant.ts')).grantCommand(),
+    changes: async () => (await import('./commands/changes.ts')).changesCommand(),
     control: async () => (await import('./commands/control.ts')).controlCommand(),
   },
   'Back up and repair:': {
@@ -73,7 +76,7 @@ export async function run(args: readonly string[]): Promise<number> {
 async function program(first: string | undefined): Promise<Command> {
   const all = new Command('synod')
     .description('A Byzantine-tolerant Paxos daemon: a replicated log, with proofs anyone can check offline.')
-    .version(version(), '-V, --version')
+    .version(buildInWords({ version: version(), ...formats }), '-V, --version')
     .showHelpAfterError(false)
     .configureHelp({ showGlobalOptions: false })
     .addHelpText(

@@ -15,7 +15,7 @@ import type { Account } from '../budget/budget.ts';
 import type { EvidenceSource } from '../evidence/evidence.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
-import type { Meter, ReplicaPort } from '../ports.ts';
+import type { Duplicate, Meter, ReplicaPort } from '../ports.ts';
 import { addressGroup } from '../transport/admission.ts';
 import { RecentRefusals } from '../why/refused.ts';
 import { Events, type Feed } from './events.ts';
@@ -62,6 +62,7 @@ export interface HttpApiOptions {
   readonly replica: ReplicaPort;
   /** The HTTP API shares the gateway's tracker and log reader. */
   readonly gateway: Gateway;
+  readonly duplicates?: (() => Duplicate[]) | undefined;
   readonly app?: AppService | undefined;
   readonly meter: Meter;
   readonly metrics: MetricsSource;
@@ -136,7 +137,7 @@ export class HttpApi {
       app,
       replica,
       reads: new Reads({ replica, reader, tracker, epochs }),
-      why: new Why({ replica, tracker, refusals: this.#refusals, draining, app }),
+      why: new Why({ replica, tracker, refusals: this.#refusals, draining, app, duplicates: options.duplicates }),
       transactions: new Transactions({
         app,
         submitters: this.#submitters,
@@ -285,7 +286,10 @@ export class HttpApi {
         'role-not-served',
         `the role ${route.role} is off, or has another port: see http.roles in the config file`,
       );
-    const admit = () => this.#options.access?.admit(route.role, rest.request.headers.authorization) ?? null;
+    const admit = () => {
+      const verdict = this.#options.access?.admit(route.role, rest.request.headers.authorization) ?? null;
+      return verdict !== null && 'code' in verdict ? problem(verdict.code, verdict.message) : verdict;
+    };
     const bearer = admit();
     if (isFault(bearer)) return bearer;
     const payer = (bearer && this.#payerOf(bearer.clientKey, rest.address)) ?? rest;

@@ -2,19 +2,23 @@
 // Attach a part that every node needs in `openServices`, and give it to `resources` for closing.
 
 import { mkdir } from 'node:fs/promises';
+import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import type { Epoch } from '../../protocol/base/types.ts';
+import { rulesOf, rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
 import { AppService } from '../app/app-service.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { Reporter } from '../console/reporter.ts';
-import type { OwnKey } from '../epochs/node-keys.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
-import type { Logger, PeerEvents, ReplicaPort } from '../ports.ts';
+import type { RulesStatus } from '../http/status.ts';
+import type { Duplicate, Logger, PeerEvents, ReplicaPort } from '../ports.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import { Transport, type TransportEpoch } from '../transport/peers.ts';
-import { version } from '../version.ts';
+import { formats, version } from '../version.ts';
 import type { DiskWatch } from './disk.ts';
 import { Resources } from './resources.ts';
 import { socketLimits } from './sockets.ts';
@@ -41,7 +45,7 @@ export interface Role {
   readonly replica: ReplicaPort;
   readonly epochs: EpochChain;
   readonly disk: DiskWatch;
-  readonly keys: readonly OwnKey[];
+  readonly readingKey: () => SecretKey;
   readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
   readonly transport: TransportEpoch & { readonly events: PeerEvents; readonly overloaded: () => boolean };
   readonly http: Pick<HttpApiOptions, 'signer' | 'evidence'>;
@@ -60,7 +64,14 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
   const { replica, epochs, disk } = role;
   if (replica.document.issuers === undefined)
     logger.info({}, 'the chain is open: anybody who reaches a replica may write; `synod param issuers` closes it');
-  metrics.watch(replica);
+  metrics.watch(replica, config.member);
+  metrics.gauge('synod_build_info', 1, {
+    version: version(),
+    wire_min: String(formats.wireMin),
+    wire_max: String(formats.wireMax),
+    log: String(formats.log),
+    rules: String(formats.rules),
+  });
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
   const limits = socketLimits(config, replica.genesis.members.length, logger);
   const app =
@@ -69,7 +80,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
       : resources.use(
           new AppService({
             ...role.gateway,
-            keys: role.keys,
+            readingKey: role.readingKey,
             module: config.app,
             config,
             replica,
@@ -78,8 +89,11 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
             logger,
           }),
         );
-  const reporter = resources.use(new Reporter({ replica, epochs, disk, app, name: config.member, version: version() }));
   const access = new Access(config, replica, epochs);
+  const duplicates = (): Duplicate[] => transport.duplicates();
+  const reporter = resources.use(
+    new Reporter({ replica, epochs, disk, app, duplicates, name: config.member, version: version() }),
+  );
   const gateway = resources.use(
     new Gateway({
       ...role.gateway,
@@ -114,6 +128,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
         app,
         listen: config.http,
         feed: reporter,
+        duplicates,
         limits: limits.http,
         replica,
         gateway,
@@ -121,7 +136,13 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
         metrics,
         genesisDocument: context.document,
         epochs,
-        node: { version: version(), startedAt: Date.now(), ...observer },
+        node: {
+          version: version(),
+          startedAt: Date.now(),
+          ...observer,
+          rules: rulesStatus(role),
+          mismatches: () => transport.mismatches(),
+        },
         onError: (error, route) => logger.error({ route, error: String(error) }, 'the HTTP API failed to answer'),
       }),
     );
@@ -139,5 +160,19 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
       await finish?.();
       gateway.close();
     },
+  };
+}
+
+/** [VER-6] Signs once in each epoch, so that requests for the status cost no signatures. */
+function rulesStatus({ gateway, epochs }: Role): (epoch: Epoch) => RulesStatus {
+  let last: { readonly epoch: Epoch; readonly statement: RulesStatus['statement'] } | undefined;
+  return (epoch) => {
+    if (last?.epoch !== epoch) {
+      const known = formats.rules;
+      const signature = toHex(gateway.signStatement('hello', rulesPayload(epoch, known)));
+      last = { epoch, statement: { publicKey: toHex(gateway.publicKey()), known, signature } };
+    }
+    const document = epochs.at(epoch);
+    return { active: document === undefined ? null : rulesOf(document), statement: last.statement };
   };
 }

@@ -13,6 +13,8 @@ export interface Run {
 }
 
 export interface RunOptions {
+  /** The main module of another build. */
+  readonly main?: string;
   readonly cwd?: string;
   readonly input?: string;
   /** A command that executes Node, such as `nsenter` with its options. */
@@ -27,9 +29,9 @@ export class Program {
   stdout = '';
   stderr = '';
 
-  constructor(args: readonly string[], { cwd, input = '', env = {}, through = [] }: RunOptions = {}) {
+  constructor(args: readonly string[], { main = program, cwd, input = '', env = {}, through = [] }: RunOptions = {}) {
     const { SYNOD_PASSPHRASE: _, ...inherited } = process.env;
-    const [command, ...words] = [...through, process.execPath, program, ...args];
+    const [command, ...words] = [...through, process.execPath, main, ...args];
     const child = spawn(command!, words, {
       ...(cwd === undefined ? {} : { cwd }),
       env: { ...inherited, ...env },

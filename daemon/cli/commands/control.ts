@@ -235,8 +235,9 @@ async function submit(file: string, options: SubmitOptions): Promise<void> {
       if (epochs !== null && epochs.last.epoch > control.body.epoch) return reportEnd(epochs, control);
       const answer = await postTransaction(endpoint, encodeControl(control), askMs);
       if (answer === null) continue;
-const refusal = accessWords.get(answer.code ?? '');
-if (refusal !== undefined && refusing.add(endpoint).size === endpoints.length) throw usageError(`${endpoint}: ${refusal}`, 'A change needs the role submit at one member.');
+      const refusal = accessWords.get(answer.code ?? '');
+      if (refusal !== undefined && refusing.add(endpoint).size === endpoints.length)
+        throw usageError(`${endpoint}: ${refusal}`, 'A change needs the role submit at one member.');
       last = answer.code === null ? 'accepted, but not decided yet' : `${answer.message} [${answer.code}]`;
       if (answer.code !== 'control-refused') continue;
       // Trust a refusal only if the replica was in this epoch both before and after the request.

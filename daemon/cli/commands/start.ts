@@ -9,13 +9,14 @@ import { checkAgainstGenesis, loadConfig, loadGenesis } from '../../config.ts';
 import { deferred } from '../../deferred.ts';
 import type { Between } from '../../epochs/epoch-run.ts';
 import { asksToEnd, inWords, onSignals } from '../../signals.ts';
-import { createLogs } from '../../telemetry/logging.ts';
+import { createLogs, reloadLevel } from '../../telemetry/logging.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { EXIT, explainError, orComplain, usageError } from '../errors.ts';
 
 interface Options {
   readonly app?: string;
   readonly observe?: true;
+  readonly passphraseFile?: string;
   readonly withParent?: true;
 }
 
@@ -25,6 +26,7 @@ export function startCommand(): Command {
     .argument('<config>', 'its config.json')
     .option('--observe', 'if the node is not a member, follow the chain until an epoch change adds it')
     .option('--app <module>', 'run this application on the decided blocks (default: `app` in the config)')
+    .option('--passphrase-file <file>', 'its first line opens the keys (default: `passphraseFile` in the config)')
     .addOption(
       // For `dev` and `demo`: a replica must never outlive its parent process.
       new Option('--with-parent', 'stop when standard input ends').hideHelp(),
@@ -33,7 +35,7 @@ export function startCommand(): Command {
       'after',
       `
 Logs go to standard output. The first SIGTERM or SIGINT finishes what is in flight and ends with exit code 0, a second one ends
-at once. SIGHUP is ignored: to apply a changed config, restart the replica. Exit code 1: something fatal happened, the last log line says what.
+at once. SIGHUP applies the config's log.level; other settings need a restart. Exit code 1: something fatal happened, the last log line says what.
 
 Examples:
   $ synod start net/node-0/config.json
@@ -42,8 +44,8 @@ Examples:
     .action(start);
 }
 
-async function start(configFile: string, { observe: asObserver, withParent, app }: Options): Promise<void> {
-  const config = { ...orComplain(loadConfig(configFile)), ...(app === undefined ? {} : { app }) };
+async function start(configFile: string, { observe: asObserver, withParent, ...overrides }: Options): Promise<void> {
+  const config = { ...orComplain(loadConfig(configFile)), ...overrides };
   if (config.app !== undefined && !existsSync(config.app))
     throw usageError(`the application ${config.app} does not exist`, 'Give the path of its JavaScript module.');
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
@@ -78,7 +80,11 @@ async function start(configFile: string, { observe: asObserver, withParent, app 
     if (stop === undefined) end(EXIT.ok);
     stop?.().then(() => end(EXIT.ok), onBug);
   };
-  onSignals((event) => (asksToEnd(event) ? onEnd(event) : logger.warn(inWords(event))));
+  onSignals((event) => {
+    if (asksToEnd(event)) onEnd(event);
+    else if (event === 'SIGHUP') reloadLevel(logger, config.file);
+    else logger.warn(inWords(event));
+  });
   if (withParent === true) {
     process.stdin.resume();
     process.stdin.on('end', () => onEnd('parent ended'));
