@@ -30,7 +30,7 @@ export function Console() {
     <div class={lost ? 'console lost' : 'console'}>
       {picture && <Origin {...picture} />}
       <Headline {...verdict} />
-{refusal && <TokenForm give={giveToken} />}
+      {refusal && <TokenForm give={giveToken} />}
       {history && <Network history={history} lost={lost} />}
       {!history && lost && (
         <p class="more">
@@ -48,20 +48,27 @@ export function Console() {
 }
 
 const closedVerdict = (code: string): Verdict => ({
-tone: 'warn',
-words: code === 'token-missing' ? 'this console needs a token' : `this node refuses the token (${code})`,
-action: 'ask its operator for a token with the role "read", from "synod token create"',
+  tone: 'warn',
+  words: code === 'token-missing' ? 'this console needs a token' : `this node refuses the token (${code})`,
+  action: 'ask its operator for a token with the role "read", from "synod token create"',
 });
 
 function TokenForm({ give }: { give: (token: string) => void }) {
-return (
-<Card title="Sign in">
-<form onSubmit={(event) => { event.preventDefault(); give(String(new FormData(event.currentTarget).get('token'))); }}>
-<label>Token <input name="token" type="password" autocomplete="off" pattern="synod_[!-~]+" required /></label>{' '}
-<button type="submit">Open</button>
-</form>
-</Card>
-);
+  return (
+    <Card title="Sign in">
+      <form
+        onSubmit={(event) => {
+          event.preventDefault();
+          give(String(new FormData(event.currentTarget).get('token')));
+        }}
+      >
+        <label>
+          Token <input name="token" type="password" autocomplete="off" pattern="synod_[!-~]+" required />
+        </label>{' '}
+        <button type="submit">Open</button>
+      </form>
+    </Card>
+  );
 }
 
 function verdictOf(picture: Picture | undefined, lost: boolean, heardAt: number): Verdict {
