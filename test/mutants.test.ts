@@ -58,7 +58,9 @@ t.test('WIRE-4, A26: a minimal change to any field of any kind is refused, or gi
       if (isRefusal(received)) continue;
       const decoded = decodeMessage(received, fx.wire);
       if (isRefusal(decoded)) continue;
-      if (!equalBytes(encodePayload(decoded), payload)) t.fail(`${name}: read as something else than what was written`);
+      // [VER-2] A hello with one more field is read as the hello without it.
+      const meant = message.kind === 'hello' && field === '' && what === 'its last twice' ? frame.payload : payload;
+      if (!equalBytes(encodePayload(decoded), meant)) t.fail(`${name}: read as something else than what was written`);
       // A third replica's changes do not affect what two replicas signed.
       if (isReplicaKind(message.kind) && !isRefusal(verifyFrame(received, fx.verifyContext)))
         t.fail(`${name}: passes with the signature of another message`);
