@@ -1,5 +1,5 @@
 // Tests with real processes how a replica handles signals, that no signal exposes its keys, and which keys it refuses at startup.
-// Suite: short, every Node.
+// Suite: long, every Node, 20 s.
 
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';

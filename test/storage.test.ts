@@ -1,6 +1,6 @@
 // Tests storage/. Runs the compliance suite on memory, RocksDB and LevelDB. Injects disk failures, for the last two with real files and
 // killed processes. Compares random histories with crashes against a model. If Node cannot load RocksDB, its tests are skipped.
-// Suite: short, every Node, 20 s.
+// Suite: long, every Node, 60 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
