@@ -258,11 +258,11 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       this.#waiting.size + this.#judging >= Math.min(limits.connectionBundlesMax, this.#gateway.evenShare())
     )
       return this.#answer(bundle.digest, 'busy');
-    const forbidden = writeProblem(replica, bundle);
-    if (forbidden !== null) return this.#answer(bundle.digest, forbidden);
     const signed = bundleSigningBytes(replica.genesis.chainId, bundle.digest);
     // The check is as expensive as signing, and no honest client or relay sends a bad signature.
     if (!replica.crypto.verify(bundle.client, signed, bundle.signature)) return this.#end('bundle-signature');
+    const forbidden = writeProblem(replica, bundle); // only now, or a forged bundle would show which keys have grants
+    if (forbidden !== null) return this.#answer(bundle.digest, forbidden);
     this.#chargeForOthers(bundle);
     const control = controlVerdict(bundle, replica.crypto, replica.document);
     if (control !== 'sound')
