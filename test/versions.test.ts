@@ -10,8 +10,9 @@ import { type Change, controlFlaw } from '../protocol/epoch/control.ts';
 import { controlVerdict } from '../protocol/epoch/control-verdict.ts';
 import { decodeEpoch, encodeEpoch } from '../protocol/epoch/document.ts';
 import { type RulesStatement, rulesPayload } from '../protocol/epoch/rules.ts';
-import { judgeControl } from '../protocol/epoch/successor.ts';
+import { judgeControl, judgeRecovery, nextEpoch } from '../protocol/epoch/successor.ts';
 import { decodeEpochProof, EpochChain, encodeEpochProof } from '../protocol/verify/epoch-chain.ts';
+import { encodeCertificate } from '../protocol/wire/codec.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import { FORMAT_VERSION } from '../storage/layout.ts';
 import { openStore } from '../storage/open.ts';
@@ -74,6 +75,25 @@ t.test('VER-8: a verifier stops at unknown rules, but only if they are proved', 
   t.equal(chain.beyond, null);
   t.has(chain.add(world.links[0]!), { refused: 'rules-unknown' });
   t.same([chain.last.epoch, chain.beyond], [0, world.documents[1]]);
+  const rival = new EpochWorld();
+  rival.end({ changes: [other], by });
+  t.has(chain.add(rival.links[0]!), { refused: 'epoch-fork' });
+  t.has(chain.add(world.links[0]!), { refused: 'rules-unknown' });
+});
+
+t.test('VER-7 GRANT-1: rules and issuers survive a recovery, in one document', async (t) => {
+  const world = new EpochWorld();
+  const issuers = [replicaKey('issuer').publicKey];
+  world.end({ changes: [raise([c, d])], by });
+  world.end({ changes: [{ change: 'set-issuers', issuers }], by });
+  const closed = world.epoch;
+  world.end({ changes: [other], by });
+  const { block, certificate } = world.blocks.at(-1)!;
+  const recover: Change = { change: 'recover', header: block.headerBytes, certificate: encodeCertificate(certificate) };
+  const successor = judgeRecovery(closed, opened(controlFor(closed, { changes: [recover], by })));
+  if ('refused' in successor) throw new Error(successor.problem);
+  const next = nextEpoch(sha256, closed, successor, world.epoch.start);
+  t.has(decodeEpoch(sha256, encodeEpoch(next)), { rules: later, issuers, hash: next.hash });
 });
 
 t.test('VER-5: a log of a later format is refused, and no file changes', async (t) => {

@@ -179,6 +179,8 @@ export class EpochChain {
     if ('refused' in next) return next;
     const known = this.#documents[next.epoch];
     if (known === undefined) {
+      if (this.#beyond !== null && !equalBytes(this.#beyond.hash, next.hash))
+        return refuseVerify('epoch-fork', 'epoch-link', 'header'); // VER-8
       if (!knowsRules(next)) {
         this.#beyond = next;
         return refuseVerify('rules-unknown', 'epoch-link', 'control.rules');
