@@ -12,6 +12,7 @@ import { protocols } from '../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId, asWallTime, type Hash } from '../protocol/base/types.ts';
 import type { Bundle, SignedBundle } from '../protocol/chain/bundle.ts';
 import { encodeGrant, type GrantChange, NO_END } from '../protocol/chain/grant.ts';
+import { BLOCK_OPENINGS_MAX } from '../protocol/engine/client-sessions.ts';
 import { fillerAt } from '../protocol/engine/filler.ts';
 import { grantAt, grantsAtStart, ISSUER_GRANTS_MAX, withChange } from '../protocol/engine/grants.ts';
 import { Ledger } from '../protocol/engine/ledger.ts';
@@ -188,6 +189,27 @@ t.test('GRANT-7: no primary owes a forbidden bundle', async (t) => {
   t.same(pool.overdue(ledger, now, 1), []);
 });
 
+t.test('GRANT-7: copies of a grant leave room for other clients', async (t) => {
+  const { w, change } = closed();
+  w.decide(change());
+  const [pool, { ledger }, { parameters }] = [new Pool(), w, w.epoch];
+  const copy = grant(w.genesis, { serial: 2 });
+  const copies = Array.from({ length: BLOCK_OPENINGS_MAX }, () => w.bundle(copy));
+  const others = [w.bundle('x'), change({ serial: 3 }), change({}, south)];
+  for (const bundle of [...copies, ...others]) pool.admit(bundle, { now: asMillis(1), ledger, chain: [], parameters });
+  const sessions = (bundles: SignedBundle[]) => bundles.map(({ session }) => session);
+  t.same(sessions(pool.pick([], ledger, parameters)), sessions([copies[0]!, ...others]));
+});
+
+t.test('GRANT-7: a bundle stays if its grant is the second of two that are decided together', async (t) => {
+  const { solo, change } = backup();
+  const [first, second] = [change({ client: south.publicKey }), change({ serial: 2 })];
+  for (const block of [first, second]) solo.hear(0, proposal(block));
+  t.equal(solo.all({ type: 'bundle', bundle: solo.client.bundle([text('x')]) }).admissions[0]?.code, 'pooled');
+  const { deliver, admissions } = solo.decide(second);
+  t.same([deliver.length, admissions], [2, []]);
+});
+
 for (const protocol of protocols)
   t.test(`GRANT-8: ${protocol} keeps its grants through crashes and a state transfer`, async (t) => {
     const cluster = new Cluster({
@@ -256,6 +278,14 @@ t.test('GRANT-9: both APIs refuse strangers, ended grants and forged grants', as
   t.same(replica.submitted, []);
   t.equal((await post(grant(replica.genesis))).status, 202);
   t.same(await answers(1, NO_END), ['pooled', 202, false, true]);
+});
+
+t.test('AUTH-5: a forged bundle does not show whether its key has a grant', async (t) => {
+  const { replica, client } = await world(t);
+  replica.document = { ...replica.document, issuers: [north.publicKey] };
+  const connection = await client();
+  connection.submit({ ...bundleOf(), signature: new Uint8Array(64) });
+  await t.rejects(connection.admission(), /bundle-signature/);
 });
 
 t.test('GRANT-10: a client keeps its share while others flood from the same address', async (t) => {

@@ -5,6 +5,7 @@ import { assert } from '../base/assert.ts';
 import { type Hash, type Hex, type Millis, plus } from '../base/types.ts';
 import type { AdmissionCode, SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
+import { grantIn } from '../chain/grant.ts';
 import { POOLED_CONTROLS_MAX, type PoolExplanation } from '../explanation.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import { BLOCK_OPENINGS_MAX, type SessionKey, sessionKey, validBlocksMax } from './client-sessions.ts';
@@ -164,9 +165,13 @@ export class Pool {
     let openings = 0;
     /** The first client whose new session found no room. */
     let postponed: Client | undefined;
+    /** [GRANT-7] The last picked serial of each issuer. Copies of a grant would take the places of others, and the block would have room. */
+    const serials = new Map<string, number>();
     const mayStand = ({ bundle, client }: Entry): boolean => {
       if (bundle.validUntil < height || this.#holdsBack(bundle)) return false;
       if (ledger.accessProblem(chain, bundle) !== null) return false;
+      const change = grantIn(bundle);
+      if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
       if (bundle.sequence > 1) return true;
       if (openings < BLOCK_OPENINGS_MAX) return !ledger.isSessionTableFull(bundle); // SES-7
       postponed ??= client;
@@ -188,6 +193,8 @@ export class Pool {
           return picked;
         }
         picked.push(entry.bundle);
+        const change = grantIn(entry.bundle);
+        if (change !== null) serials.set(toHex(change.issuer), change.serial);
         if (entry.bundle.sequence === 1) openings += 1;
         // Sessions take turns too, so that one session of a client never starves another.
         client.sessions.delete(entry.session.key);

@@ -200,8 +200,11 @@ export function decideCovered(s: State): void {
   const last = acceptedAt(s, certificate.height);
   if (last === undefined || !equalBytes(last.block.hash, certificate.hash)) return;
   const count = certificate.height - s.ledger.height;
-  for (const [index, extension] of s.chain.splice(0, count).entries())
+  for (const [index, extension] of s.chain.slice(0, count).entries()) {
+    // [GRANT-7] The later blocks stay in the chain, because the pool judges by their grants.
+    s.chain.shift();
     decide(s, extension, index === count - 1 ? certificate : null);
+  }
   s.waitingSince = s.now;
 }
 
