@@ -80,7 +80,7 @@ t.test('every row of docs/adversary.md has its test', async (t) => {
   const missing: string[] = [];
   for (const { row, cells } of rows) {
     // `file`: "title", "title"; `file`: "title"
-    const named = [...(cells[4] ?? '').matchAll(/`([a-z-]+)`: ((?:"[^"]+"(?:, )?)+)/g)].flatMap(
+    const named = [...(cells[4] ?? '').matchAll(/`([a-z0-9-]+)`: ((?:"[^"]+"(?:, )?)+)/g)].flatMap(
       ([, file, titles = '']) => [...titles.matchAll(/"([^"]+)"/g)].map(([, title = '']) => ({ file, title })),
     );
     if (named.length === 0) missing.push(`${row} names no test`);
