@@ -1,12 +1,14 @@
 // Tests the HTTP API (daemon/http/) over real sockets, with a replica that the test controls. Rows A14, A25 and A26 of docs/adversary.md.
 // Suite: short, every Node.
 
+import { once } from 'node:events';
 import { request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import t from 'tap';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { Account } from '../daemon/budget/budget.ts';
 import { receiptsFit } from '../daemon/http/forms.ts';
+import { IdempotencyKeys } from '../daemon/http/idempotency.ts';
 import { problemCodes } from '../daemon/http/problem.ts';
 import openapi from '../daemon/openapi.json' with { type: 'json' };
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
@@ -757,6 +759,57 @@ t.test('HTTP: without its own key the API is read-only; unread answers are bound
   t.equal(codeOf(await post(`${url}/v1/transactions`, hex('x'))), 'submissions-disabled');
   const full = await ask(`${url}/v1/openapi.json`);
   t.strictSame([full.status, codeOf(full)], [503, 'busy']);
+});
+
+const getting = (...paths: string[]) => paths.map((path) => `GET ${path} HTTP/1.1\r\nhost: localhost\r\n\r\n`).join('');
+
+t.test(
+  '[DOOR-4] [DOOR-5] HTTP: a pipelined public answer holds only public memory, until its connection closes',
+  async (t) => {
+    const answersBytesMax = Buffer.byteLength(`${JSON.stringify(openapi)}\n`);
+    const { url, http, metrics } = await world(t, { http: { answersBytesMax } });
+    const statusOf = async (path: string) => (await ask(url + path)).status;
+    const socket = connect(http.port, '127.0.0.1').resume();
+    // The first answer never ends, so the second is never sent.
+    socket.write(getting('/v1/events', '/v1/openapi.json'));
+    while (!(await metrics.scrape()).includes('route="/v1/openapi.json"')) await turn();
+    t.same([await statusOf('/v1/genesis'), await statusOf('/v1/status')], [503, 200]);
+    t.not(codeOf(await ask(`${url}/healthz`)), 'busy');
+    await once(socket.end(), 'close');
+    await turn();
+    t.equal(await statusOf('/v1/genesis'), 200);
+  },
+);
+
+t.test(
+  '[DOOR-4] [DOOR-5] HTTP: scrapes are bounded for each connection, and wait only for their own debt',
+  async (t) => {
+    let now = 0;
+    const { url, http, gateway, metrics, replica } = await world(t, { http: { pipelinedMax: 2 }, now: () => now });
+    const scrapes = t.capture(metrics, 'scrape', async () => '{}');
+    await rawHttp(http.port, getting('/metrics').repeat(100));
+    t.equal(scrapes().length, 2);
+    gateway.budget.ofAddress(flooder, 'http').charge(1e6);
+    t.equal((await ask(`${url}/metrics`)).status, 200);
+    const account = gateway.budget.ofAddress(flooder, 'metrics');
+    account.charge(1e6);
+    const held = ask(`${url}/metrics`);
+    await replica.waits.until('the scrape waits', () => account.waiting === 1 || undefined);
+    now += 1e6;
+    t.equal((await held).status, 200);
+  },
+);
+
+t.test('[AUTH-4] HTTP: a flood of idempotency keys displaces only those of its own token', async (t) => {
+  const keys = new IdempotencyKeys();
+  const pending = new Promise<never>(() => {});
+  const job = { transactions: [], accepted: pending, committed: pending, placed: null };
+  const digest = () => '';
+  keys.keep('shop', '0', digest, job);
+  for (let i = 0; i < 2000; i++) keys.keep('flood', String(i), digest, job);
+  t.equal(keys.find('shop', '0', digest), job);
+  t.equal(keys.find('flood', '976', digest), null);
+  t.equal(keys.find('flood', '977', digest), job);
 });
 
 t.test('HTTP: an internal error returns a code and hides its cause', async (t) => {

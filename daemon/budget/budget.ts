@@ -70,7 +70,7 @@ export class Budget {
   }
 
   /** Returns the account for what an address does without a key. */
-  ofAddress(address: string, purpose: 'handshakes' | 'http'): Account {
+  ofAddress(address: string, purpose: 'handshakes' | 'http' | 'metrics'): Account {
     return this.#account(() => this.#debt(address, purpose));
   }
 

@@ -93,12 +93,14 @@ export class HttpApi {
   readonly #refusals: RecentRefusals;
   /** Connections whose last request was answered, perhaps before its whole body arrived. */
   readonly #answered = new WeakSet<Duplex>();
-  readonly #connections = new Set<Duplex>();
+  /** For each connection, the functions that end its open requests. */
+  readonly #connections = new Map<Duplex, Set<() => void>>();
   /** Connections without a request, longest idle first. */
   readonly #idle = new Set<Duplex>();
   /** Requests being answered, by address. */
   readonly #requests: PoolShares;
-  #answersBytes = 0;
+  /** [DOOR-5] The memory of unsent answers. Strangers may reach the first three, which must not take the room of the chain's users. */
+  readonly #answersBytes = { public: 0, probe: 0, metrics: 0, chain: 0 };
   #draining = false;
   #closing: Promise<void> | null = null;
 
@@ -224,7 +226,8 @@ export class HttpApi {
       this.#connections.delete(each);
       changed();
     };
-    this.#connections.add(socket);
+    const open = new Set<() => void>();
+    this.#connections.set(socket, open);
     // [DOOR-3] Close an idle connection to make room.
     const [longest] = this.#idle;
     if (this.#isFull && longest !== undefined) {
@@ -233,7 +236,26 @@ export class HttpApi {
     }
     this.#idle.add(socket);
     changed();
-    socket.once('close', () => left(socket));
+    socket.once('close', () => {
+      left(socket);
+      // Node emits no `close` for a pipelined response that still waits for its turn.
+      for (const end of open) end();
+    });
+  }
+
+  /** [DOOR-4] Returns a promise for the end of this response or of its connection. Null if the connection takes no more requests. */
+  #track(socket: Socket, response: ServerResponse): Promise<void> | null {
+    const open = this.#connections.get(socket);
+    if (open === undefined || open.size >= this.#limits.pipelinedMax) return null;
+    return new Promise((resolve) => {
+      const end = () => {
+        open.delete(end);
+        if (!socket.destroyed) this.#idle.add(socket);
+        resolve();
+      };
+      open.add(end);
+      response.once('close', end);
+    });
   }
 
   get #isFull(): boolean {
@@ -244,16 +266,14 @@ export class HttpApi {
   async #answer(listener: Listener, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const startedAt = performance.now();
     const { socket } = request;
+    const gone = this.#track(socket, response);
+    if (gone === null) return void socket.destroy();
     this.#answered.delete(socket);
     this.#idle.delete(socket);
     const matched = matchRoute(this.#served, request.method ?? '', request.url ?? '');
     const name = 'route' in matched ? matched.route.path : 'none';
     const address = addressGroup(socket.remoteAddress) ?? '';
     const account = this.#options.gateway.budget.ofAddress(address, 'http');
-    const gone = new Promise<void>((resolve) => response.once('close', resolve));
-    response.once('close', () => {
-      if (!socket.destroyed) this.#idle.add(socket);
-    });
     let reply: Reply;
     try {
       const answer =
@@ -270,7 +290,7 @@ export class HttpApi {
       reply = problemReply(problem('internal', 'this replica could not answer'));
     }
     if (request.method === 'POST' ? reply.status >= 400 : reply.status === 401) await this.#payRefusal(socket, account);
-    this.#send(request, response, reply);
+    this.#send(response, reply, 'route' in matched ? matched.route.role : 'public', gone);
     const { meter } = this.#options;
     meter.count('synod_http_requests_total', { route: name, status: String(response.statusCode) });
     meter.observe('synod_http_request_ms', performance.now() - startedAt, { route: name });
@@ -300,7 +320,13 @@ export class HttpApi {
     const query = parseQuery(search, route.query);
     if (isFault(query)) return query;
     const exchange = { ...rest, ...payer, query, bearer, isRevoked: () => isFault(admit()) };
-    if (isProbe) return await route.answer(exchange);
+    if (route.role === 'probe') return await route.answer(exchange);
+    // [DOOR-5] A scrape is expensive. Its own account keeps it from waiting for the other debts of its address.
+    if (route.role === 'metrics')
+      return await this.#read(route, {
+        ...exchange,
+        account: this.#options.gateway.budget.ofAddress(rest.address, 'metrics'),
+      });
     this.#requests.hold(payer.address, 1);
     try {
       return await (route.method === 'POST' ? route.answer(exchange) : this.#read(route, exchange));
@@ -336,17 +362,18 @@ export class HttpApi {
     return answer;
   }
 
-  #send(request: IncomingMessage, response: ServerResponse, full: Reply): void {
+  #send(response: ServerResponse, full: Reply, role: Route['role'], gone: Promise<void>): void {
     if (response.destroyed) return;
-    this.#answered.add(request.socket);
+    this.#answered.add(response.req.socket);
+    const room = role === 'read' || role === 'submit' ? 'chain' : role;
     let reply = full;
-    if (this.#answersBytes + sizeOf(reply) > this.#limits.answersBytesMax)
+    if (this.#answersBytes[room] + sizeOf(reply) > this.#limits.answersBytesMax)
       reply =
         reply.lean?.() ?? problemReply(problem('busy', 'too many answers are being read', { retryAfterSeconds: 1 }));
     const bytes = sizeOf(reply);
-    this.#answersBytes += bytes;
-    response.once('close', () => {
-      this.#answersBytes -= bytes;
+    this.#answersBytes[room] += bytes;
+    void gone.then(() => {
+      this.#answersBytes[room] -= bytes;
     });
     if (this.#closing !== null) response.setHeader('connection', 'close');
     writeReply(response, reply);

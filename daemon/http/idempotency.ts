@@ -1,7 +1,6 @@
 // Idempotency-Key: a repeated POST with the same key and body gets the first one's answer, and is not ordered twice. Only this process
 // remembers the recent keys. For a guarantee across restarts, use the client SDK: the chain itself deduplicates its bundles.
 
-import { BoundedCache } from '../../crypto/cache.ts';
 import { type Problem, problem } from './problem.ts';
 import type { Job } from './submitter.ts';
 
@@ -15,15 +14,18 @@ interface Entry {
 }
 
 export class IdempotencyKeys {
-  readonly #entries = new BoundedCache<Entry>(keysMax);
+  /** By owner, then by key, least recently used first. */
+  readonly #owners = new Map<string, Map<string, Entry>>();
+  #size = 0;
 
   /** Returns the job that this owner submitted with this key, or null. @param key the raw header */
   find(owner: string, key: string | string[] | undefined, bodyDigest: () => string): Job | Problem | null {
     if (key === undefined) return null;
     if (typeof key !== 'string' || !/^[\x21-\x7e]{1,128}$/.test(key))
       return problem('idempotency-key-invalid', '1 to 128 printable ASCII characters', { field: 'idempotency-key' });
-    const entry = this.#entries.get(`${owner} ${key}`);
+    const entry = this.#owners.get(owner)?.get(key);
     if (entry === undefined || entry.refused) return null;
+    this.#set(owner, key, entry);
     if (entry.bodyDigest === bodyDigest()) return entry.job;
     return problem('idempotency-key-reused', 'this key was used with another body', { field: 'idempotency-key' });
   }
@@ -31,10 +33,23 @@ export class IdempotencyKeys {
   keep(owner: string, key: string | string[] | undefined, bodyDigest: () => string, job: Job): void {
     if (typeof key !== 'string') return;
     const entry: Entry = { bodyDigest: bodyDigest(), job, refused: false };
-    this.#entries.set(`${owner} ${key}`, entry);
+    this.#set(owner, key, entry);
     // Never rejects: a job ends with a value.
     void job.committed.then((outcome) => {
       if ('refused' in outcome) entry.refused = true;
     });
+  }
+
+  /** [AUTH-4] If the table is full, the owner with the most keys loses one. So a flood cannot make another token's retry run twice. */
+  #set(owner: string, key: string, entry: Entry): void {
+    const own = this.#owners.get(owner) ?? new Map<string, Entry>();
+    if (!own.delete(key)) this.#size += 1;
+    this.#owners.set(owner, own.set(key, entry));
+    if (this.#size <= keysMax) return;
+    const [name, largest] = [...this.#owners].reduce((most, each) => (each[1].size > most[1].size ? each : most));
+    const [oldest = ''] = largest.keys();
+    largest.delete(oldest);
+    this.#size -= 1;
+    if (largest.size === 0) this.#owners.delete(name);
   }
 }

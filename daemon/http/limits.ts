@@ -6,6 +6,8 @@ export interface HttpLimits {
   readonly probeConnectionsMax: number;
   /** Requests being answered. */
   readonly requestsMax: number;
+  /** Open requests of one connection. One more closes the connection. */
+  readonly pipelinedMax: number;
   /** Queries of one address that wait for its time budget. */
   readonly waitingPerAddressMax: number;
   readonly headerBytesMax: number;
@@ -21,7 +23,7 @@ export interface HttpLimits {
   readonly checkMs: number;
   /** Memory of all bodies that are being received. */
   readonly bodiesBytesMax: number;
-  /** Memory of all answers that are being sent. */
+  /** Memory of the answers that are being sent, for each group of routes (DOOR-5). */
   readonly answersBytesMax: number;
   /** How long open requests may take when the API closes. */
   readonly closeMsMax: number;
@@ -34,6 +36,7 @@ export const defaultHttpLimits: HttpLimits = {
   connectionsMax: 512,
   probeConnectionsMax: 64,
   requestsMax: 512,
+  pipelinedMax: 32,
   waitingPerAddressMax: 128,
   headerBytesMax: 8192,
   headersMsMax: 5_000,
