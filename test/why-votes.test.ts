@@ -144,6 +144,13 @@ t.test(
   },
 );
 
+t.test('[WHY-8] without a quorum a replica still counts itself', async (t) => {
+  const { cluster } = begin();
+  cluster.tamper = (from, _, message) => (from < 2 ? message : null);
+  cluster.run(4 * T);
+  t.match(own(cluster, 0), { causes: [{ code: 'no-quorum' }], margin: { voting: [0, 1], mayFail: 0 } });
+});
+
 t.test('[WHY-8] a member in quarantine is not hidden from the others', async (t) => {
   const { cluster, client } = begin();
   t.ok(orderMany(cluster, client));

@@ -1,11 +1,13 @@
 // Tests every sentence of `synod why` and `synod explain`, and the answers of /v1/explain. Also runs both commands against HTTP APIs that
 // lie, are slow, or are unreachable (WHY-5). why.test.ts creates the stalled states.
 
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
+import { orComplain } from '../daemon/cli/errors.ts';
+import { loadGenesis } from '../daemon/config.ts';
 import { Why, type WhyParts } from '../daemon/http/why.ts';
 import openapi from '../daemon/openapi.json' with { type: 'json' };
 import { projectPath } from '../daemon/own-files.ts';
@@ -937,6 +939,26 @@ t.test('[WHY-10] synod why: one healthy line, for one and for all; exit code 0',
   const { replicas, ...network } = JSON.parse(json.stdout);
   t.match(network, told, 'the fields that docs/operations.md lists');
   t.match(replicas, Array(4).fill({ ...told, words: String }));
+});
+
+t.test('[FND-6] synod why after a removal, which gives the members other numbers', async (t) => {
+  const cwd = t.testdir();
+  await synod(['init', 'net', '--unsealed', '--replicas', '5'], { cwd });
+  const { chainId } = orComplain(loadGenesis(native, `${cwd}/net/genesis.json`)).genesis;
+  const shifted = (id: number) => whyOf(id, {}, chainId).replace(/replica-(\d)/g, (_, n) => `node-${Number(n) + 1}`);
+  const answers = ['', ...[0, 1, 2, 3].map(shifted)];
+  for (const id of answers.keys()) {
+    const file = `${cwd}/net/node-${id}/config.json`;
+    const http = { host: '127.0.0.1', port: Number(new URL(await door(() => answers[id]!)).port) };
+    writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), http }));
+  }
+  const why = () => synod(['why', '--timeout', '60s', '--network', 'net'], { cwd });
+  t.match(await why(), { code: 0, stdout: /^healthy: 4 of 4 .* under node-1\n$/ });
+  answers[1] = whyOf(1, {}, chainId).replaceAll('replica-', 'node-');
+  answers[2] = whyOf(0, { self: asReplicaId(4), peers: [] }, chainId);
+  t.match((await why()).stdout, /node-1 .*\[other-epoch\]\n +node-2 .*\[observer\]/);
+  answers[1] = shifted(1);
+  t.match((await why()).stdout, /node-1 .*\[other-replica\]/);
 });
 
 t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and their text is escaped', async (t) => {

@@ -87,6 +87,8 @@ const problems: Readonly<Record<string, string>> = {
   'too-large': 'the server there is not a synod replica',
   'other-chain': 'a replica of another network answers there',
   'other-replica': 'another replica of this network answers there',
+  'other-epoch': 'it is in an epoch with other members; ask it alone',
+  observer: 'an observer answers there, which has no vote; see `synod status`',
   busy: 'it is busy; ask again',
 };
 

@@ -18,7 +18,6 @@ export interface Margin {
 const votelessCodes: readonly ReplicaCause['code'][] = [
   'draining',
   'quarantine',
-  'no-quorum',
   'view-change',
   'catching-up',
   'behind',

@@ -1,6 +1,7 @@
 // `synod why`: shows what a replica or network waits for, and the smallest fix. Each replica returns its explain() as data (/v1/why). The
 // diagnosis is made here, so that several answers can be combined.
 
+import { isDeepStrictEqual } from 'node:util';
 import { Command } from 'commander';
 import { z } from 'zod';
 import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts';
@@ -79,16 +80,16 @@ interface Reached {
 async function why(options: EndpointOptions): Promise<void> {
   const endpoints = findEndpoints(options);
   const reached = await Promise.all(endpoints.endpoints.map((endpoint) => ask(endpoint, endpoints, options.timeout)));
-  const members = endpoints.members ?? reached.find(({ chain }) => chain !== null)?.chain?.members ?? null;
+  const members = reportedMembers(checkedChain(reached)) ?? endpoints.members;
   const isOne = reached.length === 1;
   const healthy =
     isOne || members === null
       ? await tellOne(reached, options)
-      : await tellNetwork(checkedChain(reached), members, options);
+      : await tellNetwork(among(members, checkedChain(reached)), members, options);
   if (!healthy) process.exitCode = EXIT.failure;
 }
 
-async function ask(endpoint: Endpoint, { chainId, members }: Endpoints, timeout: number): Promise<Reached> {
+async function ask(endpoint: Endpoint, { chainId }: Endpoints, timeout: number): Promise<Reached> {
   const failed = (problem: string): Reached => ({ endpoint, chain: null, self: null, report: null, problem });
   if (endpoint.http === null) return failed('no-door');
   const answer = await fetchAnswer(`${endpoint.http}/v1/why`, timeout);
@@ -96,6 +97,7 @@ async function ask(endpoint: Endpoint, { chainId, members }: Endpoints, timeout:
   const parsed = whySchema.safeParse(answer.json);
   if (!parsed.success) return failed('not-synod');
   const { replica, chain, draining, writingMs, app, duplicates, explanation } = parsed.data;
+  if (explanation.peers.length === 0 && explanation.self === chain.members.length) return failed('observer');
   const isSound = explanation.self === replica.replica && explanation.peers.length === chain.members.length - 1;
   const inRange = [
     explanation.primary,
@@ -106,7 +108,7 @@ async function ask(endpoint: Endpoint, { chainId, members }: Endpoints, timeout:
   ];
   if (!isSound || inRange.some((each) => each >= chain.members.length)) return failed('not-synod');
   if (chainId !== null && chain.chainId !== chainId) return failed('other-chain');
-  if (members !== null && members[replica.replica] !== endpoint.name) return failed('other-replica');
+  if (endpoint.name !== null && chain.members[replica.replica] !== endpoint.name) return failed('other-replica');
   // The cast: numbers and hex become the core's own types, which differ in name only; nothing here signs or orders by them.
   const report = { explanation: explanation as unknown as Explanation, draining, writingMs, app, duplicates };
   return {
@@ -127,6 +129,25 @@ function checkedChain(reached: readonly Reached[]): readonly Reached[] {
       ? each
       : { ...each, self: null, report: null, problem: 'other-chain' },
   );
+}
+
+/** Returns the list of members that most replicas report, or null. An epoch change can give the members other numbers. */
+function reportedMembers(reached: readonly Reached[]): readonly string[] | null {
+  const lists = reached.flatMap(({ chain, report }) => (chain === null || report === null ? [] : [chain.members]));
+  const count = (list: readonly string[]) => lists.filter((other) => isDeepStrictEqual(other, list)).length;
+  return [...lists].sort((a, b) => count(b) - count(a))[0] ?? null;
+}
+
+/** Drops the configs of non-members, and the reports whose numbers mean other members. */
+function among(members: readonly string[], reached: readonly Reached[]): readonly Reached[] {
+  if (reached.every(({ report }) => report === null)) return reached;
+  return reached
+    .filter(({ endpoint: { name }, report }) => name === null || report !== null || members.includes(name))
+    .map((each) =>
+      each.report === null || isDeepStrictEqual(each.chain?.members, members)
+        ? each
+        : { ...each, self: null, report: null, problem: 'other-epoch' },
+    );
 }
 
 const nameIn =
