@@ -5,6 +5,7 @@ import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { ClientSigner } from '../keys/client-key.ts';
 import type { Hash } from '../protocol/base/types.ts';
+import type { Build } from '../protocol/base/versions.ts';
 import type { EpochChain } from '../protocol/verify/verify.ts';
 import type {
   GatewayMessage,
@@ -48,6 +49,8 @@ export interface ConversationEvents {
 }
 
 export class Conversation {
+  /** The build that the node named in the handshake, even if the builds refused each other. */
+  build: Build | null = null;
   readonly #request: ConversationRequest;
   readonly #events: ConversationEvents;
   readonly #socket: MessageSocket;
@@ -102,6 +105,7 @@ export class Conversation {
     if (isRefusal(frame)) return this.end(frame.refused);
     if (this.#handshake !== null) {
       const step = this.#handshake.receive(frame);
+      this.build = ('refused' in step ? step.proved : step)?.peer?.build ?? null;
       if ('refused' in step) return this.end(step.refused);
       for (const message of step.send) this.#send(message);
       if (step.peer === null) return;

@@ -5,6 +5,7 @@ import t from 'tap';
 import { checkSync } from '../daemon/cli/doctor/host.ts';
 import { checkClock, checkVersions } from '../daemon/cli/doctor/peers.ts';
 import { FORGET_MS, markOf, Processes } from '../daemon/transport/processes.ts';
+import { ownBuild } from '../daemon/version.ts';
 import { Node, one, zero } from './support/transport-world.ts';
 
 t.test('[OPS-1] only processes whose lives overlap are duplicates', async (t) => {
@@ -62,9 +63,15 @@ t.test('[OPS-6] a slow disk, a wrong clock and another version', async (t) => {
     ['ok', 'warn', 'warn', 'fail'],
   );
   const peers = (...offsets: number[]) =>
-    offsets.map((aheadMs) => ({ name: 'east', problem: null, version: '0.0.0', aheadMs }));
+    offsets.map((aheadMs) => ({ name: 'east', problem: null, build: { ...ownBuild(), version: '0.0.0' }, aheadMs }));
   t.equal(checkClock(peers(0, 9_000), 2_000).result, 'ok');
   t.equal(checkClock(peers(1_500), 2_000).result, 'warn');
   t.match(checkClock(peers(-9_000, 0, -9_000), 2_000), { result: 'fail', found: /^9.0 s behind/ });
   t.match(checkVersions(peers(0)), { result: 'warn', found: /east runs 0.0.0/ });
+  t.strictSame(
+    [{}, { rules: 99 }, { wireMin: 99, wireMax: 99 }].map(
+      (formats) => checkVersions([{ ...peers(0)[0]!, build: { ...ownBuild(), ...formats } }]).result,
+    ),
+    ['ok', 'warn', 'fail'],
+  );
 });

@@ -37,6 +37,10 @@ export class Poller {
     return this.#last !== null && performance.now() - this.#last.at < FRESH_MS ? this.#last.report : null;
   }
 
+  get build(): Conversation['build'] {
+    return this.#talk?.build ?? null;
+  }
+
   close(): void {
     this.#talk?.end(null);
     clearTimeout(this.#timer);

@@ -6,6 +6,7 @@ import { closeSync, existsSync, fdatasyncSync, openSync, statSync, unlinkSync, w
 import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { openFilesMax } from '../../../storage/open-files.ts';
+import { listenersOf } from '../../access/roles.ts';
 import type { Address, NodeConfig } from '../../config.ts';
 import { spaceOf } from '../../services/disk.ts';
 import { socketLimits } from '../../services/sockets.ts';
@@ -64,7 +65,7 @@ export function checkOpenFiles(config: NodeConfig, members: number, filesMax = o
 }
 
 export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolean): Promise<Finding> {
-  const addresses: Address[] = http === null ? [listen] : [listen, http];
+  const addresses: Address[] = http === null ? [listen] : [listen, ...listenersOf(http)];
   const words = ({ host, port }: Address) => `${urlHost(host)}:${port}`;
   const all = addresses.map(words).join(', ');
   if (new Set(addresses.map(words)).size < addresses.length)

@@ -7,13 +7,14 @@ import { native } from '../../../crypto/native.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import type { SecretKey } from '../../../keys/keypair.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
+import { type Build, commonWire } from '../../../protocol/base/versions.ts';
 import { addressOf, givenByConfig } from '../../../protocol/epoch/address.ts';
 import type { EpochChain, EpochDocument } from '../../../protocol/verify/verify.ts';
 import type { NodeConfig } from '../../config.ts';
 import { median } from '../../console/picture.ts';
 import { Poller } from '../../console/poller.ts';
 import { printable } from '../../transport/log.ts';
-import { version } from '../../version.ts';
+import { buildInWords, ownBuild, version } from '../../version.ts';
 import { age, counted } from '../../why/words.ts';
 import { httpOf } from '../network.ts';
 import { urlHost } from '../options.ts';
@@ -24,7 +25,8 @@ export interface Answer {
   readonly name: string;
   /** Null if the member gave a signed report, or runs and refuses this reader. */
   readonly problem: string | null;
-  readonly version: string | null;
+  /** From the handshake, which needs no right to read. */
+  readonly build: Build | null;
   readonly aheadMs: number | null;
 }
 
@@ -33,11 +35,11 @@ export async function askMembers(config: NodeConfig, epochs: EpochChain, key: Se
   const signer = clientSigner(key, chainId);
   const request = { chainId, epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs };
   const ask = async (name: string, url: string | undefined): Promise<Answer> => {
-    if (url === undefined) return { name, problem: 'no address', version: null, aheadMs: null };
+    if (url === undefined) return { name, problem: 'no address', build: null, aheadMs: null };
     const poller = new Poller(name, { ...request, url });
     const end = performance.now() + timeoutMs;
     while (poller.report === null && poller.problem === 'silent' && performance.now() < end) await sleep(20);
-    const { report, problem, aheadMs } = poller;
+    const { report, problem, aheadMs, build } = poller;
     poller.close();
     return {
       name,
@@ -45,7 +47,7 @@ export async function askMembers(config: NodeConfig, epochs: EpochChain, key: Se
         report || problem === 'read-refused'
           ? null
           : printable(`${url}: ${/\bE[A-Z_]{4,}/.exec(problem)?.[0] ?? problem}`),
-      version: report?.version ?? null,
+      build,
       aheadMs,
     };
   };
@@ -91,13 +93,12 @@ export function checkPeers(peers: readonly Answer[], document: EpochDocument, is
 
 export function checkVersions(peers: readonly Answer[]): Finding {
   const own = `synod ${version()} on Node ${process.versions.node}`;
-  const others = peers.filter((peer) => peer.version !== null && peer.version !== version());
-  if (others.length === 0)
-    return ok(
-      `${own}; ${peers.filter((peer) => peer.version !== null).length} of ${peers.length} peers confirm this version`,
-    );
-  return warn(
-    `${own}, but ${others.map((peer) => `${peer.name} runs ${peer.version}`).join(', ')}`,
-    'finish the upgrade, one member at a time',
-  );
+  const known = peers.flatMap(({ name, build }) => (build === null ? [] : [{ name, build }]));
+  const ours = buildInWords(ownBuild());
+  const others = known.filter(({ build }) => buildInWords(build) !== ours);
+  if (others.length === 0) return ok(`${own}; ${known.length} of ${peers.length} peers confirm this version`);
+  const found = `synod ${ours}, but ${others.map(({ name, build }) => `${name} runs ${printable(buildInWords(build))}`).join(', ')}`;
+  return others.some(({ build }) => commonWire(ownBuild(), build) === null)
+    ? fail(found, 'install versions that share a wire format (docs/upgrades.md)')
+    : warn(found, 'finish the upgrade, one member at a time');
 }
