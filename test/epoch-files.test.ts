@@ -2,7 +2,7 @@
 // Suite: long, 60 s.
 
 import { spawn } from 'node:child_process';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -737,4 +737,11 @@ t.test('a plan is for the last epoch that any HTTP API of the network can prove'
   const said = /^no replica says which epoch it is: judged for epoch 0, that of the genesis document\n$/;
   t.match(await planned(), { plan: { epoch: 0, before: { members: ['a', 'b', 'c', 'd'] } }, stderr: said });
   t.match(await planned('--epochs', at('net.epochs')), { plan: present, stderr: /: judged for epoch 2, the last in / });
+
+  const own = at(`net/${Object.keys(told)[0]}`);
+  mkdirSync(`${own}/d`);
+  writeFileSync(`${own}/d/epochs`, readFileSync(at('net.epochs')));
+  writeFileSync(`${own}/genesis.json`, readFileSync(at('net/genesis.json')));
+  t.match(await planned('--network', own), { plan: present }, "FND-6: a silent replica's own proofs");
+  t.match(await synod('changes', '--network', own), { code: 0, stdout: /^epoch 2,/m });
 });

@@ -66,14 +66,17 @@ export function genesisPath({ network, genesis }: NetworkOptions): string {
   throw usageError('which network?', 'Give --network DIR, or --genesis FILE and --replica NAME=URL for each replica.');
 }
 
+/** [FND-6] Returns the given file of epoch proofs, or else the one in a replica's own directory. */
+export function epochsPath({ network, epochs }: NetworkOptions): string | undefined {
+  const own = network === undefined ? null : ownConfigIn(network);
+  return epochs ?? (own !== null && existsSync(own.epochsFile) ? own.epochsFile : undefined);
+}
+
 export function findNetwork(options: NetworkOptions): Network {
   const { network, replica } = options;
   const { genesis, document } = orComplain(loadGenesis(native, genesisPath(options)));
   const own = network === undefined ? null : ownConfigIn(network);
-  const epochs = loadEpochs(
-    genesis,
-    options.epochs ?? (own !== null && existsSync(own.epochsFile) ? own.epochsFile : undefined),
-  );
+  const epochs = loadEpochs(genesis, epochsPath(options));
   const given = (replica ?? []).map(parseReplica);
   for (const { name } of given)
     if (![...genesis.members, ...epochs.last.members].some((member) => member.name === name))

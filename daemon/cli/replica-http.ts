@@ -140,7 +140,8 @@ async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | 
   }
 }
 
-async function fetchJson(url: string, timeoutMs: number): Promise<unknown> {
+/** Returns null if there is no answer. Tells the user if access was refused. */
+export async function fetchJson(url: string, timeoutMs: number): Promise<unknown> {
   const answer = await fetchAnswer(url, timeoutMs);
   if ('problem' in answer && accessWords.has(answer.problem))
     note(`${url}: ${accessWords.get(answer.problem)} [${answer.problem}]`);

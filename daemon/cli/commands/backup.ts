@@ -12,7 +12,7 @@ import {
   realpathSync,
   writeFileSync,
 } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { createQuarantined } from '../../../keys/sign-state-file.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
@@ -20,6 +20,7 @@ import { dataPaths, type NodeConfig, recoveriesFile } from '../../config.ts';
 import { WITNESS_SUFFIX } from '../../evidence/evidence.ts';
 import { noteBackup } from '../doctor/backup.ts';
 import {
+  CLIENT_KEY_FILE,
   CONFIG_FILE,
   createWhole,
   DATA_DIRECTORY,
@@ -85,6 +86,9 @@ async function backup(configFile: string, { out, withLog }: Options): Promise<vo
         asEpoch(0),
       );
     }
+    // A founder's client key may hold a grant.
+    const clientKey = join(dirname(config.file), CLIENT_KEY_FILE);
+    if (existsSync(clientKey)) copyFileSync(clientKey, join(draft, CLIENT_KEY_FILE));
     writeFileSync(join(draft, CONFIG_FILE), configOf(config));
     copyEvidence(config, data.evidenceDir);
     // The copy of an active log would be torn. A link to another disk would be copied as a link to the log that is in use.

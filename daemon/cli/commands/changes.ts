@@ -12,7 +12,7 @@ import { changeOf } from '../../console/picture.ts';
 import { httpOption } from '../endpoints.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';
-import { findNetwork, genesisPath } from '../network.ts';
+import { epochsPath, findNetwork, genesisPath } from '../network.ts';
 import { note, writeLine } from '../output.ts';
 import { longestOf } from '../replica-http.ts';
 import { askEpochs } from '../standings.ts';
@@ -50,11 +50,12 @@ async function changes(options: EpochOptions): Promise<void> {
 }
 
 async function epochsOf(options: EpochOptions): Promise<EpochChain> {
-  const { network, epochs, http = [] } = options;
+  const { network, http = [] } = options;
+  const epochs = epochsPath(options);
   if (network === undefined && (options.genesis === undefined || (epochs === undefined && http.length === 0)))
     throw usageError('which network?', 'Give --network DIR, or --genesis FILE with --http URL or --epochs FILE.');
   const { genesis } = orComplain(loadGenesis(native, genesisPath(options)));
-  const replicas = network === undefined ? [] : findNetwork({ network }).replicas;
+  const replicas = network === undefined ? [] : findNetwork({ network }).replicas.filter((each) => each.http !== null);
   const told = await askEpochs([...replicas, ...http.map((url) => ({ name: null, http: url }))], genesis);
   const missing = told.filter((each) => each === null).length;
   if (epochs === undefined && missing === told.length)

@@ -24,7 +24,7 @@ import { type Later, nextHeight, planInWords, planOf, type Standing } from '../e
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';
 import { openKeyFile } from '../key-files.ts';
-import { addNetworkOptions, findNetwork, type NetworkOptions } from '../network.ts';
+import { addNetworkOptions, epochsPath, findNetwork, type NetworkOptions } from '../network.ts';
 import { duration, wholeNumber } from '../options.ts';
 import { note, writeLine } from '../output.ts';
 import { accessWords, fetchEpochs, longestOf, postTransaction } from '../replica-http.ts';
@@ -64,7 +64,7 @@ export function addEpochOptions(command: Command): Command {
 
 /** Returns the current epoch. Asks no replica without --network or --http, because an operator's machine may be offline. */
 export async function epochAtHand(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochAtHand> {
-  const { genesis: file, network, epochs, http = [], height } = options;
+  const { genesis: file, network, http = [], height } = options;
   if ((file === undefined) === (network === undefined))
     throw usageError(
       'which network?',
@@ -74,6 +74,7 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
   const found = network === undefined ? null : findNetwork({ network });
   const { genesis } = found ?? orComplain(loadGenesis(native, file ?? ''));
   const endpoints = [...(found?.replicas ?? []), ...asked];
+  const epochs = epochsPath(options);
   const known = loadEpochs(genesis, epochs);
   if (endpoints.length === 0) return { genesis, epoch: known.last, standings: null, later: null };
   const [told, { standings, later }] = await Promise.all([

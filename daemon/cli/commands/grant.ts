@@ -14,7 +14,7 @@ import { openKeyFile } from '../key-files.ts';
 import { addNetworkOptions, findNetwork, type NetworkOptions } from '../network.ts';
 import { duration, wholeNumber } from '../options.ts';
 import { table, writeLine } from '../output.ts';
-import { fetchAnswer } from '../replica-http.ts';
+import { fetchJson } from '../replica-http.ts';
 import { epochAtHand } from './control.ts';
 import { keyOf } from './member.ts';
 
@@ -139,9 +139,9 @@ async function list(options: SubmitOptions & { readonly http?: string; readonly 
     options.http === undefined
       ? findNetwork(options).replicas.flatMap(({ http }) => http ?? [])
       : [options.http.replace(/\/$/, '')];
-  const answers = await Promise.all(urls.map((url) => fetchAnswer(`${url}/v1/grants`, options.timeout)));
+  const answers = await Promise.all(urls.map((url) => fetchJson(`${url}/v1/grants`, options.timeout)));
   const [newest] = answers
-    .flatMap((answer) => listSchema.safeParse('json' in answer ? answer.json : null).data ?? [])
+    .flatMap((answer) => listSchema.safeParse(answer).data ?? [])
     .sort((a, b) => b.height - a.height);
   if (newest === undefined)
     throw new Complaint({

@@ -19,6 +19,7 @@ import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { readPassphrase } from '../../../keys/passphrase.ts';
 import { inspectSignState } from '../../../keys/sign-state-file.ts';
+import { listenersOf } from '../../access/roles.ts';
 import type { NodeConfig } from '../../config.ts';
 import { Complaint, EXIT } from '../errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../key-files.ts';
@@ -111,7 +112,9 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
     }
   });
   const file = join(to, CONFIG_FILE);
-  const remote = [config.listen, ...(config.http === null ? [] : [config.http])].find(({ host }) => !isHere(host));
+  const remote = [config.listen, ...(config.http === null ? [] : listenersOf(config.http))].find(
+    ({ host }) => !isHere(host),
+  );
   if (remote !== undefined)
     await writeLine(
       `first: change ${remote.host} in ${file}, which is not an address of this host, and see \`synod member address\``,
