@@ -2,8 +2,9 @@
 // first start records the file's birth time and inode in a note, and a file that differs does not open. This is a safety net, not a proof:
 // a disk that is cloned or rolled back as a whole keeps both numbers.
 
-import { open, readFile, rm, stat } from 'node:fs/promises';
+import { chmod, open, readFile, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { errnoOf, GuardError } from './errors.ts';
 import { nameFirst } from './first-file.ts';
 import { syncDirectory } from './slot-file.ts';
@@ -12,6 +13,8 @@ import { syncDirectory } from './slot-file.ts';
 export const homeFileOf = (path: string): string => `${path}.home`;
 
 const bytesMax = 256;
+/** Longer than one step of the kernel's clock for file times. */
+const clockTickMs = 20;
 
 /**
  * [REC-8] Records the file's identity, or checks that it is unchanged. The caller holds the file's lock.
@@ -41,6 +44,12 @@ interface Place {
 }
 
 async function placeOf(path: string): Promise<Place> {
+  const first = await stat(path, { bigint: true });
+  // A new file or copy has equal times too, and may reuse the original's inode. A later change reveals a true birth time.
+  if (first.birthtimeNs === first.ctimeNs) {
+    await sleep(clockTickMs);
+    await chmod(path, Number(first.mode) & 0o7777).catch(() => undefined); // then the inode decides
+  }
   const { ino, birthtimeNs, ctimeNs } = await stat(path, { bigint: true });
   // A file system without birth times reports the time of the last change instead, which moves with every write.
   return { inode: String(ino), born: birthtimeNs === ctimeNs ? '0' : String(birthtimeNs) };

@@ -89,6 +89,8 @@ const digestOf = (state: SignState): Bytes => hash('sha256', encodeSignState(sta
 
 /** A summary of an intact file, for operators. */
 export interface SignStateSummary {
+  /** [FND-4] False for a founder's file from before the first start. */
+  readonly bound: boolean;
   readonly quarantined: boolean;
   /** [REC-20] True if the key no longer votes in this epoch. */
   readonly sealed: boolean;
@@ -112,6 +114,7 @@ export async function inspectSignState(path: string, owner: SignStateOwner): Pro
   const digest = digestOf(state);
   const abstained = { view: marks.abstainedView };
   return {
+    bound: isBound(state),
     quarantined,
     sealed: isSealed({ abstained }),
     hasSigned: hasSigned(state),

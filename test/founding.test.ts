@@ -1,19 +1,23 @@
 // A founding with a dishonest assembler or party, and the binding of a founder's sign-state.
 
 import { hash } from 'node:crypto';
-import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { chainWords } from '../daemon/cli/chain-words.ts';
+import { backupCommand } from '../daemon/cli/commands/backup.ts';
 import { genesisCommand } from '../daemon/cli/commands/genesis.ts';
+import { repairCommand } from '../daemon/cli/commands/repair.ts';
+import { checkPorts } from '../daemon/cli/doctor/host.ts';
 import { orComplain } from '../daemon/cli/errors.ts';
 import { genesisInWords } from '../daemon/cli/genesis-words.ts';
 import { openKeyFile } from '../daemon/cli/key-files.ts';
 import { createParty, readParty } from '../daemon/cli/party-files.ts';
 import { loadConfig, loadGenesis } from '../daemon/config.ts';
 import { bindFounder, hasGuard } from '../daemon/epochs/node-keys.ts';
+import { assertAtHome, homeFileOf } from '../keys/home.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { signParty } from '../keys/party.ts';
 
@@ -123,4 +127,38 @@ t.test('[FND-4] a sign-state is bound once, and only to a chain that has its key
   await t.rejects(accept(winner), { message: /already started/ });
   t.ok(readFileSync(config.signState).equals(bound));
   t.equal(await hasGuard(config, key, load(winner).chainId), true);
+});
+
+await run('accept', honest, '--party', at('south'), '--chain', toHex(load(honest).chainId));
+const south = orComplain(loadConfig(at('south/config.json')));
+
+t.test('[FND-4] no repair makes an unbound sign-state usable once the replica has run', async (t) => {
+  const repair = (...args: string[]) => repairCommand().parseAsync([south.file, ...args], { from: 'user' });
+  mkdirSync(south.logDir);
+  writeFileSync(join(south.logDir, 'BACKEND'), 'classic-level\n');
+  for (const option of ['--log', '--moved']) await t.rejects(repair(option), { code: 'guard-copied' });
+  await repair('--readmit', '--log', '--force');
+  await t.rejects(repair('--undo'), { code: 'nothing-to-undo' });
+});
+
+t.test("[REC-8] a new copy is refused even if it has the original's inode", async (t) => {
+  const { birthtimeMs, ctimeMs } = statSync(root);
+  if (birthtimeMs === 0 || birthtimeMs === ctimeMs) return t.comment('this file system has no birth times');
+  const copy = at('reused');
+  writeFileSync(copy, '');
+  writeFileSync(homeFileOf(copy), `${statSync(copy, { bigint: true }).ino} 1\n`);
+  await t.rejects(assertAtHome(copy), { code: 'guard-copied' });
+});
+
+t.test('[OPS-6] the doctor checks the ports of roles', async (t) => {
+  const http = { ...south.http!, roles: { metrics: south.listen } };
+  t.match(await checkPorts({ ...south, http }, false), { result: 'fail', found: /named twice/ });
+});
+
+t.test("[REC-7] a founder's backup has its client key", async (t) => {
+  // In crash-fault mode a backup asks no peers.
+  const raft = changed(honest, { protocol: 'raft' });
+  await run('accept', raft, '--party', at('east'), '--chain', toHex(load(raft).chainId));
+  await backupCommand().parseAsync([at('east/config.json'), '--out', at('backup')], { from: 'user' });
+  t.ok(readFileSync(at('backup/client.key')).equals(readFileSync(at('east/client.key'))));
 });

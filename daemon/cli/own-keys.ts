@@ -10,6 +10,7 @@ import type { SignStateOwner } from '../../keys/sign-state.ts';
 import { inspectSignState, openSignState } from '../../keys/sign-state-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis, type NodeConfig } from '../config.ts';
+import { hasRun } from '../epochs/node-keys.ts';
 import { orComplain } from './errors.ts';
 import { inspectKeyFile } from './key-files.ts';
 
@@ -51,6 +52,12 @@ export async function ownFilesOf(configFile: string): Promise<OwnFiles> {
     keys.push({ owner, path, signState, label: config.nextKey === null ? '' : basename(path) });
   }
   return { config, genesis, keys };
+}
+
+/** [FND-4] Refuses an unbound sign-state beside a log: it was put back, and lacks every vote. @throws GuardError guard-copied */
+export async function assertNotPutBack(config: NodeConfig, { signState, owner }: OwnKeyFiles): Promise<void> {
+  if (hasRun(config) && (await inspectSignState(signState, owner))?.bound === false)
+    throw new GuardError('guard-copied', { path: signState });
 }
 
 /** [LOG-17] Holds the sign-state locks while `use` runs. They exclude the replica, a backup of its log and a conversion. @throws GuardError */

@@ -41,6 +41,8 @@ function signStateOf({ signState }: NodeConfig, keyPath: string): string {
   return existsSync(beside) ? beside : signState;
 }
 
+export const hasRun = ({ logDir }: NodeConfig): boolean => existsSync(join(logDir, 'BACKEND'));
+
 /** [FND-4] Binds a founder's sign-state at its first start, if the genesis document gives the key to this member. Returns true if it did. */
 export async function bindFounder(
   config: NodeConfig,
@@ -51,7 +53,7 @@ export async function bindFounder(
   const key = member && keys.find(({ secret }) => equalBytes(secret.publicKey, member.publicKey));
   if (key === undefined) return false;
   const owner = { publicKey: key.secret.publicKey, chainId };
-  return bindSignState({ path: signStateOf(config, key.path), owner }, existsSync(join(config.logDir, 'BACKEND')));
+  return bindSignState({ path: signStateOf(config, key.path), owner }, hasRun(config));
 }
 
 /** [FND-5] Never creates the file. Otherwise deleting it would let the key vote twice. */

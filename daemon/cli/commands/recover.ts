@@ -7,7 +7,7 @@ import { Command } from 'commander';
 import { equalBytes, fromHex, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { GuardError } from '../../../keys/errors.ts';
-import { inspectSignState, sealEpoch } from '../../../keys/sign-state-file.ts';
+import { bindSignState, inspectSignState, sealEpoch } from '../../../keys/sign-state-file.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
@@ -27,6 +27,7 @@ import {
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../../protocol/wire/codec.ts';
 import { loadGenesis, recoveriesFile } from '../../config.ts';
 import { writeEpochs } from '../../epochs/epochs.ts';
+import { hasRun } from '../../epochs/node-keys.ts';
 import { LeadingProofs } from '../../proofs/file-proofs.ts';
 import { changeInWords } from '../../why/change.ts';
 import { isChainFile, readChainFile } from '../chain-file.ts';
@@ -115,6 +116,7 @@ async function seal(configFile: string, { out }: { readonly out: string }): Prom
     import('../../../storage/open.ts'),
     import('../../../storage/log-store.ts'),
   ]);
+  const hadLog = hasRun(config);
   const kv = await openStore(config.logDir);
   const own = await openLogStore(kv, {
     sha256: native.sha256,
@@ -131,7 +133,7 @@ async function seal(configFile: string, { out }: { readonly out: string }): Prom
         `${config.epochsFile} does not lead to epoch ${document.epoch}`,
         'Copy that file of another member here.',
       );
-    const lock = await sealOwn(files, document);
+    const lock = await sealOwn(files, document, hadLog);
     const found = await certifiedIn(own, lock?.certificate ?? null, genesis);
     const isSealed = lock !== null;
     await writeMemory(out, { chainId: toHex(genesis.chainId), member: config.member, links, isSealed, found });
@@ -147,10 +149,13 @@ async function seal(configFile: string, { out }: { readonly out: string }): Prom
 async function sealOwn(
   { config, keys }: OwnFiles,
   { epoch, members }: EpochDocument,
+  hadLog: boolean,
 ): Promise<{ readonly certificate: Uint8Array | null } | null> {
   const self = members.find(({ name }) => name === config.member);
   const key = keys.find(({ owner }) => self !== undefined && equalBytes(owner.publicKey, self.publicKey));
   if (key === undefined) return null;
+  // [FND-4] Refuses a file that was put back. A founder that never started could not bind later, because it has a log now.
+  await bindSignState({ path: key.signState, owner: key.owner }, hadLog);
   const lock = await sealEpoch({ path: key.signState, owner: key.owner }, epoch);
   return lock === 'forgotten' ? null : { certificate: lock };
 }

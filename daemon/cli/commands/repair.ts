@@ -22,10 +22,11 @@ import type { LogPosition } from '../../../protocol/chain/log-records.ts';
 import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
 import { StorageError } from '../../../storage/errors.ts';
 import { syncDirectory } from '../../../storage/files.ts';
+import { hasRun } from '../../epochs/node-keys.ts';
 import { loadEpochs } from '../epochs-file.ts';
 import { Complaint, EXIT } from '../errors.ts';
 import { writeLine } from '../output.ts';
-import { type OwnFiles, type OwnKeyFiles, ownFilesOf } from '../own-keys.ts';
+import { assertNotPutBack, type OwnFiles, type OwnKeyFiles, ownFilesOf } from '../own-keys.ts';
 import { votesProblem } from '../votes.ts';
 
 interface Options {
@@ -100,6 +101,9 @@ async function repair(configFile: string, options: Options): Promise<void> {
   if (isTrusted && (options.readmit === true || options.log === true)) throw isLost;
   if (options.readmit === true) await readmit(files, options.force === true);
   if (options.undo === true) await undo(files);
+  // Once the log is aside, a start would take such a file for a new one.
+  if (options.moved === true || options.log === true)
+    for (const key of files.keys) await assertNotPutBack(files.config, key);
   if (options.moved === true) for (const key of files.keys) await settle(key);
   if (options.log === true) await replaceLog(files);
   const { advice, questions, start } = await diagnose(files);
@@ -129,7 +133,8 @@ async function diagnose(files: OwnFiles): Promise<Diagnosis> {
   const advice = new Set<string>();
   const questions = new Set<string>();
   let floor: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
-  for (const { signState, owner, label } of files.keys) {
+  for (const key of files.keys) {
+    const { signState, owner, label } = key;
     const name = label === '' ? 'sign-state' : `sign-state of ${label}`;
     try {
       const found = await inspectSignState(signState, owner);
@@ -137,6 +142,7 @@ async function diagnose(files: OwnFiles): Promise<Diagnosis> {
       // As at startup, use the floor of the key that signed last.
       if (found.floor.sequence > floor.sequence) floor = found.floor;
       if (existsSync(homeFileOf(signState))) await assertAtHome(signState);
+      await assertNotPutBack(files.config, key);
       await writeLine(`${name}: ${signStateInWords(found)}`);
     } catch (error) {
       const words = error instanceof GuardError ? lossInWords[error.code] : undefined;
@@ -257,7 +263,8 @@ async function readmit(files: OwnFiles, isForced: boolean): Promise<void> {
       continue;
     }
     // [REC-12] A copy may not be the newest sign-state.
-    const replaced = before !== null && (await isAtHome(signState)) ? before.digest : null;
+    const replaced =
+      before !== null && (before.bound || !hasRun(config)) && (await isAtHome(signState)) ? before.digest : null;
     if (existsSync(signState)) await moveAside(signState, homeFileOf);
     // A crash may have left the note of a file that is aside.
     await rm(homeFileOf(signState), { force: true });
