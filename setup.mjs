@@ -5,6 +5,7 @@
 import { spawnSync } from 'node:child_process';
 import {
   existsSync,
+  lstatSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -54,6 +55,10 @@ function install() {
   // npm writes the hidden lockfile when it has finished: its age is the age of the installation.
   const installed = timeOf(join(root, 'node_modules', '.package-lock.json'));
   if (installed !== undefined && installed >= (timeOf(join(root, 'package-lock.json')) ?? 0)) return;
+  if (lstatSync(join(root, 'node_modules'), { throwIfNoEntry: false })?.isSymbolicLink())
+    fail(
+      'node_modules is a symbolic link, and `npm ci` would empty its target. Remove the link, or run `node setup.mjs --build-only`.',
+    );
   say(installed === undefined ? 'installing dependencies' : 'package-lock.json has changed, installing dependencies');
   // Skip install scripts: the native packages carry prebuilt binaries. Include dev dependencies for the compiler.
   run(npm(), ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--include=dev'], 'npm ci');

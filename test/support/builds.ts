@@ -36,7 +36,7 @@ export function buildCommit(commit: string, directory: string): string {
   const lockOf = (path: string) => readFileSync(join(path, 'package-lock.json'));
   const isShared = lockOf(root).equals(lockOf(directory));
   if (isShared) symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
-  // An installation would follow the link, and empty this checkout's node_modules.
+  // setup.mjs refuses to install through the link.
   const built = spawnSync(process.execPath, ['setup.mjs', ...(isShared ? ['--build-only'] : [])], { cwd: directory });
   if (built.status !== 0) throw new Error(`${commit} does not build: ${built.stdout}${built.stderr}`);
   return join(directory, MAIN);
