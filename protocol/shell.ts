@@ -6,10 +6,12 @@ import { assert } from './base/assert.ts';
 import { asHeight, asView, type Hash, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
 import type { Evidence, Input, Ready, Stall } from './core.ts';
+import type { Grants } from './engine/grants.ts';
 import type { Ledger } from './engine/ledger.ts';
 import { Outbox } from './engine/outbox.ts';
 import { stalledMs } from './engine/stalls.ts';
 import type { Peer, SharedState } from './engine/state.ts';
+import type { PoolExplanation } from './explanation.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
 import { loadSnapshot, type Part, snapshotOf } from './recording/state-snapshot.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
@@ -69,6 +71,14 @@ export abstract class Shell {
 
   pooled(digest: Hash): SignedBundle | undefined {
     return this.s.pool.get(digest);
+  }
+
+  grants(): Grants {
+    return this.s.ledger.grants();
+  }
+
+  explainPool(): PoolExplanation {
+    return this.s.pool.explain(this.s.now);
   }
 
   step(inputs: readonly Input[], now: Millis): Ready {

@@ -11,13 +11,12 @@ import type { Core, Stall } from '../core.ts';
 import { adoptState, type CertifiedState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
 import { handOn } from '../engine/forward.ts';
-import type { Grants } from '../engine/grants.ts';
 import type { Extension } from '../engine/ledger.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverLedger } from '../engine/recover.ts';
 import type { CoreOptions, Recovery } from '../engine/start.ts';
 import type { Peer } from '../engine/state.ts';
 import { blockClock } from '../engine/wall-clock.ts';
-import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation, Wait } from '../explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, Wait } from '../explanation.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import { encodeBody } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
@@ -331,14 +330,6 @@ export abstract class CrashCore extends Shell implements Core {
   explainHeight(height: Height): HeightExplanation {
     const accepted = height <= this.s.ledger.height ? [] : this.acceptedBy(height);
     return explainHeight(this.s, { height, ballot: this.ballot, accepted });
-  }
-
-  grants(): Grants {
-    return this.s.ledger.grants();
-  }
-
-  explainPool(): PoolExplanation {
-    return this.s.pool.explain(this.s.now);
   }
 
   explainBundle(digest: Hash): BundleExplanation {

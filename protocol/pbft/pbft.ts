@@ -10,7 +10,6 @@ import type { Core, Stall } from '../core.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
 import { heedDisks } from '../engine/disk-low.ts';
-import type { Grants } from '../engine/grants.ts';
 import type { Ledger } from '../engine/ledger.ts';
 import { Outbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
@@ -18,7 +17,7 @@ import { Stalls } from '../engine/stalls.ts';
 import { type CoreOptions, type Recovery, startOf } from '../engine/start.ts';
 import { Turnout } from '../engine/turnout.ts';
 import { Tally } from '../engine/votes.ts';
-import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
 import type { SnapshotRefusal } from '../recording/snapshot.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
@@ -250,14 +249,6 @@ export class Pbft extends Shell implements Core {
 
   explainHeight(height: Height): HeightExplanation {
     return explainHeight(this.s, height);
-  }
-
-  grants(): Grants {
-    return this.s.ledger.grants();
-  }
-
-  explainPool(): PoolExplanation {
-    return this.s.pool.explain(this.s.now);
   }
 
   explainBundle(digest: Hash): BundleExplanation {
