@@ -9,9 +9,7 @@ import { Command } from 'commander';
 import type { OrderedBlock, SampleContext } from '../../../client/application.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
-import { isGrant } from '../../../protocol/chain/grant.ts';
-import { isFiller } from '../../../protocol/engine/filler.ts';
-import { isControl } from '../../../protocol/epoch/control.ts';
+import { isForApp } from '../../app/executor.ts';
 import { blocksOf, seeded } from '../../app-check/blocks.ts';
 import { Twins } from '../../app-check/twins.ts';
 import { loadGenesis } from '../../config.ts';
@@ -107,7 +105,7 @@ async function* recordedBlocks(file: string, genesis: Genesis): AsyncGenerator<O
       height,
       time,
       hash: block.hash,
-      transactions: all.filter((bytes) => !isFiller(bytes) && !isControl(bytes) && !isGrant(bytes)),
+      transactions: all.filter(isForApp),
     };
   }
 }
