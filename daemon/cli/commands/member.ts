@@ -196,7 +196,8 @@ async function write(options: ChangeOptions, changes: readonly Change[]): Promis
   if (out === undefined) return;
   await writeControlFile(out, draft, changes.map(changeInWords), false);
   await writeLine(`${out}: ends epoch ${epoch.epoch}, needs ${signatures.need} operators' signatures`);
-  await writeLine(`next: synod control sign ${out} --key OPERATOR.key --genesis GENESIS.json`);
+  const epochs = epoch.epoch > 0 ? ' --epochs EPOCHS' : '';
+  await writeLine(`next: synod control sign ${out} --key OPERATOR.key --genesis GENESIS.json${epochs}`);
 }
 
 interface PromoteOptions {

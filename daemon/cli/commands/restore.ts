@@ -123,7 +123,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
   if (secret !== null) {
     await writeLine(`${to}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
     return writeLine(
-      `next: \`synod recover draft\` or \`synod member rotate\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}`,
+      `next: \`synod recover draft\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}, or \`synod member rotate\` with that file as --key`,
     );
   }
   await writeLine(`${to}: ${config.member}, in quarantine`);
