@@ -149,9 +149,13 @@ Examples:
     param
       .command('issuers')
       .description('replace the keys that may grant clients')
-      .argument('<keys...>', `each a ${keyArgument}; or "none", to let anybody write`),
+      .argument('<keys...>', `each a ${keyArgument}; or "none", to let anybody write and read`),
   ).action((keys: readonly string[], options: ChangeOptions) => {
     if (keys.length > ISSUERS_MAX) throw usageError(`a chain has at most ${ISSUERS_MAX} issuers`);
+    if (keys.join() === 'none')
+      process.stderr.write(
+        'warning: anybody can then read all earlier blocks, unless every config has "reading": "closed"\n',
+      );
     return write(options, [{ change: 'set-issuers', issuers: keys.join() === 'none' ? [] : keys.map(keyOf) }]);
   });
   changing(
