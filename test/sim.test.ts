@@ -61,7 +61,7 @@ t.test('GEN-2: the same seed gives the same run, in this process and in another 
 t.test('nothing in sim/ depends on the machine', async (t) => {
   const folder = projectPath('sim/');
   const asks =
-    /\bDate\b|Math\.random\(|\bperformance\b|\bprocess\.|\bset(Timeout|Immediate|Interval)\b|randomBytes|node:(os|fs|net|child_process)/;
+    /\bDate\b|Math\.random\(|\bperformance\b|\bprocess\.\w|\bset(Timeout|Immediate|Interval)\b|randomBytes|node:(os|fs|net|child_process)/;
   for (const file of readdirSync(folder)) {
     const lines = readFileSync(join(folder, file), 'utf8')
       .split('\n')

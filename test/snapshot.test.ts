@@ -155,10 +155,11 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
 
 t.test('FLR-1: the coverage of the runs above', async (t) => {
   const still = [...tally.first.keys()].filter((path) => !tally.moved.has(path)).sort();
-  // Both are settled inside every step: see the test of the pool below, and leaveContradicted.
+  // These chains are open: grants.test.ts takes grants through a snapshot.
+  // The other two are settled inside every step: see the test of the pool below, and leaveContradicted.
   t.same(
     still,
-    ['pool.fresh', 'view.contradicted'],
+    ['ledger.grants', 'pool.fresh', 'view.contradicted'],
     'every other field of the state was more than one thing in snapshots',
   );
   const messages = 'status forward blocks block-data checkpoint checkpoint-proof state-chunk';
