@@ -25,6 +25,7 @@ import { encodePayload } from '../protocol/wire/codec.ts';
 import type { Signed, Vote } from '../protocol/wire/replica-messages.ts';
 import { adding, controlFor, EpochWorld, sha256, signerOf, start } from './support/epoch-world.ts';
 import { synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 import { must } from './support/wire-fixtures.ts';
 
 t.setTimeout(0);
@@ -122,7 +123,7 @@ t.test(
   'EVD-5, EVD-6: old keys that keep signing after their epoch ends are named, from any kind of file',
   async (t) => {
     const world = ended();
-    const files = new Files(t.testdir(), world);
+    const files = new Files(testdir(t), world);
     const first = world.documents[0]!;
     const trunk = world.blocks.slice(0, 3);
     const more = goingOn(world, 3);
@@ -176,7 +177,7 @@ t.test(
   'EVD-5, EPO-11: old keys end their epoch once more, with the control transaction that has ended it',
   async (t) => {
     const world = ended();
-    const files = new Files(t.testdir(), world);
+    const files = new Files(testdir(t), world);
     const first = world.documents[0]!;
     const truth = await files.chain('true.chain', world.blocks);
     const control = world.blocks[2]!.block.bundles[0]!.transactions[0]!;
@@ -204,7 +205,7 @@ t.test(
 
 t.test('EVD-5: an audit asks for the data that it needs to name old keys', async (t) => {
   const world = ended();
-  const files = new Files(t.testdir(), world);
+  const files = new Files(testdir(t), world);
   const first = world.documents[0]!;
   const more = goingOn(world, 6);
   const written = (from: number, view: number) =>
@@ -226,7 +227,7 @@ t.test('EVD-5: an audit asks for the data that it needs to name old keys', async
 
 t.test('EVD-5: another block of an ended epoch, signed by old keys', async (t) => {
   const world = ended();
-  const files = new Files(t.testdir(), world);
+  const files = new Files(testdir(t), world);
   const first = world.documents[0]!;
   const truth = await files.chain('true.chain', world.blocks);
   const late = await files.chain('late.chain', world.blocks.slice(4), world.links);

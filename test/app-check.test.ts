@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { modulePath } from '../daemon/own-files.ts';
 import { synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(600_000);
 
@@ -53,14 +54,14 @@ for (const [name, source, block, code] of [
   ['an incomplete snapshot', counter('', '{ height: 2, sum: 0 }'), 2, 'snapshot'],
 ] as const)
   t.test(`finds ${name}`, async (t) => {
-    const run = await check(join(t.testdir({ 'app.mjs': source }), 'app.mjs'), code === 'snapshot' ? 4 : 100);
+    const run = await check(join(testdir(t, { 'app.mjs': source }), 'app.mjs'), code === 'snapshot' ? 4 : 100);
     t.equal(run.code, 1);
     t.match(run.stderr, new RegExp(`block ${block}: .*\\[app-check-${code}\\].*--seed 1\\.`, 's'));
   });
 
 t.test('passes the counter without a bug, and the audit log', async (t) => {
   for (const module of [
-    join(t.testdir({ 'app.mjs': counter('') }), 'app.mjs'),
+    join(testdir(t, { 'app.mjs': counter('') }), 'app.mjs'),
     modulePath('examples/audit-log/ledger.ts'),
   ])
     t.match(await check(module, 7), { code: 0, stdout: /changed the hash: [1-7], kills: 2, snapshots restored: 1/ });

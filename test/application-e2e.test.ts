@@ -19,6 +19,7 @@ import { SecretKey } from '../keys/keypair.ts';
 import { asHeight } from '../protocol/base/types.ts';
 import { hashOf } from './support/counter-app.ts';
 import { EpochNet } from './support/epoch-net.ts';
+import { testdir } from './support/testdir.ts';
 
 const module = modulePath('test/support/counter-app.ts');
 const optionsIn = (directory: string) => ({
@@ -32,7 +33,7 @@ t.setTimeout(0);
 t.test('APP-1: the process gets no passphrase, survives a query that throws, and is killed if it hangs', async (t) => {
   process.env.SYNOD_PASSPHRASE = 'secret';
   const intervals = t.capture(globalThis, 'setInterval', setInterval);
-  const app = await AppProcess.start(optionsIn(t.testdir()));
+  const app = await AppProcess.start(optionsIn(testdir(t)));
   delete process.env.SYNOD_PASSPHRASE;
   const none = new Uint8Array();
   t.same(await app.query('throw', none), { refused: 'app-threw' });
@@ -47,7 +48,7 @@ t.test('APP-1: the process gets no passphrase, survives a query that throws, and
 t.test('APP-1: a blocked application ends when its parent is killed', async (t) => {
   const server = createServer().listen(0, '127.0.0.1').unref();
   await once(server, 'listening');
-  const directory = t.testdir({
+  const directory = testdir(t, {
     'blocked.mjs': `import { connect } from 'node:net';
       const socket = connect(${(server.address() as AddressInfo).port}, '127.0.0.1');
       await new Promise((resolve) => socket.on('connect', resolve));
@@ -62,7 +63,7 @@ t.test('APP-1: a blocked application ends when its parent is killed', async (t) 
 });
 
 t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
-  const directory = join(t.testdir({ app: { old: '' } }), 'app');
+  const directory = join(testdir(t, { app: { old: '' } }), 'app');
   const restore = (count: number) =>
     restoreSnapshot({
       options: optionsIn(directory),
@@ -80,7 +81,7 @@ t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
 });
 
 t.test('a network with an application', async (t) => {
-  const net = new EpochNet(t, t.testdir());
+  const net = new EpochNet(t, testdir(t));
   await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
   const file = (path: string) => join(net.dir, 'net', path);
   const configure = (name: string, more: object) =>

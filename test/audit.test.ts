@@ -27,6 +27,7 @@ import { SimClient } from '../sim/clients.ts';
 import { settingOf } from '../sim/setting.ts';
 import { adding, EpochWorld, replicaKey } from './support/epoch-world.ts';
 import { program, type Run, synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 const epoch = asEpoch(0);
 
@@ -136,7 +137,7 @@ interface Report {
 const named = ({ culprits }: Report) => culprits.map(({ name, proofs }) => `${name} ${proofs[0]?.offence}`);
 
 t.test('EVD-5: a fork in one view names the members that signed both certificates: at least f+1', async (t) => {
-  const forger = new Forger(t.testdir());
+  const forger = new Forger(testdir(t));
   const trunk = forger.grow([], 'a', 'b');
   const [left, right] = [forger.grow(trunk, 'c', 'd'), forger.grow(trunk, 'e', 'f')];
   const shared = { 2: forger.certificate(trunk[1]!.block, 3, [0, 1, 2]) };
@@ -179,7 +180,7 @@ t.test('EVD-5: a fork in one view names the members that signed both certificate
 });
 
 t.test('EVD-5: for a fork across a view change, the new-views show which members hid a commit', async (t) => {
-  const forger = new Forger(t.testdir());
+  const forger = new Forger(testdir(t));
   const [left, right] = [forger.grow([], 'c'), forger.grow([], 'e', 'f')];
   const a = await forger.chain('a.chain', left, { 1: forger.certificate(left[0]!.block, 1, [0, 1, 2]) });
   const b = await forger.chain('b.chain', right, { 2: forger.certificate(right[1]!.block, 3, [1, 2, 3]) });
@@ -226,7 +227,7 @@ t.test('EVD-5: for a fork across a view change, the new-views show which members
 });
 
 t.test('EVD-5: a fork in one view, with votes at different heights', async (t) => {
-  const forger = new Forger(t.testdir());
+  const forger = new Forger(testdir(t));
   const names = (of: string, count: number) => Array.from({ length: count }, (_, i) => `${of}${i}`);
   const [left, right] = [forger.grow([], 'c'), forger.grow([], ...names('e', 65))];
   const a = await forger.chain('a.chain', left, { 1: forger.certificate(left[0]!.block, 1, [0, 1, 2]) });
@@ -251,7 +252,7 @@ t.test('EVD-5: a fork in one view, with votes at different heights', async (t) =
 });
 
 t.test('EVD-5: a view-change that shows another chain of the same view, against the commits', async (t) => {
-  const forger = new Forger(t.testdir());
+  const forger = new Forger(testdir(t));
   const [left, right] = [forger.grow([], 'c'), forger.grow([], 'e', 'f')];
   const a = await forger.chain('a.chain', left, { 1: forger.certificate(left[0]!.block, 1, [0, 1, 2]) });
   const b = await forger.chain('b.chain', right, { 2: forger.certificate(right[1]!.block, 2, [1, 2, 3]) });
@@ -268,7 +269,7 @@ t.test('EVD-5: a view-change that shows another chain of the same view, against 
 });
 
 t.test('EVD-5: chains that agree, evidence alone, and invalid files', async (t) => {
-  const forger = new Forger(t.testdir());
+  const forger = new Forger(testdir(t));
   const { genesis } = forger.network;
   const chain = forger.grow([], 'a', 'b');
   const certificate = forger.certificate(chain[1]!.block, 0, [0, 1, 2]);
@@ -334,7 +335,7 @@ async function lateChain(path: string, world: EpochWorld, from: number, links: r
 }
 
 t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of that epoch', async (t) => {
-  const directory = t.testdir();
+  const directory = testdir(t);
   const path = (name: string) => join(directory, name);
   // b has another key in epoch 1, and there are five members: f is 1 and a quorum 4.
   const trunk = () => {
@@ -405,7 +406,7 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of tha
 });
 
 t.test('EVD-5, EPO-11: an epoch that ends twice is a fork, wherever the files begin', async (t) => {
-  const directory = t.testdir();
+  const directory = testdir(t);
   const path = (name: string) => join(directory, name);
   const by = ['a', 'b', 'c'];
   const ended = (before: number, name: string) => {
@@ -457,7 +458,7 @@ t.test('EVD-5, EPO-11: an epoch that ends twice is a fork, wherever the files be
 });
 
 t.test('EVD-5: a pool of statements accuses nobody for what others have signed', async (t) => {
-  const forger = new Forger(t.testdir());
+  const forger = new Forger(testdir(t));
   const { genesis } = forger.network;
   const chain = forger.grow([], 'a');
   const commit = forger.certificate(chain[0]!.block, 0, [0, 1, 2]);
@@ -514,7 +515,7 @@ async function eventually(condition: () => Promise<boolean>, msMax = 30_000): Pr
 }
 
 t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, also after a kill', async (t) => {
-  const net = join(t.testdir(), 'net');
+  const net = join(testdir(t), 'net');
   const base = await freePorts(8);
   const { genesis, configs } = await createNetwork({
     directory: net,

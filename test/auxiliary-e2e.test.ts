@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { connect } from '../client/index.ts';
 import { ChaosStage } from './support/chaos/stage.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
@@ -17,7 +18,7 @@ const transactions = 256;
 const heap = '--max-old-space-size=32 --max-semi-space-size=1';
 
 t.test('CHP-1 CHP-6: an auxiliary needs almost no disk, memory or network, and replaces a failed main', async (t) => {
-  const directory = join(t.testdir(), 'net');
+  const directory = join(testdir(t), 'net');
   const stage = await ChaosStage.create({
     directory,
     protocol: 'cheap-paxos',

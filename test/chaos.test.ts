@@ -18,6 +18,7 @@ import { type Habit, Submitter } from './support/chaos/load.ts';
 import { Schedule } from './support/chaos/schedule.ts';
 import { type Settling, settle } from './support/chaos/settle.ts';
 import { ChaosStage, type StageOptions } from './support/chaos/stage.ts';
+import { testdir } from './support/testdir.ts';
 
 const program = modulePath('daemon/main.ts');
 
@@ -39,7 +40,7 @@ async function play(
   act: (play: Settling) => Promise<void>,
 ): Promise<void> {
   t.saveFixture = keep;
-  const directory = join(t.testdir(), 'net');
+  const directory = join(testdir(t), 'net');
   const stage = await ChaosStage.create({ ...options, parameters, directory });
   const submitters = habits.map(
     (habit, index) => new Submitter(stage.network, { name: `c${index}`, habit, random, paceMs: 12 }),

@@ -25,6 +25,7 @@ import { projectPath } from '../daemon/own-files.ts';
 import { asMillis } from '../protocol/base/types.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';
 import { type Run, synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 import * as fx from './support/wire-fixtures.ts';
 
 // tap's own 30 seconds are for tests without a cluster.
@@ -95,7 +96,7 @@ tap.test('help, version, usage', async (t) => {
 });
 
 tap.test('init: a local network', async (t) => {
-  const net = join(t.testdir(), 'net');
+  const net = join(testdir(t), 'net');
   const made = await synod(['init', net, '--unsealed', '--name', 'harbour', '--param', 'viewTimeoutMs=900']);
   t.match(made, { code: 0, stderr: '' });
   t.match(made.stdout, /^chain [0-9a-f]{64} "harbour": pbft, 4 replicas, quorum 3, tolerates 1 faulty\n/);
@@ -128,7 +129,7 @@ tap.test('init: a local network', async (t) => {
 });
 
 tap.test('init: a network of several hosts', async (t) => {
-  const net = join(t.testdir(), 'net');
+  const net = join(testdir(t), 'net');
   const hosts = 'north=10.0.0.1:7000,10.0.0.2:7000,[fd00::3]:7000,west=ledger.example:7000,10.0.0.5:7000';
   t.match(await synod(['init', net, '--unsealed', '--hosts', hosts]), { code: 0, stderr: '' });
   const config = loadConfig(join(net, 'north', 'config.json'));
@@ -144,7 +145,7 @@ tap.test('init: a network of several hosts', async (t) => {
 });
 
 tap.test('init: what it refuses, it refuses before it writes', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const net = join(dir, 'net');
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
     [['--name', 'No Spaces'], /name: a name of 1 to 32/],
@@ -163,7 +164,7 @@ tap.test('init: what it refuses, it refuses before it writes', async (t) => {
 });
 
 tap.test('keys', async (t) => {
-  const dir = t.testdir({ right: 'correct horse\n', wrong: 'battery staple\n' });
+  const dir = testdir(t, { right: 'correct horse\n', wrong: 'battery staple\n' });
   const file = join(dir, 'one.key');
   const made = await synod(['keys', 'generate', file, '--unsealed']);
   t.match(made, { code: 0, stdout: /^[0-9a-f]{64}\n$/, stderr: '' });
@@ -188,7 +189,7 @@ tap.test('keys', async (t) => {
 });
 
 tap.test('start: a wrong config names the field and what to do', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const net = join(dir, 'net');
   await synod(['init', net, '--unsealed', '--base-port', '24000']);
   const good: Record<string, unknown> = JSON.parse(readFileSync(join(net, 'node-0', 'config.json'), 'utf8'));
@@ -218,7 +219,7 @@ tap.test('start: a wrong config names the field and what to do', async (t) => {
 });
 
 tap.test('verify: what is no proof', async (t) => {
-  const dir = t.testdir({ empty: '', text: 'hello', json: '{"synod":"transaction-receipt"}' });
+  const dir = testdir(t, { empty: '', text: 'hello', json: '{"synod":"transaction-receipt"}' });
   await synod(['init', join(dir, 'net'), '--unsealed']);
   const genesis = ['--genesis', join(dir, 'net', 'genesis.json')];
   for (const name of ['empty', 'text', 'json'])
@@ -239,7 +240,7 @@ tap.test('verify: what is no proof', async (t) => {
 });
 
 tap.test('a chain file is whole blocks, each in a record of its own', async (t) => {
-  const path = join(t.testdir(), 'chain');
+  const path = join(testdir(t), 'chain');
   const genesis = {
     ...fx.genesis,
     name: 'x',
@@ -305,7 +306,7 @@ tap.test('the Bitcoin block folds to its Merkle root, and only in its order', as
 tap.test(
   'REC-6 REC-7 REC-8: repair reports the state, moves files aside and never deletes; a backup holds no marks',
   async (t) => {
-    const net = join(t.testdir(), 'net');
+    const net = join(testdir(t), 'net');
     t.equal((await synod(['init', net, '--unsealed'])).code, 0);
     const home = join(net, 'node-3');
     const config = join(home, 'config.json');
@@ -448,7 +449,7 @@ tap.test(
 tap.test(
   'REC-6 REC-7 REC-10: repair and backup of a member that came later, and of one whose key is replaced',
   async (t) => {
-    const dir = t.testdir();
+    const dir = testdir(t);
     const net = join(dir, 'net');
     const ok = async (...args: string[]) => {
       const run = await synod(args);

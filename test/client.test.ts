@@ -28,6 +28,7 @@ import {
   textOf,
   until,
 } from './support/fake-replicas.ts';
+import { testdir } from './support/testdir.ts';
 import { block, certificate, filled, keyOf, must, parameters, text } from './support/wire-fixtures.ts';
 
 // The timeout for the whole file, on a busy machine.
@@ -850,7 +851,7 @@ t.test('pruned blocks are fetched from another replica; if all have pruned them,
 
 t.test('[APP-4] an outbox fails after f+1 refusals, and never signs the refused transaction again', async (t) => {
   const { log, replicas, connect } = await cluster(t);
-  const outbox = new Outbox(await connect({ retryMs: 20 }), new FileStorage(`${t.testdir()}/outbox`));
+  const outbox = new Outbox(await connect({ retryMs: 20 }), new FileStorage(`${testdir(t)}/outbox`));
   for (const replica of replicas) replica.onSubmit = () => {};
   const liar = replicas[0]!;
   liar.onSubmit = (door, bundle) => door.admission(bundle, 'app-refused');
@@ -871,7 +872,7 @@ t.test('[SES-9] outbox, find and anchors never guess', async (t) => {
   const [sent, unsent] = [client.prepare(text('a')), client.prepare(text('a'))];
   await client.send(sent);
   t.same(await client.find(unsent.digest, unsent), { status: 'pending' });
-  const file = new FileStorage(`${t.testdir()}/outbox`);
+  const file = new FileStorage(`${testdir(t)}/outbox`);
   const outbox = new Outbox(client, {
     get: (key) => file.get(key),
     putIfAbsent: async (key, value) => (key.startsWith('done') ? value : file.putIfAbsent(key, value)),

@@ -9,6 +9,7 @@ import t from 'tap';
 import { freePortRange } from '../daemon/cli/ports.ts';
 import { EpochNet } from './support/epoch-net.ts';
 import { Program } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
@@ -23,7 +24,7 @@ Date.now = () => {
 `;
 
 t.test('[BLK-4] [WHY-7] clocks that were an hour ahead are corrected, then a rolling restart', async (t) => {
-  const dir = t.testdir({ 'ahead.mjs': PRELOAD });
+  const dir = testdir(t, { 'ahead.mjs': PRELOAD });
   const net = new EpochNet(t, dir);
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];
   const file = join(dir, 'ahead');

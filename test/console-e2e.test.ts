@@ -6,11 +6,12 @@ import type { Picture, Update } from '../daemon/console/feed.ts';
 import { EpochNet } from './support/epoch-net.ts';
 import { described } from './support/openapi.ts';
 import { Program } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
 t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is accused', async (t) => {
-  const net = new EpochNet(t, t.testdir());
+  const net = new EpochNet(t, testdir(t));
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];
   await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=2000');
   for (const name of names) net.start(name);

@@ -23,6 +23,7 @@ import { controlSigningBytes } from '../protocol/epoch/control.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
 import { decodeFrame, encodeCertificate } from '../protocol/wire/codec.ts';
 import { context, world } from './support/gateway-world.ts';
+import { testdir } from './support/testdir.ts';
 import { begin } from './support/why-cluster.ts';
 import * as fx from './support/wire-fixtures.ts';
 
@@ -158,7 +159,7 @@ t.test('[CON-2] the ring and the readers are bounded, readers pay, and stalled o
 });
 
 t.test('[CON-1] only the files of the page are served, compressed and with a strict policy', async (t) => {
-  const routes = pageRoutes(t.testdir({ 'index.html': 'page', 'main.js': '', 'replica.key': '' }));
+  const routes = pageRoutes(testdir(t, { 'index.html': 'page', 'main.js': '', 'replica.key': '' }));
   t.same(
     routes.map(({ path }) => path),
     ['/', '/main.js'],

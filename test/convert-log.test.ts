@@ -14,6 +14,7 @@ import { openLogStore } from '../storage/log-store.ts';
 import { type Backend, loadsRocks, lockEngine, openStore } from '../storage/open.ts';
 import { synod } from './support/program.ts';
 import { block, collect, decided, options } from './support/storage-compliance.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
@@ -23,7 +24,7 @@ const convert = (path: string, to: Backend, more: Partial<ConvertOptions> = {}) 
 
 /** Makes a RocksDB log with blocks of these sizes. A body of 3 MiB goes into a file. */
 async function makeLog(t: Test, sizes = [100, 3 << 20, 100]): Promise<string> {
-  const path = join(t.testdir(), 'log');
+  const path = join(testdir(t), 'log');
   const { log } = await openLogStore(await openStore(path, { backend: 'rocksdb' }), options());
   let parent = asHash(new Uint8Array(32));
   for (const [index, bytes] of sizes.entries()) {
@@ -107,7 +108,7 @@ if (hasBoth) {
 }
 
 t.test('the command converts the log of a stopped node, or says what to do', async (t) => {
-  const net = join(t.testdir(), 'net');
+  const net = join(testdir(t), 'net');
   await synod(['init', net, '--unsealed']);
   const [config, path] = [join(net, 'node-0/config.json'), join(net, 'node-0/data/log')];
   t.match(await synod(['convert-log', config]), { stderr: /\[no-log\]/ });

@@ -6,6 +6,7 @@ import t from 'tap';
 import { z } from 'zod';
 import { protocols } from '../protocol/base/modes.ts';
 import { synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 // Real processes are slow on a busy machine.
 t.setTimeout(0);
@@ -16,7 +17,7 @@ const resultSchema = z.object({
 
 for (const protocol of protocols.filter((name) => name !== 'pbft'))
   t.test(`the demo in ${protocol}: a real block, a crash, a proof`, async (t) => {
-    const cwd = t.testdir();
+    const cwd = testdir(t);
     const args = ['demo', '--protocol', protocol, '--once', '--json', '--pace', '15ms'];
     const { code, stdout, stderr } = await synod(args, { cwd });
     if (stdout === '') return t.fail(`no result: ${stderr}`);

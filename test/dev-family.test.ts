@@ -7,13 +7,14 @@ import { join } from 'node:path';
 import t from 'tap';
 import { isByzantine, protocols } from '../protocol/base/modes.ts';
 import { Program, synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 // Real processes are slow on a busy machine.
 t.setTimeout(0);
 
 for (const protocol of protocols.filter((name) => !isByzantine(name)))
   t.test(`dev --protocol ${protocol}: healthy, and a line is ordered`, async (t) => {
-    const cwd = t.testdir();
+    const cwd = testdir(t);
     const dev = new Program(['dev', '--protocol', protocol, '--dir', 'net'], { cwd });
     t.teardown(() => {
       dev.child.kill('SIGTERM'); // its replicas end with it

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import tap from 'tap';
 import { z } from 'zod';
 import { Program, type Run, synod as run } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 // tap's own 30 seconds are for tests without a cluster.
 tap.setTimeout(0);
@@ -57,7 +58,7 @@ const resultSchema = z.object({
 });
 
 tap.test('the demo: a real block, a crash, a proof', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const { code, stdout, stderr } = await synod(['demo', '--once', '--json', '--pace', '15ms'], dir);
   const parsed = resultSchema.safeParse(stdout === '' ? null : JSON.parse(stdout));
   if (!parsed.success) return t.fail(`no result: ${parsed.error.message}\n${stderr}`);
@@ -72,7 +73,7 @@ tap.test('the demo: a real block, a crash, a proof', async (t) => {
 });
 
 tap.test('the demo: Ctrl-C in the middle leaves nothing', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const demo = begun(['demo', '--once', '--keep', '--dir', 'kept'], dir);
   await says(demo, /a client submits them/);
   const pids = pidsIn(demo.stdout);
@@ -87,7 +88,7 @@ tap.test('the demo: Ctrl-C in the middle leaves nothing', async (t) => {
 });
 
 tap.test('a network under every command', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const made = await synod(['init', 'net', '--unsealed', '--param', 'viewTimeoutMs=2000'], dir);
   t.equal(made.code, 0, made.stderr);
   const net = ['--network', 'net'];
@@ -211,7 +212,7 @@ tap.test('a network under every command', async (t) => {
 });
 
 tap.test('why: two of four are stopped, and it says which; nothing is ordered, and it says why not', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   await synod(['init', 'net', '--unsealed', '--param', 'viewTimeoutMs=2000'], dir);
   const net = ['--network', 'net'];
   const start = (id: number) => begun(['start', `net/node-${id}/config.json`], dir);
@@ -280,7 +281,7 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
 });
 
 tap.test('start: alone, with a sealed key', async (t) => {
-  const dir = t.testdir({ right: 'correct horse\n', wrong: 'battery staple\n' });
+  const dir = testdir(t, { right: 'correct horse\n', wrong: 'battery staple\n' });
   await synod(['init', 'net', '--unsealed'], dir);
   const key = join(dir, 'net', 'node-0', 'replica.key');
   t.equal((await synod(['keys', 'seal', key, '--passphrase-file', 'right'], dir)).code, 0);

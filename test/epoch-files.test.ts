@@ -43,6 +43,7 @@ import type { ReplicaMessage, Signed } from '../protocol/wire/replica-messages.t
 import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from './support/epoch-world.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 const program = modulePath('daemon/main.ts');
@@ -263,7 +264,7 @@ t.test('a plan shows how many operators must sign, before and after, and when th
 
 t.test('without a network directory, a plan asks the given HTTP APIs', async (t) => {
   const at = (name: string) => join(directory, name);
-  const directory = t.testdir();
+  const directory = testdir(t);
   const world = new EpochWorld();
   world.end({ changes: [{ change: 'set-parameter', parameter: 'window', value: 4 }], by: abc });
   const { chainId } = world.genesis;
@@ -368,7 +369,7 @@ t.test('[EPO-11] epoch proofs that the file still lacks are read from the log', 
   const warnings: object[] = [];
   const ignore = () => {};
   const logger = { debug: ignore, info: ignore, warn: (fields: object) => warnings.push(fields), error: ignore };
-  const path = join(t.testdir(), 'epochs');
+  const path = join(testdir(t), 'epochs');
   for (const known of [0, 1, 2, 3]) {
     writeFileSync(path, encodeEpochsFile(chainId, links.slice(0, known)));
     const chain = await keepEpochs({ path, genesis, log, document, logger });
@@ -471,7 +472,7 @@ t.test('[EVD-2] [EVD-4] evidence and statements of a later epoch verify if its m
 });
 
 t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later epochs offline', async (t) => {
-  const directory = t.testdir();
+  const directory = testdir(t);
   const at = (name: string) => join(directory, name);
   const world = new EpochWorld();
   world.idle(2).end({ changes: [adding('e')], by: abc, joins: { e: 0 } });
@@ -563,7 +564,7 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
 });
 
 t.test('from a plan to a fully signed change, without a cluster or a network', async (t) => {
-  const directory = t.testdir();
+  const directory = testdir(t);
   const at = (name: string) => join(directory, name);
   t.equal((await synod('init', at('net'), '--unsealed')).code, 0);
   const genesis = ['--genesis', at('net/genesis.json')];
@@ -642,7 +643,7 @@ t.test('from a plan to a fully signed change, without a cluster or a network', a
 });
 
 t.test('a change that was not applied is not reported as applied', async (t) => {
-  const directory = t.testdir();
+  const directory = testdir(t);
   const at = (name: string) => join(directory, name);
   const world = new EpochWorld();
   writeFileSync(at('genesis.json'), world.document);
@@ -705,7 +706,7 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
 });
 
 t.test('a plan is for the last epoch that any HTTP API of the network can prove', async (t) => {
-  const directory = t.testdir({ net: { a: {}, b: {}, c: {} } });
+  const directory = testdir(t, { net: { a: {}, b: {}, c: {} } });
   const at = (name: string) => join(directory, name);
   const world = new EpochWorld();
   const { chainId } = world.genesis;

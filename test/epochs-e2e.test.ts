@@ -11,10 +11,11 @@ import { loadGenesis } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { EpochNet, freePort } from './support/epoch-net.ts';
 import { synod as run } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its members while it orders', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const { synod, ok, start, config, door, eventually, inEpoch, nodes, status, stop } = new EpochNet(t, dir);
   const genesis = ['--genesis', 'net/genesis.json'];
   await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');

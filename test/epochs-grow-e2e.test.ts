@@ -11,11 +11,12 @@ import { SecretKey } from '../keys/keypair.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import { EpochNet, GENESIS } from './support/epoch-net.ts';
 import { SteadyLoad } from './support/steady-load.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
 t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, under load', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { ok, start, stop, config, door, inEpoch, nodes, status, eventually } = net;
   const originals = [0, 1, 2, 3].map((i) => `node-${i}`);

@@ -6,13 +6,14 @@ import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { EpochNet, GENESIS } from './support/epoch-net.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);
 const operatorOf = (i: number) => `net/operators/node-${i}.key`;
 
 t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new one, and by the others', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { synod, ok, start, stop, config, door, status, inEpoch, nodes, change, submit, known, isClose } = net;
   const configure = (name: string, more: object) =>

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { EpochNet } from './support/epoch-net.ts';
 import { Program } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);
@@ -13,7 +14,7 @@ const PASSPHRASE = 'correct horse';
 const sealed = ['--passphrase-file', 'passphrase'];
 
 t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members start as they are told', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { ok, start, stop, config, door, status, inEpoch, nodes, change, submit, eventually } = net;
   writeFileSync(join(dir, 'passphrase'), `${PASSPHRASE}\n`);

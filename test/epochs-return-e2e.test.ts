@@ -10,11 +10,12 @@ import { native } from '../crypto/native.ts';
 import { loadGenesis } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { EpochNet, GENESIS } from './support/epoch-net.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
 t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a long absence', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { synod, ok, start, stop, config, door, status, eventually, inEpoch, change, submit, isClose } = net;
   const operators = [0, 1, 2].map((i) => `net/operators/node-${i}.key`);

@@ -44,6 +44,7 @@ import { Cluster, calm } from '../sim/cluster.ts';
 import { Rivals } from '../sim/rivals.ts';
 import { settingOf } from '../sim/setting.ts';
 import { EverythingSaid } from './support/said.ts';
+import { testdir } from './support/testdir.ts';
 import { load, torment } from './support/torment.ts';
 import * as fx from './support/wire-fixtures.ts';
 
@@ -601,7 +602,7 @@ t.test(
   'ACC-2, PBFT-PP-4: an honest replica stores evidence against an equivocating primary, which verifies offline',
   async (t) => {
     const { cluster, seen } = watched();
-    const directory = join(t.testdir(), 'evidence');
+    const directory = join(testdir(t), 'evidence');
     const { open, counts, lines } = bookIn(directory, cluster);
     const book = await open();
     const fork = new Rivals(cluster.genesis);
@@ -655,7 +656,7 @@ t.test(
 );
 
 t.test('ACC-2: stored evidence is bounded, and the oldest is kept; damage is reported and harmless', async (t) => {
-  const directory = join(t.testdir(), 'evidence');
+  const directory = join(testdir(t), 'evidence');
   const made = settingOf(4);
   const { open, lines, counts } = bookIn(directory, made);
   let book = await open();

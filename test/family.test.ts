@@ -10,6 +10,7 @@ import t from 'tap';
 import { modulePath } from '../daemon/own-files.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { ChaosStage } from './support/chaos/stage.ts';
+import { testdir } from './support/testdir.ts';
 
 // Real processes are slow on a busy machine.
 t.setTimeout(0);
@@ -31,7 +32,7 @@ const synod = (...args: readonly string[]): Promise<Ran> =>
 
 for (const protocol of protocols.filter((name) => name !== 'pbft'))
   t.test(`${protocol}: order, SIGKILL, take-over, proof`, async (t) => {
-    const folder = t.testdir({ 'lines.txt': Array.from({ length: 500 }, (_, i) => `line ${i}`).join('\n') });
+    const folder = testdir(t, { 'lines.txt': Array.from({ length: 500 }, (_, i) => `line ${i}`).join('\n') });
     const directory = join(folder, 'net');
     const stage = await ChaosStage.create({ directory, protocol });
     try {
@@ -83,7 +84,7 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
   });
 
 t.test('CFT-R-1: a replica that lost its memory does not start under its key, and says what to do', async (t) => {
-  const folder = t.testdir();
+  const folder = testdir(t);
   const directory = join(folder, 'net');
   const stage = await ChaosStage.create({ directory, protocol: 'raft' });
   try {

@@ -13,9 +13,10 @@ import { freePortRange } from '../daemon/cli/ports.ts';
 import { projectPath } from '../daemon/own-files.ts';
 import { namespaces } from './support/namespaces.ts';
 import { Program } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(900_000);
-const root = t.testdir();
+const root = testdir(t);
 const spaces = await namespaces(5);
 t.comment(spaces === null ? 'on loopback addresses' : 'in network namespaces');
 const basePort = await freePortRange('0.0.0.0', 8);

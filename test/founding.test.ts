@@ -20,8 +20,9 @@ import { bindFounder, hasGuard } from '../daemon/epochs/node-keys.ts';
 import { assertAtHome, homeFileOf } from '../keys/home.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { signParty } from '../keys/party.ts';
+import { testdir } from './support/testdir.ts';
 
-const root = t.testdir();
+const root = testdir(t);
 const at = (path: string) => join(root, path);
 const run = (...args: string[]) => genesisCommand().parseAsync(args, { from: 'user' });
 const read = (file: string) => JSON.parse(readFileSync(file, 'utf8'));

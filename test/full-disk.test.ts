@@ -20,6 +20,7 @@ import { openStore } from '../storage/open.ts';
 import { Submitter } from './support/chaos/load.ts';
 import { settle } from './support/chaos/settle.ts';
 import { ChaosStage } from './support/chaos/stage.ts';
+import { testdir } from './support/testdir.ts';
 
 tap.setTimeout(0);
 
@@ -45,7 +46,7 @@ const cases: readonly Case[] = [
 
 for (const each of cases)
   tap.test(`A22 GRD-14 LOG-12: no space for a vote: ${each.name}`, { skip }, async (t) => {
-    const directory = join(t.testdir(), 'net');
+    const directory = join(testdir(t), 'net');
     const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200 };
     const stage = await ChaosStage.create({ directory, parameters });
     const submitters = [0, 1].map(
@@ -75,7 +76,7 @@ for (const each of cases)
 
 for (const protocol of ['raft', 'multi-paxos', 'basic-paxos', 'fast-paxos'] as const)
   tap.test(`A22 LOG-12: no space for what is accepted: ${protocol}`, { skip }, async (t) => {
-    const directory = join(t.testdir(), 'net');
+    const directory = join(testdir(t), 'net');
     const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200 };
     const stage = await ChaosStage.create({ directory, protocol, parameters });
     const submitters = [0, 1].map(

@@ -11,11 +11,12 @@ import { dataPaths } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { ChaosStage } from './support/chaos/stage.ts';
 import { synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
 t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and open the chain', async (t) => {
-  const cwd = t.testdir();
+  const cwd = testdir(t);
   const issuer = SecretKey.generate();
   await writeKeyFile(join(cwd, 'issuer.key'), issuer, null);
   const stage = await ChaosStage.create({

@@ -7,6 +7,7 @@ import t from 'tap';
 import type { Protocol } from '../protocol/base/modes.ts';
 import { ChaosStage } from './support/chaos/stage.ts';
 import { synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 const LED = ['pbft', 'raft', 'multi-paxos', 'cheap-paxos', 'fast-paxos'] as const satisfies readonly Protocol[];
 
@@ -22,7 +23,7 @@ const HANDED_OVER: ReadonlySet<unknown> = new Set([
 
 for (const protocol of LED)
   t.test(`CFT-H-1 STALL-6: ${protocol}, a rolling restart causes no leader timeout`, async (t) => {
-    const directory = join(t.testdir(), 'net');
+    const directory = join(testdir(t), 'net');
     // Long enough that a busy machine causes no timeout.
     const stage = await ChaosStage.create({ directory, protocol, parameters: { viewTimeoutMs: 5_000 } });
     try {

@@ -8,12 +8,13 @@ import t from 'tap';
 import { launchBrowser } from './support/browser.ts';
 import { Program } from './support/program.ts';
 import { recordOutage } from './support/recordings.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(300_000);
 
 t.test('open recordings, step through the outage, and drop a bad file', async (t) => {
   t.setTimeout(300_000);
-  const directory = join(t.testdir(), 'night');
+  const directory = join(testdir(t), 'night');
   recordOutage(directory);
   const server = new Program(['playground']);
   t.teardown(() => void server.child.kill());

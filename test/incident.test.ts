@@ -14,8 +14,9 @@ import { type Place, Player, timeOf } from '../page/incident/player.ts';
 import { SAMPLES_MAX, Samples } from '../page/incident/survey.ts';
 import { crc32 } from '../storage/checksum.ts';
 import { recordOutage, SKEW_MS } from './support/recordings.ts';
+import { testdir } from './support/testdir.ts';
 
-const directory = t.testdir();
+const directory = testdir(t);
 const paths = recordOutage(join(directory, 'pbft'));
 const fileAt = (path: string) => new File([readFileSync(path)], path);
 const files = paths.map(fileAt);

@@ -12,6 +12,7 @@ import { seeded } from '../daemon/app-check/blocks.ts';
 import Accounts from '../examples/accounts/ledger.ts';
 import { users } from '../examples/accounts/users.ts';
 import AuditLog from '../examples/audit-log/ledger.ts';
+import { testdir } from './support/testdir.ts';
 
 const chainId = new Uint8Array(32).fill(7);
 const chainIn = (directory: string) => ({ chainId, name: 'test', directory });
@@ -51,7 +52,7 @@ t.test('[MAP-1] the root depends only on the content, and only true claims have 
 });
 
 t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot, and notices damage', async (t) => {
-  const root = t.testdir({ a: {}, b: {} });
+  const root = testdir(t, { a: {}, b: {} });
   const [a, b] = [chainIn(join(root, 'a')), chainIn(join(root, 'b'))];
   const state = new State();
   state.open(a);
@@ -97,7 +98,7 @@ t.test("[MAP-3] a user's signature covers every byte and the chain", async (t) =
 
 t.test('accounts: no repeat, overdraft, odd amount or payment to oneself makes money', async (t) => {
   const ledger = new Accounts();
-  ledger.open(chainIn(t.testdir()));
+  ledger.open(chainIn(testdir(t)));
   const gift = bank.sign(chainId, { to: alice.id, amount: 5, nonce: 0 });
   const odd = [6, -1, 0.5, '1'].map((amount) => alice.sign(chainId, { to: bob.id, amount, nonce: 0 }));
   ledger.execute(block(1, [gift, gift, ...odd, alice.sign(chainId, { to: alice.id, amount: 5, nonce: 0 })]));
@@ -109,7 +110,7 @@ t.test('accounts: no repeat, overdraft, odd amount or payment to oneself makes m
 
 t.test('audit log: revisions have no gaps and never change', async (t) => {
   const log = new AuditLog();
-  log.open(chainIn(t.testdir()));
+  log.open(chainIn(testdir(t)));
   const writes = [1, 1, 3, 2].map((revision, i) => alice.sign(chainId, { document: 'a', revision, text: `t${i}` }));
   t.same(log.execute(block(1, writes)).results, [
     'applied',

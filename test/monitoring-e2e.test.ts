@@ -14,10 +14,11 @@ import { loadConfig } from '../daemon/config.ts';
 import { projectPath } from '../daemon/own-files.ts';
 import { EpochNet, GENESIS } from './support/epoch-net.ts';
 import { evaluate, needsPromtool, type Scrapes } from './support/promtool.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
-const dir = t.testdir();
+const dir = testdir(t);
 const net = new EpochNet(t, dir);
 /** These remain after node-0 has left, so their numbers differ from their names. */
 const names = ['node-1', 'node-2', 'node-3', 'node-4'];

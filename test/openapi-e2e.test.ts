@@ -10,6 +10,7 @@ import { asHeight } from '../protocol/base/types.ts';
 import { EpochNet } from './support/epoch-net.ts';
 import { world } from './support/gateway-world.ts';
 import { described, unseen } from './support/openapi.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
@@ -53,7 +54,7 @@ const sha256 = (...parts: (string | Buffer)[]) =>
   parts.reduce((hash, part) => hash.update(part), createHash('sha256')).digest();
 
 t.test('a network through two epochs', async (t) => {
-  const net = new EpochNet(t, t.testdir());
+  const net = new EpochNet(t, testdir(t));
   const parameters = ['viewTimeoutMs=5000', 'window=2', 'checkpointInterval=4'];
   await net.ok('init', 'net', '--unsealed', ...parameters.flatMap((each) => ['--param', each]));
   // One member stays down, so that diagnoses have causes.

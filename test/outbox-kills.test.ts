@@ -9,13 +9,14 @@ import { serialize } from 'node:v8';
 import t from 'tap';
 import { FileStorage } from '../client/outbox-file.ts';
 import { cluster, codeOf, genesis, mine, range, seed } from './support/fake-replicas.ts';
+import { testdir } from './support/testdir.ts';
 import { members, sha256 } from './support/wire-fixtures.ts';
 
 t.setTimeout(0);
 
 t.test('[SES-9] outbox: kills, torn records, expiry and rival processes', async (t) => {
   const { log, replicas } = await cluster(t);
-  const path = `${t.testdir()}/outbox`;
+  const path = `${testdir(t)}/outbox`;
   const addresses = replicas.map(({ url }, i) => ({ name: members[i]!.name, url }));
   const request = { genesis, key: seed, replicas: addresses, options: { validBlocks: 5 } };
   const program = fileURLToPath(new URL('./support/outbox-process.js', import.meta.url));

@@ -10,11 +10,12 @@ import t from 'tap';
 import type { Picture, Update } from '../daemon/console/feed.ts';
 import { launchBrowser } from './support/browser.ts';
 import { EpochNet } from './support/epoch-net.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
 t.test('the console of a network', async (t) => {
-  const net = new EpochNet(t, t.testdir());
+  const net = new EpochNet(t, testdir(t));
   await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000');
   const names = ['node-0', 'node-1', 'node-2', 'node-3'];
   for (const name of names) net.start(name);

@@ -26,6 +26,7 @@ import { SimClient } from '../sim/clients.ts';
 import { Cluster, calm } from '../sim/cluster.ts';
 import { simulate } from '../sim/run.ts';
 import { settingOf } from '../sim/setting.ts';
+import { testdir } from './support/testdir.ts';
 
 // These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
@@ -313,7 +314,7 @@ t.test('CFT-PR-1 CFT-W-1: no proof and no frame of one kind of chain passes in t
 t.test('GRD-19 GRD-20: the guard keeps a ballot, and one statement per height', async (t) => {
   const secret = SecretKey.generate();
   const { chainId } = genesis;
-  const path = join(t.testdir({}), 'sign-state');
+  const path = join(testdir(t, {}), 'sign-state');
   const open = (create: boolean) =>
     openGuard({ path, secret, chainId, epoch, create, checkpointSigningBytes: () => new Uint8Array(0) });
   const log = { sequence: 0, hash: new Uint8Array(32) };

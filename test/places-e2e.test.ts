@@ -11,10 +11,11 @@ import { loadGenesis } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { asEpoch } from '../protocol/base/types.ts';
 import { EpochNet, GENESIS } from './support/epoch-net.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know its end', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { ok, start, config, door, inEpoch, isClose } = net;
   await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');

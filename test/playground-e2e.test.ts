@@ -13,6 +13,7 @@ import { sceneOf } from '../sim/scenes.ts';
 import { scriptText } from '../sim/script.ts';
 import { launchBrowser } from './support/browser.ts';
 import { synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 const TYPES: Record<string, string> = {
   html: 'text/html',
@@ -80,7 +81,7 @@ t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
   await sees('You won, with 2 of 4 keys');
   t.match(await page.getByLabel('Proofs').textContent(), /node-0 signed two.*node-1 signed two/);
   await inspect('game');
-  const file = join(t.testdir({ link: await page.getByLabel('Link to this run').inputValue() }), 'link');
+  const file = join(testdir(t, { link: await page.getByLabel('Link to this run').inputValue() }), 'link');
   for (const source of [page.url(), file]) {
     const { code, stdout } = await synod(['sim', '--script', source, '--json']);
     t.equal(code, 1);

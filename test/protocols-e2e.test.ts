@@ -9,13 +9,14 @@ import { connect, type Receipt } from '../client/index.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
 import { EpochNet, GENESIS } from './support/epoch-net.ts';
 import { SteadyLoad } from './support/steady-load.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 const names = [0, 1, 2, 3].map((i) => `node-${i}`);
 const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
 
 t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, under load', async (t) => {
-  const dir = t.testdir();
+  const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { synod, ok, start, config, door, inEpoch, nodes, eventually, submit } = net;
   await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');

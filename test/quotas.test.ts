@@ -31,6 +31,7 @@ import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { begin, boundsOf, clientOf, everywhere, orders, started, text } from './support/cluster-world.ts';
 import { fillOtherBuckets } from './support/full-table.ts';
+import { testdir } from './support/testdir.ts';
 import { codesOf, network, own } from './support/why-cluster.ts';
 
 t.setTimeout(0);
@@ -189,7 +190,7 @@ t.test('DISK-1: the budget in bytes follows the sizes of blocks', async (t) => {
 });
 
 t.test('DISK-3: when space is short, only recordings are deleted', async (t) => {
-  const dataDir = t.testdir({ recorder: { '0000000001.flight': 'a', '0000000002.flight': 'b', notes: 'c' } });
+  const dataDir = testdir(t, { recorder: { '0000000001.flight': 'a', '0000000002.flight': 'b', notes: 'c' } });
   const recorderDir = join(dataDir, 'recorder');
   const lookWith = async (diskReserveMiB: number) => {
     let rests = 0;

@@ -6,6 +6,7 @@ import { promisify } from 'node:util';
 import t from 'tap';
 import { projectPath } from '../daemon/own-files.ts';
 import { Program, synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
@@ -35,7 +36,7 @@ t.test('the ten lines get a receipt that verifies offline', async (t) => {
   t.equal(example.split('\n').length, 10);
   const file = 'typescript' in process.features && process.features.typescript ? 'hello.ts' : 'hello.mjs';
   // The directory is inside the package, so 'synod' resolves as it does beside the README.
-  const cwd = t.testdir({ [file]: example });
+  const cwd = testdir(t, { [file]: example });
   const dev = new Program(argumentsOf('dev'), { cwd });
   try {
     const isHealthy = async () => (await synod(['why', '--network', 'net'], { cwd })).code === 0;

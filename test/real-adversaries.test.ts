@@ -27,6 +27,7 @@ import { type Settling, settle } from './support/chaos/settle.ts';
 import { ChaosStage, settleMsMax, within } from './support/chaos/stage.ts';
 import type { LieName } from './support/liars.ts';
 import { synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 tap.setTimeout(0);
 
@@ -58,7 +59,7 @@ function attack(name: string, title: string, { lies = {}, faulty = [], config, b
   if (only !== undefined && only !== name) return;
   tap.test(title, async (t) => {
     t.saveFixture = process.env.REAL_KEEP !== undefined;
-    const directory = join(t.testdir(), 'net');
+    const directory = join(testdir(t), 'net');
     const stage = await ChaosStage.create({
       directory,
       parameters,

@@ -43,6 +43,7 @@ import { Submitter } from './support/chaos/load.ts';
 import { ChaosStage, pause } from './support/chaos/stage.ts';
 import { type Run, synod } from './support/program.ts';
 import { type Out, Solo, type Step, said, text } from './support/solo.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
@@ -129,7 +130,7 @@ function segment(file: string): Segment {
 
 /** A small recording: the file, and the flight that made it. */
 async function record(t: Test, name = 'recorder'): Promise<{ file: string; directory: string; flight: Flight }> {
-  const directory = join(t.testdir(), name);
+  const directory = join(testdir(t), name);
   const flight = new Flight({ folder: folderAt(directory) });
   flight.step({ type: 'leading', view: asView(0) });
   for (const peer of [1, 2, 3]) flight.step({ type: 'connected', peer: asReplicaId(peer) });
@@ -145,7 +146,7 @@ async function record(t: Test, name = 'recorder'): Promise<{ file: string; direc
 }
 
 t.test('FLR-3, FLR-5: the steps of the next epoch have a segment of their own', async (t) => {
-  const directory = join(t.testdir(), 'recorder');
+  const directory = join(testdir(t), 'recorder');
   const flight = new Flight({ folder: folderAt(directory) });
   flight.step({ type: 'leading', view: asView(0) });
   flight.step({ type: 'connected', peer: asReplicaId(1) });
@@ -170,7 +171,7 @@ t.test('FLR-3, FLR-5: the steps of the next epoch have a segment of their own', 
 // ---- the ring ---------------------------------------------------------------------------------------------------------
 
 t.test('FLR-4: a ring never takes more than its bytes, and each segment replays by itself', async (t) => {
-  const directory = join(t.testdir(), 'recorder');
+  const directory = join(testdir(t), 'recorder');
   const flight = new Flight({ folder: folderAt(directory) });
   let most = 0;
   for (let i = 0; i < 30; i++) {
@@ -223,7 +224,7 @@ t.test('FLR-4: a restart continues the ring of the previous process; other files
 });
 
 t.test('FLR-4: a ring that is made smaller, and one with less room than a step', async (t) => {
-  const directory = join(t.testdir(), 'recorder');
+  const directory = join(testdir(t), 'recorder');
   const large = new Flight({ folder: folderAt(directory) });
   await large.fly(12 * MiB);
   await large.close();
@@ -265,7 +266,7 @@ function folderWith(directory: string, append: (bytes: number) => Promise<void>)
 }
 
 t.test('FLR-4: a full disk stops nothing: it is counted, logged once, and the ring continues', async (t) => {
-  const directory = join(t.testdir(), 'recorder');
+  const directory = join(testdir(t), 'recorder');
   let full = false;
   const folder = folderWith(directory, async () => {
     if (full) throw Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' });
@@ -294,7 +295,7 @@ t.test('FLR-4: a full disk stops nothing: it is counted, logged once, and the ri
 });
 
 t.test('FLR-4: a disk that hangs: memory is bounded, and the rest of the segment is left out', async (t) => {
-  const directory = join(t.testdir(), 'recorder');
+  const directory = join(testdir(t), 'recorder');
   let release = () => {};
   const hanging = new Promise<void>((resolve) => {
     release = resolve;
@@ -315,7 +316,7 @@ t.test('FLR-4: a disk that hangs: memory is bounded, and the rest of the segment
 });
 
 t.test('FLR-4: a state that is slow to write, or too large, leaves a gap', async (t) => {
-  const directory = join(t.testdir(), 'recorder');
+  const directory = join(testdir(t), 'recorder');
   const flight = new Flight({ folder: folderAt(directory) });
   const { snapshot } = flight.solo.core;
   // A snapshot that takes a second.
@@ -351,7 +352,7 @@ t.test('FLR-4: a state that is slow to write, or too large, leaves a gap', async
 });
 
 t.test('if a core throws, the recording ends with its last inputs', async (t) => {
-  const directory = join(t.testdir(), 'recorder');
+  const directory = join(testdir(t), 'recorder');
   const flight = new Flight({ folder: folderAt(directory) });
   flight.step();
   const { core } = flight.solo;
@@ -720,7 +721,7 @@ t.test('synod replay: a line for each step, a part of them, the state, and JSON'
 });
 
 t.test('synod sim --record: a recording of each simulated replica, with a segment for each start', async (t) => {
-  const directory = join(t.testdir(), 'runs');
+  const directory = join(testdir(t), 'runs');
   const sim = (...args: readonly string[]) => synod(['sim', '--ms', '4000', '--json', ...args]);
   const ran = await sim('--seed', '9', '--record', directory);
   t.equal(ran.code, 0, ran.stderr);
@@ -748,7 +749,7 @@ t.test('synod sim --record: a recording of each simulated replica, with a segmen
 });
 
 t.test('recorderMiB: 0, or at least 16; 256 by default', async (t) => {
-  const directory = t.testdir();
+  const directory = testdir(t);
   const file = join(directory, 'config.json');
   const config = (more: object) => {
     const common = { genesis: 'g', member: 'a', key: 'k', dataDir: 'd', peers: {}, http: null };
@@ -764,7 +765,7 @@ t.test('recorderMiB: 0, or at least 16; 256 by default', async (t) => {
 // ---- a real replica -------------------------------------------------------------------------------------------------------
 
 t.test('FLR-2, FLR-4, FLR-5, FLR-6: replicas under load, one killed, one without a recorder', async (t) => {
-  const directory = join(t.testdir(), 'net');
+  const directory = join(testdir(t), 'net');
   const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200, checkpointInterval: 16 };
   const stage = await ChaosStage.create({ directory, parameters, config: { recorderMiB: 16 } });
   const [first = '', second = '', third = ''] = stage.names;

@@ -5,6 +5,7 @@ import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { EpochNet, GENESIS } from './support/epoch-net.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);
@@ -12,7 +13,7 @@ const four = [0, 1, 2, 3].map((i) => `node-${i}`);
 t.test(
   '[REC-20] [REC-21] [REC-23] [REC-24] operators recover a network that has lost two memories of four',
   async (t) => {
-    const net = new EpochNet(t, t.testdir());
+    const net = new EpochNet(t, testdir(t));
     const { ok, synod, start, stop, inEpoch, eventually } = net;
     const small = ['viewTimeoutMs=1500', 'window=2', 'checkpointInterval=4'].flatMap((each) => ['--param', each]);
     await ok('init', 'net', '--unsealed', ...small);

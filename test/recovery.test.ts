@@ -36,6 +36,7 @@ import { openLogStore } from '../storage/log-store.ts';
 import { openStore } from '../storage/open.ts';
 import { controlFor, type Draft, EpochWorld, opened, rekey, sha256 } from './support/epoch-world.ts';
 import { A, B, commit, freshGuard, newPath, optionsFor, prepare, secret, start } from './support/guard-kit.ts';
+import { testdir } from './support/testdir.ts';
 import { load, torment } from './support/torment.ts';
 
 /** SEEDS=n sets the number of seeds. */
@@ -245,7 +246,7 @@ t.test('[REC-24] a log goes on from the base, which it had accepted and not deci
   const world = new EpochWorld(undefined, { parameters: { window: 2, checkpointInterval: 4 } });
   world.idle(7);
   const { genesis } = world;
-  const dir = t.testdir();
+  const dir = testdir(t);
   /** The files of a member that has accepted the recovery at this height. */
   const recovered = (height: number) => {
     const { link, hash } = recover(world, world.blocks[height - 1]!);

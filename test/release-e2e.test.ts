@@ -6,6 +6,7 @@ import t from 'tap';
 import { buildCommit, findRelease, MixedNet } from './support/builds.ts';
 import { program } from './support/program.ts';
 import { SteadyLoad } from './support/steady-load.ts';
+import { testdir } from './support/testdir.ts';
 
 const RELEASE = '0.1.0';
 
@@ -14,7 +15,7 @@ const commit = findRelease(RELEASE);
 const skip = commit === null && `this copy lacks the git history with release ${RELEASE}`;
 
 t.test('VER-1: four replicas roll forward from the release and back', { skip }, async (t) => {
-  const net = new MixedNet(t, t.testdir());
+  const net = new MixedNet(t, testdir(t));
   const release = buildCommit(commit!, join(net.dir, 'release'));
   await net.command(release, 'init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000');
   for (const name of net.names) await net.run(name, release);

@@ -19,6 +19,7 @@ import { saveKey } from '../keys/keystore.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
 import { EpochNode } from './support/epoch-nodes.ts';
 import { EpochWorld, replicaKey } from './support/epoch-world.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 type Ending = { teardown(end: () => unknown): void };
@@ -98,7 +99,7 @@ t.test('[EPO-31] a new client that sees two ends of one epoch trusts neither', a
 t.test('[EPO-31] an observer learns of an end that differs from the one it knows', async (t) => {
   const truth = worldOf([12]);
   const rival = worldOf([15], 0);
-  const directory = t.testdir();
+  const directory = testdir(t);
   const at = (name: string) => join(directory, name);
   writeFileSync(at('genesis.json'), truth.document);
   const secret = SecretKey.generate();

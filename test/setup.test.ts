@@ -5,9 +5,10 @@ import { readFileSync, unlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../daemon/own-files.ts';
+import { testdir } from './support/testdir.ts';
 
 t.test('setup installs nothing through a linked node_modules, but builds with it', async (t) => {
-  const cwd = t.testdir({
+  const cwd = testdir(t, {
     'setup.mjs': readFileSync(projectPath('setup.mjs')),
     'package.json': '{}',
     'npm-cli.js': 'console.log("npm ran"); process.exitCode = 1;',

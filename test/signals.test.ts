@@ -11,9 +11,10 @@ import t, { type Test } from 'tap';
 import { LogOutput } from '../daemon/telemetry/log-output.ts';
 import { freePort } from './support/epoch-net.ts';
 import { Program, program, synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
-const dir = t.testdir();
+const dir = testdir(t);
 const config = (i: number) => join(dir, 'net', `node-${i}`, 'config.json');
 
 t.before(async () => {

@@ -31,6 +31,7 @@ import { keyPair, standInCrypto, standInKey } from '../sim/signatures.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { caughtAt, PLANTED, patched, simulateWith } from './support/planted.ts';
 import { program, type Run, synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 // Takes much longer when the whole suite runs in parallel.
 t.setTimeout(0);
@@ -494,7 +495,7 @@ t.test('synod sim: wrong flags are named', async (t) => {
 });
 
 t.test('FLR-5: a recording of a run in each protocol replays to the same state', async (t) => {
-  const folder = t.testdir();
+  const folder = testdir(t);
   for (const protocol of protocols) {
     const runs = `${folder}/${protocol}`;
     const lived = await synodSim('--protocol', protocol, '--seed', 5, '--ms', 4_000, '--record', runs);

@@ -42,6 +42,7 @@ import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { EpochNode } from './support/epoch-nodes.ts';
 import { controlFor, EpochWorld, replicaKey, sha256 } from './support/epoch-world.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 const abc = ['a', 'b', 'c'];
@@ -382,7 +383,7 @@ t.test('[EPO-30] blocks first and the end later: a history that was believed is 
 t.test('[WIRE-41] a chain file is proven when all of it was read', async (t) => {
   const world = worldWith(80);
   const rival = rivalOf(world, { shared: 70, count: 79 });
-  const directory = t.testdir();
+  const directory = testdir(t);
   const read = async (name: string, of: EpochWorld, to: number, places: readonly number[] = []) => {
     const path = join(directory, name);
     const writer = await ChainFileWriter.create(path, world.genesis);
@@ -473,7 +474,7 @@ t.test('[EPO-30] a stream that continues a forged history ends with an error', a
 t.test('[EPO-30] a node whose log holds another history than the known epochs does not start', async (t) => {
   const world = worldWith(6);
   const rival = rivalOf(world);
-  const directory = t.testdir();
+  const directory = testdir(t);
   const path = join(directory, 'epochs');
   writeFileSync(path, encodeEpochsFile(world.genesis.chainId, world.links));
   const logger = { debug() {}, info() {}, warn() {}, error() {} };
@@ -553,7 +554,7 @@ t.test(
 t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps no forged history', async (t) => {
   const world = worldWith(12);
   const rival = rivalOf(world, { shared: 2, count: 40 });
-  const directory = t.testdir();
+  const directory = testdir(t);
   const at = (name: string) => join(directory, name);
   writeFileSync(at('genesis.json'), world.document);
   const secret = SecretKey.generate();
@@ -603,7 +604,7 @@ t.test(
   async (t) => {
     const world = worldWith();
     const rival = rivalOf(world);
-    const directory = t.testdir();
+    const directory = testdir(t);
     const at = (name: string) => join(directory, name);
     writeFileSync(at('genesis.json'), world.document);
     writeFileSync(at('net.epochs'), encodeEpochsFile(world.genesis.chainId, world.links));

@@ -205,6 +205,11 @@ t.test('no test is left out', async (t) => {
   t.strictSame(found, [], 'tests that run alone or not at all');
 });
 
+t.test('tests get their directories from support/testdir.ts', async (t) => {
+  const direct = tests.filter(({ text }) => /\.testdir\(/.test(text)).map(({ path }) => path);
+  t.strictSame(direct, ['test/support/testdir.ts']);
+});
+
 t.test('files are small, and begin with a description', async (t) => {
   const all = [...sources, ...tests];
   const length = (text: string) => text.split('\n').length;

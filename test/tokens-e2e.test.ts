@@ -29,10 +29,11 @@ import { launchBrowser } from './support/browser.ts';
 import { EpochNet, freePort } from './support/epoch-net.ts';
 import { described } from './support/openapi.ts';
 import { Program } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
-const net = new EpochNet(t, t.testdir());
+const net = new EpochNet(t, testdir(t));
 const at = (...path: string[]) => join(net.dir, 'net', ...path);
 const keyAt = (...path: string[]) => openKeyFile(at(...path), undefined);
 const issuer = SecretKey.generate();

@@ -24,6 +24,7 @@ import { makeTlsIdentity } from '../keys/tls-identity.ts';
 import { asEpoch, asHash, asReplicaId, type ReplicaId } from '../protocol/base/types.ts';
 import { decodeFrame } from '../protocol/wire/frame.ts';
 import { fc } from './support/property.ts';
+import { testdir } from './support/testdir.ts';
 import {
   alive,
   type Claim,
@@ -645,7 +646,7 @@ function tests(): void {
 
   const skip = spawnSync('openssl', ['version']).status === 0 ? false : 'needs openssl to make a certificate';
   t.test('optional TLS: the certificate is checked, the handshake is the same', { skip }, async (t) => {
-    const folder = t.testdir();
+    const folder = testdir(t);
     const [key, cert] = [join(folder, 'key.pem'), join(folder, 'cert.pem')];
     spawnSync('openssl', [
       ...'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=synod'.split(' '),

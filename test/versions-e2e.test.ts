@@ -8,6 +8,7 @@ import { buildInWords, ownBuild } from '../daemon/version.ts';
 import { MixedNet, patchedBuild } from './support/builds.ts';
 import { GENESIS } from './support/epoch-net.ts';
 import { program } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
@@ -21,7 +22,7 @@ const laterFrames = [
 ] as const;
 
 t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t) => {
-  const net = new MixedNet(t, t.testdir());
+  const net = new MixedNet(t, testdir(t));
   const next = patchedBuild(join(net.dir, 'next'), '50.0.0', [
     constant('WIRE_MAX', 50),
     constant('RULES_MAX', 50),

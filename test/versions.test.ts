@@ -17,6 +17,7 @@ import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import { FORMAT_VERSION } from '../storage/layout.ts';
 import { openStore } from '../storage/open.ts';
 import { controlFor, EpochWorld, opened, replicaKey, sha256 } from './support/epoch-world.ts';
+import { testdir } from './support/testdir.ts';
 
 const { epoch } = new EpochWorld();
 const later = thisBuild.rules + 1;
@@ -97,7 +98,7 @@ t.test('VER-7 GRANT-1: rules and issuers survive a recovery, in one document', a
 });
 
 t.test('VER-5: a log of a later format is refused, and no file changes', async (t) => {
-  const path = join(t.testdir(), 'log');
+  const path = join(testdir(t), 'log');
   await (await openStore(path)).close();
   t.equal(readFileSync(join(path, 'FORMAT'), 'utf8'), `${FORMAT_VERSION}\n`);
   const found = FORMAT_VERSION + 1;

@@ -35,6 +35,7 @@ import { asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/bas
 import type { AdmissionCode } from '../protocol/chain/bundle.ts';
 import type { Explanation, Wait } from '../protocol/explanation.ts';
 import { synod } from './support/program.ts';
+import { testdir } from './support/testdir.ts';
 import * as fx from './support/wire-fixtures.ts';
 
 // Processes are slow to start on a busy machine.
@@ -942,7 +943,7 @@ t.test('[WHY-10] synod why: one healthy line, for one and for all; exit code 0',
 });
 
 t.test('[FND-6] synod why after a removal, which gives the members other numbers', async (t) => {
-  const cwd = t.testdir();
+  const cwd = testdir(t);
   await synod(['init', 'net', '--unsealed', '--replicas', '5'], { cwd });
   const { chainId } = orComplain(loadGenesis(native, `${cwd}/net/genesis.json`)).genesis;
   const shifted = (id: number) => whyOf(id, {}, chainId).replace(/replica-(\d)/g, (_, n) => `node-${Number(n) + 1}`);
