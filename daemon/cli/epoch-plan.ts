@@ -135,7 +135,7 @@ function judge(epoch: EpochDocument, control: Control, height: Height) {
 const judgeAny = (epoch: EpochDocument, control: Control, height: Height) =>
   recoveryIn(control.body) === null ? judgeControl(epoch, control, height) : judgeRecovery(epoch, control);
 
-/** Adds dummy signatures of every operator and new key. Only for the judge, which verifies no signature. */
+/** Adds an all-zero signature for every operator and new key. Only for the judge, which verifies no signature. */
 function complete(epoch: EpochDocument, control: Control, height: Height): Control {
   const signature = new Uint8Array(64);
   const old = new Set(epoch.members.map(({ publicKey }) => toHex(publicKey)));

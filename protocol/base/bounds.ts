@@ -7,7 +7,7 @@ import { asHeight, type Height } from './types.ts';
 export const WINDOW_MAX = 64;
 
 /**
- * Blocks that a backup accepts above its decided one: as many as any primary proposes. So one commit certificate decides no more blocks than the
+ * Blocks that a backup accepts above its decided one: the most that a primary proposes. So one commit certificate decides no more blocks than the
  * headers of a proof can link (LINKS_MAX).
  */
 export const ACCEPTED_MAX = WINDOW_MAX;

@@ -193,7 +193,7 @@ export abstract class CrashCore extends Shell implements Core {
     this.#decide(s.chain.shift() ?? chained(s.ledger, [], value));
   }
 
-  /** [PBFT-CU-2] Decides a fetched block, by the same rules as any other. */
+  /** [PBFT-CU-2] Decides a fetched block, by the rules for every block. */
   #decideFetched(block: Block): void {
     const { s } = this;
     this.fetched(block);

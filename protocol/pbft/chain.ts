@@ -93,7 +93,7 @@ export function forgetUndecided(s: State, height: Height): void {
   for (const [key, { block }] of s.known) if (block.header.height <= height) s.known.delete(key);
 }
 
-/** [PBFT-CU-2] Decides a fetched block that a commit certificate covers, by the same rules as any other. */
+/** [PBFT-CU-2] Decides a fetched block that a commit certificate covers, by the rules for every block. */
 export function decideFetched(s: State, block: Block, certificate: Certificate | null): void {
   if (certificate !== null) noteCommitCertificate(s, certificate); // PBFT-VC-2
   const accepted = s.chain[0];
