@@ -1,7 +1,7 @@
 // Code that both disk stores share: directories, translation of engine errors, and waiting for pending calls.
 
 import { mkdir, open, readdir, rename, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { reasonOf, StorageError } from './errors.ts';
 
 /** Creates the directory and its parents, with mode 0700. Throws `storage-not-writable`. */
@@ -24,8 +24,23 @@ export async function syncDirectory(directory: string): Promise<void> {
   }
 }
 
-/** Writes a file atomically and durably, with mode 0600. */
+/** The last write that was requested for each file, until it ends. */
+const lastWrites = new Map<string, Promise<void>>();
+
+/** Writes a file atomically and durably, with mode 0600. Writes of one file share a draft, so they run in the order of the calls. */
 export async function writeWhole(path: string, content: Uint8Array, modified?: Date): Promise<void> {
+  const key = resolve(path);
+  const run = () => replaceFile(path, content, modified);
+  const write = lastWrites.get(key)?.then(run, run) ?? run();
+  lastWrites.set(key, write);
+  try {
+    await write;
+  } finally {
+    if (lastWrites.get(key) === write) lastWrites.delete(key);
+  }
+}
+
+async function replaceFile(path: string, content: Uint8Array, modified?: Date): Promise<void> {
   const draft = `${path}.partial`;
   const file = await open(draft, 'w', 0o600);
   try {
