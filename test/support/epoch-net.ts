@@ -15,11 +15,15 @@ const configSchema = z.looseObject({
 const statusSchema = z.object({
   node: z.object({ name: z.string(), observer: z.boolean().optional() }),
   ready: z.boolean(),
+  reason: z.object({ code: z.string(), message: z.string() }).nullable(),
+  view: z.int(),
   epoch: z.int(),
   height: z.int(),
   lowest: z.int(),
   peers: z.array(z.object({ name: z.string(), connected: z.boolean() })),
 });
+
+const REPORT_LINES = 6;
 
 /** In the directory of the test. */
 export const GENESIS = ['--genesis', 'net/genesis.json'] as const;
@@ -83,9 +87,23 @@ export class EpochNet {
   eventually = async (what: string, condition: () => Promise<boolean>, ms = 90_000): Promise<void> => {
     const deadline = performance.now() + ms;
     while (!(await condition())) {
-      if (performance.now() > deadline) throw new Error(`never: ${what}`);
+      if (performance.now() > deadline) throw new Error(`never: ${what}\n${await this.report()}`);
       await new Promise((resolve) => setTimeout(resolve, 100));
     }
+  };
+
+  /** Returns each node's state and its last log lines, so that a rare failure explains itself. */
+  report = async (): Promise<string> => {
+    const parts = [...this.nodes].map(async ([name, { child, stdout, stderr }]) => {
+      const now = await this.status(name);
+      const state =
+        now === null
+          ? `no answer, ${child.signalCode ?? (child.exitCode === null ? 'running' : `exit code ${child.exitCode}`)}`
+          : `epoch ${now.epoch}, view ${now.view}, height ${now.height}, ${now.reason?.message ?? 'ready'}`;
+      const lines = `${stdout}${stderr}`.trimEnd().split('\n').slice(-REPORT_LINES);
+      return [`${name}: ${state}`, ...lines].join('\n  ');
+    });
+    return (await Promise.all(parts)).join('\n');
   };
 
   /** Waits until these nodes are members in the epoch. A new member briefly remains an observer. */
