@@ -202,6 +202,28 @@ t.test(
   },
 );
 
+t.test('PBFT-CU-5: a transfer ends if no peer serves it, also if the peers fail one after another', async (t) => {
+  const { solo, snapshot, ahead, fetches } = transferring();
+  solo.asked.delete('fetch-checkpoint');
+  // Each peer deletes the state at another time, so the periods in which they are skipped never all overlap.
+  let open = fetches;
+  for (let waited = 0; waited < 20 * T && !solo.asked.has('fetch-checkpoint'); waited += T / 2) {
+    const served = open.filter(({ to }) => waited < to * T).map(({ to, chunk }) => heard(to, snapshot.answer(chunk)));
+    open = [...fetchesOf(solo.all(...served)), ...fetchesOf(solo.wait(T / 2, { ahead }))];
+  }
+  t.ok(solo.asked.has('fetch-checkpoint'), 'it asks for a newer checkpoint');
+});
+
+t.test('PBFT-CU-5: a checkpoint is refused if honest peers have deleted its state', async (t) => {
+  for (const [index, isFetched] of [false, true, true].entries()) {
+    const solo = new Solo({ n: 7, self: 6, parameters: small }).connect();
+    const snapshot = snapshotsOf(solo, history(solo, 12))[index]!;
+    solo.wait(T, { ahead: { height: asHeight(12), stable: asHeight(12), lowest: asHeight(13) } });
+    const out = solo.hear(Number(solo.asked.get('fetch-checkpoint')), snapshot.proof());
+    t.equal(fetchesOf(out).length > 0, isFetched, `height ${snapshot.place.height} of 12`);
+  }
+});
+
 t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothing without a valid proof', async (t) => {
   const solo = new Solo({ parameters: small });
   const blocks = history(solo, 16);

@@ -79,6 +79,8 @@ interface Transfer {
   readonly headerBytes: Bytes;
   readonly chunks: Map<number, Bytes>;
   readonly asked: Map<number, { readonly peer: ReplicaId; readonly at: Millis }>;
+  /** The peers that left a request unanswered, and have sent no chunk since. */
+  readonly silent: Set<ReplicaId>;
 }
 
 const WANTS_MAX = 64;
@@ -181,10 +183,7 @@ export class CatchUp {
 
   /** Returns the highest height that a certificate proves, or that at least one honest peer claims. */
   believed(host: CatchUpHost): Height {
-    const claims = [...host.peers.values()]
-      .map(({ status, connected }) => (connected && status !== null ? status.height : 0))
-      .sort((a, b) => b - a);
-    return asHeight(Math.max(host.headCertificate?.height ?? 0, claims[host.quorums.oneHonest - 1] ?? 0));
+    return asHeight(Math.max(host.headCertificate?.height ?? 0, honestClaim(host, 'height')));
   }
 
   #caughtUp(host: CatchUpHost): void {
@@ -289,12 +288,16 @@ export class CatchUp {
       if (this.#goal(host) > host.ledger.height) this.#passOver(host, signed.sender);
       return;
     }
+    // [PBFT-CU-5] Only the sender might still have this state.
+    if (checkpoint.height + host.parameters.checkpointInterval < honestClaim(host, 'stable'))
+      return this.#passOver(host, signed.sender);
     this.#transfer = {
       certificate: checkpoint,
       header,
       headerBytes: Uint8Array.from(headerBytes),
       chunks: new Map(),
       asked: new Map(),
+      silent: new Set(),
     };
     this.#askForChunks(host, this.#transfer);
   }
@@ -304,13 +307,14 @@ export class CatchUp {
     for (const [chunk, { peer, at }] of transfer.asked) {
       if (host.now - at < host.parameters.viewTimeoutMs) continue;
       transfer.asked.delete(chunk);
+      transfer.silent.add(peer);
       this.#passOver(host, peer);
     }
     const peers = [...host.peers]
       .filter(([replica, { connected }]) => connected && !this.#isPassedOver(host, replica))
       .map(([replica]) => replica);
-    if (peers.length === 0) {
-      // Perhaps no peer has this checkpoint any more. Start again with a newer one.
+    if (peers.every((peer) => transfer.silent.has(peer))) {
+      // [PBFT-CU-5] Perhaps no peer has this checkpoint any more. Start again with a newer one.
       if (transfer.asked.size === 0) this.#transfer = null;
       return;
     }
@@ -337,6 +341,7 @@ export class CatchUp {
       for (const [other, { peer }] of transfer.asked) if (peer === signed.sender) transfer.asked.delete(other);
     } else {
       transfer.chunks.set(chunk, Uint8Array.from(bytes));
+      transfer.silent.delete(signed.sender);
       this.#gainedAt = host.now;
     }
     if (transfer.chunks.size < STATE_CHUNKS) return this.#askForChunks(host, transfer);
@@ -425,4 +430,10 @@ export class CatchUp {
     this.#announced = fields.announced;
     this.#turn = fields.turn;
   }
+}
+
+/** Returns the highest value that the status of at least one honest, connected peer reaches. */
+function honestClaim({ peers, quorums }: CatchUpHost, field: 'height' | 'stable'): number {
+  const claims = [...peers.values()].map(({ status, connected }) => (connected && status !== null ? status[field] : 0));
+  return claims.sort((a, b) => b - a)[quorums.oneHonest - 1] ?? 0;
 }
