@@ -38,16 +38,16 @@ Goes on where the last run stopped. Exit code 1: a mistake survived that test/mu
 const targets = [
   /^protocol\/(crash|epoch|paxos|pbft|raft)\/(?!explain)/,
   /^protocol\/base\/(bounds|quorum)\.js$/,
-  /^protocol\/(shell|engine\/start)\.js$/,
-  /^protocol\/engine\/(begin-epoch|checkpoints|client-sessions|crash-proof|ledger|observer|recover|votes|wall-clock)\.js$/,
+  /^protocol\/(shell|chain\/grant|engine\/start)\.js$/,
+  /^protocol\/engine\/(begin-epoch|checkpoints|client-sessions|crash-proof|grants|ledger|observer|recover|votes|wall-clock)\.js$/,
   /^protocol\/verify\/(conflict|epoch-chain|evidence|place|verify.*)\.js$/,
   /^keys\/(.*guard|marks|pledges|sign-state|slots)\.js$/,
 ];
 /** Units and clusters in virtual time. None starts a process for each case. */
 const nearTests =
   'adversary after-end amnesia bounds byzantine cheap clocks core-compliance epochs evidence family family-adversary ' +
-  'fast forks hand-over keys late-votes ledger liveness loop memory paxos places protocols quotas raft reads recovery ' +
-  'rival-ends rules rules-cluster scenarios slow snapshot spans transfer verify vote-guard wire wire-handshake';
+  'fast forks grants hand-over keys late-votes ledger liveness loop memory paxos places protocols quotas raft reads recovery ' +
+  'rival-ends rules rules-cluster scenarios slow snapshot spans transfer verify versions vote-guard wire wire-handshake';
 
 const root = projectPath('.');
 const built = join(root, 'dist');
