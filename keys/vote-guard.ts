@@ -194,13 +194,12 @@ export class VoteGuard {
     // [GRD-19] With a floor of 0, a lost log would look like a new one.
     const isFloorFar = floor.sequence - this.#floor.sequence >= (this.#floor.sequence === 0 ? 1 : floorLagMax);
     if (draft.marks !== this.#state.marks || isLockNew || isFloorFar) this.#changes += 1;
-    this.#state = {
-      ...this.#state,
-      marks: draft.marks,
-      floor,
-      lock: isLockNew ? new Uint8Array(lock) : this.#state.lock,
-    };
-    for (const [key, entry] of promised) this.#keepSignable(key, { ...entry, change: this.#changes });
+    // No spread: a copy of a copy takes V8's slow path, and this runs for every vote.
+    const { publicKey, chainId, quarantined, replaced } = this.#state;
+    const kept = isLockNew ? new Uint8Array(lock) : this.#state.lock;
+    this.#state = { publicKey, chainId, marks: draft.marks, floor, lock: kept, quarantined, replaced };
+    for (const [key, { digest, signingBytes }] of promised)
+      this.#keepSignable(key, { digest, signingBytes, change: this.#changes });
   }
 
   /**
@@ -366,10 +365,7 @@ export class VoteGuard {
     // Delete first, so that the map keeps the order in which the pledges were remembered.
     this.#promised.delete(key);
     this.#promised.set(key, promised);
-    for (const oldest of this.#promised.keys()) {
-      if (this.#promised.size <= promisedMax) break;
-      this.#promised.delete(oldest);
-    }
+    if (this.#promised.size > promisedMax) this.#promised.delete(this.#promised.keys().next().value!); // not empty
   }
 
   /** [GRD-13] Returns the new floor. Earlier signatures depend on the log up to the floor, so a shorter log must be repaired first. */

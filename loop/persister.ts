@@ -138,7 +138,7 @@ export class Persister {
   #remember({ pledges, lock, lead, readmit }: Pending): Pick<Batch, 'pledges' | 'kept' | 'led'> {
     const { log, voice } = this.#parts;
     const { rules } = this.#parts.guard;
-    const encoded = pledges.map((each) => ({ ...each, payload: encodePayload(each.pledge) }));
+    const encoded = pledges.map((each) => ({ payload: encodePayload(each.pledge), ...each }));
     const kept = rules.rememberAllowed(
       {
         pledges: encoded,

@@ -139,8 +139,11 @@ export class Checks {
           fail('views-never-run-back', `node-${replica} reports view ${message.view}, after ${said.statusView}`);
         said.statusView = message.view;
         return;
-      case 'pre-prepare':
-        return this.#vote(replica, { ...message, kind: 'prepare', ...message.block.header, hash: message.block.hash });
+      case 'pre-prepare': {
+        const { header, hash } = message.block;
+        const { epoch, height } = header;
+        return this.#vote(replica, { kind: 'prepare', epoch, view: message.view, height, hash });
+      }
       case 'prepare':
       case 'commit':
         return this.#vote(replica, message);

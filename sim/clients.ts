@@ -41,7 +41,7 @@ export class SimClient {
     const payload = encodeBundlePayload(bundle);
     const digest = asHash(native.sha256(payload));
     const signature = this.key.sign(bundleSigningBytes(this.#genesis.chainId, digest));
-    return { ...bundle, payload, digest, signature, leaves: transactions.map((tx) => leafHash(native.sha256, tx)) };
+    return { payload, digest, signature, leaves: transactions.map((tx) => leafHash(native.sha256, tx)), ...bundle };
   }
 }
 

@@ -3,7 +3,7 @@
 // commits is the commit certificate, the ledger's proof (Castro and Liskov 1999, sections 4.2 and 4.4).
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { domainTag, LayoutWriter } from './layout.ts';
+import { domainTag, LayoutWriter, pooledBytes } from './layout.ts';
 import { asView, type Epoch, type Hash, type Height, type ReplicaId, type View } from './types.ts';
 
 export type VotePhase = 'prepare' | 'commit';
@@ -38,7 +38,7 @@ const phaseByte: Record<ProofPhase, number> = { prepare: 1, commit: 2, decided: 
 
 /** Returns the 105 bytes that are signed for a prepare, a commit or a proposal (the primary's prepare). */
 export function voteSigningBytes(chainId: Hash, vote: VotePlace): Bytes {
-  return new LayoutWriter(16 + 32 + 8 + 1 + 8 + 8 + 32)
+  return new LayoutWriter(16 + 32 + 8 + 1 + 8 + 8 + 32, pooledBytes)
     .bytes(voteTag, 16)
     .bytes(chainId, 32)
     .u64(vote.epoch)

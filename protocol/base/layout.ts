@@ -12,13 +12,32 @@ export function domainTag(name: string): Bytes {
   return tag;
 }
 
+const POOL_BYTES = 4096;
+let pool = new ArrayBuffer(POOL_BYTES);
+let poolUsed = 0;
+
+/**
+ * Returns zeroed bytes that share their buffer with others, as Node's Buffer pool does. No byte is given out twice.
+ * A separate array above 64 bytes lies outside the heap, and costs several times as much. Never use this for secrets.
+ */
+export function pooledBytes(size: number): Uint8Array {
+  if (size > POOL_BYTES / 8) return new Uint8Array(size);
+  if (poolUsed + size > POOL_BYTES) {
+    pool = new ArrayBuffer(POOL_BYTES);
+    poolUsed = 0;
+  }
+  poolUsed += size;
+  return new Uint8Array(pool, poolUsed - size, size);
+}
+
 /** Writes a layout of a known size, and throws on overflow or underflow. Writes single bytes, because creating a DataView costs more. */
 export class LayoutWriter {
   readonly #out: Uint8Array;
   #at = 0;
 
-  constructor(size: number) {
-    this.#out = new Uint8Array(size);
+  /** `allocate`: pass `pooledBytes` for a layout that is soon dropped. */
+  constructor(size: number, allocate?: (size: number) => Uint8Array) {
+    this.#out = allocate?.(size) ?? new Uint8Array(size);
   }
 
   u8(value: number): this {
@@ -43,7 +62,7 @@ export class LayoutWriter {
   }
 
   bytes(value: Bytes, size: number): this {
-    assert(value.length === size, `a field of ${size} bytes, not ${value.length}`);
+    if (value.length !== size) assert(false, `a field of ${size} bytes, not ${value.length}`);
     this.#out.set(value, this.#at);
     this.#at += size;
     return this;

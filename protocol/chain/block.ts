@@ -3,7 +3,7 @@
 // A block has the same format in every protocol.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { domainTag, LayoutReader, LayoutWriter } from '../base/layout.ts';
+import { domainTag, LayoutReader, LayoutWriter, pooledBytes } from '../base/layout.ts';
 import type { Epoch, Hash, Height, Member, ReplicaId, WallTime } from '../base/types.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asWallTime } from '../base/types.ts';
 import type { SignedBundle } from './bundle.ts';
@@ -113,7 +113,7 @@ export function blockHash(sha256: Sha256, headerBytes: Bytes): Hash {
 
 /** [BLK-5] Hashes each bundle's digest and signature, in order. */
 export function bodyHash(sha256: Sha256, bundles: readonly Pick<SignedBundle, 'digest' | 'signature'>[]): Hash {
-  const layout = new LayoutWriter(16 + bundles.length * 96).bytes(bodyTag, 16);
+  const layout = new LayoutWriter(16 + bundles.length * 96, pooledBytes).bytes(bodyTag, 16);
   for (const bundle of bundles) layout.bytes(bundle.digest, 32).bytes(bundle.signature, 64);
   return asHash(sha256(layout.done()));
 }

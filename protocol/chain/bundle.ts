@@ -1,7 +1,7 @@
 // A bundle: one client's signed list of transactions, the unit of admission and of deduplication.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { domainTag, LayoutWriter } from '../base/layout.ts';
+import { domainTag, LayoutWriter, pooledBytes } from '../base/layout.ts';
 import type { Hash, Height } from '../base/types.ts';
 
 export interface Bundle {
@@ -33,7 +33,7 @@ const bundleTag = domainTag('synod-v1:bundle');
 
 /** Returns the 80 bytes that a client signs: the domain, the chain id and the payload's digest. */
 export function bundleSigningBytes(chainId: Hash, digest: Hash): Bytes {
-  return new LayoutWriter(80).bytes(bundleTag, 16).bytes(chainId, 32).bytes(digest, 32).done();
+  return new LayoutWriter(80, pooledBytes).bytes(bundleTag, 16).bytes(chainId, 32).bytes(digest, 32).done();
 }
 
 /** Stable codes; each is documented in docs/wire.md. */

@@ -374,7 +374,7 @@ export class Ledger {
     };
     const frontier = (chain.at(-1)?.frontier ?? this.#frontier).clone();
     frontier.append(leafHash(this.#sha256, logLeafData(withoutLogRoot)));
-    const header: BlockHeader = { ...withoutLogRoot, logRoot: asHash(frontier.root()) };
+    const header: BlockHeader = Object.assign(withoutLogRoot, { logRoot: asHash(frontier.root()) });
     const headerBytes = encodeHeader(header);
     const block: Block = { header, headerBytes, hash: blockHash(this.#sha256, headerBytes), bundles };
     const { sessions, opened, grants } = running;

@@ -2,7 +2,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import { domainTag, LayoutWriter } from '../base/layout.ts';
+import { domainTag, LayoutWriter, pooledBytes } from '../base/layout.ts';
 import type { Hash } from '../base/types.ts';
 import { FRAME_BYTES_MAX } from '../chain/genesis.ts';
 import { plain } from './bytes.ts';
@@ -31,7 +31,7 @@ const frameTag = domainTag('synod-v1:frame');
 
 /** Returns the bytes that a frame's sender signs. Pre-prepare, votes, checkpoint and submit have their own layouts instead. */
 export function frameSigningBytes(chainId: Hash, kind: Kind, payload: Bytes): Bytes {
-  return new LayoutWriter(16 + 32 + 1 + payload.length)
+  return new LayoutWriter(16 + 32 + 1 + payload.length, pooledBytes)
     .bytes(frameTag, 16)
     .bytes(chainId, 32)
     .u8(kindNumbers[kind])

@@ -440,7 +440,10 @@ export interface VerifiedAs<Kind> {
 export type Verified<M> = M extends { readonly kind: infer Kind } ? Signed<M> & VerifiedAs<Kind> : never;
 /** Marks a message as verified. Only for messages that verify/verify.ts has checked, and for a replica's own. */
 export function asVerified<M extends ReplicaMessage>(signed: Signed<M>): Verified<M> {
-  const { kind } = signed.message;
+  const { sender, message, payload, signature } = signed;
+  const { kind } = message;
   // Avoid a copy if possible, because the simulator recognises a message by object identity.
-  return ('kind' in signed && signed.kind === kind ? signed : { ...signed, kind }) as Verified<M>;
+  return (
+    'kind' in signed && signed.kind === kind ? signed : { sender, message, payload, signature, kind }
+  ) as Verified<M>;
 }

@@ -2,14 +2,14 @@
 // megabyte of bundles, that would dominate the cost of signing. Bundles are hashed once anyway, so their hashes are signed instead.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import { LayoutWriter } from '../base/layout.ts';
+import { LayoutWriter, pooledBytes } from '../base/layout.ts';
 import type { Message } from './payload.ts';
 
 /** [WIRE-18] Returns the payload itself. If it holds bundles, returns a layout of its content, with hashes in place of bundles and blocks. */
 export function signedPart(message: Message, payload: Bytes): Bytes {
   switch (message.kind) {
     case 'forward': {
-      const layout = new LayoutWriter(message.bundles.length * 96);
+      const layout = new LayoutWriter(message.bundles.length * 96, pooledBytes);
       for (const { digest, signature } of message.bundles) layout.bytes(digest, 32).bytes(signature, 64);
       return layout.done();
     }
@@ -19,7 +19,7 @@ export function signedPart(message: Message, payload: Bytes): Bytes {
     case 'append-entries': {
       const { epoch, term, prev, prevTerm, decided, entry } = message;
       if (entry === null) return payload;
-      const layout = new LayoutWriter(6 * 8 + 32);
+      const layout = new LayoutWriter(6 * 8 + 32, pooledBytes);
       for (const count of [epoch, term, prev, prevTerm, decided, entry.term]) layout.u64(count);
       return layout.bytes(entry.value.hash, 32).done();
     }
