@@ -78,7 +78,7 @@ export interface GuardState {
 /** If the log is this many batches ahead of the floor, the floor is written even without another change. */
 export const floorLagMax = 64;
 
-/** The maximum number of signable pledges. Older ones are dropped, and then refused. */
+/** The maximum number of signable pledges, unless one batch has more. Older ones are dropped, and then refused. */
 const promisedMax = 4 * GUARDED_HEIGHTS_MAX;
 
 interface Promised {
@@ -167,8 +167,8 @@ export class VoteGuard {
 
   // ---- pledges and proposals --------------------------------------------------------------------------------------
 
-  /** [GRD-1] All or nothing. @throws GuardRefusal: nothing has changed */
-  remember({ pledges, lock, log, decided }: PledgeBatch): void {
+  /** [GRD-1] All or nothing. At least the last `keep` pledges stay signable. @throws GuardRefusal: nothing has changed */
+  remember({ pledges, lock, log, decided }: PledgeBatch, keep = pledges.length): void {
     this.#assertRemembers();
     const floor = this.#risenFloor(log);
     if (lock !== null && lock.length > lockBytesMax)
@@ -200,6 +200,8 @@ export class VoteGuard {
     this.#state = { publicKey, chainId, marks: draft.marks, floor, lock: kept, quarantined, replaced };
     for (const [key, { digest, signingBytes }] of promised)
       this.#keepSignable(key, { digest, signingBytes, change: this.#changes });
+    while (this.#promised.size > Math.max(promisedMax, keep))
+      this.#promised.delete(this.#promised.keys().next().value!); // not empty
   }
 
   /**
@@ -209,11 +211,12 @@ export class VoteGuard {
   rememberAllowed<P extends PledgePayload>(
     batch: PledgeBatch<P>,
     refused: (pledge: P, why: GuardRefusal) => void,
+    keep = batch.pledges.length,
   ): readonly P[] {
     const { pledges, lock } = batch;
     if (pledges.length === 0 && lock === null) return [];
     try {
-      this.remember(batch);
+      this.remember(batch, keep);
       return pledges;
     } catch (error) {
       if (!(error instanceof GuardRefusal) || pledges.length === 0) throw error;
@@ -223,7 +226,9 @@ export class VoteGuard {
       }
     }
     if (lock !== null) this.remember({ ...batch, pledges: [] });
-    return pledges.filter((one) => this.rememberAllowed({ ...batch, pledges: [one], lock: null }, refused).length > 0);
+    return pledges.filter(
+      (one) => this.rememberAllowed({ ...batch, pledges: [one], lock: null }, refused, keep).length > 0,
+    );
   }
 
   /**
@@ -365,7 +370,6 @@ export class VoteGuard {
     // Delete first, so that the map keeps the order in which the pledges were remembered.
     this.#promised.delete(key);
     this.#promised.set(key, promised);
-    if (this.#promised.size > promisedMax) this.#promised.delete(this.#promised.keys().next().value!); // not empty
   }
 
   /** [GRD-13] Returns the new floor. Earlier signatures depend on the log up to the floor, so a shorter log must be repaired first. */

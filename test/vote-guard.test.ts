@@ -6,7 +6,9 @@ import { GuardRefusal } from '../keys/errors.ts';
 import type { PledgeLayouts } from '../keys/pledges.ts';
 import { firstState, type SignState } from '../keys/sign-state.ts';
 import { type PledgePayload, VoteGuard } from '../keys/vote-guard.ts';
-import { asEpoch, asView } from '../protocol/base/types.ts';
+import { GUARDED_HEIGHTS_MAX } from '../protocol/base/bounds.ts';
+import { asEpoch, asHeight, asView } from '../protocol/base/types.ts';
+import { encodePayload } from '../protocol/wire/codec.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import { Dice } from '../sim/random.ts';
 import { A, B, chainId, checkpointSigningBytes, proposal, secret, start, vote } from './support/guard-kit.ts';
@@ -151,4 +153,23 @@ t.test('GRD-19: the first floor above 0 is written at once, so that the loss of 
     return guard.floor.sequence;
   };
   t.same([0, 1, 2, 64, 65].map(floorAfter), [0, 1, 1, 1, 65]);
+});
+
+t.test('GRD-1: every allowed pledge of a batch can be signed, however many a slow disk has collected', async (t) => {
+  const pledgeOf = (ballot: number, slot: number): PledgePayload => {
+    const places = [{ slot: asHeight(slot), hash: A }];
+    const pledge = { kind: 'accepted', epoch: asEpoch(0), ballot: asView(ballot), places } as const;
+    return { pledge, payload: encodePayload(pledge) };
+  };
+  const pledges = Array.from({ length: 4 * GUARDED_HEIGHTS_MAX + 2 }, (_, i) => pledgeOf(2, i + 1));
+  for (const refused of [[], [pledgeOf(1, 1)]]) {
+    const guard = new VoteGuard(layouts, firstState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false));
+    const signable = () => pledges.filter(({ pledge, payload }) => allowed(() => guard.pledgeBytes(pledge, payload)));
+    const kept = guard.rememberAllowed({ pledges: [...pledges, ...refused], lock: null, log: start }, () => {});
+    guard.beginWrite();
+    guard.written();
+    t.strictSame([kept.length, signable().length], [pledges.length, pledges.length], `${refused.length} refused`);
+    guard.remember({ pledges: [], lock: null, log: start });
+    t.equal(signable().length, 4 * GUARDED_HEIGHTS_MAX, 'the next batch drops the oldest');
+  }
 });
