@@ -498,6 +498,11 @@ t.test('PXS-P-2: a leader resigns if it cannot fetch a bound value', async (t) =
   t.equal(r.until(isLeaderless(r)), 4 * T + HEARTBEAT);
 });
 
+t.test('PXS-M-7: a leader resigns if it cannot fetch a block that a promise reports as decided', async (t) => {
+  const r = leader('promise 3 decided=1');
+  t.equal(r.until(isLeaderless(r)), 4 * T + HEARTBEAT);
+});
+
 t.test('PBFT-B-2: an acceptor takes values up to four windows ahead', async (t) => {
   t.equal(follower().hear(1, 'accept 4 a16', 'accept 4 b17'), 'accepted 4 a16');
 });

@@ -409,9 +409,8 @@ export class MultiPaxos extends CrashCore {
     // [PXS-M-4] Step down if no majority is reachable, or if the promises do not arrive.
     const cutOff = this.heardWithin(timeout) < s.quorums.quorum && s.now - this.election.since > timeout;
     const unanswered = this.proposer.phase === 'preparing' && s.now - this.election.since > timeout;
-    const { bounds } = this.proposer;
-    // A required value cannot be fetched. The next ballot's acceptors may have it.
-    const bound = bounds !== null && bounds.top > bounds.decided && s.now - this.election.since > 4 * timeout;
+    // [PXS-M-7] A required value or a decided block cannot be fetched. The next ballot's acceptors may have it.
+    const bound = this.proposer.bounds !== null && !this.isFree && s.now - this.election.since > 4 * timeout;
     if (cutOff || unanswered || bound) this.giveUp();
   }
 
