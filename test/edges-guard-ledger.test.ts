@@ -301,3 +301,45 @@ t.test('SES-3, SES-5: the table keeps no trace of a forgotten session', async (t
   table.forget(asHeight(12));
   t.equal(looks().length, 0, 'a new session of that name is not looked at before its own time');
 });
+
+t.test('a restored bucket forgets the sessions that it held before', async (t) => {
+  const table = new SessionTable();
+  const [key, placed] = entry(0, 1, 5);
+  table.set(key, placed);
+  table.restore(0, new Uint8Array(0));
+  t.strictSame([table.get(key), table.sizesAt(asHeight(8))[0]], [undefined, 0]);
+});
+
+t.test('SES-7: later bundles of a session open nothing', async (t) => {
+  const world = new World();
+  const bundle = world.bundle('x');
+  const later = Array.from({ length: BLOCK_OPENINGS_MAX }, (_, i) => ({ ...bundle, sequence: i + 1 }));
+  const flood = later.map((_, i) => ({ ...bundle, session: bundle.session + i }));
+  t.equal(world.build([...flood, later[1]!])!.block.bundles.length, BLOCK_OPENINGS_MAX + 1);
+  t.equal(world.build([...later, neighbourOf(bundle)])!.block.bundles.length, BLOCK_OPENINGS_MAX + 1);
+});
+
+t.test('SES-8: a control transaction takes no place in a full table', async (t) => {
+  const world = new World();
+  const bundle = world.bundle('x');
+  world.crowd(bundle, 0);
+  fillOtherBuckets(t, bucketOf(sha256, bundle));
+  t.equal(world.build([{ ...bundle, transactions: [world.control()] }])?.sessions.size, 0);
+});
+
+t.test('SES-5: a session that an undecided block renews takes one place, whenever it would have expired', async (t) => {
+  for (const expires of [3, 4])
+    for (const free of [0, 1]) {
+      const world = new World();
+      const bundle = world.bundle('x');
+      const bucket = bucketOf(sha256, bundle);
+      world.crowd(bundle, free);
+      const until = (height: number) => ({
+        ...world.build([world.bundle('y')])!,
+        sessions: new Map([entry(bucket, 0, height)]),
+      });
+      world.ledger.apply(until(expires));
+      const renewal = { ...until(60), opened: new Map([[bucket, 1]]) };
+      t.equal(world.isAtHome(bundle, 5, [renewal]), free > 0, `expired at ${expires}, ${free} free`);
+    }
+});

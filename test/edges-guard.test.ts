@@ -238,7 +238,8 @@ t.test('GRD-5: the marks hold 128 heights, and then the lowest one goes', async 
 
 t.test('GRD-5: the guard signs the 512 pledges that were promised last', async (t) => {
   const bench = new Bench();
-  bench.remember(...Array.from({ length: 513 }, (_, i) => appended(1, i)));
+  bench.remember(...Array.from({ length: 512 }, (_, i) => appended(1, i)));
+  bench.remember(appended(1, 512));
   t.same(
     [0, 1].map((match) => bench.sign(appended(1, match))),
     ['guard-not-promised', 'ok'],

@@ -3,15 +3,27 @@
 
 import t from 'tap';
 import { GuardRefusal } from '../keys/errors.ts';
+import { openGuard } from '../keys/guard.ts';
 import type { PledgeLayouts } from '../keys/pledges.ts';
-import { firstState, type SignState } from '../keys/sign-state.ts';
+import { firstState, NO_CHAIN, type SignState } from '../keys/sign-state.ts';
 import { type PledgePayload, VoteGuard } from '../keys/vote-guard.ts';
 import { GUARDED_HEIGHTS_MAX } from '../protocol/base/bounds.ts';
 import { asEpoch, asHeight, asView } from '../protocol/base/types.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import { Dice } from '../sim/random.ts';
-import { A, B, chainId, checkpointSigningBytes, proposal, secret, start, vote } from './support/guard-kit.ts';
+import {
+  A,
+  B,
+  chainId,
+  checkpointSigningBytes,
+  newPath,
+  optionsFor,
+  proposal,
+  secret,
+  start,
+  vote,
+} from './support/guard-kit.ts';
 import { patched } from './support/planted.ts';
 
 const layouts: PledgeLayouts = {
@@ -172,4 +184,17 @@ t.test('GRD-1: every allowed pledge of a batch can be signed, however many a slo
     guard.remember({ pledges: [], lock: null, log: start });
     t.equal(signable().length, 4 * GUARDED_HEIGHTS_MAX, 'the next batch drops the oldest');
   }
+});
+
+t.test('GRD-6: no proposal is signed before the lead is durable', async (t) => {
+  const guard = new VoteGuard(layouts, firstState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false));
+  guard.lead(asView(1));
+  guard.beginWrite();
+  t.throws(() => guard.proposalBytes(proposal(1, 1, A)), { code: 'guard-not-leading' });
+  guard.written();
+  t.ok(guard.proposalBytes(proposal(1, 1, A)));
+});
+
+t.test('a guard that is bound to no chain does not open', async (t) => {
+  await t.rejects(openGuard(optionsFor(newPath(), { chainId: NO_CHAIN, create: true })), { code: 'guard-unbound' });
 });

@@ -1,6 +1,13 @@
 // Planted mistakes in the vote guard, the ledger and what all cores share that do no harm: each reason with the mistakes that it explains.
 
 export const guard: Readonly<Record<string, readonly string[]>> = {
+  'The condition only saves work: the longer way gives the same result.': [
+    'keys/guard.ts settle: !this.#rules.isWriteDue => false',
+    'protocol/chain/grant.ts isGrant: transaction[0] === tag[0] => true',
+    'protocol/engine/client-sessions.ts sizesAt: span < height => true',
+    'protocol/engine/grants.ts grantAt: lists.length === 0 => false',
+    'protocol/engine/ledger.ts build: isWhole => false',
+  ],
   'If the two numbers are equal, both branches give the same value.': [
     'keys/marks.ts abstain: height > abstainedHeight => height >= abstainedHeight',
     'keys/marks.ts abstain: view > abstainedView => view >= abstainedView',

@@ -1,6 +1,9 @@
 // Planted mistakes in the four kinds of Paxos that do no harm: each reason with the mistakes that it explains.
 
 export const paxos: Readonly<Record<string, readonly string[]>> = {
+  'A candidate without bounds has already given up after T.': [
+    'protocol/paxos/multi.ts onTime: this.proposer.bounds !== null => true',
+  ],
   'If both numbers are equal, the value that is stored is the one that was there.': [
     'protocol/paxos/acceptor.ts restore: marked > this.promised => marked >= this.promised',
     'protocol/paxos/acceptor.ts topOf: slot > top => slot >= top',

@@ -1,6 +1,9 @@
 // Planted mistakes in PBFT that do no harm: each reason with the mistakes that it explains.
 
 export const pbft: Readonly<Record<string, readonly string[]>> = {
+  'Only view 0 is active without a new-view, and a core starts in that view.': [
+    'protocol/pbft/recover.ts recoverView: s.view = activeView(s, hard.view, null); => nothing',
+  ],
   '`isOtherNewView` makes the same check.': ['protocol/pbft/accuse.ts compareNewView: s.view.newView !== null => true'],
   '`denies` is false for a view-change that is not above the view of the commit.': [
     'protocol/pbft/accuse.ts compareViewChange: message.view > s.view.number => true',
