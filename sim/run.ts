@@ -82,6 +82,7 @@ const PACE_PATIENCES = 2.5;
 const FULL_BLOCKS_MAX = 300;
 /** Clients that always have a small bundle waiting, or soon. */
 const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
+const BUSY = { clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 } as const;
 
 export function simulate(options: SimulationOptions): Outcome {
   return new Simulation(options).run();
@@ -224,7 +225,7 @@ class Simulation {
   }
 
   #busyClients(): PatientClient[] {
-    return this.#clients('busy', { ...this.#plan.habits, clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 });
+    return this.#clients('busy', { ...this.#plan.habits, ...BUSY });
   }
 
   /** Checks that a primary which stays just under every timeout is replaced, while clients are busy at all replicas. */
@@ -246,7 +247,11 @@ class Simulation {
     // Skip the trial if a replica requests a later view, because the others might follow it during the trial.
     if (!explained().every(({ leader, phase }) => leader === slow && phase !== 'view-change')) return;
     // [PACE-5] After long trouble, replicas allow so much of the delay that lateness adds up slowly, or not at all.
-    if (dawdling.how === 'constant' && explained().some(({ pace }) => (pace?.allowedMs ?? 0) > dawdling.ms / 2)) return;
+    // The same holds if the released bundles need several rounds, because a primary with a full window owes nothing.
+    const { window, blockBundlesMax } = cluster.nodes[slow]!.epoch.parameters;
+    const moreRounds = Math.ceil((BUSY.clients * BUSY.ahead) / (window * blockBundlesMax)) - 1;
+    const excused = explained().map(({ pace }) => (pace?.allowedMs ?? 0) + moreRounds * (pace?.roundMs ?? 0));
+    if (dawdling.how === 'constant' && Math.max(...excused) > dawdling.ms / 2) return;
     const patience = explained().map(({ pace, timeoutMs }) => PACE_PATIENCES * (pace?.lateMsMax ?? 0) + 2 * timeoutMs);
     cluster.remark(`node-${slow} holds bundles back, ${dawdling.how}, for ever`);
     const dawdler = new Dawdler(cluster, slow, dawdling);

@@ -14,8 +14,11 @@ const KNOWN_MS_MAX = 30_000;
  * must stop soon after it votes again. Clients must keep submitting.
  */
 export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
+  // If logs keep fewer blocks than are decided during a state transfer, a replica goes from one transfer to the next, and cannot vote.
+  const isServed = (id: number) =>
+    sound.some((other) => other !== id && cluster.nodes[other]!.disk.lowest <= cluster.height(id) + 1);
   const explained = () =>
-    sound.flatMap((id) => {
+    sound.filter(isServed).flatMap((id) => {
       const { core, epoch } = cluster.nodes[id]!;
       const explanation = core?.explain();
       return explanation === undefined ? [] : [{ id, epoch, explanation }];
@@ -28,6 +31,7 @@ export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
       explanation.phase === 'view-change'
         ? []
         : sound
+            .filter(isServed)
             .filter((other) => other !== id && isSilent(explanation, memberIn(epoch, other)) !== (other === expected))
             .map((other) => `node-${id} of node-${other}`),
     );
