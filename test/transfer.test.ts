@@ -15,6 +15,7 @@ import {
   encodeCertificate,
   encodeCheckpointCertificate,
   encodeCheckpointPlace,
+  PAYLOAD_BYTES_MAX,
 } from '../protocol/wire/codec.ts';
 import type { CheckpointPlace, CheckpointProof, StateChunk, Status } from '../protocol/wire/replica-messages.ts';
 import { openLogStore } from '../storage/log-store.ts';
@@ -221,6 +222,61 @@ t.test('PBFT-CU-5: a checkpoint is refused if honest peers have deleted its stat
     solo.wait(T, { ahead: { height: asHeight(12), stable: asHeight(12), lowest: asHeight(13) } });
     const out = solo.hear(Number(solo.asked.get('fetch-checkpoint')), snapshot.proof());
     t.equal(fetchesOf(out).length > 0, isFetched, `height ${snapshot.place.height} of 12`);
+  }
+});
+
+/**
+ * Only the first f peers offer `blocks`, and each of their answers has `each` blocks. With 0 they stay silent.
+ * Returns the number of requests for blocks before the first one for a checkpoint, or null if none follows within 40 T.
+ */
+function requestsBeforeCheckpoint(solo: Solo, blocks: readonly Block[], each: number): number | null {
+  const f = solo.others.length / 3;
+  let requests = 0;
+  let answers: Step[] = [];
+  for (let round = 0; round < 40 && solo.core.explain().height < blocks.length; round++) {
+    solo.now += T;
+    const statuses = solo.others.map((id) =>
+      heard(id, solo.status({ height: asHeight(blocks.length), lowest: asHeight(id < f ? 1 : blocks.length + 1) })),
+    );
+    const out = solo.all(...answers, ...statuses);
+    if (solo.asked.has('fetch-checkpoint')) return requests;
+    const { height } = solo.core.explain();
+    const next = blocks
+      .slice(height, height + each)
+      .map((block) => ({ block, certificate: solo.certificate('commit', block) }));
+    const asked = sentKinds(out, 'fetch-blocks');
+    requests += asked.length;
+    answers = each === 0 ? [] : asked.map(({ to }) => heard(Number(to), { kind: 'blocks', blocks: next, tail: null }));
+  }
+  return null;
+}
+
+t.test('PBFT-CU-6, A16: liars that alone offer old blocks cannot keep a replica from a checkpoint', async (t) => {
+  for (const [what, n, each, requests] of [
+    ['one liar sends one block at a time', 4, 1, 9],
+    ['two liars do so in turn', 7, 1, 9],
+    ['five liars are silent in turn, so one is never skipped', 16, 0, 8],
+  ] as const) {
+    const solo = new Solo({ n, self: n - 1, parameters: small }).connect();
+    const blocks = history(solo, 100);
+    t.equal(requestsBeforeCheckpoint(solo, blocks, each), requests, what);
+    if (n === 4) continue; // the only liar may be the peer that is skipped next
+    solo.asked.clear();
+    t.equal(requestsBeforeCheckpoint(solo, blocks, each), 1, 'if no checkpoint comes, the two requests take turns');
+  }
+});
+
+t.test('PBFT-CU-6: the only peer with the whole log is used while its answers are a quarter full', async (t) => {
+  for (const [each, bytes] of [
+    [64, 1],
+    [1, PAYLOAD_BYTES_MAX / 4],
+  ] as const) {
+    const solo = new Solo({ n: 4, self: 3 }).connect();
+    const blocks = Array.from({ length: 12 * each }, () =>
+      solo.block({ bundles: [solo.client.bundle([new Uint8Array(bytes)])] }),
+    );
+    t.equal(requestsBeforeCheckpoint(solo, blocks, each), null, `${each} blocks of ${bytes} bytes`);
+    t.equal(solo.core.explain().height, blocks.length);
   }
 });
 

@@ -11,6 +11,7 @@ import type { Parameters } from '../chain/genesis.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import type { CoreEvent, Outgoing } from '../core.ts';
 import type { CatchUpView } from '../explanation.ts';
+import { certifiedBlockBytes, PAYLOAD_BYTES_MAX } from '../wire/codec.ts';
 import type {
   BlockData,
   Blocks,
@@ -86,6 +87,8 @@ interface Transfer {
 const WANTS_MAX = 64;
 const BLOCKS_PER_REQUEST = 256;
 const CHUNKS_IN_FLIGHT_MAX = 16;
+const SHORTFALL_MAX = 8;
+const REQUESTS_PER_FULL_ANSWER = 4;
 
 export class CatchUp {
   readonly #actions: CatchUpActions;
@@ -99,6 +102,8 @@ export class CatchUp {
   /** The time of the last progress. Null unless this replica is behind. */
   #gainedAt: Millis | null = null;
   #request: { readonly peer: ReplicaId; readonly at: Millis; readonly what: 'blocks' | 'checkpoint' } | null = null;
+  /** [PBFT-CU-6] The requests for pruned blocks that no answers have made up for. */
+  #shortfall = 0;
   #transfer: Transfer | null = null;
   /** Since when peers have reported a stable checkpoint at or below our head whose certificate we lack. */
   #unstableSince: Millis | null = null;
@@ -190,6 +195,7 @@ export class CatchUp {
     if (this.#announced) host.out.events.push({ type: 'caught-up', height: host.ledger.height });
     this.#announced = false;
     this.#behind = null;
+    this.#shortfall = 0;
     // A lagging replica also gets here while it skips all peers that are ahead.
     if (this.#gainedAt !== null && this.believed(host) <= host.ledger.height) this.#gainedAt = null;
     if (this.#request?.what === 'blocks') this.#request = null;
@@ -231,13 +237,17 @@ export class CatchUp {
       host.out.events.push({ type: 'catching-up', from, to: believed });
     }
     const serving = ahead.filter(([, { status }]) => status === null || status.lowest <= from);
-    if (serving.length > 0) {
+    const isPruned = honestClaim(host, 'lowest') > from;
+    if (!isPruned) this.#shortfall = 0;
+    if (serving.length > 0 && this.#shortfall < SHORTFALL_MAX) {
+      if (isPruned) this.#shortfall += 1;
       const [peer] = serving[this.#turn++ % serving.length]!;
       const to = asHeight(Math.min(goal, host.ledger.height + BLOCKS_PER_REQUEST));
       this.#send(host, peer, 'blocks', { kind: 'fetch-blocks', from, to });
     } else {
-      // [PBFT-CU-3] No peer serves the next block, so fetch a checkpoint.
+      // [PBFT-CU-3] No peer serves the next blocks, or only too slowly, so fetch a checkpoint.
       const [peer] = ahead[this.#turn++ % ahead.length]!;
+      this.#shortfall = Math.max(0, this.#shortfall - 1);
       this.#announced = true;
       this.#send(host, peer, 'checkpoint', { kind: 'fetch-checkpoint' });
     }
@@ -263,6 +273,10 @@ export class CatchUp {
       if (!equalBytes(block.header.parent, host.ledger.head.hash)) {
         host.out.refuse(signed.sender, 'blocks', 'blocks-not-linked');
         break;
+      }
+      if (this.#shortfall > 0) {
+        const share = Math.max(1 / BLOCKS_PER_REQUEST, certifiedBlockBytes({ block, certificate }) / PAYLOAD_BYTES_MAX);
+        this.#shortfall = Math.max(0, this.#shortfall - share * REQUESTS_PER_FULL_ANSWER);
       }
       this.#actions.decideFetched(block, certificate);
     }
@@ -347,6 +361,7 @@ export class CatchUp {
     if (transfer.chunks.size < STATE_CHUNKS) return this.#askForChunks(host, transfer);
     this.#transfer = null;
     if (transfer.certificate.height <= host.ledger.height) return; // blocks came first
+    this.#shortfall = 0;
     this.#actions.install(transfer);
     host.out.events.push({ type: 'checkpoint-installed', height: transfer.certificate.height });
   }
@@ -411,6 +426,7 @@ export class CatchUp {
       behind: this.#behind,
       gainedAt: this.#gainedAt,
       request: this.#request,
+      shortfall: this.#shortfall,
       transfer: this.#transfer,
       unstableSince: this.#unstableSince,
       announced: this.#announced,
@@ -425,6 +441,7 @@ export class CatchUp {
     this.#behind = fields.behind;
     this.#gainedAt = fields.gainedAt;
     this.#request = fields.request;
+    this.#shortfall = fields.shortfall ?? 0; // absent from recordings of 0.1.0
     this.#transfer = fields.transfer;
     this.#unstableSince = fields.unstableSince;
     this.#announced = fields.announced;
@@ -433,7 +450,7 @@ export class CatchUp {
 }
 
 /** Returns the highest value that the status of at least one honest, connected peer reaches. */
-function honestClaim({ peers, quorums }: CatchUpHost, field: 'height' | 'stable'): number {
+function honestClaim({ peers, quorums }: CatchUpHost, field: 'height' | 'stable' | 'lowest'): number {
   const claims = [...peers.values()].map(({ status, connected }) => (connected && status !== null ? status[field] : 0));
   return claims.sort((a, b) => b - a)[quorums.oneHonest - 1] ?? 0;
 }
