@@ -119,6 +119,29 @@ t.test('FLR-1: also across the end of an epoch that is decided but not yet durab
   }
 });
 
+t.test('FLR-1, PBFT-CU-6: also while the only peer with old blocks sends one at a time', async (t) => {
+  const Replica = twinned(tally, { seed: 1, every: 1 });
+  const cluster = new Cluster({ parameters: { checkpointInterval: 16, window: 4 }, Replica });
+  const client = new SimClient(cluster.genesis, 'alice');
+  cluster.run(20);
+  for (const node of cluster.nodes.slice(1)) node.disk.retain = 4;
+  cluster.crash(3);
+  for (let i = 0; i < 36; i++) {
+    const bundle = client.bundle([text(`${i}`)]);
+    cluster.submit(0, bundle);
+    cluster.until(() => cluster.has(0, bundle), 3_000);
+  }
+  cluster.tamper = (from, to, message) => {
+    // If a status of a pruned peer came first, the replica would ask for a checkpoint at once.
+    if (to === 3 && from !== 0 && cluster.height(3) === 0) return null;
+    return message.kind === 'blocks' ? { ...message, blocks: message.blocks.slice(0, 1) } : message;
+  };
+  cluster.boot(3);
+  t.ok(cluster.until(() => cluster.height(3) === 36, 20_000));
+  t.ok(cluster.events.some(({ at, type }) => at === 3 && type === 'checkpoint-installed'));
+  t.ok(tally.moved.has('catchUp.shortfall'));
+});
+
 t.test('FLR-1: also while disk space is low', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   for (const node of cluster.nodes) node.input({ type: 'disk', isLow: true });
