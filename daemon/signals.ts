@@ -46,16 +46,26 @@ export function takeSignals({ hold }: { readonly hold: boolean }): void {
 
 function listenTo(signal: NodeJS.Signals): void {
   // Node's options may have added listeners that write the memory to a file.
-  process.removeAllListeners(signal);
+  const others = process.listeners(signal);
   process.on(signal, () => tell(signal));
+  // Remove them last, because a signal without any listener ends the process.
+  for (const listener of others) process.off(signal, listener);
 }
 
 /** [KEY-6] Closes the debugger that an option opened, or a signal before `takeSignals`. Node may act on such a signal a moment later. */
 export function closeDebugger(): void {
   if (inspector.url() === undefined) return;
-  inspector.close();
-  // A pending signal would reopen the debugger. Make that fail with an address that no host has (RFC 5737).
-  inspector.open(0, '192.0.2.1');
+  for (;;) {
+    inspector.close();
+    try {
+      // A pending signal would reopen the debugger. Make that fail with an address that no host has (RFC 5737).
+      inspector.open(0, '192.0.2.1');
+      break;
+    } catch (error) {
+      // Such a signal came first. The loop ends, because all new signals go to the listener.
+      if ((error as NodeJS.ErrnoException).code !== 'ERR_INSPECTOR_ALREADY_ACTIVATED') throw error;
+    }
+  }
   inspector.close();
   tell('debugger');
 }

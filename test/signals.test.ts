@@ -7,7 +7,9 @@ import { closeSync, constants as FILE, openSync, readFileSync, readSync, writeFi
 import { connect } from 'node:net';
 import { constants } from 'node:os';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
+import { modulePath } from '../daemon/own-files.ts';
 import { LogOutput } from '../daemon/telemetry/log-output.ts';
 import { freePort } from './support/epoch-net.ts';
 import { Program, program, synod } from './support/program.ts';
@@ -62,7 +64,7 @@ t.test('[KEY-6] SIGUSR1 opens no debugger, from the first moment on', async (t) 
   const replica = start(t, 0, { env: { NODE_OPTIONS: `--inspect-port=${port} --heapsnapshot-signal=SIGUSR2` } });
   await until('Node listens to SIGUSR1', () => catches(replica, 'SIGUSR1'));
   await until('started', () => {
-    replica.child.kill('SIGUSR1');
+    if (!replica.child.kill('SIGUSR1')) throw new Error(`the replica has ended: ${replica.stderr}`);
     return hasStarted(replica);
   });
   t.notOk(await isOpen(port), 'no debugger after a whole start full of signals');
@@ -75,6 +77,36 @@ t.test('[KEY-6] SIGUSR1 opens no debugger, from the first moment on', async (t) 
   const { code, stderr } = await replica.ended;
   t.equal(code, 0);
   t.notMatch(stderr, /heapsnapshot/i, 'no heap is written either');
+});
+
+/** Runs `code` in a new process that has a debugger, and returns its output. Throws unless the process exits with 0. */
+function withDebugger(code: string): string {
+  const script = `import inspector from 'node:inspector';
+    import { takeSignals } from ${JSON.stringify(pathToFileURL(modulePath('daemon/signals.ts')))};
+    ${code}`;
+  const options = ['--inspect=0', '--heapsnapshot-signal=SIGUSR2', '--input-type=module'];
+  return execFileSync(process.execPath, [...options, '-e', script], { cwd: dir, encoding: 'utf8', stdio: 'pipe' });
+}
+
+t.test('[KEY-6] a debugger is closed even if pending signals reopen it at once', async (t) => {
+  const output = withDebugger(`
+    const { close } = inspector;
+    let pending = 3;
+    inspector.close = () => {
+      close();
+      if (pending-- > 0) inspector.open();
+    };
+    takeSignals({ hold: true });
+    console.log(inspector.url() ?? 'closed');`);
+  t.equal(output, 'closed\n');
+});
+
+t.test('[KEY-7] a signal does not end the process while its listener is replaced', async (t) => {
+  const output = withDebugger(`
+    process.on('removeListener', (name) => String(name).startsWith('SIG') && process.kill(process.pid, name));
+    takeSignals({ hold: true });
+    console.log('alive');`);
+  t.equal(output, 'alive\n');
 });
 
 t.test('[KEY-6] a debugger that an option opens is closed, and the log says so', async (t) => {
