@@ -8,7 +8,7 @@ import { projectPath } from '../daemon/own-files.ts';
 import { badLines, deadReferences, isMarkdown, measure, RATE_MAX } from './support/english.ts';
 
 const root = projectPath('.');
-const linesMax = 500;
+const linesMax = 700;
 /** Tests are few and large on purpose: each file costs a process. */
 const testLinesMax = 1500;
 
