@@ -94,8 +94,15 @@ export class Cluster {
     Replica = SimReplica,
     diskOf,
     issuers,
+    rules,
   }: ClusterOptions = {}) {
-    const setting = settingOf(memberCount, parameters, { realSignatures, protocol, operators: withOperators, issuers });
+    const setting = settingOf(memberCount, parameters, {
+      realSignatures,
+      protocol,
+      operators: withOperators,
+      issuers,
+      rules,
+    });
     const { genesis } = setting;
     const n = memberCount + spare;
     const more = (kind: string) =>

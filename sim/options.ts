@@ -14,6 +14,8 @@ export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
   /** Of the first epoch. Default: pbft. */
   readonly protocol?: Protocol;
   readonly parameters?: GenesisDocument['parameters'];
+  /** Default: the newest. */
+  readonly rules?: number;
   /** Public keys in hex. Default: an open chain. */
   readonly issuers?: string[];
   /** Uses Ed25519, and encodes and decodes every message. Default: stand-in signatures, and messages are passed as objects. */

@@ -4,6 +4,7 @@ import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
+import { thisBuild } from '../protocol/base/versions.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../protocol/chain/genesis.ts';
 import { keyPair, standInKey } from './signatures.ts';
 
@@ -25,11 +26,13 @@ export function settingOf(
     protocol = 'pbft',
     operators: withOperators = false,
     issuers,
+    rules = thisBuild.rules,
   }: {
     readonly realSignatures?: boolean;
     readonly protocol?: Protocol;
     readonly operators?: boolean;
     readonly issuers?: string[] | undefined;
+    readonly rules?: number | undefined;
   } = {},
 ): Setting {
   const keyOf = realSignatures ? keyPair : standInKey;
@@ -39,6 +42,7 @@ export function settingOf(
     synod: 1,
     name: 'simulation',
     protocol,
+    rules: rules === 1 ? undefined : rules,
     createdAt: 1_700_000_000_000,
     members: keys.map((key, i) => ({
       name: `node-${i}`,

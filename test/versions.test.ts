@@ -62,6 +62,12 @@ t.test('VER-6 VER-7: every member states that it knows the rules, or is left beh
   t.equal(verdict(raise(Array(126).fill(c))), 'control-rules-unconfirmed', '128 statements decode');
 });
 
+t.test('VER-7: a chain begins with the rules of its genesis document, if they are known', async (t) => {
+  t.equal(epoch.rules, undefined);
+  t.equal(new EpochWorld(undefined, { rules: thisBuild.rules }).epoch.rules, thisBuild.rules);
+  t.throws(() => new EpochWorld(undefined, { rules: later }), /rules: this version does not know/);
+});
+
 t.test('VER-8: a verifier stops at unknown rules, but only if they are proved', async (t) => {
   const world = new EpochWorld();
   world.end({ changes: [raise([c, d])], by });

@@ -10,6 +10,7 @@ import { openGuard } from '../../keys/guard.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
+import { thisBuild } from '../../protocol/base/versions.ts';
 import { ADDRESS_PATTERN, type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
 import { dataPaths, type LogFormat, type NodeConfigDocument } from '../config.ts';
 import { Complaint, EXIT, usageError } from './errors.ts';
@@ -137,6 +138,7 @@ function documentOf(
     synod: 1,
     name,
     protocol,
+    rules: thisBuild.rules,
     createdAt: Date.now(),
     members: replicas.map((replica, index) => ({
       name: replica.name,

@@ -2,7 +2,7 @@
 
 const WIRE_MIN = 1;
 const WIRE_MAX = 1;
-const RULES_MAX = 1;
+const RULES_MAX = 2;
 
 /** The description that a program gives of itself in its hello. */
 export interface Build {

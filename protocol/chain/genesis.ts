@@ -8,6 +8,7 @@ import { WINDOW_MAX } from '../base/bounds.ts';
 import { domainTag } from '../base/layout.ts';
 import { membersMin, type Protocol, protocols } from '../base/modes.ts';
 import { asHash, asMillis, asReplicaId, type Hash, type Member, type Millis, type Policy } from '../base/types.ts';
+import { thisBuild } from '../base/versions.ts';
 import type { Sha256 } from './block.ts';
 
 /** Limits and timing of an epoch. All replicas must agree on them, so they are in the genesis document, not in a config file. */
@@ -42,6 +43,8 @@ export interface Genesis {
   readonly chainId: Hash;
   readonly name: string;
   readonly protocol: Protocol;
+  /** [VER-7] Absent for rules 1. */
+  readonly rules?: number;
   readonly createdAt: Millis;
   readonly members: readonly Member[];
   readonly parameters: Parameters;
@@ -91,6 +94,7 @@ const documentSchema = z.strictObject({
   synod: z.literal(1),
   name,
   protocol: z.enum(protocols),
+  rules: z.int().min(2).max(thisBuild.rules, 'this version does not know these rules: install a later one').optional(),
   createdAt: integer(0, Number.MAX_SAFE_INTEGER),
   members: z
     .array(
@@ -139,7 +143,7 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
     const issue = parsed.error.issues[0];
     return refuse(issue?.path.join('.') || '(document)', issue?.message ?? 'invalid');
   }
-  const { name, protocol, createdAt, members, parameters, policy } = parsed.data;
+  const { name, protocol, rules, createdAt, members, parameters, policy } = parsed.data;
   if (members.length < membersMin(protocol))
     return refuse('members', `${protocol} needs at least ${membersMin(protocol)} of them`);
   const names = new Set<string>();
@@ -185,6 +189,7 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
     chainId: chainIdOf(crypto.sha256, document),
     name,
     protocol,
+    ...(rules === undefined ? {} : { rules }),
     createdAt: asMillis(createdAt),
     members: list,
     ...issuersField(issuers),

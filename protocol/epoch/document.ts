@@ -52,6 +52,7 @@ export const EPOCH_DOCUMENT_BYTES_MAX = 96 << 10;
 export function genesisEpoch(sha256: Sha256, genesis: Genesis): EpochDocument {
   const hash = memberSetHash(sha256, asEpoch(0), genesis.members);
   return {
+    ...rulesField(genesis.rules),
     chainId: genesis.chainId,
     epoch: asEpoch(0),
     start: { height: asHeight(0), hash: genesisBlock({ sha256, genesis, memberSetHash: hash }).hash },
@@ -182,9 +183,10 @@ export function signaturesNeeded({
 /** Returns the genesis document with this epoch's settings. The epoch's core and limits are built from the result. */
 export const genesisOf = (
   { issuers: _, ...genesis }: Genesis,
-  { members, issuers, parameters, protocol, policy }: EpochDocument,
+  { members, issuers, parameters, protocol, policy, rules }: EpochDocument,
 ): Genesis => ({
   ...genesis,
+  ...rulesField(rules),
   ...issuersField(issuers),
   members,
   parameters,

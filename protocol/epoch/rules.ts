@@ -14,7 +14,7 @@ export interface RulesStatement {
 }
 
 export interface HasRules {
-  /** Absent for rules 1, with which every chain begins. */
+  /** Absent for rules 1. */
   readonly rules?: number;
 }
 

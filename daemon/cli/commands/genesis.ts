@@ -11,6 +11,7 @@ import { isBound } from '../../../keys/sign-state.ts';
 import { openSignState } from '../../../keys/sign-state-file.ts';
 import { syncDirectory } from '../../../keys/slot-file.ts';
 import { membersMin, type Protocol } from '../../../protocol/base/modes.ts';
+import { thisBuild } from '../../../protocol/base/versions.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { type Address, type LoadedGenesis, loadGenesis, type NodeConfigDocument } from '../../config.ts';
 import { printable } from '../../transport/log.ts';
@@ -123,6 +124,7 @@ async function assemble(files: readonly string[], options: AssembleOptions): Pro
     synod: 1,
     name,
     protocol,
+    rules: thisBuild.rules,
     createdAt: Date.now(),
     members,
     parameters: parametersOf(param),
