@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { type Change, isStated } from '../../protocol/epoch/control.ts';
-import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { agreedOf, type EpochDocument } from '../../protocol/epoch/document.ts';
 import { usageError } from './errors.ts';
 import { bytesOf, readJsonFile } from './input-files.ts';
 import { findNetwork } from './network.ts';
@@ -22,7 +22,7 @@ const fileBytesMax = 1 << 20;
 
 /** [VER-7] Returns the change with the valid statements that were found. If a member has made several, the lowest counts. */
 export async function rulesChange(
-  { chainId, epoch, members }: EpochDocument,
+  document: EpochDocument,
   rules: number,
   { network, http = [], status = [], leaveBehind: behind = [] }: RulesOptions,
 ): Promise<Change> {
@@ -36,9 +36,9 @@ export async function rulesChange(
   const valid = [...asked, ...saved]
     .flatMap((each) => each?.rules?.statement ?? [])
     .map(({ publicKey, known, signature }) => ({ publicKey: bytesOf(publicKey), known, signature: bytesOf(signature) }))
-    .filter((each) => isStated(native, chainId, epoch, each))
+    .filter((each) => isStated(native, document.chainId, agreedOf(document).epoch, each))
     .sort((a, b) => a.known - b.known);
-  const statements = members
+  const statements = document.members
     .filter(({ name }) => !behind.includes(name))
     .flatMap(({ publicKey }) => valid.find((each) => equalBytes(each.publicKey, publicKey)) ?? []);
   return { change: 'set-rules', rules, statements, behind };

@@ -8,6 +8,7 @@ import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { controlSigningBytes } from '../../protocol/epoch/control.ts';
+import { outOfPlace } from '../../protocol/epoch/successor.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import {
   type Control,
@@ -90,7 +91,7 @@ export function changeOf(
   document: EpochDocument,
 ): ChangeUnderWay | null {
   const { body, digest, signatures } = control;
-  if (!equalBytes(body.chainId, document.chainId) || !equalBytes(body.epochHash, document.hash)) return null;
+  if (outOfPlace(document, control, null) !== null) return null;
   const message = controlSigningBytes(document.chainId, digest);
   const [signed, unsigned]: [string[], string[]] = [[], []];
   for (const { name, operatorKey } of document.members) {

@@ -6,6 +6,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
+import { agreedOf } from '../../protocol/epoch/document.ts';
 import { rulesOf, rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
@@ -163,16 +164,17 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
   };
 }
 
-/** [VER-6] Signs once in each epoch, so that requests for the status cost no signatures. */
+/** [VER-6] Signs once in each epoch, for the last agreed one, so that requests for the status cost no signatures. */
 function rulesStatus({ gateway, epochs }: Role): (epoch: Epoch) => RulesStatus {
   let last: { readonly epoch: Epoch; readonly statement: RulesStatus['statement'] } | undefined;
   return (epoch) => {
+    const document = epochs.at(epoch);
     if (last?.epoch !== epoch) {
       const known = formats.rules;
-      const signature = toHex(gateway.signStatement('hello', rulesPayload(epoch, known)));
+      const payload = rulesPayload(document === undefined ? epoch : agreedOf(document).epoch, known);
+      const signature = toHex(gateway.signStatement('hello', payload));
       last = { epoch, statement: { publicKey: toHex(gateway.publicKey()), known, signature } };
     }
-    const document = epochs.at(epoch);
     return { active: document === undefined ? null : rulesOf(document), statement: last.statement };
   };
 }

@@ -6,7 +6,7 @@ import type { BlockHeader } from '../chain/block.ts';
 import type { Bundle } from '../chain/bundle.ts';
 import { type Grant, type GrantChange, grantIn, isGrant } from '../chain/grant.ts';
 import { isControl } from '../epoch/control.ts';
-import type { EpochDocument } from '../epoch/document.ts';
+import { type EpochDocument, stillCounts } from '../epoch/document.ts';
 import { isMemberFiller } from './filler.ts';
 
 /** With 16 issuers, the lists take at most 329 KiB of a state chunk. */
@@ -15,7 +15,7 @@ const ROW_BYTES = 32 + 1 + 8;
 
 export interface IssuerList {
   readonly issuer: Bytes;
-  /** The serial of the issuer's last transaction in this epoch, or 0. */
+  /** The serial of the issuer's last transaction since the last agreed epoch began, or 0. */
   readonly serial: number;
   /** By client key in hex, oldest change first. */
   readonly grants: ReadonlyMap<string, Grant>;
@@ -27,8 +27,12 @@ export type Grants = readonly IssuerList[];
 export type AccessProblem = 'not-granted' | 'grant-refused';
 
 /** [GRANT-8] Returns the grants with which an epoch begins. */
-export const grantsAtStart = ({ issuers = [] }: EpochDocument, before: Grants = []): Grants =>
-  issuers.map((issuer) => ({ issuer, serial: 0, grants: listOf(before, issuer)?.grants ?? new Map() }));
+export const grantsAtStart = ({ issuers = [], ownChanges }: EpochDocument, before: Grants = []): Grants =>
+  issuers.map((issuer) => {
+    const { serial = 0, grants = new Map() } = listOf(before, issuer) ?? {};
+    // After an own change the earlier transactions still count, so only the serial prevents their replay.
+    return { issuer, serial: ownChanges === undefined ? 0 : serial, grants };
+  });
 
 const listOf = (lists: Grants, key: Bytes) => lists.find(({ issuer }) => equalBytes(issuer, key));
 
@@ -63,7 +67,8 @@ export function accessProblem(
 ): AccessProblem | null {
   if (bundle.transactions.some(isGrant)) {
     const change = grantIn(bundle);
-    return change?.epoch === document.epoch && mayChange(lists, change, parent.time) ? null : 'grant-refused';
+    const isValid = change !== null && stillCounts(document, change.epoch) && mayChange(lists, change, parent.time);
+    return isValid ? null : 'grant-refused';
   }
   if (lists.length === 0 || grantAt(lists, bundle.client, parent.time) !== null) return null;
   return isSelfAuthorised(bundle) || isMemberFiller(bundle, document.members, parent.height) ? null : 'not-granted';

@@ -53,7 +53,7 @@ export type Change =
 
 export type Recovery = Extract<Change, { readonly change: 'recover' }>;
 
-/** The part that operators sign. Valid for one epoch, up to a given height. */
+/** The part that operators sign. Valid until the next agreed epoch (EPO-34), and up to a given height. */
 export interface ControlBody {
   readonly chainId: Hash;
   /** The epoch to end, and the hash of its document. */
@@ -328,7 +328,7 @@ export function newKeyFlaw(crypto: Crypto, chainId: Hash, { body, digest, joins 
   return null;
 }
 
-/** [VER-6] True if the key made this statement in this epoch. */
+/** [VER-6] True if the key made this statement for this epoch. */
 export const isStated = (
   crypto: Crypto,
   chainId: Hash,

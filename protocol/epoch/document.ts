@@ -4,7 +4,7 @@
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import { domainTag } from '../base/layout.ts';
+import { domainTag, LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { type Protocol, protocols, quorumsOf } from '../base/modes.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import type { Epoch, Hash, Height, Member, Policy } from '../base/types.ts';
@@ -38,9 +38,25 @@ export interface EpochDocument extends HasRules {
   readonly issuers?: readonly Bytes[];
   readonly parameters: Parameters;
   readonly policy: Policy;
+  /** [EPO-33] Absent in an agreed epoch. */
+  readonly ownChanges?: OwnChanges;
   /** [EPO-1] The member set hash in every header of the epoch. */
   readonly hash: Hash;
 }
+
+/** The own changes since the last agreed epoch. Each has replaced only the replica key or the address of one member. */
+export interface OwnChanges {
+  readonly agreed: Pick<EpochDocument, 'epoch' | 'hash'>;
+  /** By replica id: the epoch that the member's last own change began, or the agreed epoch if there was none. */
+  readonly changedIn: readonly Epoch[];
+}
+
+/** [EPO-33] Returns the last agreed epoch: the latest one, up to this one, that no own change began. */
+export const agreedOf = (document: EpochDocument): OwnChanges['agreed'] => document.ownChanges?.agreed ?? document;
+
+/** [EPO-34] True if signatures that were made for the epoch `signedFor` still count in this one. */
+export const stillCounts = (document: EpochDocument, signedFor: number): boolean =>
+  signedFor >= agreedOf(document).epoch && signedFor <= document.epoch;
 
 const tag = domainTag('synod-v1:epoch');
 const DOCUMENT_FIELDS = 9;
@@ -84,6 +100,7 @@ function encodeFields({
   issuers,
   parameters,
   policy,
+  ownChanges,
 }: Omit<EpochDocument, 'hash'>): Bytes {
   return encodeMsgpack([
     rules,
@@ -96,7 +113,22 @@ function encodeFields({
     parameterValues(parameters),
     policy.signatures === 'quorum' ? 0 : policy.signatures,
     ...(issuers === undefined ? [] : [issuers]),
+    ...(ownChanges === undefined ? [] : [encodeOwnChanges(ownChanges)]),
   ]);
+}
+
+const ownChangesBytes = (members: number): number => 32 + 8 + 8 * members;
+
+function encodeOwnChanges({ agreed, changedIn }: OwnChanges): Bytes {
+  const layout = new LayoutWriter(ownChangesBytes(changedIn.length)).bytes(agreed.hash, 32).u64(agreed.epoch);
+  for (const epoch of changedIn) layout.u64(epoch);
+  return layout.done();
+}
+
+function readOwnChanges(fields: Fields, members: readonly Member[]): OwnChanges {
+  const reader = new LayoutReader(fields.owned('ownChanges', ownChangesBytes(members.length)));
+  const agreed = { hash: asHash(reader.bytes(32)), epoch: asEpoch(reader.u64()) };
+  return { agreed, changedIn: members.map(() => asEpoch(reader.u64())) };
 }
 
 /** The number of parameters that every document contains. */
@@ -112,12 +144,14 @@ function parameterValues(parameters: Parameters): number[] {
 
 /** Decodes a document and checks only its form. Only an epoch proof shows that it belongs to a chain (verify/epoch-chain.ts). */
 export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireRefusal {
-  const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 33 + ISSUERS_MAX + 5 * MEMBERS_MAX };
+  const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 34 + ISSUERS_MAX + 5 * MEMBERS_MAX };
   const decoded = decodeMsgpack(bytes, limits);
   if ('refused' in decoded) return refuse('payload-malformed', 'epoch', '', decoded.refused);
   const problem = new Problem();
-  const isClosed = Array.isArray(decoded.value) && Array.isArray(decoded.value.at(-1));
-  const fields = Fields.of(decoded.value, DOCUMENT_FIELDS + Number(isClosed), '', problem);
+  const optional = Array.isArray(decoded.value) ? decoded.value.slice(DOCUMENT_FIELDS) : [];
+  const isClosed = Array.isArray(optional[0]);
+  const hasOwnChanges = optional.at(-1) instanceof Uint8Array;
+  const fields = Fields.of(decoded.value, DOCUMENT_FIELDS + Number(isClosed) + Number(hasOwnChanges), '', problem);
   const rules = fields.uint('rules', Number.MAX_SAFE_INTEGER, 1);
   const chainId = fields.hash('chainId');
   const epoch = asEpoch(fields.uint('epoch', Number.MAX_SAFE_INTEGER, 1));
@@ -133,6 +167,8 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const issuers = isClosed
     ? fields.values('issuers', { min: 1, max: ISSUERS_MAX }, (item) => item.owned('issuers', 32))
     : [];
+  const ownChanges =
+    hasOwnChanges && problem.found === undefined ? { ownChanges: readOwnChanges(fields, members) } : {};
   if (problem.found !== undefined) return refuse(problem.found.code, 'epoch', problem.found.field);
   // The cast is safe: every name has a value.
   const parameters = Object.fromEntries(
@@ -148,6 +184,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
     ...issuersField(issuers),
     parameters,
     policy: { signatures: policy === 0 ? 'quorum' : policy },
+    ...ownChanges,
     hash: asHash(sha256(concat(tag, bytes))),
   };
   return document;

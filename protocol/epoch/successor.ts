@@ -4,12 +4,19 @@
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
-import { asEpoch, asReplicaId, type Hash, type Height, type Member } from '../base/types.ts';
+import { asEpoch, asReplicaId, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
 import { decodeHeader, type Sha256 } from '../chain/block.ts';
 import { issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
-import { type Change, type Control, recoveryIn } from './control.ts';
-import { type EpochDocument, epochDocument, signaturesNeeded } from './document.ts';
+import { type Change, type Control, type ControlBody, recoveryIn } from './control.ts';
+import {
+  agreedOf,
+  type EpochDocument,
+  epochDocument,
+  type OwnChanges,
+  signaturesNeeded,
+  stillCounts,
+} from './document.ts';
 import { rulesField, rulesOf } from './rules.ts';
 
 /** Stable codes, explained in docs/wire.md. */
@@ -48,7 +55,10 @@ export interface ControlRefusal {
 export const JOIN_INTERVALS_MAX = 16;
 
 /** The next epoch, without its starting block. */
-export type Successor = Pick<EpochDocument, 'protocol' | 'members' | 'issuers' | 'parameters' | 'policy' | 'rules'>;
+export type Successor = Pick<
+  EpochDocument,
+  'protocol' | 'members' | 'issuers' | 'parameters' | 'policy' | 'rules' | 'ownChanges'
+>;
 
 /**
  * [EPO-7] Returns the next epoch if this control transaction is valid at `height`, otherwise a refusal. If `height` is null, the rules
@@ -93,7 +103,7 @@ export function judgeAuthority(epoch: EpochDocument, control: Control, height: H
 export function nextEpoch(
   sha256: Sha256,
   epoch: EpochDocument,
-  { protocol, members, issuers, parameters, policy, rules }: Successor,
+  { protocol, members, issuers, parameters, policy, rules, ownChanges }: Successor,
   start: { readonly height: Height; readonly hash: Hash },
 ): EpochDocument {
   const { chainId } = epoch;
@@ -107,21 +117,52 @@ export function nextEpoch(
     ...issuersField(issuers),
     parameters,
     policy,
+    ...(ownChanges === undefined ? {} : { ownChanges }),
   });
 }
 
 const refuse = (refused: ControlCode, field: string, problem: string): ControlRefusal => ({ refused, field, problem });
 
-/** [EPO-2] A control transaction is valid for one epoch, named by number and hash, and up to a given height. */
-function outOfPlace(epoch: EpochDocument, { body }: Control, height: Height | null): ControlRefusal | null {
+/** [EPO-2] Returns why the transaction is not for this chain, epoch or height. Otherwise null. */
+export function outOfPlace(
+  epoch: EpochDocument,
+  { body }: Pick<Control, 'body'>,
+  height: Height | null,
+): ControlRefusal | null {
   if (!equalBytes(body.chainId, epoch.chainId)) return refuse('control-chain', 'chainId', 'of another chain');
-  if (body.epoch !== epoch.epoch)
+  if (!isOpen(epoch, body))
     return refuse('control-epoch', 'epoch', `it ends epoch ${body.epoch}, and this is epoch ${epoch.epoch}`);
-  if (!equalBytes(body.epochHash, epoch.hash))
-    return refuse('control-epoch', 'epochHash', `not the epoch ${epoch.epoch} of this chain`);
+  // The epochs between these two have the same operators, and the document does not keep their hashes.
+  const named = [epoch, agreedOf(epoch)].find((each) => each.epoch === body.epoch);
+  if (named !== undefined && !equalBytes(body.epochHash, named.hash))
+    return refuse('control-epoch', 'epochHash', `not the epoch ${body.epoch} of this chain`);
   if (height !== null && body.validUntil < height)
     return refuse('control-expired', 'validUntil', `valid up to height ${body.validUntil}, and this is ${height}`);
   return null;
+}
+
+/** [EPO-34] True if the body names this epoch, or if no epoch since the named one has voided the change. */
+function isOpen(epoch: EpochDocument, body: ControlBody): boolean {
+  if (recoveryIn(body) !== null) return body.epoch === epoch.epoch;
+  const owner = epoch.members.find(({ name }) => name === ownerOf(body.changes));
+  return stillCounts(epoch, body.epoch) && (owner === undefined || !hasChangedSince(epoch, owner, body.epoch));
+}
+
+const hasChangedSince = ({ ownChanges }: EpochDocument, { id }: Member, since: Epoch): boolean =>
+  (ownChanges?.changedIn[id] ?? 0) > since;
+
+/**
+ * [EPO-33] Returns the own changes up to the next epoch, or null if that epoch is agreed. Only the content of a change counts, because
+ * anybody can remove signatures from a transaction.
+ */
+function ownChangesAfter(epoch: EpochDocument, { changes }: ControlBody): OwnChanges | null {
+  const owner = ownerOf(changes);
+  if (owner === null || rulesOf(epoch) < 2) return null;
+  const { epoch: agreed, hash } = agreedOf(epoch);
+  const changedIn = epoch.members.map(({ id, name }) =>
+    name === owner ? asEpoch(epoch.epoch + 1) : (epoch.ownChanges?.changedIn[id] ?? agreed),
+  );
+  return { agreed: { epoch: agreed, hash }, changedIn };
 }
 
 /** [EPO-3] Requires as many operators as the policy demands. A member's own operator is enough to change its replica key or address. */
@@ -180,19 +221,24 @@ function successorOf(epoch: EpochDocument, control: Control, height: Height | nu
     parameters: epoch.parameters,
     policy: epoch.policy,
   };
+  const ownChanges = ownChangesAfter(epoch, control.body);
+  if (ownChanges !== null) draft.ownChanges = ownChanges;
+  const hasChanged = (member: Member) => hasChangedSince(epoch, member, control.body.epoch);
   const isRecovery = recoveryIn(control.body) !== null;
   for (const [index, change] of control.body.changes.entries()) {
     if (isRecovery && index === 0) continue;
     if (change.change === 'set-rules' && control.body.changes.length > 1)
       return refuse('control-rules', `changes.${index}`, 'a change of the rules must be the only change');
-    const refused = apply(draft, change, `changes.${index}`);
+    const at = `changes.${index}`;
+    const refused =
+      change.change === 'set-rules' ? raiseRules(draft, change, at, hasChanged) : apply(draft, change, at);
     if (refused !== null) return refused;
   }
   draft.members = draft.members.map((member, id) => ({ ...member, id: asReplicaId(id) }));
   return illFormed(draft) ?? discontinuous(epoch, draft, control, height) ?? draft;
 }
 
-function apply(draft: Draft, change: Change, at: string): ControlRefusal | null {
+function apply(draft: Draft, change: Exclude<Change, { change: 'set-rules' }>, at: string): ControlRefusal | null {
   switch (change.change) {
     case 'add-member': {
       const { name, publicKey, operatorKey, address } = change;
@@ -220,8 +266,6 @@ function apply(draft: Draft, change: Change, at: string): ControlRefusal | null 
       return replace(draft, change.name, at, ({ address: _, ...member }) => [
         change.address === null ? member : { ...member, address: change.address },
       ]);
-    case 'set-rules':
-      return raiseRules(draft, change, at);
     case 'set-issuers':
       if (new Set(change.issuers.map(toHex)).size < change.issuers.length)
         return refuse('control-key-taken', `${at}.issuers`, 'an issuer appears twice');
@@ -254,6 +298,7 @@ function raiseRules(
   draft: Draft,
   { rules, statements, behind }: Extract<Change, { change: 'set-rules' }>,
   at: string,
+  hasChanged: (member: Member) => boolean,
 ): ControlRefusal | null {
   if (rules <= rulesOf(draft))
     return refuse('control-rules', `${at}.rules`, `rules only rise, and this epoch has rules ${rulesOf(draft)}`);
@@ -264,11 +309,13 @@ function raiseRules(
     return refuse('control-too-many-leave', `${at}.behind`, `${behind.length} are left behind; at most ${f} may be`);
   const ready = new Set(statements.filter(({ known }) => known >= rules).map(({ publicKey }) => toHex(publicKey)));
   const missing = draft.members.filter(({ name, publicKey }) => !ready.has(toHex(publicKey)) && !behind.includes(name));
-  if (missing.length > 0) {
+  // A member cannot void its statement by replacing its key: the statement of the former key stands for the member.
+  const former = [...ready].filter((key) => !draft.members.some(({ publicKey }) => toHex(publicKey) === key));
+  if (missing.length > former.length || !missing.every(hasChanged)) {
     const names = missing.map(({ name }) => name).join(', ');
     return refuse('control-rules-unconfirmed', `${at}.statements`, `no statement for rules ${rules} from ${names}`);
   }
-  if (statements.length + behind.length !== draft.members.length)
+  if (ready.size < statements.length || statements.length + behind.length !== draft.members.length)
     return refuse('control-rules', `${at}.statements`, 'each member must appear exactly once');
   draft.rules = rules;
   return null;

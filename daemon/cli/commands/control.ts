@@ -5,8 +5,9 @@ import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { operatorSigner } from '../../../keys/operator-key.ts';
 import { assert } from '../../../protocol/base/assert.ts';
-import { asEpoch, asHeight } from '../../../protocol/base/types.ts';
+import { asHeight } from '../../../protocol/base/types.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
+import { outOfPlace } from '../../../protocol/epoch/successor.ts';
 import {
   type Change,
   type Control,
@@ -233,7 +234,8 @@ async function submit(file: string, options: SubmitOptions): Promise<void> {
   for (;;) {
     for (const endpoint of endpoints) {
       const epochs = await fetchEpochs(endpoint, genesis, askMs);
-      if (epochs !== null && epochs.last.epoch > control.body.epoch) return reportEnd(epochs, control);
+      const began = epochs === null ? undefined : outcomeOf(epochs, control);
+      if (began !== undefined) return writeLine(beganInWords(began));
       const answer = await postTransaction(endpoint, encodeControl(control), askMs);
       if (answer === null) continue;
       const refusal = accessWords.get(answer.code ?? '');
@@ -241,10 +243,10 @@ async function submit(file: string, options: SubmitOptions): Promise<void> {
         throw usageError(`${endpoint}: ${refusal}`, 'A change needs the role submit at one member.');
       last = answer.code === null ? 'accepted, but not decided yet' : `${answer.message} [${answer.code}]`;
       if (answer.code !== 'control-refused') continue;
-      // Trust a refusal only if the replica was in this epoch both before and after the request.
+      // Trust a refusal only if the replica was in one epoch both before and after the request.
       const after = await fetchEpochs(endpoint, genesis, askMs);
-      const stays = epochs?.last.epoch === control.body.epoch && after?.last.epoch === control.body.epoch;
-      if (stays) throw notTaken(last);
+      const epoch = epochs?.last.epoch ?? -1;
+      if (epoch >= control.body.epoch && after?.last.epoch === epoch) throw notTaken(last);
     }
     if (performance.now() > deadline) throw notTaken(last);
     await new Promise((resolve) => setTimeout(resolve, 200));
@@ -263,21 +265,26 @@ function endpointsOf({ http, ...options }: SubmitOptions) {
   return { genesis, endpoints: http === undefined ? endpoints : [http.replace(/\/$/, '')] };
 }
 
-/** Reports which change ended the epoch, according to the epoch proof. Another change may have come first. */
-async function reportEnd(epochs: EpochChain, { body, digest }: Control): Promise<void> {
-  const { epoch, start, members } = epochs.at(asEpoch(body.epoch + 1))!; // a later one is known
-  const link = decodeEpochProof(epochs.links[body.epoch]!); // the proof of that epoch
-  const end = 'refused' in link ? link : decodeControl(native.sha256, link.control);
-  assert(!('refused' in end), 'a link that was checked holds');
-  if (!equalBytes(end.digest, digest))
+/** Returns the epoch that this change began, or undefined if the change is still open. Throws if another change has voided it. */
+function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefined {
+  for (const next of epochs.documents.slice(control.body.epoch + 1)) {
+    const link = decodeEpochProof(epochs.links[next.epoch - 1]!); // every later epoch has its proof
+    const end = 'refused' in link ? link : decodeControl(native.sha256, link.control);
+    assert(!('refused' in end), 'a link that was checked holds');
+    if (equalBytes(end.digest, control.digest)) return next;
+    if (outOfPlace(next, control, null) === null) continue; // EPO-34
     throw new Complaint({
       code: 'control-overtaken',
-      sentence: `another change ended epoch ${body.epoch}, at height ${start.height}: ${end.body.changes.map(changeInWords).join('; ')}`,
+      sentence: `another change ended epoch ${next.epoch - 1}, at height ${next.start.height}: ${end.body.changes.map(changeInWords).join('; ')}`,
       remedy: `This change is obsolete: create it again for epoch ${epochs.last.epoch}, the present one, and have it signed again.`,
       exit: EXIT.failure,
     });
-  await writeLine(`epoch ${epoch} began at height ${start.height}: ${members.map(({ name }) => name).join(', ')}`);
+  }
+  return undefined;
 }
+
+const beganInWords = ({ epoch, start, members }: EpochDocument): string =>
+  `epoch ${epoch} began at height ${start.height}: ${members.map(({ name }) => name).join(', ')}`;
 
 const notTaken = (last: string): Complaint =>
   new Complaint({

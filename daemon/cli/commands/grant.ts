@@ -101,7 +101,9 @@ async function sign(client: string, options: SignOptions): Promise<void> {
   const transaction = signGrant(secret, chainId, change);
   if (out === undefined) return submit(transaction, change, options);
   writeFileSync(out, `${JSON.stringify({ grant: toHex(transaction) })}\n`, { flag: 'wx' });
-  await writeLine(`${out}: ${inWords(change)}; submit it in epoch ${epoch}, before any later file of this issuer`);
+  await writeLine(
+    `${out}: ${inWords(change)}; submit it before the operators change the network, and before any later file of this issuer`,
+  );
 }
 
 function submitFile(file: string, options: SubmitOptions): Promise<void> {

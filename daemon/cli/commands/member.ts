@@ -9,6 +9,7 @@ import { signJoin } from '../../../keys/operator-key.ts';
 import { type Protocol, protocols } from '../../../protocol/base/modes.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, parameterNames } from '../../../protocol/chain/genesis.ts';
+import { agreedOf } from '../../../protocol/epoch/document.ts';
 import { type Change, type Control, encodeControlBody } from '../../../protocol/verify/verify.ts';
 import { changeInWords } from '../../why/change.ts';
 import { inOrder, readControlFile, writeControlFile } from '../control-file.ts';
@@ -26,8 +27,8 @@ interface ChangeOptions extends EpochOptions {
   readonly plan?: true;
 }
 
-/** The default validity of a change, in blocks: several days at a few blocks a second. */
-const VALID_BLOCKS = 1_000_000;
+/** The default validity of a change, in blocks: months even if a faulty member makes a thousand blocks a second to let the change expire. */
+const VALID_BLOCKS = 10_000_000_000;
 
 /** Adds the options shared by all commands that write a change. */
 function changing(command: Command): Command {
@@ -185,10 +186,12 @@ async function write(options: ChangeOptions, changes: readonly Change[]): Promis
   const atHand = await epochAtHand(options, plan === true ? changes : []);
   const { epoch } = atHand;
   const height = heightOf(atHand, options);
+  // [VER-6] The members' statements name the last agreed epoch.
+  const named = changes[0]?.change === 'set-rules' ? agreedOf(epoch) : epoch;
   const payload = encodeControlBody({
     chainId: epoch.chainId,
-    epoch: epoch.epoch,
-    epochHash: epoch.hash,
+    epoch: named.epoch,
+    epochHash: named.hash,
     validUntil: asHeight(options.validUntil ?? height + VALID_BLOCKS),
     changes,
   });
