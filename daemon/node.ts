@@ -255,7 +255,7 @@ export class MemberNode {
     let recovered: RecoveredLog | null = null;
     if (marksIn(guard, next.epoch).quarantined) {
       if (!(await isWritten())) return;
-      recovered = await this.#carryQuarantine(guard, next.epoch);
+      recovered = await this.#carryQuarantine(guard, end);
     }
     const prepared = this.#prepareEpoch(next, place.self, guard, recovered);
     if (!(await isWritten())) return;
@@ -265,8 +265,12 @@ export class MemberNode {
   }
 
   /** Takes a guard in quarantine into the epoch. Returns the log if that had to be read for the votes that the guard has forgotten. */
-  async #carryQuarantine(guard: Guard, epoch: Epoch): Promise<RecoveredLog | null> {
+  async #carryQuarantine(guard: Guard, { next: { epoch }, endsQuarantine }: EpochEnd): Promise<RecoveredLog | null> {
     if (guard.state.epoch !== epoch) guard.beginEpoch(epoch);
+    if (endsQuarantine === true) {
+      guard.rules.endQuarantine(); // REC-14
+      await guard.settle();
+    }
     // The last write may have ended the quarantine (REC-4).
     if (!guard.state.quarantined) return null;
     const recovered = await this.#parts.log.recover();

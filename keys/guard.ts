@@ -43,7 +43,7 @@ export interface Guard {
   /** The position that the log must have reached at the next start. As durable as the marks. */
   readonly floor: LogPosition;
   /** For the loop, which records pledges first and then waits for `settle`. @throws GuardError guard-poisoned, guard-closed */
-  readonly rules: Pick<VoteGuard, 'rememberAllowed' | 'leadIfAllowed' | 'readmit'>;
+  readonly rules: Pick<VoteGuard, 'rememberAllowed' | 'leadIfAllowed' | 'readmit' | 'endQuarantine'>;
   /** Resolves when every change until now is durable. @throws GuardError guard-poisoned */
   settle(): Promise<void>;
   /**

@@ -334,6 +334,12 @@ export class VoteGuard {
     this.#giveUp((draft) => draft.readmit(view, height), view, { lock: new Uint8Array(lock), quarantined: false });
   }
 
+  /** [REC-14] Ends the quarantine in an epoch that began after the loss of memory, so that nothing is given up. */
+  endQuarantine(): void {
+    this.#changes += 1;
+    this.#state = { ...this.#state, quarantined: false };
+  }
+
   #giveUp(
     mark: (draft: MarksDraft) => void,
     view: View,

@@ -166,6 +166,8 @@ export interface EpochEnd {
   readonly link: Omit<EpochProof, 'certificate'> & Pick<Decided, 'certificate'>;
   /** The bundles left in the pool, in order. Pass them to the next core. */
   readonly waiting: readonly SignedBundle[];
+  /** [REC-14] If set, the quarantine is over in the next epoch. Tell the guard once it has entered that epoch. */
+  readonly endsQuarantine?: true;
 }
 
 export interface Pledged {
@@ -227,5 +229,5 @@ export type CoreEvent =
   | { readonly type: 'caught-up'; readonly height: Height }
   /** In quarantine: enough peers have answered. A block above `height` must be decided before this replica votes again. */
   | { readonly type: 'quarantine-bounded'; readonly height: Height }
-  /** The quarantine is over. This replica never votes at or below this view or height. */
+  /** The quarantine is over. This replica never votes at or below this view of the epoch, or this height. */
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height };

@@ -111,7 +111,7 @@ export class SimReplica {
 
   // ---- start and crash ----------------------------------------------------------------------------------------------
 
-  boot(inherited: Inheritance | null = null): void {
+  boot(inherited: Inheritance | null = null, endsQuarantine = false): void {
     this.life += 1;
     this.#stops();
     this.#woken = false;
@@ -126,6 +126,10 @@ export class SimReplica {
     this.guard.open(this.epoch.epoch);
     const lack = this.disk.lacks(this.guard.floor);
     if (lack !== null) fail('durable-before-spoken', `the log of node-${this.id} ${lack}`);
+    if (endsQuarantine) {
+      this.guard.rules.endQuarantine(); // REC-14
+      this.guard.settle();
+    }
     const quarantine = this.#quarantine(log);
     const guard = this.guard.recovery;
     if (inherited === null || quarantine !== null) this.core = this.makeCore({ log, quarantine, guard });
@@ -439,11 +443,11 @@ export class SimReplica {
   }
 
   /** [EPO-12] Starts the next epoch once the end of this one is durable. Works like a restart, but keeps the pool. */
-  #nextEpoch({ waiting }: EpochEnd): void {
+  #nextEpoch({ waiting, endsQuarantine }: EpochEnd): void {
     if (this.world.strikes(this, 'epoch-ended')) return;
     const ledger = this.core?.successor ?? null;
     const { bundles, frames } = this.#loop!.leave(); // it has ended, and did not crash
-    this.boot(ledger === null ? null : { ledger, lowest: this.disk.lowest });
+    this.boot(ledger === null ? null : { ledger, lowest: this.disk.lowest }, endsQuarantine);
     for (const bundle of [...waiting, ...bundles])
       if (fits(bundle, this.epoch.parameters)) this.input({ type: 'bundle', bundle });
     this.world.began(this);

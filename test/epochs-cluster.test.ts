@@ -15,6 +15,7 @@ import { SimDisk } from '../sim/disk.ts';
 import { Operators } from '../sim/operators.ts';
 import type { CrashPoint } from '../sim/replica.ts';
 import { simulate } from '../sim/run.ts';
+import { wipe } from './support/readmission.ts';
 import { VotesAboveEnds } from './support/said.ts';
 import { load, torment } from './support/torment.ts';
 
@@ -415,6 +416,8 @@ t.test('[REC-10] a quarantine continues in the next epoch, and ends there', asyn
     cluster.crash(3);
     node.keyring.lose();
     if (log === 'wiped') node.disk.become(new SimDisk());
+    // The answers do not arrive in the first epoch.
+    cluster.tamper = (_from, _to, message) => (message.kind === 'standing' && message.epoch === 0 ? null : message);
     cluster.boot(3);
     cluster.submit(0, operators.bundle([set('window', 4)]));
     t.ok(inEpoch(1), log);
@@ -435,6 +438,48 @@ t.test('[REC-10] a quarantine continues in the next epoch, and ends there', asyn
       'and it votes',
     );
   }
+});
+
+t.test('[REC-14] a quarantine ends although one operator ends an epoch in every checkpoint interval', async (t) => {
+  const { cluster, operators } = begin({ parameters: { window: 2, checkpointInterval: 16 } });
+  load(cluster, { clients: 2, everyMs: 40, untilMs: 60_000 });
+  const move = () => {
+    const address = `ws://node-2:${1 + operators.epoch.epoch}`;
+    cluster.submit(0, operators.bundle([{ change: 'change-address', name: 'node-2', address }], [], [2]));
+    cluster.after(50, move);
+  };
+  move();
+  cluster.until(() => operators.epoch.epoch === 2, 10_000);
+  const guard = wipe(cluster, 3);
+  t.ok(cluster.until(() => !guard.quarantined, 10_000));
+  cluster.crash(1);
+  const { epoch } = operators.epoch;
+  t.ok(
+    cluster.until(() => operators.epoch.epoch > epoch + 1, 10_000),
+    'the chain needs its votes now',
+  );
+});
+
+t.test('[REC-14] an end that was decided before the loss of memory ends no quarantine', async (t) => {
+  const { cluster, operators, order, everywhere, inEpoch } = begin();
+  t.ok(everywhere(order('before')));
+  const { disk, keyring, guard } = cluster.nodes[3]!;
+  const backup = disk.copy();
+  // The others have prepared the end, and only node-3 learns that it is decided.
+  cluster.tamper = (from, to, message) => {
+    if (message.kind === 'commit') return to === 3 ? message : null;
+    return from === 3 && message.kind === 'status' ? null : message;
+  };
+  cluster.submit(0, operators.bundle([set('window', 4)]));
+  t.ok(cluster.until(() => cluster.nodes[3]!.epoch.epoch === 1, 400));
+  cluster.crash(3);
+  keyring.lose();
+  disk.become(backup);
+  cluster.boot(3);
+  t.ok(cluster.until(() => cluster.events.some(({ type }) => type === 'quarantine-bounded'), 400));
+  cluster.tamper = null;
+  t.ok(inEpoch(1));
+  t.ok(guard.quarantined);
 });
 
 t.test('[REC-10] a lost log in a later epoch: no vote until the log reaches the epoch of the marks', async (t) => {

@@ -152,6 +152,7 @@ class TestGuard implements Guard {
   }
 
   readonly rules: Guard['rules'] = {
+    endQuarantine: () => {},
     rememberAllowed: (batch, refused) => {
       if (batch.pledges.length === 0 && batch.lock === null) return [];
       this.batches.push(batch);

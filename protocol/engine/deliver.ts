@@ -61,11 +61,21 @@ interface EndingHost {
 }
 
 /** [EPO-12] Ends the epoch, and this core's work, at the block just delivered. The next epoch's state is written with the decision. */
-export function endEpoch(s: EndingHost, { headerBytes }: Block, certificate: Certificate | null): void {
+export function endEpoch(
+  s: EndingHost,
+  { headerBytes }: Block,
+  certificate: Certificate | null,
+  endsQuarantine = false,
+): void {
   assert(s.ledger.ended !== null, 'the block ends the epoch');
   const { next, control } = s.ledger.ended;
   s.out.records.push(...checkpointOf(s.ledger.succeed()));
-  s.out.ended = { next, link: { headerBytes, certificate, control }, waiting: [...s.pool.waiting()] };
+  s.out.ended = {
+    next,
+    link: { headerBytes, certificate, control },
+    waiting: [...s.pool.waiting()],
+    ...(endsQuarantine && { endsQuarantine }),
+  };
 }
 
 /** True if the block had room for one more bundle of the largest allowed size. */

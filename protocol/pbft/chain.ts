@@ -79,11 +79,19 @@ export function decide(s: State, extension: Extension, certificate: Certificate 
   forgetUndecided(s, height);
   if (s.ledger.ended !== null) {
     assert(certificate !== null, 'nothing extends the block that ends an epoch, so its certificate is its own');
-    return endEpoch(s, block, certificate);
+    const isReadmitted = endsQuarantine(s, height);
+    if (isReadmitted) s.out.events.push({ type: 'readmitted', view: s.view.number, height });
+    return endEpoch(s, block, certificate, isReadmitted);
   }
   s.checkpoints.sayResumed(s);
   if (height % s.parameters.checkpointInterval === 0) s.checkpoints.take(s, block);
 }
+
+/** [REC-14] True if the block that ends the epoch was decided after the loss of memory. The key has then signed nothing in a later epoch. */
+const endsQuarantine = ({ quarantine, quorums }: State, end: Height): boolean =>
+  quarantine !== null &&
+  quarantine.answered.size >= quorums.quorum &&
+  end > Math.max(quarantine.proven, quarantine.signedHeight);
 
 export function forgetUndecided(s: State, height: Height): void {
   s.view.votes.forgetUpTo(height);

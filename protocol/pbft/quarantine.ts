@@ -100,6 +100,8 @@ export function onStanding(s: State, signed: Verified<Standing>): void {
   const { message, sender } = signed;
   if (quarantine === null || quarantine.terms !== null || !equalBytes(message.nonce, quarantine.nonce)) return;
   if (quarantine.answered.has(sender)) return;
+  // A liar could otherwise answer last, with the block that ends the epoch (REC-14).
+  if (quarantine.answered.size >= s.quorums.quorum) return;
   quarantine.answered.add(sender);
   const { commit, prepared, stable, asked } = message;
   for (const proof of [commit, prepared, stable])
