@@ -36,7 +36,7 @@ import { openNodeLog } from './epochs/own-log.ts';
 import { EvidenceBook } from './evidence/evidence.ts';
 import type { Logger, PeerTransport, ReplicaPort } from './ports.ts';
 import { Clock } from './replica/clock.ts';
-import { fillWhileQuiet } from './replica/filler.ts';
+import { submitFillers } from './replica/filler.ts';
 import type { Replica } from './replica/replica.ts';
 import { DiskWatch, dropRecordings } from './services/disk.ts';
 import { type NodeContext, openContext, openServices, type Services } from './services/services.ts';
@@ -222,8 +222,7 @@ export class MemberNode {
       behind: () => this.#end('behind'),
       logger,
     });
-    // [REC-13]
-    if (guards.current.state.quarantined) fillWhileQuiet(replica, guards.current, this.#stopping.signal);
+    submitFillers(this.#run, guards.current, this.#stopping.signal);
   }
 
   /** [EPO-22] Enters the next epoch with the same log, connections and APIs. */

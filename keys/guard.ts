@@ -9,6 +9,7 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import { asEpoch, type Epoch, type Hash, type Height, type View } from '../protocol/base/types.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
+import type { FillerCause } from '../protocol/engine/filler.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import type { CheckpointPlace, ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { GuardError } from './errors.ts';
@@ -68,7 +69,7 @@ export interface Guard {
    */
   signDecided(place: Omit<ProposalPlace, 'view'>): Bytes;
   /** Signs this key's filler bundle for a height (64 bytes). A filler binds nobody, so a quarantine allows it. */
-  signFiller(height: Height): Bytes;
+  signFiller(height: Height, cause?: FillerCause): Bytes;
   /** Signs a non-binding message (64 bytes). @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
   signStatement(kind: string, payload: Bytes): Bytes;
   /**
@@ -189,8 +190,8 @@ class FileGuard implements Guard {
     return this.#signed(this.#alive.statementBytes(kind, payload));
   }
 
-  signFiller(height: Height): Bytes {
-    return this.#signed(this.#alive.fillerBytes(height, this.publicKey));
+  signFiller(height: Height, cause?: FillerCause): Bytes {
+    return this.#signed(this.#alive.fillerBytes(height, this.publicKey, cause));
   }
 
   async abstain(givenUp: GivenUp): Promise<void> {

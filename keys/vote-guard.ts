@@ -12,7 +12,7 @@ import { decidedSigningBytes, type VotePlace, voteSigningBytes } from '../protoc
 import { asHash, asView, type Epoch, type Height, type View } from '../protocol/base/types.ts';
 import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
-import { fillerAt } from '../protocol/engine/filler.ts';
+import { type FillerCause, fillerAt } from '../protocol/engine/filler.ts';
 import { encodeBundlePayload } from '../protocol/wire/encode-bundle.ts';
 import type { ReplicaPledge } from '../protocol/wire/replica-messages.ts';
 import { GuardRefusal } from './errors.ts';
@@ -316,8 +316,8 @@ export class VoteGuard {
   }
 
   /** [GRANT-6] Builds the bundle itself, so that no caller can get another bundle signed. */
-  fillerBytes(height: Height, publicKey: Bytes): Bytes {
-    const payload = encodeBundlePayload(fillerAt(height, publicKey));
+  fillerBytes(height: Height, publicKey: Bytes, cause?: FillerCause): Bytes {
+    const payload = encodeBundlePayload(fillerAt(height, publicKey, cause));
     return bundleSigningBytes(this.#layouts.chainId, asHash(native.sha256(payload)));
   }
 

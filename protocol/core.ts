@@ -44,6 +44,8 @@ export interface Core {
   readonly found: readonly Evidence[];
   /** [EPO-12] The ledger as of this core's last records, only for the core of the next epoch. Null until the epoch has ended. */
   readonly successor: Ledger | null;
+  /** [SES-11] If the session table is full, the decided height, for which the caller submits a filler. Otherwise null. */
+  readonly fillerHeight: Height | null;
   /**
    * True if the message is worth the cost of verifying its signatures. A late vote often is not.
    * `others` are the senders of equal messages that are already verified and queued for the next step.

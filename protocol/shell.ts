@@ -3,7 +3,7 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { assert } from './base/assert.ts';
-import { asHeight, asView, type Hash, type Millis, type ReplicaId } from './base/types.ts';
+import { asHeight, asView, type Hash, type Height, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
 import type { Evidence, Input, Ready, Stall } from './core.ts';
 import type { Grants } from './engine/grants.ts';
@@ -67,6 +67,11 @@ export abstract class Shell {
 
   get successor(): Ledger | null {
     return this.s.ledger.successor;
+  }
+
+  get fillerHeight(): Height | null {
+    const { ledger } = this.s;
+    return this.keepsLog && !this.isOver && ledger.needsFillers ? ledger.height : null;
   }
 
   pooled(digest: Hash): SignedBundle | undefined {

@@ -126,7 +126,7 @@ t.test('SES-5: the last place of the table is taken once, also before its block 
   const [first, second] = [world.bundle('x'), world.bundle('y')];
   world.crowd(first, 1);
   fillOtherBuckets(t, bucketOf(sha256, first));
-  t.notOk(world.ledger.isSessionTableFull(first));
+  t.notOk(world.ledger.isSessionTableFull(first, world.ledger.height));
   for (const bundles of [
     [first, second],
     [second, first],
@@ -137,7 +137,7 @@ t.test('SES-5: the last place of the table is taken once, also before its block 
     t.same(world.ledger.extend([], { ...extension.block, bundles }), { refused: 'block-sessions-full' });
   }
   world.decide(first);
-  t.ok(world.ledger.isSessionTableFull(second));
+  t.ok(world.ledger.isSessionTableFull(second, world.ledger.height));
   t.ok(world.build([{ ...first, sequence: 2 }]), 'a session that is there goes on');
 });
 
@@ -173,7 +173,7 @@ t.test('SES-1, SES-5: a session whose bucket is full is stored in another, and o
   const world = new World();
   const bundle = world.bundle('x');
   world.crowd(bundle, 0, 3);
-  t.notOk(world.ledger.isSessionTableFull(bundle));
+  t.notOk(world.ledger.isSessionTableFull(bundle, world.ledger.height));
   const extension = world.build([bundle, bundle, neighbourOf(bundle)])!;
   const bucketsOf = ({ sessions }: Extension) => [...sessions.values()].map(({ bucket }) => bucket);
   t.same([extension.block.bundles.length, bucketsOf(extension)], [2, [0, 1]]);
@@ -211,7 +211,7 @@ t.test('SES-8: a control transaction is ordered although the table is full', asy
   const control = { ...world.bundle(world.control()), session: plain.session };
   world.crowd(plain, 0);
   fillOtherBuckets(t, bucketOf(sha256, plain));
-  t.notOk(world.ledger.isSessionTableFull(control));
+  t.notOk(world.ledger.isSessionTableFull(control, world.ledger.height));
   t.equal(world.build([control])?.next?.epoch, 1);
 });
 

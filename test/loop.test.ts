@@ -213,6 +213,7 @@ class TestGuard implements Guard {
 /** A core that the test scripts. */
 
 class TestCore implements Core {
+  readonly fillerHeight = null;
   readonly grants = () => [];
   readonly steps: { readonly inputs: readonly Input[]; readonly now: Millis }[] = [];
   answer: (inputs: readonly Input[], now: Millis) => Partial<Ready> = () => ({});

@@ -83,7 +83,7 @@ t.test('SES-8: operators need no place in the table', async (t) => {
   t.ok(build(...crowd), 'SES-5: one full bucket keeps nobody out');
   fillOtherBuckets(t, bucket);
   t.equal(build(...crowd), null);
-  t.notOk(ledger.isSessionTableFull(change));
+  t.notOk(ledger.isSessionTableFull(change, ledger.height));
   t.match(ledger.extend([], build(change)!.block), { next: { epoch: 1 } });
 });
 

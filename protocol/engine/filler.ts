@@ -1,10 +1,12 @@
-// A quarantine needs new blocks to end (REC-4), and a quiet chain produces none. So a replica in quarantine acts as a client and submits
-// meaningless transactions until there are enough blocks. This file defines their content and timing.
+// A quarantine ends (REC-4) and sessions expire (SES-3) only with new blocks, which a quiet or shut chain does not produce. So replicas act
+// as clients, and submit meaningless transactions until there are enough blocks. This file defines their content and timing.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { domainTag } from '../base/layout.ts';
-import { asHeight, type Height, type Member } from '../base/types.ts';
+import { asHeight, type Height } from '../base/types.ts';
 import type { Bundle } from '../chain/bundle.ts';
+import type { EpochDocument } from '../epoch/document.ts';
+import { rulesOf } from '../epoch/rules.ts';
 import type { Explanation } from '../explanation.ts';
 
 const tag = domainTag('synod-v1:filler');
@@ -12,26 +14,31 @@ const tag = domainTag('synod-v1:filler');
 /** [REC-13] True if a transaction means nothing. A ledger that follows the chain may ignore it. Anybody may submit one, and it does no harm. */
 export const isFiller = (transaction: Bytes): boolean => equalBytes(transaction, tag);
 
-/** A filler expires after this many blocks. */
-const VALID_BLOCKS = 16;
+/** For how many blocks a filler is valid. A filler for a full table expires with the next block, so that it needs no place (SES-10). */
+const VALID_BLOCKS = { quarantine: 16, 'full-table': 1 } as const;
+
+export type FillerCause = keyof typeof VALID_BLOCKS;
 
 /** [REC-13] Returns the filler for this height, always the same bundle. Each filler has its own session, so a lost one blocks no other. */
-export const fillerAt = (height: Height, client: Bytes): Bundle => ({
+export const fillerAt = (height: Height, client: Bytes, cause: FillerCause = 'quarantine'): Bundle => ({
   client,
   session: height + 1,
   sequence: 1,
-  validUntil: asHeight(height + VALID_BLOCKS),
+  validUntil: asHeight(height + VALID_BLOCKS[cause]),
   transactions: [tag.slice()],
 });
 
-/** [GRANT-6] True if this is a member's filler for a height up to `head`. Each member has one for each height, with no free content. */
-export const isMemberFiller = (bundle: Bundle, members: readonly Member[], head: Height): boolean =>
+/** [GRANT-6] True if this is a member's filler for a height up to `head`. Each member has one for each height and cause, with no free content. */
+export const isMemberFiller = (bundle: Bundle, document: EpochDocument, head: Height): boolean =>
   bundle.transactions.length === 1 &&
   bundle.transactions.every(isFiller) &&
   bundle.sequence === 1 &&
   bundle.session <= head + 1 &&
-  bundle.validUntil === bundle.session - 1 + VALID_BLOCKS &&
-  members.some(({ publicKey }) => equalBytes(publicKey, bundle.client));
+  (isValidFor(bundle, 'quarantine') || (isValidFor(bundle, 'full-table') && rulesOf(document) >= 2)) &&
+  document.members.some(({ publicKey }) => equalBytes(publicKey, bundle.client));
+
+const isValidFor = ({ session, validUntil }: Bundle, cause: FillerCause): boolean =>
+  validUntil === session - 1 + VALID_BLOCKS[cause];
 
 /** The chain is quiet if no block from another source was decided for this many heartbeats. */
 const QUIET_LOOKS = 10;

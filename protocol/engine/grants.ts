@@ -71,7 +71,7 @@ export function accessProblem(
     return isValid ? null : 'grant-refused';
   }
   if (lists.length === 0 || grantAt(lists, bundle.client, parent.time) !== null) return null;
-  return isSelfAuthorised(bundle) || isMemberFiller(bundle, document.members, parent.height) ? null : 'not-granted';
+  return isSelfAuthorised(bundle) || isMemberFiller(bundle, document, parent.height) ? null : 'not-granted';
 }
 
 function mayChange(lists: Grants, { issuer, serial, client, share }: GrantChange, time: number): boolean {

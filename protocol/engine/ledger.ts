@@ -15,6 +15,7 @@ import { grantIn } from '../chain/grant.ts';
 import { bodyMarks } from '../chain/transaction-tree.ts';
 import { decodeControl, isControl } from '../epoch/control.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
+import { rulesOf } from '../epoch/rules.ts';
 import { type ControlRefusal, judgeControl, nextEpoch, type Successor } from '../epoch/successor.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import type { ClientSession, Placed, SessionKey } from './client-sessions.ts';
@@ -82,6 +83,8 @@ export const STATE_CHUNKS = 1 + SESSION_BUCKETS;
 class Execution {
   readonly sessions = new Map<SessionKey, Placed>();
   readonly opened = new Map<number, number>();
+  /** The sessions whose first bundle was ordered without a place. */
+  readonly unplaced = new Set<SessionKey>();
   /** The size of each bucket. Null until a new session meets a bucket that may be full. */
   sizes: number[] | null = null;
   grants: Grants | null = null;
@@ -177,9 +180,19 @@ export class Ledger {
     return (this.session(chain, bundle, height)?.lastSequence ?? 0) + 1;
   }
 
-  /** [SES-5] True if the decided blocks leave no place for the session that this bundle would open. */
-  isSessionTableFull(bundle: SignedBundle): boolean {
-    return this.#sessions.isFull && !isSelfAuthorised(bundle);
+  /** [SES-5] True if the decided blocks leave no place for the session that this bundle would open at `height`. */
+  isSessionTableFull(bundle: SignedBundle, height: Height): boolean {
+    return this.#sessions.isFull && !isSelfAuthorised(bundle) && !this.#isLastChance(bundle, height);
+  }
+
+  /** [SES-10] True if the bundle expires with the block at `height`. No later block can repeat it, so it needs no session. */
+  #isLastChance({ validUntil }: SignedBundle, height: Height): boolean {
+    return validUntil === height && rulesOf(this.document) >= 2;
+  }
+
+  /** [SES-11] True if the session table is full, and fillers can make the blocks that let sessions expire. */
+  get needsFillers(): boolean {
+    return this.#sessions.isFull && rulesOf(this.document) >= 2;
   }
 
   /** [SES-5] Takes a place for a new session, and returns its bucket. Null if every bucket is full. */
@@ -301,8 +314,12 @@ export class Ledger {
     const forbidden = accessProblem(grants, this.document, parent, bundle);
     if (forbidden !== null) return `block-${forbidden}`;
     const bucket = live?.bucket ?? this.#place(chain, bundle, height, running);
-    // [SES-8] A control transaction can end only one epoch, so it runs once without a session too.
-    if (bucket === null && !isSelfAuthorised(bundle)) return 'block-sessions-full';
+    // [SES-8] A control transaction runs at most once, so it needs no session.
+    if (bucket === null && !isSelfAuthorised(bundle)) {
+      if (!this.#isLastChance(bundle, height)) return 'block-sessions-full';
+      if (running.unplaced.has(key)) return 'block-bundle-out-of-sequence';
+      running.unplaced.add(key);
+    }
     if (change !== null) running.grants = withChange(grants, change, parent.time);
     const firstTransaction = running.transactions;
     running.transactions += bundle.transactions.length;

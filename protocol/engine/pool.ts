@@ -123,7 +123,7 @@ export class Pool {
     // Refuse gaps, so that no client can fill the pool with bundles that can never be ordered (REQ-4).
     const isNext = bundle.sequence <= ledger.nextSequence(chain, bundle, nextHeight);
     if (!isNext && !session.bySequence.has(bundle.sequence - 1)) return 'sequence-gap';
-    if (nextSequence === 1 && ledger.isSessionTableFull(bundle)) return 'sessions-full';
+    if (nextSequence === 1 && ledger.isSessionTableFull(bundle, nextHeight)) return 'sessions-full';
     if (ledger.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
     if (this.#holdsBack(bundle)) return 'disk-low';
     const cost = costOf(bundle);
@@ -173,7 +173,7 @@ export class Pool {
       const change = grantIn(bundle);
       if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
       if (bundle.sequence > 1) return true;
-      if (openings < BLOCK_OPENINGS_MAX) return !ledger.isSessionTableFull(bundle); // SES-7
+      if (openings < BLOCK_OPENINGS_MAX) return !ledger.isSessionTableFull(bundle, height); // SES-7
       postponed ??= client;
       return false;
     };
@@ -334,7 +334,7 @@ export class Pool {
       if (++looked > OWED_LOOKED_AT_MAX) break;
       if (bundle.validUntil < height || this.#holdsBack(bundle)) continue;
       const next = ledger.nextSequence(chain, bundle, height);
-      if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle))) continue;
+      if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle, height))) continue;
       if (ledger.accessProblem(chain, bundle) !== null) continue; // GRANT-7
       return Math.max(handedAt ?? 0, this.#fullAt ?? 0) as Millis; // the later of two Millis; an owed bundle has `handedAt`
     }
@@ -386,7 +386,7 @@ export class Pool {
       const since = session.advanced !== null && session.advanced.at > arrivedAt ? session.advanced.at : arrivedAt;
       if (since > before || bundle.validUntil < nextHeight || this.#holdsBack(bundle)) continue;
       const next = ledger.nextSequence([], bundle, nextHeight);
-      if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle))) continue;
+      if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle, nextHeight))) continue;
       if (ledger.controlProblem(bundle, nextHeight) !== null) continue;
       if (ledger.accessProblem([], bundle) !== null) continue; // GRANT-7
       const from = [blocksBefore, session.advanced?.blocks ?? blocksBefore, this.#view.blocks];
