@@ -38,7 +38,7 @@ export interface Explanation {
   readonly stalls: StallsView;
   /** [WHY-9] Members against which this replica holds evidence, by ascending id. */
   readonly proven: readonly ReplicaId[];
-  /** [DISK-2] Members whose disks are low, by rising id. With more than `lowMax`, only control transactions are ordered. */
+  /** [DISK-2] Members whose disks are low, by rising id. With more than `lowMax`, only control and grant transactions are ordered. */
   readonly disks: { readonly low: readonly ReplicaId[]; readonly lowMax: number };
   /** All other replicas, by rising id. */
   readonly peers: readonly PeerView[];

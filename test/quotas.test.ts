@@ -3,7 +3,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { compareBytes } from '../crypto/bytes.ts';
+import { compareBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { BlockBudget, DiskWatch } from '../daemon/services/disk.ts';
 import { actionWords, headline, speechOf } from '../daemon/why/words.ts';
@@ -11,6 +11,7 @@ import { LayoutReader } from '../protocol/base/layout.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { asHeight, asReplicaId, asWallTime } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { encodeGrant } from '../protocol/chain/grant.ts';
 import {
   BUCKET_SESSIONS_MAX,
   bucketOf,
@@ -147,6 +148,17 @@ t.test('DISK-2: while f+1 disks are low, only operators are served', async (t) =
     t.equal(started(cluster).length, views);
     t.ok(isOrdered(changeOf(cluster)), `${protocol}: a change of the epoch`);
   }
+});
+
+t.test('DISK-2: a revocation does not wait for low disks', async (t) => {
+  const { publicKey: issuer, sign } = standInKey('issuer');
+  const { cluster, client } = begin({ issuers: [toHex(issuer)] });
+  for (const node of cluster.nodes) node.input({ type: 'disk', isLow: true });
+  cluster.run(boundsOf(cluster).T);
+  const change = { issuer, client: standInKey('alice').publicKey, epoch: 0, serial: 1, share: 0, end: 0 };
+  const bundle = client.bundle([encodeGrant(cluster.genesis.chainId, change, sign)]);
+  cluster.submit(1, bundle);
+  t.ok(cluster.until(() => cluster.has(0, bundle), boundsOf(cluster).T));
 });
 
 t.test('WHY-11: one low disk is a warning, and f+1 are why nothing is ordered', async (t) => {

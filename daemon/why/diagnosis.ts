@@ -256,7 +256,7 @@ function causesOf(report: Report): ReplicaCause[] {
   return withLowDisks(explanation, causes);
 }
 
-/** [WHY-11] True if so many disks are low that only control transactions are ordered. */
+/** [WHY-11] True if so many disks are low that only control and grant transactions are ordered. */
 export const isDiskStop = (cause: Cause): boolean => cause.code === 'disk-low' && cause.who.length > cause.lowMax;
 
 /** Adds low disks as the last cause. If they stop the chain, they come first, since even a quarantine ends only with new blocks. */

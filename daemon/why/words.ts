@@ -156,7 +156,7 @@ export function causeWords(cause: Cause, speech: Speech): string {
     case 'disk-low': {
       const disks = cause.who.length === 1 ? `the disk of ${who()} is` : `the disks of ${who()} are`;
       return isDiskStop(cause)
-        ? `${disks} nearly full, so all but control transactions are refused`
+        ? `${disks} nearly full, so all but control and grant transactions are refused`
         : `${disks} nearly full; with ${cause.lowMax + 1} such disks, submissions are refused`;
     }
     case 'clock-off': {

@@ -1,4 +1,4 @@
-// When too many disks are nearly full, the chain takes no more load. Operators can still change the network, and every replica goes on voting.
+// When too many disks are nearly full, the chain takes no more load. Operators and issuers can still act, and every replica goes on voting.
 
 import type { ReplicaId } from '../base/types.ts';
 import type { Explanation } from '../explanation.ts';
@@ -14,7 +14,7 @@ interface DiskHost {
   mayPropose: boolean;
 }
 
-/** [DISK-2] While f+1 members report low disks, the pool admits and offers only control transactions. */
+/** [DISK-2] While f+1 members report low disks, the pool admits and offers only control and grant transactions. */
 export function heedDisks(s: DiskHost): void {
   if (s.pool.controlOnly === lowDisks(s).length > s.quorums.f) return;
   s.pool.controlOnly = !s.pool.controlOnly;

@@ -9,6 +9,7 @@ import { grantIn } from '../chain/grant.ts';
 import { POOLED_CONTROLS_MAX, type PoolExplanation } from '../explanation.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import { BLOCK_OPENINGS_MAX, type SessionKey, sessionKey, validBlocksMax } from './client-sessions.ts';
+import { isSelfAuthorised } from './grants.ts';
 import type { Extension, Ledger } from './ledger.ts';
 import type { Blocks, Client, Entry, Queue, Waiting } from './pool-entry.ts';
 import { costOf, POOL_LIMITS } from './pool-limits.ts';
@@ -23,7 +24,7 @@ const forbidden = (ledger: Ledger, chain: readonly Extension[], bundle: SignedBu
   ledger.accessProblem([], bundle) && ledger.accessProblem(chain, bundle);
 
 export class Pool {
-  /** [DISK-2] While true, ordinary bundles are refused. Waiting ones are held back, and no primary is blamed for them. */
+  /** [DISK-2] While true, all but control and grant transactions are refused. Waiting ones are held back, and no primary is blamed for them. */
   controlOnly = false;
   readonly #entries = new Map<Hex, Entry>();
   /** In round-robin order: a client that was served moves to the end. */
@@ -231,7 +232,7 @@ export class Pool {
   }
 
   #holdsBack(bundle: SignedBundle): boolean {
-    return this.controlOnly && controlIn([bundle]) === null;
+    return this.controlOnly && !isSelfAuthorised(bundle);
   }
 
   #rotateTo(first: Client): void {
