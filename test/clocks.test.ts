@@ -10,7 +10,7 @@ import { asVerified } from '../protocol/wire/replica-messages.ts';
 import type { SimClient } from '../sim/clients.ts';
 import type { Cluster } from '../sim/cluster.ts';
 import { Operators } from '../sim/operators.ts';
-import { begin, between, boundsOf, everywhere, orders, text } from './support/cluster-world.ts';
+import { begin, between, boundsOf, clientOf, everywhere, orders, text } from './support/cluster-world.ts';
 import { parameters } from './support/wire-fixtures.ts';
 
 t.setTimeout(0);
@@ -58,13 +58,15 @@ function clocksOf(own: number, others: readonly (number | null)[], connected = t
   return { now: asMillis(now), wallAheadMs: own, peers: new Map(peers), quorums, parameters };
 }
 
-t.test('[BLK-9] a clock counts unless it is off by more than D/4 from the median of a quorum', async (t) => {
+t.test('[BLK-9] a clock counts unless it is off by more than D/4 from what a quorum has reached', async (t) => {
   const time = (own: number, others: readonly (number | null)[]) => blockClock(clocksOf(own, others)) - now;
   const quarter = drift / 4;
   t.equal(time(quarter, [0, 0, 0]), quarter, 'as far as it may be');
   t.equal(time(quarter + 1, [0, 0, 0]), 0, 'ahead');
   t.equal(time(-quarter - 1, [0, 0, 0]), 0, 'behind');
-  t.equal(time(9_999, [0, 1, null]), 1, 'three of four are a quorum');
+  t.equal(time(9_999, [0, 1, null]), 0, 'three of four are a quorum');
+  t.equal(time(0, [9_999, 9_999, null]), 0, 'two of them move no time ahead');
+  t.equal(time(0, [9_999, 9_999, 9_999]), 9_999, 'a quorum does');
   t.equal(time(9_999, [0, null, null]), 9_999, 'two are none');
   t.equal(blockClock(clocksOf(9_999, [0, 0, 0], false)) - now, 9_999, 'nor are those that are gone');
 });
@@ -98,7 +100,10 @@ t.test('[BLK-4] a time is voted for from E - D to L + D, and f clocks widen noth
   t.same(taken(clocksOf(0, [0, 0, 0]), long), [-drift, drift]);
   t.same(taken(clocksOf(0, [-900, 0, 800]), long), [-drift, drift], 'one of four lies either way');
   t.same(taken(clocksOf(0, [-900, -700, 800]), long), [-drift - 700, drift], 'two are wrong');
-  t.same(taken(clocksOf(0, [700, 600, -800]), long), [-drift, drift + 600]);
+  t.same(taken(clocksOf(0, [700, 600, -800]), long), [-drift, drift], 'two are no quorum');
+  t.same(taken(clocksOf(0, [drift, drift, null]), long), [-drift, drift], 'nor are they if one is down');
+  t.same(taken(clocksOf(0, [drift, drift, drift]), long), [0, 2 * drift]);
+  t.same(taken(clocksOf(0, [-drift, -drift, 0]), long), [-2 * drift, drift], 'two slow ones forbid no right time');
   t.same(taken(clocksOf(0, [-900, null, null]), long), [-drift, drift], 'without a quorum its own clock counts');
   t.same(taken(clocksOf(0, [0, 0, 0]), long, 500), [-drift - 500, drift], 'BLK-10');
   const ahead = { parent: asWallTime(now + 2 * drift), heldUpMs: 0 };
@@ -218,6 +223,49 @@ t.test('[BLK-4] half of the clocks are wrong, and a connection is broken', async
       setClocks(cluster, 0);
       t.ok(goesOn(cluster, client), `${wrong}: put right`);
     }
+});
+
+t.test('[BLK-4] a lying primary and one wrong clock do not move the time ahead', async (t) => {
+  const YEAR_MS = 365 * 24 * HOUR_MS;
+  for (const isCut of [false, true]) {
+    const { cluster, client } = begin();
+    cluster.byzantine.add(0);
+    setClocks(cluster, YEAR_MS, [0, 3]);
+    // The liar's core believes that all clocks agree with its own.
+    between(cluster, 0, (step, inputs, now) =>
+      step(
+        inputs.map((input) => {
+          if (input.type !== 'message' || input.signed.message.kind !== 'status') return input;
+          const message = { ...input.signed.message, time: asWallTime(cluster.now + YEAR_MS) };
+          return { ...input, signed: asVerified({ ...input.signed, message }) };
+        }),
+        now,
+      ),
+    );
+    // Replicas 1 and 2 then know only one right clock each.
+    if (isCut) cluster.disconnect(1, 2);
+    cluster.run(500);
+    const { T, VC } = boundsOf(cluster);
+    cluster.submit(0, clientOf(cluster, 'bob').bundle([text('dated by the liar')]));
+    cluster.run(2 * T);
+    cluster.connect(1, 2);
+    t.ok(orders(cluster, client, { at: 1, ids: [1, 2, 3], ms: 2 * T + VC(2) }));
+    t.ok(Math.abs(chainAheadMs(cluster)) < 10_000, `${chainAheadMs(cluster)}`);
+  }
+});
+
+t.test('[BLK-4] with one slow clock and one member down, blocks go on at the old time', async (t) => {
+  const { cluster, client } = begin();
+  t.ok(goesOn(cluster, client));
+  setClocks(cluster, -HOUR_MS, [2]);
+  cluster.crash(3);
+  cluster.run(30_000);
+  t.ok(goesOn(cluster, client));
+  t.ok(chainAheadMs(cluster) < -30_000);
+  setClocks(cluster, 0);
+  cluster.run(500);
+  t.ok(goesOn(cluster, client));
+  t.ok(Math.abs(chainAheadMs(cluster)) < 1_000);
 });
 
 t.test('[BLK-4] a primary cannot hold the time back, and lies about its clock have no effect', async (t) => {

@@ -27,15 +27,18 @@ export interface Clocks {
 export const ownWall = ({ now, wallAheadMs }: Clocks): WallTime => asWallTime(now + wallAheadMs);
 
 /**
- * [BLK-9] Returns the time for blocks: this replica's wall clock, or a quorum's median if they differ by over a quarter of the drift. So
+ * [BLK-9] Returns the time for blocks: this replica's wall clock, or the quorum's clock if they differ by over a quarter of the drift. So
  * two honest replicas differ by at most half of the drift. The other half covers a proposal's network delay.
  */
 export function blockClock(clocks: Clocks): WallTime {
   const { now, wallAheadMs, parameters } = clocks;
-  const low = medians(clocks)?.[0] ?? wallAheadMs;
-  const isOff = Math.abs(wallAheadMs - low) > parameters.timeDriftMsMax / 4;
-  return asWallTime(now + (isOff ? low : wallAheadMs));
+  const reached = quorumClock(clocks) ?? wallAheadMs;
+  const isOff = Math.abs(wallAheadMs - reached) > parameters.timeDriftMsMax / 4;
+  return asWallTime(now + (isOff ? reached : wallAheadMs));
 }
+
+/** Returns the highest offset that the clocks of a quorum have reached. Null without a quorum of clocks. */
+const quorumClock = (clocks: Clocks): number | null => knownClocks(clocks)?.at(-clocks.quorums.quorum) ?? null;
 
 /**
  * Returns how far this replica's wall clock is ahead of the others, in ms, or a negative number if behind. Returns 0 between the two
@@ -56,16 +59,17 @@ function medians(clocks: Clocks): readonly [number, number] | null {
 }
 
 /**
- * [BLK-4] Returns the earliest and latest time that a voter trusts. The voter trusts its own clock, and all but the f earliest and f
- * latest. So f wrong clocks cannot widen the range. If more are wrong, two replicas that know different clocks still accept a common time.
+ * [BLK-4] Returns the earliest and latest time that a voter trusts. A time cannot be taken back, so the voter trusts a time
+ * ahead of its own clock only from a quorum. A quorum's clock that is behind is trusted too, so that blocks go on at the old time.
  */
 function believed(clocks: Clocks): readonly [WallTime, WallTime] {
   const own = blockClock(clocks);
   const known = knownClocks(clocks);
   if (known === null) return [own, own];
-  const { now, quorums } = clocks;
-  const low = known[quorums.f]!; // a quorum is more than 2 f
-  const high = known[known.length - 1 - quorums.f]!;
+  const { now, quorums, wallAheadMs } = clocks;
+  const low = known.at(-quorums.quorum)!; // a quorum is known
+  // If f others confirm the voter's own clock, the voter still trusts it, whatever slow clocks a liar reports.
+  const high = Math.min(wallAheadMs, known.at(-quorums.oneHonest)!);
   return [asWallTime(Math.min(own, now + low)), asWallTime(Math.max(own, now + high))];
 }
 
