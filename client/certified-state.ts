@@ -8,6 +8,7 @@ import { asHash } from '../protocol/base/types.ts';
 import { parseGenesis } from '../protocol/chain/genesis.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
 import { ClientError } from './errors.ts';
+import { fetchFromNode } from './http.ts';
 import {
   bytesOf,
   confirming,
@@ -170,9 +171,7 @@ async function get<Value>(
   signal: AbortSignal,
 ): Promise<Value> {
   const headers = token === undefined ? {} : { authorization: `Bearer ${token.trim()}` };
-  const reader = (
-    await fetch(url.replace(/\/$/, '') + route, { headers, signal, redirect: 'error' })
-  ).body?.getReader();
+  const reader = (await fetchFromNode(url.replace(/\/$/, '') + route, { headers, signal })).body?.getReader();
   const decoder = new TextDecoder();
   let text = '';
   for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) {

@@ -3,6 +3,7 @@
 import WebSocket from 'ws';
 import type { Bytes } from '../crypto/bytes.ts';
 import { FRAME_BYTES_MAX } from '../protocol/chain/genesis.ts';
+import { lookupUntil } from './lookup.ts';
 
 export interface SocketEvents {
   open(): void;
@@ -34,12 +35,14 @@ export const openWebSocket: OpenSocket = (url, events) => {
     ended = true;
     events.closed(reason);
   };
+  const closing = new AbortController();
   let socket: WebSocket;
   try {
     socket = new WebSocket(url, [], {
       perMessageDeflate: false,
       maxPayload: FRAME_BYTES_MAX,
       followRedirects: false,
+      lookup: lookupUntil(closing.signal),
       handshakeTimeout: handshakeTimeoutMs,
       // A mask of zeros: masking guards against proxies that a script in a browser could deceive, and costs a copy of every frame.
       generateMask: () => undefined,
@@ -85,6 +88,8 @@ export const openWebSocket: OpenSocket = (url, events) => {
       return socket.bufferedAmount;
     },
     close() {
+      // After a failure the lookup goes on, because the last good address may be out of date.
+      if (!ended) closing.abort();
       if (socket.readyState === WebSocket.CONNECTING || socket.readyState === WebSocket.OPEN) socket.terminate();
     },
   };

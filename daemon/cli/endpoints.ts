@@ -82,6 +82,7 @@ const problems: Readonly<Record<string, string>> = {
   timeout: 'no answer in time',
   econnrefused: 'nobody listens there',
   enotfound: 'no such host',
+  eai_again: 'its name server does not answer',
   'not-json': 'the server there is not a synod replica',
   'not-synod': 'the server there is not a synod replica, or of another version',
   'too-large': 'the server there is not a synod replica',

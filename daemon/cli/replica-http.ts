@@ -1,6 +1,7 @@
 // Reads a replica's HTTP API for `status`, `why`, `explain` and `demo`. Checks only the fields in use; daemon/http/openapi.json has all.
 
 import { z } from 'zod';
+import { fetchFromNode } from '../../client/http.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { unknownRules } from '../epochs/history-error.ts';
@@ -103,7 +104,7 @@ export async function postTransaction(
   const url = `${base}/v1/transactions?wait=accepted`;
   const request = requestTo(url, timeoutMs);
   try {
-    const response = await fetch(url, {
+    const response = await fetchFromNode(url, {
       ...request,
       method: 'POST',
       headers: { ...request.headers, 'content-type': 'application/octet-stream' },
@@ -117,9 +118,8 @@ export async function postTransaction(
   }
 }
 
-/** A redirect is an error, because it could take the token to another node behind the same proxy. */
 const requestTo = (url: string, timeoutMs: number) =>
-  ({ headers: authorizationFor(url), redirect: 'error', signal: AbortSignal.timeout(timeoutMs) }) as const;
+  ({ headers: authorizationFor(url), signal: AbortSignal.timeout(timeoutMs) }) as const;
 
 /** The refusals that no retry can change. */
 export const accessWords: ReadonlyMap<string, string> = new Map([
@@ -132,9 +132,10 @@ export const accessWords: ReadonlyMap<string, string> = new Map([
 async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | null> {
   const request = requestTo(url, timeoutMs);
   try {
-    const response = await fetch(url, request);
-    const bytes = response.ok ? await boundedBytes(response, fileBytesMax) : null;
-    return bytes && new Uint8Array(bytes);
+    const response = await fetchFromNode(url, request);
+    // Read a refusal too, or its connection would stay open.
+    const bytes = await boundedBytes(response, fileBytesMax);
+    return response.ok && bytes !== null ? new Uint8Array(bytes) : null;
   } catch {
     return null; // unreachable
   }
@@ -157,13 +158,13 @@ export type Answer = { readonly status: number; readonly json: unknown } | { rea
 export async function fetchAnswer(url: string, timeoutMs: number): Promise<Answer> {
   const request = requestTo(url, timeoutMs);
   try {
-    const response = await fetch(url, request);
+    const response = await fetchFromNode(url, request);
     const json = await boundedJson(response);
     const code = problemSchema.safeParse(json).data?.error.code ?? '';
     if (accessWords.has(code)) return { problem: code };
     return json === undefined ? { problem: 'too-large' } : { status: response.status, json };
   } catch (error) {
-    return { problem: problemOf(error) };
+    return { problem: request.signal.aborted ? 'timeout' : problemOf(error) };
   }
 }
 
@@ -189,10 +190,6 @@ async function boundedBytes({ body }: Response, bytesMax: number): Promise<Buffe
 
 function problemOf(error: unknown): string {
   if (error instanceof SyntaxError) return 'not-json';
-  if (!(error instanceof Error)) return 'failed';
-  if (error.name === 'TimeoutError') return 'timeout';
-  // fetch says "fetch failed", and the system's reason is its cause.
-  const cause: unknown = error.cause;
-  const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
+  const code = error instanceof Error && 'code' in error ? error.code : undefined;
   return typeof code === 'string' ? code.toLowerCase() : 'failed';
 }

@@ -4,6 +4,7 @@ import { execFile } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { fetchFromNode } from '../../client/http.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
@@ -123,7 +124,7 @@ async function hashesOf(http: KnownReplica['http']): Promise<string[]> {
   const hashes: string[] = [];
   for (;;) {
     const url = `${http}/v1/blocks?from=${hashes.length + 1}&limit=${headersPerRequest}`;
-    const response = await fetch(url, { signal: AbortSignal.timeout(httpMsMax) });
+    const response = await fetchFromNode(url, { signal: AbortSignal.timeout(httpMsMax) });
     const { blocks } = headersSchema.parse(await response.json());
     for (const { headerBytes } of blocks) {
       const bytes = fromHex(headerBytes);

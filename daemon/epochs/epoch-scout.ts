@@ -175,10 +175,10 @@ export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logge
   await writeEpochs(config.epochsFile, epochs, genesis);
 }
 
-/** Returns the configured addresses first, then those of every epoch. */
+/** [DNS-1] Returns the configured addresses, then the last one of each present or former member. A member that often moves counts once. */
 export function knownAddresses(epochs: EpochChain, peers: Iterable<string>): string[] {
-  const addresses = new Set(peers);
+  const addresses = new Map<string, string>();
   for (const { members } of epochs.documents)
-    for (const { address } of members) if (address !== undefined) addresses.add(address);
-  return [...addresses];
+    for (const { name, address } of members) if (address !== undefined) addresses.set(name, address);
+  return [...new Set([...peers, ...addresses.values()])];
 }

@@ -1,6 +1,7 @@
 // Runs a node that is not a member, or whose epoch has ended without it. The node follows members or other observers, verifies their blocks
 // as a client does, and stores and serves them. If an epoch change makes the node a member, it starts from that log.
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fetchCheckpoint } from '../../client/checkpoint.ts';
 import { learnEpochs } from '../../client/epochs.ts';
 import { type Client, ClientError, connect, type ReplicaAddress } from '../../client/index.ts';
@@ -246,14 +247,27 @@ async function learnAll({ observer, learnt, config, genesis, epochs, signer, log
   if (epochs.last.epoch > before) await learnt();
 }
 
+/** [DNS-1] Returns null at once if the observer is stopped, because dead nodes use up every timeout. A client that comes later is closed. */
+function reachUnlessStopped(following: Following): Promise<Client | null> {
+  const { signal } = following;
+  return new Promise((resolve, reject) => {
+    const stop = () => resolve(null);
+    signal.addEventListener('abort', stop);
+    learnAll(following)
+      .then(() => (signal.aborted ? null : reach(following)))
+      .then((client) => (signal.aborted ? client?.close() : resolve(client)))
+      .catch(reject)
+      .finally(() => signal.removeEventListener('abort', stop));
+  });
+}
+
 /**
  * Follows the chain across epochs; the client finds new members by itself. Returns true if the caller may give up, because no node is
  * reachable or nothing arrived for a minute.
  */
 async function follow(following: Following): Promise<boolean> {
   const { observer, port, write, learnt, isThere, givesUp, config, epochs, logger, signal } = following;
-  await learnAll(following);
-  const client = await reach(following);
+  const client = await reachUnlessStopped(following);
   if (client === null) {
     await later(pauseMs, signal);
     return givesUp;
@@ -396,11 +410,4 @@ async function takeCheckpoint(following: Following, client: Client): Promise<boo
   return false;
 }
 
-const later = (ms: number, signal: AbortSignal): Promise<void> =>
-  new Promise((resolve) => {
-    const timer = setTimeout(resolve, ms);
-    signal.addEventListener('abort', () => {
-      clearTimeout(timer);
-      resolve();
-    });
-  });
+const later = (ms: number, signal: AbortSignal): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {});

@@ -2,6 +2,7 @@
 
 import type { IncomingMessage } from 'node:http';
 import { WebSocket } from 'ws';
+import { lookupUntil } from '../../client/lookup.ts';
 import { printable } from './log.ts';
 import type { TransportOptions } from './options.ts';
 
@@ -45,6 +46,7 @@ export function dial({ url, knock, tls, options, opened, failed }: DialOptions):
   const limits = {
     perMessageDeflate: false,
     followRedirects: false,
+    lookup: lookupUntil(),
     handshakeTimeout: options.handshakeMsMax,
     maxPayload: options.messageBytesMax,
     maxFragments: options.messageFragmentsMax,

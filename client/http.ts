@@ -1,0 +1,27 @@
+// [DNS-1] HTTP requests to nodes. Node's `fetch` takes no `lookup`, and goes on connecting after its signal has aborted.
+
+import { request as http } from 'node:http';
+import { request as https } from 'node:https';
+import { lookupUntil } from './lookup.ts';
+
+export interface NodeRequest {
+  readonly method?: 'POST';
+  readonly headers?: Record<string, string>;
+  readonly body?: Uint8Array;
+  readonly signal: AbortSignal;
+}
+
+/** Works like `fetch`. Follows no redirect, because that could take a token to another node behind the same proxy. */
+export function fetchFromNode(url: string, { body, ...options }: NodeRequest): Promise<Response> {
+  return new Promise((resolve, reject) => {
+    const target = new URL(url);
+    const send = target.protocol === 'https:' ? https : http;
+    const request = send(target, { ...options, lookup: lookupUntil(options.signal) }, (answer) => {
+      const status = answer.statusCode ?? 0;
+      if (status === 200 || status === 202 || (status >= 400 && status < 600))
+        resolve(new Response(answer, { status }));
+      else request.destroy(new Error(`unexpected status ${status}`));
+    });
+    request.on('error', reject).end(body);
+  });
+}
