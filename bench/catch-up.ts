@@ -5,6 +5,7 @@ import { spawn } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { CONFIG_FILE, GENESIS_FILE } from '../daemon/cli/network-files.ts';
+import { NO_DEBUGGER } from '../daemon/signals.ts';
 import { makeObserver } from './changes.ts';
 import { BenchCluster, daemon } from './cluster.ts';
 import type { Phase } from './load.ts';
@@ -126,7 +127,7 @@ async function verify(cluster: BenchCluster) {
 /** Runs `synod` with these arguments. Rejects unless it exits with 0. */
 function run(args: readonly string[]): Promise<{ readonly seconds: number; readonly cpuSeconds: number }> {
   const began = performance.now();
-  const child = spawn(process.execPath, [daemon, ...args], { stdio: ['ignore', 'ignore', 'inherit'] });
+  const child = spawn(process.execPath, [NO_DEBUGGER, daemon, ...args], { stdio: ['ignore', 'ignore', 'inherit'] });
   let cpuSeconds = 0;
   const timer = setInterval(() => {
     cpuSeconds = usageOf(child.pid)?.cpuSeconds ?? cpuSeconds;

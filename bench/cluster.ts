@@ -11,6 +11,7 @@ import { freePortRange } from '../daemon/cli/ports.ts';
 import { fetchStatus, type ReplicaStatus } from '../daemon/cli/replica-http.ts';
 import type { NodeConfigDocument } from '../daemon/config.ts';
 import { modulePath } from '../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../daemon/signals.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { type Usage, usageOf } from './process-stats.ts';
@@ -147,7 +148,7 @@ export class BenchCluster {
     ];
     const log = openSync(this.logOf(name), 'a', 0o600);
     // A separate process group: Ctrl-C reaches only the bench, which then stops the replicas.
-    const child = spawn(process.execPath, args, { stdio: ['pipe', log, 'pipe'], detached: true });
+    const child = spawn(process.execPath, [NO_DEBUGGER, ...args], { stdio: ['pipe', log, 'pipe'], detached: true });
     closeSync(log);
     child.stdin?.on('error', () => undefined);
     const running: Running = {

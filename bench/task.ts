@@ -2,6 +2,7 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { modulePath } from '../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../daemon/signals.ts';
 import type { AttackTask } from './attacks.ts';
 import type { FloorTask } from './floor-tasks.ts';
 import type { LoadTask } from './load.ts';
@@ -38,7 +39,7 @@ process.on('exit', () => {
 
 export function startWorker({ task, msMax, execArgv = [], onMark }: WorkerOptions): Worker {
   const child = fork(program, {
-    execArgv: [...execArgv],
+    execArgv: [...execArgv, NO_DEBUGGER],
     serialization: 'advanced',
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });

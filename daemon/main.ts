@@ -1,4 +1,4 @@
-#!/usr/bin/env node
+#!/usr/bin/env -S node --inspect-port=192.0.2.1:0
 // The `synod` program. Each command is a file in cli/. Errors are printed in one place, and the exit code gives the result.
 
 import { closeDebugger, takeSignals } from './signals.ts';

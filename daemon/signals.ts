@@ -7,6 +7,12 @@ import { isatty } from 'node:tty';
 /** `debugger`: one was open, and has been closed. */
 export type ProcessEvent = NodeJS.Signals | 'debugger';
 
+/** No host has this address (RFC 5737), so a debugger cannot listen on it. */
+const NOWHERE = '192.0.2.1';
+
+/** [KEY-6] The option for every Node that synod starts. It also covers the time before the first line of code, and overrides NODE_OPTIONS. */
+export const NO_DEBUGGER = `--inspect-port=${NOWHERE}:0`;
+
 /** Each of these asks a replica to end. */
 const ending: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGABRT', 'SIGPWR', 'SIGXCPU'];
 /** Ignoring SIGXFSZ is safe, because the write that exceeds the file size limit fails too. */
@@ -58,8 +64,8 @@ export function closeDebugger(): void {
   for (;;) {
     inspector.close();
     try {
-      // A pending signal would reopen the debugger. Make that fail with an address that no host has (RFC 5737).
-      inspector.open(0, '192.0.2.1');
+      // A pending signal would reopen the debugger. Make that fail.
+      inspector.open(0, NOWHERE);
       break;
     } catch (error) {
       // Such a signal came first. The loop ends, because all new signals go to the listener.

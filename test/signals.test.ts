@@ -1,15 +1,16 @@
 // Tests with real processes how a replica handles signals, that no signal exposes its keys, and which keys it refuses at startup.
-// Suite: long, every Node, 20 s.
+// Suite: long, every Node, 30 s.
 
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, constants as FILE, openSync, readFileSync, readSync, writeFileSync } from 'node:fs';
+import { closeSync, constants as FILE, openSync, readdirSync, readFileSync, readSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { constants } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
-import { modulePath } from '../daemon/own-files.ts';
+import { modulePath, projectPath } from '../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../daemon/signals.ts';
 import { LogOutput } from '../daemon/telemetry/log-output.ts';
 import { freePort } from './support/epoch-net.ts';
 import { Program, program, synod } from './support/program.ts';
@@ -119,6 +120,53 @@ t.test('[KEY-6] a debugger that an option opens is closed, and the log says so',
     env: { NODE_OPTIONS: `--inspect=${port}` },
   });
   t.match(shown, { code: 0, stderr: /synod: a debugger was open/ }, 'other commands say so on standard error');
+});
+
+t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) => {
+  const textOf = (path: string) => readFileSync(projectPath(path), 'utf8');
+  const sources = ['bench', 'client', 'crypto', 'daemon', 'examples', 'keys', 'loop', 'sim', 'storage']
+    .flatMap((folder) =>
+      readdirSync(projectPath(folder), { recursive: true, encoding: 'utf8' }).map((path) => join(folder, path)),
+    )
+    .filter((path) => path.endsWith('.ts') && /node:(child_process|cluster)/.test(textOf(path)));
+  const calls = sources.flatMap((path) =>
+    [...textOf(path).matchAll(/(?<![.\w])(?:fork|spawn|exec|execFile)(?:Sync)?\(\s*([^,]+),[^;]*/g)].map(
+      ([call, command]) => ({ path, call, command }),
+    ),
+  );
+  t.strictSame([...new Set(calls.map(({ path }) => path))], sources, 'each import has a call that this test finds');
+  t.strictSame(
+    calls.filter(({ call }) => !call.includes('NO_DEBUGGER')).map(({ command }) => command),
+    ["'getconf'", 'lockCommand', "'/bin/sh'"],
+    'the other programs are not Node',
+  );
+  const { scripts } = JSON.parse(textOf('package.json'));
+  for (const launcher of [textOf('deploy/synod.sh'), textOf('daemon/main.ts'), scripts.start, scripts.accounts])
+    t.match(launcher, new RegExp(`node"? ${NO_DEBUGGER}`));
+});
+
+t.test('[KEY-6] no child can open a debugger, even before its first line', async (t) => {
+  const [probe, report, app] = [join(dir, 'probe.cjs'), join(dir, 'report'), modulePath('test/support/counter-app.ts')];
+  // Without arguments, `open` does what SIGUSR1 does.
+  writeFileSync(
+    probe,
+    `const inspector = require('node:inspector');
+    if (process.ppid !== ${process.pid} && require('node:worker_threads').isMainThread) {
+      inspector.open();
+      require('node:fs').appendFileSync(${JSON.stringify(report)}, process.argv[1] + ' ' + inspector.url() + '\\n');
+    }`,
+  );
+  writeFileSync(report, '');
+  const env = { NODE_OPTIONS: `--inspect-port=0 --require ${JSON.stringify(probe)}` };
+  const lines = () => readFileSync(report, 'utf8').split('\n').slice(0, -1);
+  const network = new Program(['dev', '--app', app], { env });
+  t.teardown(() => network.child.kill('SIGKILL'));
+  await until('four replicas and their applications', () => lines().length >= 8);
+  network.child.kill('SIGTERM');
+  await network.ended;
+  await synod(['sim', '--seeds', '1..2', '--ms', '1000', '--jobs', '2'], { env, cwd: dir });
+  const found = new Set(lines().map((line) => line.replace(/.*\/daemon\/(.*)\.[jt]s /, '$1 ')));
+  t.strictSame([...found].sort(), ['app/child undefined', 'main undefined', 'sim/worker undefined']);
 });
 
 t.test('[KEY-7] no signal ends a replica without a line in its log', async (t) => {

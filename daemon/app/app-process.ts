@@ -15,6 +15,7 @@ import type {
 import type { Bytes } from '../../crypto/bytes.ts';
 import { deferred } from '../deferred.ts';
 import { modulePath } from '../own-files.ts';
+import { NO_DEBUGGER } from '../signals.ts';
 import { type Call, pack, type Return } from './calls.ts';
 
 export interface AppProcessOptions {
@@ -82,7 +83,7 @@ export class AppProcess {
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^SYNOD_|PASSPHRASE/i.test(name)));
     const child = fork(modulePath('daemon/app/child.ts'), [String(process.pid)], {
       env,
-      execArgv: [],
+      execArgv: [NO_DEBUGGER],
       serialization: 'advanced',
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
     });

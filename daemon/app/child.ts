@@ -4,9 +4,12 @@ import { PassThrough } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import type { Application, Position, Refusal, Snapshots } from '../../client/application.ts';
+import { takeSignals } from '../signals.ts';
 import { type Call, CHUNK_BYTES_MAX, type Return, unpack } from './calls.ts';
 
 type CallOf<Method> = Extract<Call, { method: Method }>;
+
+takeSignals({ hold: false });
 
 let app: Application;
 let position: Position;

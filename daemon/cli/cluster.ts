@@ -5,6 +5,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { createWriteStream } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { modulePath } from '../own-files.ts';
+import { NO_DEBUGGER } from '../signals.ts';
 
 const program = modulePath('daemon/main.ts');
 /** Longer than a replica's drain time. A replica that still runs then is killed. */
@@ -70,8 +71,9 @@ export class LocalCluster {
   start(name: string): void {
     const member = this.members.find((other) => other.name === name);
     if (member === undefined || this.#running.has(name)) throw new Error(`cluster: cannot start ${name}`);
+    const args = [...(member.program ?? [program, 'start']), member.config, '--with-parent'];
     // A process group of its own: Ctrl-C in a terminal goes to us alone, and we stop them in order.
-    const child = spawn(process.execPath, [...(member.program ?? [program, 'start']), member.config, '--with-parent'], {
+    const child = spawn(process.execPath, [NO_DEBUGGER, ...args], {
       stdio: ['pipe', 'pipe', 'pipe'],
       detached: true,
     });

@@ -11,6 +11,7 @@ import { blockHash } from '../../protocol/chain/block.ts';
 import type { KnownReplica } from '../cli/network.ts';
 import { GENESIS_FILE } from '../cli/network-files.ts';
 import { modulePath } from '../own-files.ts';
+import { NO_DEBUGGER } from '../signals.ts';
 import { type BitcoinBlock, bitcoinMerkleRoot, displayed } from './bitcoin.ts';
 import { grouped } from './figures.ts';
 import type { Committed, Crash, Follower } from './ordering.ts';
@@ -188,7 +189,8 @@ function altered(transaction: Bytes): string {
 function runVerify(file: string, directory: string) {
   return new Promise<{ readonly code: number; readonly json: unknown; readonly stderr: string }>((resolve) => {
     const args = [program, 'verify', file, '--genesis', join(directory, GENESIS_FILE), '--json'];
-    execFile(process.execPath, args, { cwd: directory, timeout: verifyMsMax }, (error, stdout, stderr) => {
+    const options = { cwd: directory, timeout: verifyMsMax };
+    execFile(process.execPath, [NO_DEBUGGER, ...args], options, (error, stdout, stderr) => {
       const code = error === null ? 0 : typeof error.code === 'number' ? error.code : 1;
       resolve({ code, json: code === 0 ? JSON.parse(stdout) : null, stderr });
     });

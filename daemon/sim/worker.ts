@@ -2,7 +2,9 @@
 
 import { simulateWithLog } from '../../sim/real-log.ts';
 import type { SimulationOptions } from '../../sim/run.ts';
+import { takeSignals } from '../signals.ts';
 
+takeSignals({ hold: false });
 process.on('message', async (options: SimulationOptions) => {
   process.send?.(await simulateWithLog(options));
 });

@@ -5,6 +5,7 @@ import { simulateWithLog } from '../../sim/real-log.ts';
 import type { Outcome, SimulationOptions } from '../../sim/run.ts';
 import { Complaint } from '../cli/errors.ts';
 import { moduleUrl } from '../own-files.ts';
+import { NO_DEBUGGER } from '../signals.ts';
 
 /**
  * Most allocations of a run are short-lived. With the default of 16 MB, garbage collection takes a fifth of the time (seeds 1 to 24). With
@@ -57,6 +58,7 @@ export async function askAll<Task extends object>(
           env: { ...process.env, WATCH_REPORT_DEPENDENCIES: undefined },
           execArgv: [
             ...process.execArgv,
+            NO_DEBUGGER,
             `--min-semi-space-size=${YOUNG_MEGABYTES}`,
             `--max-semi-space-size=${YOUNG_MEGABYTES}`,
           ],

@@ -12,19 +12,21 @@ import { chainIdOf, connect, provenValue, proveValue } from 'synod';
 import { findNetwork } from '../../daemon/cli/network.ts';
 import { freePortRange } from '../../daemon/cli/ports.ts';
 import { modulePath, projectPath } from '../../daemon/own-files.ts';
+import { NO_DEBUGGER, takeSignals } from '../../daemon/signals.ts';
 import type { Account } from './ledger.ts';
 import { users } from './users.ts';
 
+takeSignals({ hold: false });
 const synod = modulePath('daemon/main.ts');
 const directory = mkdtempSync(join(tmpdir(), 'synod-accounts-'));
 const network = join(directory, 'net');
 const init = ['init', network, '--unsealed', '--base-port', String(await freePortRange('127.0.0.1', 8))];
-spawnSync(process.execPath, [synod, ...init, '--param', 'viewTimeoutMs=5000'], {
+spawnSync(process.execPath, [NO_DEBUGGER, synod, ...init, '--param', 'viewTimeoutMs=5000'], {
   stdio: ['ignore', 'ignore', 'inherit'],
 });
 const dev = spawn(
   process.execPath,
-  [synod, 'dev', '--dir', network, '--app', modulePath('examples/accounts/ledger.ts')],
+  [NO_DEBUGGER, synod, 'dev', '--dir', network, '--app', modulePath('examples/accounts/ledger.ts')],
   { stdio: ['ignore', 'ignore', 'inherit'] },
 );
 for (const event of ['SIGINT', 'SIGTERM', 'exit']) process.on(event, () => dev.kill());
