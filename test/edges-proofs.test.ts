@@ -522,7 +522,7 @@ t.test('[EPO-28] in an ended epoch a bounded number of blocks wait for a place',
 });
 
 t.test('[EPO-28] [EPO-29] a place proves no forged block below it, and a rival end does not wait', async (t) => {
-  t.strictSame(fed(follower([link1]), headerOnly(altered(1, { parent: other })), placed(2)), [[], 'chain-broken']);
+  t.strictSame(fed(follower([link1]), headerOnly(altered(1, { logRoot: other })), placed(2)), [[], 'chain-broken']);
   t.strictSame(fed(follower([link1]), headerOnly(altered(4, { parent: other })), headerOnly(pastEnd)), [
     'epoch-fork',
     'certificate-span',
@@ -615,7 +615,7 @@ t.test('[EPO-29] a certificate inside the span proves no header at the start of 
   const low = altered(5, { height: asHeight(4) });
   const high = altered(5, { parent: low.hash });
   const receipt = { headerBytes: low.headerBytes, links: [high.headerBytes], certificate: world.certify(high, epoch1) };
-  t.equal(codeOf(verifyDecided(receipt, knowing(link1))), 'certificate-span');
+  t.equal(codeOf(verifyDecided(receipt, knowing(link1))), 'chain-broken');
 });
 
 t.test('[WIRE-40] a receipt has exactly the epoch proofs up to its epoch, in order, or none', async (t) => {

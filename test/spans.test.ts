@@ -7,11 +7,13 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { fetchCheckpoint } from '../client/checkpoint.ts';
+import { FollowChain } from '../client/follow-chain.ts';
 import { type Client, ClientError, connect } from '../client/index.ts';
 import { openWebSocket } from '../client/socket.ts';
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { ChainFileWriter, readChainFile } from '../daemon/cli/chain-file.ts';
+import { ChainFileWriter, type OpenVerifier, readChainFile } from '../daemon/cli/chain-file.ts';
+import { Testimony } from '../daemon/cli/testimony.ts';
 import { loadConfig } from '../daemon/config.ts';
 import { keepEpochs } from '../daemon/epochs/epochs.ts';
 import { observe } from '../daemon/epochs/observe.ts';
@@ -21,7 +23,7 @@ import { clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { saveKey } from '../keys/keystore.ts';
 import { asEpoch, asHash, asHeight, asView, asWallTime, type Epoch } from '../protocol/base/types.ts';
-import { encodeHeader, type Place } from '../protocol/chain/block.ts';
+import { blockHash, encodeHeader, type Place } from '../protocol/chain/block.ts';
 import { Observer } from '../protocol/engine/observer.ts';
 import { genesisEpoch } from '../protocol/epoch/document.ts';
 import {
@@ -400,6 +402,43 @@ t.test('[WIRE-41] a chain file is proven when all of it was read', async (t) => 
   t.equal(await read('placed', world, 79, [79]), '79');
   t.equal(await read('forged', rival, 79), 'place-unproven');
   t.equal(await read('bent', rival, 79, [79]), 'place-unproven');
+});
+
+t.test("[EPO-29] no verifier accepts an epoch's first block with another parent than the epoch's start", async (t) => {
+  const world = worldWith();
+  const { genesis } = world;
+  const directory = testdir(t);
+  for (const [epoch, { start }] of world.documents.entries())
+    for (const [parent, expected] of [
+      [start.hash, 'ok'],
+      [asHash(new Uint8Array(32)), 'chain-broken'],
+    ] as const) {
+      const real = world.blocks[start.height]!;
+      const header = { ...real.block.header, parent };
+      const headerBytes = encodeHeader(header);
+      const block = { ...real.block, header, headerBytes, hash: blockHash(sha256, headerBytes) };
+      const entry = { ...real, block, certificate: world.certify(block, real.epoch) };
+      const links = world.links.slice(0, epoch);
+      const known = () => epochsOf(world, links);
+      const path = join(directory, `${epoch}-${expected}`);
+      const writer = await ChainFileWriter.create(path, genesis);
+      await writer.append(followed(entry));
+      await writer.commit();
+      const read = async (open?: OpenVerifier) => {
+        for await (const each of readChainFile(path, genesis, known(), open)) return codeOf(each);
+        return 'nothing';
+      };
+      const range = { from: header.height, to: header.height, headersOnly: false };
+      const verdicts = {
+        file: await read(),
+        audit: await read((epochs, first) => new Testimony(epochs, first)),
+        stream: codeOf(new FollowChain({ genesis, crypto: native, epochs: known(), ...range }).take(followed(entry))),
+        receipt: codeOf(
+          verifyDecided(receiptOf(entry), { genesis, crypto: native, epochs: epoch === 0 ? undefined : known() }),
+        ),
+      };
+      t.strictSame(verdicts, { file: expected, audit: expected, stream: expected, receipt: expected });
+    }
 });
 
 async function nodesOf(test: { teardown(end: () => unknown): void }, ...worlds: [EpochWorld, string][]) {

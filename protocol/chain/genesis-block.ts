@@ -12,7 +12,7 @@ export function genesisBlock({
   memberSetHash: members,
 }: {
   sha256: Sha256;
-  genesis: Genesis;
+  genesis: Pick<Genesis, 'chainId' | 'createdAt'>;
   memberSetHash: Hash;
 }): Block {
   const zero = asHash(new Uint8Array(32));

@@ -23,6 +23,7 @@ import { CONTROL_BYTES_MAX, EPOCH_PROOF_BYTES_MAX } from '../wire/limits.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
 import type { EpochEnd } from './place.ts';
 import {
+  headerMarks,
   refuseVerify,
   type SignerSet,
   type Span,
@@ -71,7 +72,7 @@ export function signersOf(document: EpochDocument, crypto: Crypto, seen?: Seen |
   const { chainId, epoch, members, protocol, hash, start } = document;
   const { quorum } = quorumsOf(document);
   const span = { start: start.height, end: null };
-  return { crypto, chainId, epoch, span, members, protocol, quorum, memberSetHash: hash, seen };
+  return { crypto, chainId, epoch, span, start, members, protocol, quorum, memberSetHash: hash, seen };
 }
 
 /** A shared, mutable span. When the epoch's end becomes known, every holder of the span sees it. */
@@ -225,11 +226,7 @@ export class EpochChain {
     const { sha256 } = this.#crypto;
     const { headerBytes, certificate, control } = link;
     const signers = signersOf(epoch, this.#crypto, this.#seen);
-    const foreign = verifyMarks(
-      header,
-      { chainId: epoch.chainId, epoch: epoch.epoch, memberSetHash: epoch.hash },
-      'epoch-link',
-    );
+    const foreign = verifyMarks(header, headerMarks(signers), 'epoch-link');
     if (foreign !== null) return foreign;
     const hash = blockHash(sha256, headerBytes);
     const recovery = recoveryOf(sha256, control);

@@ -21,6 +21,8 @@ export interface Span {
   readonly end: EpochEnd | null;
 }
 
+type EpochStart = Pick<EpochEnd, 'height' | 'hash'>;
+
 /** The span of epoch 0 while its end is unknown. */
 export const firstSpan: Span = { start: asHeight(0), end: null };
 
@@ -39,6 +41,8 @@ export interface SignerSet {
   readonly protocol?: Protocol | undefined;
   /** The hash of the epoch document, as in every header (EPO-1). If absent (epoch 0), it is computed from the members' keys. */
   readonly memberSetHash?: Hash | undefined;
+  /** The block that the epoch starts from. If absent, the caller must check the parent of the epoch's first block. */
+  readonly start?: EpochStart | undefined;
   readonly seen?: Seen | undefined;
 }
 
@@ -166,8 +170,8 @@ export function verifyCheckpoint(checkpoint: CheckpointCertificate, signers: Sig
   return verifySignatures(checkpoint.signatures, checkpointSigningBytes(signers.chainId, checkpoint), needed);
 }
 
-/** The fields that all headers of one epoch share. */
-export type HeaderMarks = Pick<BlockHeader, 'chainId' | 'epoch' | 'memberSetHash'>;
+/** The fields that all headers of one epoch share, and the parent of the first one. */
+export type HeaderMarks = Pick<BlockHeader, 'chainId' | 'epoch' | 'memberSetHash'> & Pick<SignerSet, 'start'>;
 
 /** May hash the member list, so call it once per chain or message, not for each header. */
 export function headerMarks({
@@ -175,12 +179,13 @@ export function headerMarks({
   chainId,
   epoch,
   members,
+  start,
   ...given
 }: Omit<SignerSet, 'quorum' | 'span'>): HeaderMarks {
-  return { chainId, epoch, memberSetHash: given.memberSetHash ?? memberSetHash(crypto.sha256, epoch, members) };
+  return { chainId, epoch, start, memberSetHash: given.memberSetHash ?? memberSetHash(crypto.sha256, epoch, members) };
 }
 
-/** [WIRE-27] Returns null if the header has the expected chain, epoch and member set. */
+/** [WIRE-27] Returns null if the header has the expected chain, epoch and member set. [EPO-29] An epoch's first block must extend its start. */
 export function verifyMarks(
   header: BlockHeader,
   marks: HeaderMarks,
@@ -191,6 +196,8 @@ export function verifyMarks(
   if (header.epoch !== marks.epoch) return refuseVerify('certificate-epoch', kind, `${field}.epoch`);
   if (!equalBytes(header.memberSetHash, marks.memberSetHash))
     return refuseVerify('certificate-epoch', kind, `${field}.memberSetHash`);
+  if (header.height - 1 === marks.start?.height && !equalBytes(header.parent, marks.start.hash))
+    return refuseVerify('chain-broken', kind, `${field}.parent`);
   return null;
 }
 

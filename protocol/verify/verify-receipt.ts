@@ -20,8 +20,17 @@ import {
   type Height,
   type WallTime,
 } from '../base/types.ts';
-import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES, LOG_LEAF_BYTES, type Place } from '../chain/block.ts';
+import {
+  type BlockHeader,
+  blockHash,
+  decodeHeader,
+  HEADER_BYTES,
+  LOG_LEAF_BYTES,
+  memberSetHash,
+  type Place,
+} from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
+import { genesisBlock } from '../chain/genesis-block.ts';
 import { isControl } from '../epoch/control.ts';
 import type { BundleReceipt } from '../wire/client-messages.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
@@ -41,7 +50,8 @@ import {
 } from './verify-certificate.ts';
 
 export interface ReceiptContext {
-  readonly genesis: Pick<Genesis, 'chainId' | 'members'> & OfProtocol;
+  /** Without `createdAt` and `epochs`, the genesis block is unknown, so the parent of block 1 is not checked. */
+  readonly genesis: Pick<Genesis, 'chainId' | 'members'> & Partial<Pick<Genesis, 'createdAt'>> & OfProtocol;
   readonly crypto: Crypto;
   readonly seen?: Seen | undefined;
   /**
@@ -157,9 +167,13 @@ function trustOf({ genesis, epochs }: ReceiptContext, epoch: Epoch): Trust {
 
 /** The signers of epoch 0. */
 export function genesisSigners({ genesis, crypto, seen }: ReceiptContext): SignerSet {
-  const { chainId, members, protocol } = genesis;
+  const { chainId, createdAt, members, protocol } = genesis;
   const { quorum } = quorumsOf(genesis);
-  return { crypto, chainId, members, protocol, epoch: asEpoch(0), span: firstSpan, quorum, seen };
+  const [epoch, { sha256 }] = [asEpoch(0), crypto];
+  const signers = { crypto, chainId, members, protocol, epoch, span: firstSpan, quorum, seen };
+  if (createdAt === undefined) return signers;
+  const marks = { genesis: { chainId, createdAt }, memberSetHash: memberSetHash(sha256, epoch, members) };
+  return { ...signers, start: { height: firstSpan.start, hash: genesisBlock({ sha256, ...marks }).hash } };
 }
 
 /** A transaction's receipt in its JSON file format. */
