@@ -10,6 +10,7 @@ import type { Crypto } from '../crypto/provider.ts';
 import type { PassphraseSource } from '../keys/passphrase.ts';
 import { asHash, type Hash } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
+import { foundingProblem } from '../protocol/epoch/successor.ts';
 import { reasonOf } from '../storage/errors.ts';
 import { type RoleSettings, roleSettingsSchema } from './access/roles.ts';
 
@@ -242,6 +243,9 @@ export function loadGenesis(crypto: Crypto, file: string): LoadedGenesis | Confi
   if ('problem' in read) return { refused: 'genesis-unreadable', file: where, field: '(file)', problem: read.problem };
   const genesis = parseGenesis(crypto, read.bytes, read.text);
   if ('refused' in genesis) return { ...genesis, file: where };
+  // [FND-7] A document without this field may be that of a running network of version 0.1.0.
+  const problem = 'rules' in genesis ? foundingProblem(genesis) : null;
+  if (problem !== null) return { ...problem, file: where };
   const recoveries = readRecoveries(recoveriesFile(where));
   if ('refused' in recoveries) return recoveries;
   return { genesis: recoveries.length === 0 ? genesis : { ...genesis, recoveries }, document: read.bytes };

@@ -165,6 +165,9 @@ t.test('a plan shows the result of a change before anybody signs', async (t) => 
   const ready = plan({ changes: [{ change: 'set-parameter', parameter: 'window', value: 4 }], by: abc });
   t.strictSame(ready.refusals, []);
   t.strictSame(ready.parameters, [{ name: 'window', before: 8, after: 4 }]);
+  t.strictSame(ready.warnings, []);
+  const slow = plan({ changes: [{ change: 'set-parameter', parameter: 'viewTimeoutMs', value: 600_000 }], by: abc });
+  t.match(slow.warnings, [/viewTimeoutMs is 600000, above/], '[FND-7]');
 });
 
 t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses', async (t) => {

@@ -9,6 +9,7 @@ import { native } from '../crypto/native.ts';
 import { chainWords } from '../daemon/cli/chain-words.ts';
 import { backupCommand } from '../daemon/cli/commands/backup.ts';
 import { genesisCommand } from '../daemon/cli/commands/genesis.ts';
+import { initCommand } from '../daemon/cli/commands/init.ts';
 import { repairCommand } from '../daemon/cli/commands/repair.ts';
 import { checkPorts } from '../daemon/cli/doctor/host.ts';
 import { orComplain } from '../daemon/cli/errors.ts';
@@ -103,6 +104,52 @@ t.test("[FND-3] a party sees the assembler's choices, and every bit of the chain
     spoken?.map((word) => list.indexOf(word)),
     [...load(honest).chainId],
   );
+});
+
+t.test('[FND-7] no network is founded that its operators could never change', async (t) => {
+  const keyless = others.map(({ operatorKey: _, ...member }: typeof own) => member);
+  for (const [fields, message] of [
+    [{ parameters: { transactionBytesMax: 300 } }, /parameters.transactionBytesMax.*at least 1408/],
+    [{ members: [own, ...keyless] }, /3 signatures of 1 operators/],
+  ] as const) {
+    const old = changed(honest, { ...fields, rules: undefined });
+    t.ok(load(old), 'a network of version 0.1.0 still starts');
+    await t.rejects(run('show', old), { message });
+    await t.rejects(accept(old), { message });
+  }
+  const small = ['--param', 'transactionBytesMax=300'];
+  const refusal = { message: /transactionBytesMax: at least/ };
+  await t.rejects(
+    run('assemble', ...files.slice(0, 3), '--protocol', 'raft', '--name', 'a', '--out', at('a'), ...small),
+    refusal,
+  );
+  await t.rejects(initCommand().parseAsync([at('b'), '--unsealed', ...small], { from: 'user' }), refusal);
+});
+
+t.test('[FND-7] a party is warned of harmful parameters, and of a shared address', async (t) => {
+  const genesis = load(honest);
+  const warnings = (fields: object) =>
+    genesisInWords({ ...genesis, ...fields }, Date.now()).filter((line) => line.startsWith('warning: '));
+  const harmful = {
+    blockBytesMax: [2_048],
+    blockBundlesMax: [1],
+    bundleBytesMax: [2_048],
+    bundleTransactionsMax: [1],
+    transactionBytesMax: [1_408],
+    window: [1],
+    checkpointInterval: [4, 4_096],
+    validUntilHorizon: [64, 10_000_000],
+    timeDriftMsMax: [100, 3_600_000],
+    viewTimeoutMs: [50, 600_000],
+    heartbeatMs: [10, 60_000],
+    retainBlocksMin: [1_000_000_000],
+    clientPoolPercent: [1, 100],
+  };
+  for (const [name, values] of Object.entries(harmful))
+    for (const value of values)
+      t.match(warnings({ parameters: { ...genesis.parameters, [name]: value } }), [`${name} is ${value},`]);
+  const members = genesis.members.map((each) => (each.id === 2 ? { ...each, address: 'ws://SOUTH:7000' } : each));
+  t.match(warnings({ members }), ['south and east have the same address']);
 });
 
 t.test('[FND-4] a sign-state is bound once, and only to a chain that has its key', async (t) => {

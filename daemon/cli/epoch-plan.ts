@@ -18,6 +18,7 @@ import {
   signaturesNeeded,
 } from '../../protocol/verify/verify.ts';
 import { changeInWords } from '../why/change.ts';
+import { settingWarnings } from './setting-warnings.ts';
 
 /** A replica's reported height. */
 export interface Standing {
@@ -286,7 +287,8 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
     );
   if (operators - need < 1)
     warnings.push('the next change will need every operator: one lost operator key ends all changes');
-  return warnings;
+  const old = settingWarnings(epoch);
+  return [...warnings, ...settingWarnings(successor).filter((warning) => !old.includes(warning))];
 }
 
 function rulesWarnings(change: Change, f: number): string[] {

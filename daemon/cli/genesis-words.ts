@@ -5,6 +5,7 @@ import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { type Genesis, parameterDefaults, parameterNames } from '../../protocol/chain/genesis.ts';
 import { chainWords } from './chain-words.ts';
 import { table } from './output.ts';
+import { settingWarnings } from './setting-warnings.ts';
 
 const WORDS_PER_LINE = 4;
 
@@ -32,6 +33,7 @@ export function genesisInWords(genesis: Genesis, now: number): string[] {
     operators < n && 'some members have no operator key',
     createdAt > now + parameters.timeDriftMsMax &&
       'the document is dated in the future, and no block can have an earlier time',
+    ...settingWarnings(genesis),
   ].filter((warning) => warning !== false);
   const words = chainWords(chainId);
   const indented = (rows: readonly string[][]) => table(rows).map((line) => `  ${line}`);

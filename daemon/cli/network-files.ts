@@ -12,6 +12,7 @@ import type { Protocol } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
 import { ADDRESS_PATTERN, type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
+import { foundingProblem } from '../../protocol/epoch/successor.ts';
 import { dataPaths, type LogFormat, type NodeConfigDocument } from '../config.ts';
 import { Complaint, EXIT, usageError } from './errors.ts';
 import { writeKeyFile } from './key-files.ts';
@@ -190,8 +191,9 @@ export async function createSignState(path: string, secret: SecretKey, { chainId
 /** Applies the replicas' startup checks before anything is written. */
 function checkedGenesis(document: Bytes): Genesis {
   const genesis = parseGenesis(native, document, new TextDecoder().decode(document));
-  if (!('refused' in genesis)) return genesis;
-  const { field, problem } = genesis;
+  const checked = 'refused' in genesis ? genesis : (foundingProblem(genesis) ?? genesis);
+  if (!('refused' in checked)) return checked;
+  const { field, problem } = checked;
   throw usageError(
     `${field}: ${problem}`,
     field.startsWith('parameters.')

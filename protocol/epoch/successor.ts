@@ -6,7 +6,7 @@ import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
 import { asEpoch, asReplicaId, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
 import { decodeHeader, type Sha256 } from '../chain/block.ts';
-import { issuersField, parameterProblem } from '../chain/genesis.ts';
+import { type Genesis, type GenesisProblem, issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
 import { type Change, type Control, type ControlBody, recoveryIn } from './control.ts';
 import {
@@ -328,7 +328,15 @@ function replace(draft: Draft, name: string, at: string, by: (member: Member) =>
   return null;
 }
 
-/** [EPO-5] Applies the rules for a genesis document, and checks that operators will be able to end the new epoch. */
+/** [FND-7] Holds a new network to the rules of every later epoch. `parseGenesis` alone must still accept the networks of version 0.1.0. */
+export function foundingProblem({ protocol, members, parameters, policy }: Genesis): GenesisProblem | null {
+  const refusal = illFormed({ protocol, members, parameters, policy: policy ?? { signatures: 'quorum' } });
+  if (refusal === null) return null;
+  const field = refusal.refused === 'control-parameter' ? `parameters.${refusal.field}` : 'members';
+  return { refused: 'genesis-invalid', field, problem: refusal.problem };
+}
+
+/** [EPO-5] Checks the members and parameters of an epoch, and that its operators will be able to end it. */
 function illFormed(draft: Draft): ControlRefusal | null {
   const { members, parameters, policy, protocol } = draft;
   const least = membersMin(protocol);

@@ -13,6 +13,7 @@ import { syncDirectory } from '../../../keys/slot-file.ts';
 import { membersMin, type Protocol } from '../../../protocol/base/modes.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../../protocol/chain/genesis.ts';
+import { foundingProblem } from '../../../protocol/epoch/successor.ts';
 import { type Address, type LoadedGenesis, loadGenesis, type NodeConfigDocument } from '../../config.ts';
 import { printable } from '../../transport/log.ts';
 import { Complaint, EXIT, orComplain, usageError } from '../errors.ts';
@@ -132,9 +133,10 @@ async function assemble(files: readonly string[], options: AssembleOptions): Pro
     ...(issuers === undefined ? {} : { issuers }),
   } satisfies GenesisDocument);
   const genesis = parseGenesis(native, document, new TextDecoder().decode(document));
-  if ('refused' in genesis)
+  const problem = 'refused' in genesis ? genesis : foundingProblem(genesis);
+  if (problem !== null)
     throw usageError(
-      `${genesis.field}: ${genesis.problem}`,
+      `${problem.field}: ${problem.problem}`,
       'Correct that option or party. Members count from 0, in the order of the files.',
     );
   writeFileSync(out, document, { flag: 'wx' });
@@ -144,7 +146,9 @@ async function assemble(files: readonly string[], options: AssembleOptions): Pro
 /** Loads the assembler's file. A parser's message may quote the file, which must not control the terminal. */
 function loadUntrusted(file: string): LoadedGenesis {
   const loaded = loadGenesis(native, file);
-  return 'refused' in loaded ? orComplain<LoadedGenesis>({ ...loaded, problem: printable(loaded.problem) }) : loaded;
+  if ('refused' in loaded) return orComplain<LoadedGenesis>({ ...loaded, problem: printable(loaded.problem) });
+  const problem = foundingProblem(loaded.genesis);
+  return problem === null ? loaded : orComplain<LoadedGenesis>({ ...problem, file });
 }
 
 async function show(file: string, { party }: { readonly party?: string }): Promise<void> {
