@@ -5,6 +5,7 @@ import { connect } from 'node:net';
 import { setPriority } from 'node:os';
 import { WebSocket } from 'ws';
 import { Conversation } from '../client/conversation.ts';
+import { bindingOf, directTls, tlsUrl } from '../client/tls.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { findNetwork } from '../daemon/cli/network.ts';
@@ -56,7 +57,7 @@ class Attacker {
   /** Resolves to the socket after the handshake, or after its end. */
   call(signer = this.#key, answered: (count: number) => void = () => {}): Promise<WebSocket> {
     const { url } = this;
-    const ws = new WebSocket(url, { localAddress: this.#localAddress }).on('error', () => {});
+    const ws = new WebSocket(tlsUrl(url), { ...directTls, localAddress: this.#localAddress }).on('error', () => {});
     const epochs = new EpochChain({ genesis: this.#genesis, crypto: native });
     return new Promise((resolve) => {
       const request = { url, chainId: this.#genesis.chainId, epochs, crypto: native, signer, timeoutMs: 600_000 };
@@ -64,7 +65,7 @@ class Attacker {
         {
           ...request,
           openSocket: (_, events) => {
-            ws.on('open', events.open)
+            ws.on('upgrade', ({ socket }) => ws.on('open', () => events.open(bindingOf(socket))))
               .on('message', events.message)
               .on('close', () => events.closed(''));
             return { send: (bytes) => ws.send(bytes), bufferedBytes: 0, close: () => ws.terminate() };

@@ -1,6 +1,6 @@
 // The client: connections to all replicas, one submitting pipeline, any number of streams, and the events of all of them.
 
-import type { Bytes } from '../crypto/bytes.ts';
+import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { type ClientSigner, clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
@@ -13,7 +13,7 @@ import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
 import { ChainView } from './chain-view.ts';
 import { BlockTrust } from './committed.ts';
 import { completeReceipt } from './complete.ts';
-import type { ReplicaAddress } from './connect.ts';
+import type { ReplicaAddress, SourceAddress } from './connect.ts';
 import { closedError, EpochLearner, learnProofs, learnTimeoutMs } from './epochs.ts';
 import { ClientError } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
@@ -60,7 +60,7 @@ export interface ClientParts {
   readonly crypto: Crypto;
   readonly key: SecretKey | Bytes | undefined;
   readonly replicas: readonly ReplicaAddress[];
-  readonly sources: readonly ReplicaAddress[];
+  readonly sources: readonly SourceAddress[];
 }
 
 /** Made by `connect`. */
@@ -109,13 +109,12 @@ export class Client {
       refused: (link, code) => this.#emitter.emit('refused', { replica: link.name, code }),
       suspected: (link, code) => this.#emitter.emit('suspected', { replica: link.name, code }),
       message: (link, message) => this.#message(link, message),
-      outdated: (link) => this.#learner.ask(link.name, link.url),
+      outdated: (link) => this.#outdated(link),
     };
     this.#learner = new EpochLearner({
       chainId: genesis.chainId,
       epochs,
       crypto,
-      signer: this.#signer,
       openSocket: settings.openSocket,
       timeoutMs: learnTimeoutMs(settings),
       pauseMs: settings.reconnectMsMax,
@@ -126,7 +125,12 @@ export class Client {
     const saidOf = (name: string) => epochs.last.members.find((member) => member.name === name)?.address;
     for (const { name, url } of replicas) this.#given.set(name, { url, said: saidOf(name) });
     this.#relink();
-    this.#sources = sources.map(({ name, url }) => this.#link({ member: null, name, url }, this.#sourceEvents()));
+    this.#sources = sources.map(({ name, url, publicKey }) =>
+      this.#link(
+        { member: null, name, url, publicKey: publicKey === undefined ? undefined : fromHex(publicKey) },
+        this.#sourceEvents(),
+      ),
+    );
     this.#knownHeight = this.#chain.height;
     this.#knownView = this.#chain.view;
     this.#pipeline = new Pipeline({
@@ -137,7 +141,7 @@ export class Client {
       trust: new BlockTrust(genesis, crypto, this.#chain, epochs),
       links: this.#links,
       newSession: (session) => this.#emitter.emit('session', { session }),
-      outdated: (link) => this.#learner.ask(link.name, link.url),
+      outdated: (link) => this.#outdated(link),
     });
     const { retryMs, withholdMs, headIntervalMs } = settings;
     const tickMs = Math.max(2, Math.min(50, Math.floor(Math.min(retryMs, withholdMs, headIntervalMs) / 8)));
@@ -293,7 +297,8 @@ export class Client {
         chain: this.#chain,
         links: this.#links,
         sources: this.#sources,
-        dial: ({ member, name, url }, events) => this.#link({ member, name, url }, events),
+        dial: ({ member, name, url, expected }, events) =>
+          this.#link({ member, name, url, publicKey: expected }, events),
         outdated: (link) => this.#outdated(link),
         overheard: (link, message) => this.#overhear(link, message),
         certified: () => this.#learnt(),
@@ -341,14 +346,16 @@ export class Client {
 
   // ---- members, of this epoch and the next ---------------------------------------------------------------------------
 
-  #link(to: Pick<ConnectionOptions, 'member' | 'name' | 'url'>, events: ConnectionEvents): ReplicaConnection {
+  #link(
+    to: Pick<ConnectionOptions, 'member' | 'name' | 'url' | 'publicKey'>,
+    events: ConnectionEvents,
+  ): ReplicaConnection {
     return new ReplicaConnection({
       ...to,
-      chainId: this.#first.chainId,
-      epoch: () => this.#chain,
+      epoch: () => this.#chain.document,
       settings: this.#settings,
       crypto: this.#crypto,
-      signer: this.#signer,
+      signer: this.#maySubmit ? this.#signer : undefined,
       events,
     });
   }
@@ -386,8 +393,11 @@ export class Client {
 
   /** Handles a block of an unknown epoch from `link`. If `link` is null, the epoch is known but not entered yet. */
   #outdated(link: ReplicaConnection | null): void {
-    if (link === null) this.#learnt();
-    else this.#learner.ask(link.name, link.url);
+    if (link === null) return this.#learnt();
+    const { name, url, open, expected } = link;
+    // [AUTH-10] A known key gets in ahead of strangers, but only a node that has proved the expected key may see it.
+    const isProved = this.#maySubmit && open && expected !== undefined;
+    this.#learner.ask(name, isProved ? { url, expected, signer: this.#signer } : { url });
   }
 
   /** [WIRE-35] Handles epoch proofs. They arrive before anything that the new members have signed. */

@@ -3,7 +3,6 @@
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
-import { clientSigner } from '../keys/client-key.ts';
 import { KeyError } from '../keys/errors.ts';
 import { openKeyFile } from '../keys/key-file.ts';
 import { SEED_BYTES, SecretKey } from '../keys/keypair.ts';
@@ -28,6 +27,11 @@ export interface ReplicaAddress {
   readonly url: string;
 }
 
+export interface SourceAddress extends ReplicaAddress {
+  /** [AUTH-10] The key that must answer, in hex. A browser, or a `wss://` address, needs it to read from a closed node. */
+  readonly publicKey?: string | undefined;
+}
+
 export interface ConnectRequest {
   /** The genesis, or the bytes of its document. Every proof is checked against it. */
   readonly genesis: Genesis | Bytes;
@@ -47,7 +51,7 @@ export interface ConnectRequest {
    * Nodes that are not members, and may serve streams. Their blocks are verified, but may not be the newest. With sources and no replicas,
    * a client can only follow, and no member confirms its head.
    */
-  readonly sources?: readonly ReplicaAddress[];
+  readonly sources?: readonly SourceAddress[];
   /** The content of a key file, or a seed of 32 bytes. Without one the client can only read, and uses a temporary key. */
   readonly key?: SecretKey | Bytes | string;
   /** Opens a sealed key file. Only in Node. */
@@ -77,6 +81,8 @@ export async function connect(request: ConnectRequest): Promise<Client> {
   });
   const key = await keyOf(request);
   const { replicas, sources = [], crypto = remembering, options = {} } = request;
+  if (sources.some(({ publicKey }) => publicKey !== undefined && fromHex(publicKey)?.length !== 32))
+    throw new ClientError('option-invalid', { option: 'sources.publicKey' });
   const genesis = accepting(
     request.genesis instanceof Uint8Array ? readGenesis(crypto, request.genesis) : request.genesis,
     request.recoveries,
@@ -138,9 +144,8 @@ async function knowMembers({ genesis, epochs, replicas, settings, crypto }: Know
   };
   if (problem() === null) return;
   const { chainId } = genesis;
-  const signer = clientSigner(SecretKey.generate(), chainId);
   for (const { url } of replicas) {
-    await learnEpochs({ url, chainId, epochs, crypto, signer, openSocket, timeoutMs });
+    await learnEpochs({ url, chainId, epochs, crypto, openSocket, timeoutMs });
     if (problem() === null) return;
   }
   const still = problem();
@@ -154,11 +159,10 @@ async function knowMembers({ genesis, epochs, replicas, settings, crypto }: Know
 async function compareEpochs({ genesis, epochs, replicas, settings, crypto }: Knowing, given: Epoch): Promise<void> {
   const { openSocket } = settings;
   const { chainId } = genesis;
-  const signer = clientSigner(SecretKey.generate(), chainId);
   // Nodes that are down must not hold up a new client for long.
   const timeoutMs = settings.connectTimeoutMs / 8;
   const ask = async ({ name, url }: ReplicaAddress) => {
-    const { fork } = await learnEpochs({ url, chainId, epochs, crypto, signer, openSocket, timeoutMs });
+    const { fork } = await learnEpochs({ url, chainId, epochs, crypto, openSocket, timeoutMs });
     if (fork !== null && fork > given) throw new ClientError('epoch-fork', { epoch: fork, replica: name });
   };
   await Promise.all(replicas.map(ask));
@@ -166,9 +170,8 @@ async function compareEpochs({ genesis, epochs, replicas, settings, crypto }: Kn
 
 /** [REC-23] True if a node's epoch comes from a recovery that the caller has not accepted. */
 async function isRecovered({ genesis: { chainId }, epochs, replicas, settings, crypto }: Knowing): Promise<boolean> {
-  const signer = clientSigner(SecretKey.generate(), chainId);
   const timeoutMs = settings.connectTimeoutMs / 8;
-  const talk = { chainId, epochs, crypto, signer, openSocket: settings.openSocket, timeoutMs };
+  const talk = { chainId, epochs, crypto, openSocket: settings.openSocket, timeoutMs };
   const answers = await Promise.all(replicas.map(({ url }) => learnEpochs({ ...talk, url })));
   return answers.some(({ code }) => code === 'recovery-unknown');
 }

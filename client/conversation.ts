@@ -1,5 +1,4 @@
-// A short exchange with any node at one address, for data that carries its own proof. The node proves a key in the handshake, but any key
-// is accepted.
+// A short exchange with the node at one address, for data that carries its own proof.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -7,25 +6,9 @@ import type { ClientSigner } from '../keys/client-key.ts';
 import type { Hash } from '../protocol/base/types.ts';
 import type { Build } from '../protocol/base/versions.ts';
 import type { EpochChain } from '../protocol/verify/verify.ts';
-import type {
-  GatewayMessage,
-  QueryApp,
-  QueryCheckpoint,
-  QueryEpochs,
-  QueryExplain,
-  QueryState,
-} from '../protocol/wire/client-messages.ts';
-import {
-  decodeFrame,
-  decodePayload,
-  encodeFrame,
-  encodePayload,
-  type Frame,
-  isGatewayKind,
-  isRefusal,
-} from '../protocol/wire/codec.ts';
-import { Handshake, type HandshakeMessage } from '../protocol/wire/handshake.ts';
-import { randomBytes } from './runtime.ts';
+import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
+import { decodeFrame, decodePayload, type Frame, isGatewayKind, isRefusal } from '../protocol/wire/codec.ts';
+import { Caller, type Query } from './caller.ts';
 import type { MessageSocket, OpenSocket } from './socket.ts';
 
 export interface ConversationRequest {
@@ -34,7 +17,10 @@ export interface ConversationRequest {
   /** The epochs that the caller knows. */
   readonly epochs: EpochChain;
   readonly crypto: Crypto;
-  readonly signer: ClientSigner;
+  /** Default: a temporary key, which is enough for epoch proofs. */
+  readonly signer?: ClientSigner | undefined;
+  /** The key that must answer. Default: any. */
+  readonly expected?: Bytes | undefined;
   readonly openSocket: OpenSocket;
   /** For each step: the connection with its handshake, and each answer. */
   readonly timeoutMs: number;
@@ -54,7 +40,7 @@ export class Conversation {
   readonly #request: ConversationRequest;
   readonly #events: ConversationEvents;
   readonly #socket: MessageSocket;
-  #handshake: Handshake | null = null;
+  #caller: Caller | null = null;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #over = false;
 
@@ -63,16 +49,16 @@ export class Conversation {
     this.#events = events;
     this.#restartTimer();
     this.#socket = request.openSocket(request.url, {
-      open: () => this.#greet(),
+      open: (binding) => this.#greet(binding ?? null),
       message: (bytes) => this.#received(bytes),
       closed: (reason) => this.end(reason === '' ? 'closed' : reason),
     });
   }
 
   /** Signs and sends a query, and restarts the timeout. */
-  ask(question: QueryApp | QueryExplain | QueryEpochs | QueryCheckpoint | QueryState): void {
+  ask(question: Query): void {
     this.#restartTimer();
-    this.#send(question);
+    this.#caller?.send(question);
   }
 
   end(code: string | null): void {
@@ -83,37 +69,25 @@ export class Conversation {
     this.#events.ended(code);
   }
 
-  #greet(): void {
-    const { crypto, chainId, epochs, signer } = this.#request;
-    this.#handshake = new Handshake({
-      crypto,
-      chainId,
-      epoch: epochs.last.epoch,
-      members: null,
-      side: 'initiator',
-      role: 'client',
-      key: signer.publicKey,
-      nonce: randomBytes(32),
-      expected: null,
-    });
-    for (const message of this.#handshake.start()) this.#send(message);
+  #greet(binding: Bytes | null): void {
+    const { crypto, epochs, signer, expected = null } = this.#request;
+    const send = (frame: Bytes) => this.#socket.send(frame);
+    this.#caller = new Caller({ crypto, document: epochs.last, signer, expected, binding, send });
   }
 
   #received(bytes: Bytes): void {
     if (this.#over) return;
     const frame = decodeFrame(bytes);
     if (isRefusal(frame)) return this.end(frame.refused);
-    if (this.#handshake !== null) {
-      const step = this.#handshake.receive(frame);
+    if (this.#caller?.keys === null) {
+      const step = this.#caller.greet(frame);
       this.build = ('refused' in step ? step.proved : step)?.peer?.build ?? null;
       if ('refused' in step) return this.end(step.refused);
-      for (const message of step.send) this.#send(message);
-      if (step.peer === null) return;
-      this.#handshake = null;
-      return this.#events.ready();
+      if (step.peer !== null) this.#events.ready();
+      return;
     }
     const { kind, payload } = frame;
-    // Any key is accepted.
+    // The node that proved its key may continue under any other.
     if (kind === 'rekey') return;
     if (!isGatewayKind(kind)) return this.end('frame-kind');
     const { crypto, epochs } = this.#request;
@@ -123,13 +97,6 @@ export class Conversation {
     // Ignore heads: after a view change the node sends one to every client.
     // The cast is safe: isGatewayKind was checked above.
     if (kind !== 'head') this.#events.message(message as GatewayMessage, frame);
-  }
-
-  #send(message: HandshakeMessage | QueryApp | QueryExplain | QueryEpochs | QueryCheckpoint | QueryState): void {
-    const { signer } = this.#request;
-    const payload = encodePayload(message);
-    const signature = signer.signStatement(message.kind, payload);
-    this.#socket.send(encodeFrame({ kind: message.kind, payload, sender: signer.publicKey, signature }));
   }
 
   #restartTimer(): void {

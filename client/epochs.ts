@@ -84,7 +84,9 @@ export const learnTimeoutMs = ({ connectTimeoutMs }: Settings): number => Math.m
 /** Addresses whose last query time is kept: enough for a few epochs of the largest network. */
 const addressesMax = 1_024;
 
-export interface LearnerWorld extends Omit<LearnRequest, 'url'> {
+type Target = Pick<LearnRequest, 'url' | 'signer' | 'expected'>;
+
+export interface LearnerWorld extends Omit<LearnRequest, keyof Target> {
   /** The pause between two queries to one address. */
   readonly pauseMs: number;
   /** More epochs are known, or one with unknown rules. */
@@ -97,7 +99,7 @@ export interface LearnerWorld extends Omit<LearnRequest, 'url'> {
 export class EpochLearner {
   readonly #world: LearnerWorld;
   readonly #askedAt = new Map<string, number>();
-  readonly #waiting = new Map<string, string>();
+  readonly #waiting = new Map<string, { readonly name: string; readonly target: Target }>();
   #busy = false;
   #closed = false;
 
@@ -106,13 +108,14 @@ export class EpochLearner {
   }
 
   /** Asks the node at this address for later epochs. */
-  ask(name: string, url: string): void {
+  ask(name: string, target: Target): void {
+    const { url } = target;
     const now = performance.now();
     const before = this.#askedAt.get(url);
     if (this.#closed || (before !== undefined && now - before < this.#world.pauseMs)) return;
     if (this.#askedAt.size >= addressesMax) this.#askedAt.clear();
     this.#askedAt.set(url, now);
-    this.#waiting.set(url, name);
+    this.#waiting.set(url, { name, target });
     void this.#next();
   }
 
@@ -124,9 +127,9 @@ export class EpochLearner {
   async #next(): Promise<void> {
     if (this.#busy) return;
     this.#busy = true;
-    for (const [url, name] of this.#waiting) {
+    for (const [url, { name, target }] of this.#waiting) {
       this.#waiting.delete(url);
-      const { epochs, code } = await learnEpochs({ ...this.#world, url });
+      const { epochs, code } = await learnEpochs({ ...this.#world, ...target });
       if (this.#closed) return;
       if (epochs > 0 || code === 'rules-unknown') this.#world.grown();
       if (code !== null && isLie(code)) this.#world.refused(name, code);

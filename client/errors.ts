@@ -95,7 +95,7 @@ const sentences: Record<ClientErrorCode, string> = {
   'outbox-id-reused': 'the id belongs to other bytes or to another chain; use a new id',
   'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',
   'read-refused':
-    'reading is closed to this key; use a key with a grant, or ask the operators to add the key to `clients` in their config files',
+    'reading is closed to this key; use a key with a grant, or ask the operators to add the key to `clients` in their config files; a source may need its `publicKey`',
   pruned: 'no reachable replica has the block any more',
   'history-fork':
     'a block that was verified earlier is not in the certified chain: it is from another network, or somebody has signed two histories',

@@ -13,7 +13,7 @@ export {
   verifyState,
 } from './certified-state.ts';
 export { type Accepted, Client, type ClientHead } from './client.ts';
-export { type ConnectRequest, connect, type ReplicaAddress } from './connect.ts';
+export { type ConnectRequest, connect, type ReplicaAddress, type SourceAddress } from './connect.ts';
 export { ClientError, type ClientErrorCode, type ErrorDetails } from './errors.ts';
 export type { ClientEventName, ClientEvents, Listener } from './events.ts';
 export type { Ordered, Outcome, Prepared, Validity } from './find.ts';

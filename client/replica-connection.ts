@@ -6,32 +6,21 @@
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { ClientSigner } from '../keys/client-key.ts';
-import {
-  asReplicaId,
-  type Epoch,
-  type Hash,
-  type Height,
-  type Member,
-  type ReplicaId,
-  type View,
-} from '../protocol/base/types.ts';
-import { type Parameters, storedParameters } from '../protocol/chain/genesis.ts';
-import { type ClientMessage, type GatewayMessage, type Head, provesItself } from '../protocol/wire/client-messages.ts';
+import { asReplicaId, type Height, type Member, type ReplicaId, type View } from '../protocol/base/types.ts';
+import { storedParameters } from '../protocol/chain/genesis.ts';
+import type { EpochDocument } from '../protocol/epoch/document.ts';
+import { type GatewayMessage, type Head, provesItself } from '../protocol/wire/client-messages.ts';
 import {
   decodeFrame,
   decodeMessage,
-  encodeFrame,
-  encodePayload,
   type Frame,
   frameSigningBytes,
   isGatewayKind,
   isRefusal,
   MEMBERS_MAX,
 } from '../protocol/wire/codec.ts';
-import { Handshake, type HandshakeMessage } from '../protocol/wire/handshake.ts';
-import { ConnectionKeys } from '../protocol/wire/rekey.ts';
+import { Caller, type Query } from './caller.ts';
 import type { Settings } from './options.ts';
-import { randomBytes } from './runtime.ts';
 import type { MessageSocket } from './socket.ts';
 
 export type ConnectionState = 'connecting' | 'handshake' | 'open' | 'waiting' | 'closed';
@@ -46,12 +35,6 @@ export interface ConnectionEvents {
   message(link: ReplicaConnection, message: GatewayMessage): void;
   /** The node reports a later epoch, or is not the expected member. It may have new epoch proofs. */
   outdated(link: ReplicaConnection): void;
-}
-
-/** The client's current epoch, shared by all its connections. */
-export interface ConnectionEpoch {
-  readonly epoch: Epoch;
-  readonly parameters: Parameters;
 }
 
 export interface ReplicaStatus {
@@ -72,14 +55,16 @@ export interface ReplicaStatus {
 }
 
 export interface ConnectionOptions {
-  readonly chainId: Hash;
   /** Called at each use, since the epoch changes. */
-  readonly epoch: () => ConnectionEpoch;
+  readonly epoch: () => EpochDocument;
   readonly settings: Settings;
   readonly crypto: Crypto;
-  readonly signer: ClientSigner;
-  /** The member that must answer. If null, any node may answer, such as an observer, and `name` is only a label. */
+  /** If absent, each connection uses a temporary key. */
+  readonly signer: ClientSigner | undefined;
+  /** The member that must answer. Null for a source, whose `name` is only a label. */
   readonly member: Member | null;
+  /** The key that must answer if `member` is null. Default: any. */
+  readonly publicKey?: Bytes | undefined;
   readonly name: string;
   readonly url: string;
   readonly events: ConnectionEvents;
@@ -108,8 +93,7 @@ export class ReplicaConnection {
   readonly #stranger: ReplicaId;
   #state: ConnectionState = 'closed';
   #socket: MessageSocket | null = null;
-  #handshake: Handshake | null = null;
-  #session: ConnectionKeys | null = null;
+  #caller: Caller | null = null;
   /** [EPO-23] When the client began to wait for a proof of #key. Null if the key is proved. */
   #unprovedSince: number | null = null;
   /** Key changes since the connection or the epoch began. */
@@ -141,6 +125,10 @@ export class ReplicaConnection {
   }
   get member(): Member | null {
     return this.#member;
+  }
+  /** The key that must answer. Undefined for a source whose key the caller did not give. */
+  get expected(): Bytes | undefined {
+    return this.#member?.publicKey ?? this.#options.publicKey;
   }
   /**
    * [EPO-22] [EPO-23] Updates the member's number and key for the next epoch. An open connection continues as soon as the other end has
@@ -237,17 +225,8 @@ export class ReplicaConnection {
   }
 
   /** Signs and sends a message. A submit has its own signature and uses sendFrame. */
-  send(message: Exclude<ClientMessage, { kind: 'submit' }> | HandshakeMessage): void {
-    const { signer } = this.#options;
-    const payload = encodePayload(message);
-    this.sendFrame(
-      encodeFrame({
-        kind: message.kind,
-        payload,
-        sender: signer.publicKey,
-        signature: signer.signStatement(message.kind, payload),
-      }),
-    );
+  send(message: Query): void {
+    this.#caller?.send(message);
   }
 
   sendFrame(frame: Bytes): void {
@@ -274,7 +253,7 @@ export class ReplicaConnection {
   }
 
   #dial(): void {
-    const { settings, chainId, epoch, crypto, signer } = this.#options;
+    const { settings, epoch, crypto, signer } = this.#options;
     this.#state = 'connecting';
     connections += 1;
     const connection = connections;
@@ -285,21 +264,18 @@ export class ReplicaConnection {
     };
     this.#timer = setTimeout(() => this.#fail('handshake-timeout'), handshakeMsMax);
     this.#socket = settings.openSocket(this.url, {
-      open: () =>
+      open: (binding = null) =>
         current(() => {
           this.#state = 'handshake';
-          this.#handshake = new Handshake({
+          const send = (frame: Bytes) => this.sendFrame(frame);
+          this.#caller = new Caller({
             crypto,
-            chainId,
-            epoch: epoch().epoch,
-            members: this.#member === null ? null : [this.#member],
-            side: 'initiator',
-            role: 'client',
-            key: signer.publicKey,
-            nonce: randomBytes(32),
-            expected: this.#member?.publicKey ?? null,
+            document: epoch(),
+            signer,
+            expected: this.expected ?? null,
+            binding,
+            send,
           });
-          for (const message of this.#handshake.start()) this.send(message);
         }),
       message: (bytes) => current(() => this.#received(bytes)),
       closed: (reason) => current(() => this.end(reason === '' ? 'closed' : reason)),
@@ -312,13 +288,13 @@ export class ReplicaConnection {
       this.#fail(frame.refused);
       return;
     }
-    if (this.#handshake !== null) {
-      this.#greet(this.#handshake, frame);
+    if (this.#caller?.keys === null) {
+      this.#greet(this.#caller, frame);
       return;
     }
     if (frame.kind === 'rekey') return this.#rekeyed(frame);
     const { epoch, crypto } = this.#options;
-    if (this.#session === null || !equalBytes(frame.sender, this.#session.peer.key)) {
+    if (!equalBytes(frame.sender, this.#caller?.keys?.peer.key ?? noKey)) {
       this.suspect('frame-sender');
       return;
     }
@@ -353,26 +329,26 @@ export class ReplicaConnection {
   }
 
   #signed({ kind, payload, signature, sender }: Frame): boolean {
-    const { crypto, chainId } = this.#options;
-    return crypto.verify(sender, frameSigningBytes(chainId, kind, payload), signature);
+    const { crypto, epoch } = this.#options;
+    return crypto.verify(sender, frameSigningBytes(epoch().chainId, kind, payload), signature);
   }
 
   /** [EPO-23] Handles the proof of a new key. Only the epoch proofs, which follow, show that the key is the member's. */
   #rekeyed(frame: Frame): void {
     // Do not suspect the member: somebody else may hold its replaced key.
-    const refusal = this.#session?.receive(frame) ?? null;
+    const refusal = this.#caller?.keys?.receive(frame) ?? null;
     if (refusal !== null) return this.end(refusal.refused);
     this.#rekeys += 1;
     if (this.#rekeys > rekeysMax) return this.end('rekeys-max');
     // A non-member may use any key that it proves.
-    if (this.#member === null) this.#key = this.#session?.peer.key ?? null;
+    if (this.#member === null) this.#key = this.#caller?.keys?.peer.key ?? null;
     this.#believe();
   }
 
   /** Compares the expected key with the proved key, after one of them has changed. */
   #believe(): void {
     const wasOpen = this.open;
-    const isProved = equalBytes(this.#session?.peer.key ?? noKey, this.#key ?? noKey);
+    const isProved = equalBytes(this.#caller?.keys?.peer.key ?? noKey, this.#key ?? noKey);
     this.#unprovedSince = isProved ? null : (this.#unprovedSince ?? performance.now());
     if (!isProved || wasOpen) return;
     // Answers that arrived meanwhile may have been dropped.
@@ -380,22 +356,17 @@ export class ReplicaConnection {
     this.queryHead(performance.now());
   }
 
-  #greet(handshake: Handshake, frame: Frame): void {
-    const step = handshake.receive(frame);
+  #greet(caller: Caller, frame: Frame): void {
+    const step = caller.greet(frame);
     if ('refused' in step) {
       this.#fail(step.refused);
       // The member may have a new key, or another node may have its address.
       if (step.refused === 'handshake-unexpected-peer') this.#options.events.outdated(this);
       return;
     }
-    for (const message of step.send) this.send(message);
     if (step.peer === null) return;
     this.#key = step.peer.key;
-    const { crypto, chainId, signer, epoch } = this.#options;
-    const own = { crypto, chainId, side: 'initiator', key: signer.publicKey, epoch: epoch().epoch } as const;
-    this.#session = new ConnectionKeys(own, step.peer);
     clearTimeout(this.#timer);
-    this.#handshake = null;
     this.#state = 'open';
     this.#attempts = 0;
     this.#lastCode = null;
@@ -416,8 +387,7 @@ export class ReplicaConnection {
     clearTimeout(this.#timer);
     const socket = this.#socket;
     this.#socket = null;
-    this.#handshake = null;
-    this.#session = null;
+    this.#caller = null;
     this.#unprovedSince = null;
     this.#rekeys = 0;
     this.#claim = null;

@@ -4,9 +4,11 @@ import WebSocket from 'ws';
 import type { Bytes } from '../crypto/bytes.ts';
 import { FRAME_BYTES_MAX } from '../protocol/chain/genesis.ts';
 import { lookupUntil } from './lookup.ts';
+import { bindingOf, directTls, isProxied, tlsUrl } from './tls.ts';
 
 export interface SocketEvents {
-  open(): void;
+  /** `binding` is the TLS exporter (RFC 9266), if the node itself ends the socket's TLS. Without it, queries are bound to the session. */
+  open(binding?: Bytes | null): void;
   /** One whole message; the memory belongs to the receiver. */
   message(bytes: Bytes): void;
   /** Called once, as the last event, even if the connection never opened. */
@@ -28,6 +30,7 @@ export type OpenSocket = (url: string, events: SocketEvents) => MessageSocket;
 /** In milliseconds. */
 const handshakeTimeoutMs = 5_000;
 
+/** [AUTH-9] Dials with TLS, also at a `ws://` address, and never falls back to plain text. */
 export const openWebSocket: OpenSocket = (url, events) => {
   let ended = false;
   const end = (reason: string) => {
@@ -37,8 +40,11 @@ export const openWebSocket: OpenSocket = (url, events) => {
   };
   const closing = new AbortController();
   let socket: WebSocket;
+  let binding: Bytes | null = null;
   try {
-    socket = new WebSocket(url, [], {
+    const isDirect = !isProxied(url);
+    socket = new WebSocket(tlsUrl(url), [], {
+      ...(isDirect && directTls),
       perMessageDeflate: false,
       maxPayload: FRAME_BYTES_MAX,
       followRedirects: false,
@@ -48,6 +54,9 @@ export const openWebSocket: OpenSocket = (url, events) => {
       generateMask: () => undefined,
       ...boundedReceiver,
     });
+    socket.once('upgrade', (response) => {
+      if (isDirect) binding = bindingOf(response.socket);
+    });
   } catch (error) {
     queueMicrotask(() => end(error instanceof Error ? error.message : 'address'));
     return { send: () => undefined, bufferedBytes: 0, close: () => undefined };
@@ -55,7 +64,7 @@ export const openWebSocket: OpenSocket = (url, events) => {
   socket.binaryType = 'nodebuffer';
   let reason = 'closed';
   socket.on('open', () => {
-    if (!ended) events.open();
+    if (!ended) events.open(binding);
   });
   socket.on('message', (data, isBinary) => {
     if (ended) return;

@@ -5,11 +5,13 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
+import type { ReplicaAddress, SourceAddress } from '../client/connect.ts';
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { PassphraseSource } from '../keys/passphrase.ts';
 import { asHash, type Hash } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
+import type { EpochDocument } from '../protocol/epoch/document.ts';
 import { foundingProblem } from '../protocol/epoch/successor.ts';
 import { reasonOf } from '../storage/errors.ts';
 import { type RoleSettings, roleSettingsSchema } from './access/roles.ts';
@@ -26,6 +28,11 @@ const hostName = z
 const path = z.string().min(1, 'a path').max(4096);
 const memberName = z.string().regex(/^[a-z0-9-]{1,32}$/, 'a name of 1 to 32 characters out of a-z, 0-9 and -');
 const peerUrl = z.url({ protocol: /^wss?$/, error: 'an address such as ws://10.0.0.2:7000 or wss://host:7000' });
+const publicKey = z.string().regex(/^[0-9a-f]{64}$/, 'a public key: 64 lower-case hex digits');
+const source = z.union(
+  [peerUrl, z.strictObject({ url: peerUrl, publicKey })],
+  'an address such as ws://10.0.0.2:7000, or {"url": such an address, "publicKey": 64 lower-case hex digits}',
+);
 const count = (low: number, high: number) => z.int().min(low).max(high);
 
 /** The minimum holds one state and a few blocks. Above the maximum, the flight recorder would be an archive. */
@@ -55,12 +62,10 @@ const configSchema = z.strictObject({
   dataDir: path,
   app: path.optional(),
   listen: z.strictObject({ host, port, behindProxy: z.boolean().optional() }),
-  clients: z
-    .record(memberName, z.string().regex(/^[0-9a-f]{64}$/, 'a public key: 64 lower-case hex digits'))
-    .default({}),
+  clients: z.record(memberName, publicKey).default({}),
   reading: z.enum(['open', 'closed']).optional(),
   peers: z.record(memberName, peerUrl),
-  sources: z.record(memberName, peerUrl).default({}),
+  sources: z.record(memberName, source).default({}),
   http: z
     .strictObject({
       host,
@@ -128,7 +133,7 @@ export interface NodeConfig {
   /** Where the other members listen. */
   readonly peers: ReadonlyMap<string, string>;
   /** Addresses of non-members that serve the chain. An observer uses them beside the members, or alone if it reaches no member. */
-  readonly sources: ReadonlyMap<string, string>;
+  readonly sources: readonly SourceAddress[];
   /** Serves health, metrics and status. Null turns the HTTP API off. */
   readonly http: HttpAddress | null;
   readonly log: { readonly level: LogLevel; readonly format: LogFormat };
@@ -203,8 +208,21 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
     dataDir: at(dataDir),
     ...dataPaths(at(dataDir)),
     peers: new Map(Object.entries(peers)),
-    sources: new Map(Object.entries(sources)),
+    sources: Object.entries(sources).map(([name, to]) =>
+      typeof to === 'string' ? { name, url: to } : { name, ...to },
+    ),
   };
+}
+
+/** [AUTH-10] Returns the key of the source or member from which this node reads. Undefined for a source without a key in the config. */
+export function expectedKey(
+  { name, url }: ReplicaAddress,
+  { sources }: NodeConfig,
+  { members }: EpochDocument,
+): Bytes | undefined {
+  const source = sources.find((each) => each.name === name && each.url === url);
+  if (source === undefined) return members.find((member) => member.name === name)?.publicKey;
+  return source.publicKey === undefined ? undefined : fromHex(source.publicKey);
 }
 
 /** In the data directory. */

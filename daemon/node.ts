@@ -18,6 +18,7 @@ import { type EpochDocument, genesisOf } from '../protocol/epoch/document.ts';
 import { knowsRules } from '../protocol/epoch/rules.ts';
 import { tracesIn } from '../protocol/pbft/quarantine.ts';
 import type { EpochChain } from '../protocol/verify/verify.ts';
+import { keysBefore } from './access/access.ts';
 import type { NodeConfig } from './config.ts';
 import { CurrentReplica } from './epochs/current-replica.ts';
 import {
@@ -369,12 +370,6 @@ function transportEpoch({ config, first, guards, epochs, logger }: Parts, { own,
 function numbersIn({ members }: EpochDocument, { genesis }: EpochRun, peers: readonly ReplicaId[]): ReplicaId[] {
   const keys = new Set(peers.map((peer) => toHex(genesis.members[peer]!.publicKey)));
   return members.filter(({ publicKey }) => keys.has(toHex(publicKey))).map(({ id }) => id);
-}
-
-/** [EPO-16] Returns the keys of earlier epochs. A node that connects with a retired key is told so. */
-function keysBefore(epochs: EpochChain, epoch: Epoch): ReadonlySet<string> {
-  const earlier = epochs.documents.filter((document) => document.epoch < epoch);
-  return new Set(earlier.flatMap(({ members }) => members.map(({ publicKey }) => toHex(publicKey))));
 }
 
 /** Resolves when this replica decides its next block, after one view timeout, or on abort. */

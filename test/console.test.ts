@@ -116,7 +116,7 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
   while (pollers.some(({ problem }) => problem === 'silent')) await sleep(10);
   t.same(
     pollers.map(({ problem, report }) => report ?? problem),
-    ['report-stale', 'frame-signature'],
+    ['report-stale', 'handshake-unexpected-peer'],
   );
   for (const poller of pollers) poller.close();
 });

@@ -1,6 +1,7 @@
 // Decides who may use the routes of the HTTP API, and who may read through the client API.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import type { Epoch } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
@@ -24,12 +25,24 @@ export const needsReader: Readonly<Record<ClientMessage['kind'], boolean>> = {
 
 export const hasIssuers = ({ issuers }: EpochDocument): boolean => (issuers?.length ?? 0) > 0;
 
+/** [EPO-16] Returns the members' keys of all earlier epochs, in hex. */
+export function keysBefore(epochs: EpochChain, epoch: Epoch): ReadonlySet<string> {
+  const earlier = epochs.documents.filter((document) => document.epoch < epoch);
+  return new Set(earlier.flatMap(({ members }) => members.map(({ publicKey }) => toHex(publicKey))));
+}
+
 /** The part of a node's config that decides about access. */
 interface Settings {
   readonly dataDir: string;
   readonly clients: Readonly<Record<string, string>>;
   readonly reading?: 'open' | 'closed' | undefined;
   readonly http: Listening | null;
+}
+
+/** A connection of the client API. */
+export interface Reader {
+  readonly clientKey: Bytes;
+  readonly isBound: boolean;
 }
 
 interface Refusal {
@@ -43,6 +56,8 @@ export class Access {
   readonly #epochs: EpochChain;
   readonly #named: ReadonlySet<string>;
   readonly #tokens: Tokens;
+  /** The members' keys of all epochs before this one, in hex. */
+  #former: { readonly epoch: Epoch; readonly keys: ReadonlySet<string> } | undefined;
 
   constructor(config: Settings, replica: ReplicaPort, epochs: EpochChain) {
     this.#config = config;
@@ -62,10 +77,16 @@ export class Access {
     return reading === undefined ? this.#hasIssuers : reading === 'closed';
   }
 
-  /** [AUTH-5] True if the client that has proved this key may read now. */
-  mayRead(key: Bytes): boolean {
-    if (!this.#isClosed || this.#named.has(toHex(key))) return true;
-    if (this.#epochs.last.members.some(({ publicKey }) => equalBytes(publicKey, key))) return true;
+  /** [AUTH-5] [AUTH-11] True if the client may read now. */
+  mayRead({ clientKey: key, isBound }: Reader): boolean {
+    if (!this.#isClosed) return true;
+    if (!isBound) return false;
+    const { epoch, members } = this.#epochs.last;
+    if (members.some(({ publicKey }) => equalBytes(publicKey, key))) return true;
+    if (this.#former?.epoch !== epoch) this.#former = { epoch, keys: keysBefore(this.#epochs, epoch) };
+    // A member that joined later still has the grant, or the entry in `clients`, with which it caught up.
+    if (this.#former.keys.has(toHex(key))) return false;
+    if (this.#named.has(toHex(key))) return true;
     return hasIssuers(this.#replica.document) && this.#replica.grantOf(key) !== null;
   }
 

@@ -1,6 +1,7 @@
 // Asks other nodes about their applications, as a client of theirs. No answer is trusted.
 
 import type { z } from 'zod';
+import type { ReplicaAddress } from '../../client/connect.ts';
 import { Conversation } from '../../client/conversation.ts';
 import { openWebSocket } from '../../client/socket.ts';
 import { confirming, parseAs, type State, statementSchema } from '../../client/state-statement.ts';
@@ -13,7 +14,7 @@ import { asHeight } from '../../protocol/base/types.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';
-import type { NodeConfig } from '../config.ts';
+import { expectedKey, type NodeConfig } from '../config.ts';
 import { deferred } from '../deferred.ts';
 
 const STATEMENT_MS_MAX = 3_000;
@@ -39,12 +40,16 @@ export class Peers {
 
   /** The addresses of the other members and of the sources. */
   get urls(): string[] {
+    return [...new Set(this.#nodes.map(({ url }) => url))];
+  }
+
+  get #nodes(): ReplicaAddress[] {
     const { member, peers, sources } = this.#config;
-    const others = this.#epochs.last.members.filter(({ name }) => name !== member);
-    const urls = others.flatMap(
-      ({ name, address }) => addressOf(address, givenByConfig(this.#epochs, name, peers.get(name))) ?? [],
-    );
-    return [...new Set([...urls, ...sources.values()])];
+    const others = this.#epochs.last.members.flatMap(({ name, address }) => {
+      const url = addressOf(address, givenByConfig(this.#epochs, name, peers.get(name)));
+      return name === member || url === undefined ? [] : [{ name, url }];
+    });
+    return [...others, ...sources];
   }
 
   /** Returns the state that so many members confirm that no other one can get a quorum. At least one of them is honest. */
@@ -64,13 +69,16 @@ export class Peers {
 
   /** Holds a connection while `use` runs. */
   async talk<Result>(url: string, timeoutMs: number, use: (ask: Ask) => Promise<Result>): Promise<Result> {
-    if (this.#signal.aborted) return use(async () => null);
+    const node = this.#nodes.find((each) => each.url === url);
+    // A member may have been removed since the caller got its address.
+    if (node === undefined || this.#signal.aborted) return use(async () => null);
     let answer = deferred<Bytes | null>();
     let isOver = false;
     const epochs = this.#epochs;
     const talk = new Conversation(
       {
         url,
+        expected: expectedKey(node, this.#config, epochs.last),
         timeoutMs,
         epochs,
         chainId: epochs.last.chainId,

@@ -1,7 +1,7 @@
 // Keeps asking one member for signed reports, and for the proofs of later epochs.
 
 import { Conversation, type ConversationRequest } from '../../client/conversation.ts';
-import { learnProofs } from '../../client/epochs.ts';
+import { learnEpochs, learnProofs } from '../../client/epochs.ts';
 import { randomBytes } from '../../client/runtime.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
@@ -46,20 +46,29 @@ export class Poller {
     clearTimeout(this.#timer);
   }
 
+  get #key(): Uint8Array | undefined {
+    return this.#request.epochs.last.members.find(({ name }) => name === this.#name)?.publicKey;
+  }
+
   #dial(): void {
-    this.#talk = new Conversation(this.#request, {
-      ready: () => this.#ask(true),
-      message: (message, frame) => {
-        const problem = this.#take(message, frame);
-        if (problem !== null) this.#talk?.end(problem);
+    this.#talk = new Conversation(
+      { ...this.#request, expected: this.#key },
+      {
+        ready: () => this.#ask(true),
+        message: (message, frame) => {
+          const problem = this.#take(message, frame);
+          if (problem !== null) this.#talk?.end(problem);
+        },
+        ended: (code) => {
+          this.problem = code ?? 'closed';
+          this.#last = null;
+          // The member may have a new key.
+          if (code === 'handshake-unexpected-peer') void learnEpochs({ ...this.#request, signer: undefined });
+          clearTimeout(this.#timer);
+          this.#timer = setTimeout(() => this.#dial(), REDIAL_MS);
+        },
       },
-      ended: (code) => {
-        this.problem = code ?? 'closed';
-        this.#last = null;
-        clearTimeout(this.#timer);
-        this.#timer = setTimeout(() => this.#dial(), REDIAL_MS);
-      },
-    });
+    );
   }
 
   #ask(forEpochs: boolean): void {
@@ -74,7 +83,7 @@ export class Poller {
     if (message.kind === 'epochs') return learnProofs(epochs, message.links)?.code ?? null;
     if (message.kind !== 'explain-here') return 'frame-kind';
     if (this.#query === null || !equalBytes(message.nonce, this.#query.nonce)) return 'report-stale';
-    const key = epochs.last.members.find(({ name }) => name === this.#name)?.publicKey;
+    const key = this.#key;
     if (!key || !crypto.verify(key, frameSigningBytes(chainId, kind, payload), signature)) return 'frame-signature';
     const report = decodeReport(message.report);
     if (report === null) return 'report-malformed';

@@ -5,8 +5,6 @@ import { mkdir } from 'node:fs/promises';
 import { type Learnt, learnEpochs } from '../../client/epochs.ts';
 import { openWebSocket } from '../../client/socket.ts';
 import { native } from '../../crypto/native.ts';
-import { clientSigner } from '../../keys/client-key.ts';
-import { SecretKey } from '../../keys/keypair.ts';
 import type { Hash, Height } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -141,17 +139,7 @@ export class EpochScout {
 
 function askAt(url: string, epochs: EpochChain): Promise<Learnt> {
   const { chainId } = epochs.last;
-  // Any key will do, because epoch proofs are public.
-  const signer = clientSigner(SecretKey.generate(), chainId);
-  return learnEpochs({
-    url,
-    chainId,
-    epochs,
-    crypto: native,
-    signer,
-    openSocket: openWebSocket,
-    timeoutMs: answerMsMax,
-  });
+  return learnEpochs({ url, chainId, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: answerMsMax });
 }
 
 /** [REC-23] Logs a recovery that this replica does not follow until its own operator accepts it. */

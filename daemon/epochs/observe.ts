@@ -8,8 +8,8 @@ import { type Client, ClientError, connect, type ReplicaAddress } from '../../cl
 import { openWebSocket } from '../../client/socket.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';
-import { SecretKey } from '../../keys/keypair.ts';
+import { clientSigner } from '../../keys/client-key.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -19,7 +19,7 @@ import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { bulkBytesMin } from '../../storage/bulk.ts';
-import type { NodeConfig } from '../config.ts';
+import { expectedKey, type NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 import { DiskWatch } from '../services/disk.ts';
 import { type NodeContext, openContext, openServices } from '../services/services.ts';
@@ -98,7 +98,6 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
       genesis,
       epochs,
       keys,
-      signer: clientSigner(SecretKey.generate(), genesis.chainId),
       logger,
       signal,
     };
@@ -167,8 +166,6 @@ interface Following {
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
   readonly keys: readonly OwnKey[];
-  /** A temporary key, for the public epoch proofs. */
-  readonly signer: ClientSigner;
   readonly logger: Logger;
   readonly signal: AbortSignal;
 }
@@ -192,7 +189,7 @@ export function addressesOf(
  * then only the sources.
  */
 async function reach({ keys, config, genesis, epochs, logger }: Following): Promise<Client | null> {
-  const sources = [...config.sources].map(([name, url]) => ({ name, url }));
+  const { sources } = config;
   const given = addressesOf(config, epochs);
   const named = addressesOf({ peers: new Map(), member: config.member }, epochs);
   const choices = [given];
@@ -220,18 +217,19 @@ const warnOfFork = (logger: Logger, source: string): void =>
  * if nodes report different ends and this node cannot choose. That is so if it has stored nothing yet, or [EPO-31] if at least as many
  * configured nodes disagree as agree.
  */
-async function learnAll({ observer, learnt, config, genesis, epochs, signer, logger }: Following): Promise<void> {
+async function learnAll({ observer, learnt, config, genesis, epochs, logger }: Following): Promise<void> {
   const asked = new Set<string>();
   const before = epochs.last.epoch;
-  const named = new Set([...config.peers.values(), ...config.sources.values()]);
+  const sources = config.sources.map(({ url }) => url);
+  const named = new Set([...config.peers.values(), ...sources]);
   let [same, other] = [0, 0];
   for (;;) {
-    const known = [...addressesOf(config, epochs).map(({ url }) => url), ...config.sources.values()];
+    const known = [...addressesOf(config, epochs).map(({ url }) => url), ...sources];
     const urls = [...new Set(known)].filter((url) => !asked.has(url));
     if (urls.length === 0) break;
     const ask = async (url: string) => {
       asked.add(url);
-      const talk = { url, chainId: genesis.chainId, epochs, crypto: native, signer, openSocket: openWebSocket };
+      const talk = { url, chainId: genesis.chainId, epochs, crypto: native, openSocket: openWebSocket };
       const { code, fork } = await learnEpochs({ ...talk, timeoutMs: learnMsMax });
       if (fork !== null) warnOfFork(logger, url);
       if (named.has(url) && fork !== null) other += 1;
@@ -382,7 +380,7 @@ async function follow(following: Following): Promise<boolean> {
 
 /** [EPO-20] Installs a checkpoint above the head, from any node. False if no node has one. */
 async function takeCheckpoint(following: Following, client: Client): Promise<boolean> {
-  const { observer, port, write, learnt, genesis, epochs, keys, logger } = following;
+  const { observer, port, write, learnt, config, genesis, epochs, keys, logger } = following;
   const signer = clientSigner(readingKey(keys, epochs.last), genesis.chainId);
   for (const { name, url } of client.status()) {
     const state = await fetchCheckpoint({
@@ -392,6 +390,7 @@ async function takeCheckpoint(following: Following, client: Client): Promise<boo
       epochs,
       crypto: native,
       signer,
+      expected: expectedKey({ name, url }, config, epochs.last),
       openSocket: openWebSocket,
       timeoutMs: answerMsMax,
     });

@@ -24,7 +24,7 @@ import {
   isRefusal,
   type WireContext,
 } from '../../protocol/wire/codec.ts';
-import { needsReader } from '../access/access.ts';
+import { needsReader, type Reader } from '../access/access.ts';
 import { type Account, type Budget, ownTurn } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
@@ -54,7 +54,7 @@ export interface GatewayParts {
   readonly shares: PoolShares;
   readonly turns: FairTurns;
   readonly now: () => number;
-  mayRead(key: Bytes): boolean;
+  mayRead(reader: Reader): boolean;
   draining(): boolean;
   /** Returns one connection's share of the limit on waiting bundles. */
   evenShare(): number;
@@ -184,11 +184,11 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     const message = decodePayload(frame.kind, frame.payload, this.#gateway.wire);
     if (isRefusal(message)) return this.#end(message.refused);
     const { crypto, genesis } = this.#gateway.replica;
-    if (!crypto.verify(frame.sender, frameSigningBytes(genesis.chainId, frame.kind, frame.payload), frame.signature))
-      return this.#end('frame-signature');
+    const signed = frameSigningBytes(genesis.chainId, frame.kind, this.#socket.signedPart(frame.payload));
+    if (!crypto.verify(frame.sender, signed, frame.signature)) return this.#end('frame-signature');
     if (message.kind !== 'query-head' || !this.#isPoll()) this.account.surcharge(prices.frame);
-    const isBarred = needsReader[frame.kind] && !this.#gateway.mayRead(this.#socket.clientKey);
-    if (isBarred && message.kind !== 'query-bundle') return this.#end('read-refused');
+    if (needsReader[frame.kind] && message.kind !== 'query-bundle' && !this.#mayRead())
+      return this.#end('read-refused');
     switch (message.kind) {
       case 'follow':
         return this.#follow(message);
@@ -199,7 +199,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
         this.send(this.#gateway.headFrame());
         return;
       case 'query-bundle':
-        return this.#query(message, isBarred);
+        return this.#query(message);
       case 'query-checkpoint':
       case 'query-state':
       case 'query-app':
@@ -214,6 +214,11 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
         // isClientKind allows only the kinds above, but the types cannot express that.
         return this.#end('kind-not-for-replicas');
     }
+  }
+
+  /** [AUTH-5] Ask before each answer, because a query can wait until after a revocation. */
+  #mayRead(): boolean {
+    return this.#gateway.mayRead(this.#socket);
   }
 
   /** Every client polls the head. Returns true if this query is no more frequent than usual. */
@@ -321,7 +326,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   }
 
   /** [GRANT-9] A revoked client must learn which of its bundles were ordered. */
-  #query({ question, digest }: QueryBundle, isOwnOnly: boolean): void {
+  #query({ question, digest }: QueryBundle): void {
     const { limits, tracker } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
@@ -332,7 +337,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       // The lookup failed. An empty answer would claim that the bundle is not there.
       if (looked === null) return this.#end('log-read-failed');
       const { found, lowest, height } = looked;
-      if (isOwnOnly && found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey))
+      if (found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey) && !this.#mayRead())
         return this.#outbox.unsearched({ kind: 'query-bundle', question, digest }, height);
       this.#outbox.answer({ question, digest, lowest, height }, found?.receipt ?? null);
       if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
@@ -354,6 +359,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       this.#queriesOpen -= 1;
       if (!this.#open) return;
       if (answer === null) return this.#end('log-read-failed');
+      if (!this.#mayRead()) return this.#end('read-refused');
       this.#sendAsked(answer);
     };
     this.#queries = this.#queries.then(() => this.account.run(job));
@@ -377,7 +383,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
       account: this.account,
       writable: () => this.#writable(),
       send: (frame, blocks) => {
-        if (!this.#gateway.mayRead(this.#socket.clientKey)) return this.#end('read-refused');
+        if (!this.#mayRead()) return this.#end('read-refused');
         this.send(frame);
         this.merit += 1;
         this.#gateway.meter.count('synod_followed_blocks_total', {}, blocks);

@@ -13,6 +13,7 @@ import type {
   StateHere,
 } from '../../protocol/wire/client-messages.ts';
 import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
+import type { Reader } from '../access/access.ts';
 import { Budget } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
@@ -40,7 +41,7 @@ export interface GatewayOptions {
   /** Keys of the clients that the operator has named, in hex. */
   readonly named?: ReadonlySet<string>;
   /** Default: every key may read. */
-  readonly mayRead?: (key: Bytes) => boolean;
+  readonly mayRead?: (reader: Reader) => boolean;
   readonly limits?: Partial<GatewayLimits>;
   /** A monotonic clock, in milliseconds. Default: performance.now. */
   readonly now?: () => number;

@@ -103,7 +103,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
       meter: metrics,
       epochs,
       report: () => reporter.encoded(),
-      mayRead: (key) => access.mayRead(key),
+      mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),
       limits: limits.gateway,
     }),

@@ -43,7 +43,7 @@ export interface AuthenticateOptions {
   readonly side: 'initiator' | 'responder';
   /** The key that must answer; null: any that the rules allow. */
   readonly expected: Bytes | null;
-  /** [NET-1] True if the handshake must sign the TLS connection under it. */
+  /** [NET-1] True if the handshake must sign the TLS connection under it. A client's hello can decline that (WIRE-51). */
   readonly isBound: boolean;
   /** Called once on success. The callee then owns the connection's handlers. */
   readonly done: (peer: Peer, session: ConnectionKeys) => void;

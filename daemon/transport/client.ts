@@ -1,11 +1,16 @@
 // A client's connection after the handshake, as the gateway gets it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Peer } from '../../protocol/wire/handshake.ts';
+import { type SignedPart, signedPartsOf } from '../../protocol/wire/signed-part.ts';
 import { type Connection, closeCode } from './connection.ts';
 
 export interface ClientSocket {
   /** The key that the client has proved, 32 bytes. */
   readonly clientKey: Bytes;
+  /** [WIRE-51] False if another host may have relayed that proof, and may replay the client's frames. */
+  readonly isBound: boolean;
+  readonly signedPart: SignedPart;
   /** For display only. */
   readonly address: string;
   /** The IPv4 address or IPv6 network that it comes from. */
@@ -38,7 +43,7 @@ export interface ClientEvents {
 
 export interface ClientParts {
   readonly connection: Connection;
-  readonly clientKey: Bytes;
+  readonly peer: Peer;
   readonly bufferedBytesMax: number;
   /** [EPO-23] Returns a frame that must be sent before any other, or null. */
   readonly due: () => Bytes | null;
@@ -46,16 +51,11 @@ export interface ClientParts {
   readonly closed: () => void;
 }
 
-export function clientSocket({
-  connection,
-  clientKey,
-  bufferedBytesMax,
-  due,
-  onClient,
-  closed,
-}: ClientParts): ClientEvents {
+export function clientSocket({ connection, peer, bufferedBytesMax, due, onClient, closed }: ClientParts): ClientEvents {
   const socket: ClientSocket = {
-    clientKey,
+    clientKey: peer.key,
+    isBound: peer.boundTo !== null,
+    signedPart: signedPartsOf(peer),
     address: connection.address,
     host: connection.host,
     get bufferedBytes() {

@@ -2,8 +2,8 @@
 // paused for several reasons at once.
 
 import type { Socket } from 'node:net';
-import { TLSSocket } from 'node:tls';
 import type { WebSocket } from 'ws';
+import { bindingOf } from '../../client/tls.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { addressGroup } from './admission.ts';
 import type { Flusher } from './flusher.ts';
@@ -128,11 +128,8 @@ export class Connection {
     return this.#meter.messageBytes;
   }
 
-  /** [NET-1] Returns the channel binding of RFC 9266: both ends of one TLS connection get the same, and nobody else. Null: plain text, or closed. */
   binding(): Bytes | null {
-    const socket = this.#socket;
-    if (!(socket instanceof TLSSocket) || socket.destroyed) return null;
-    return socket.exportKeyingMaterial(32, 'EXPORTER-Channel-Binding', Buffer.alloc(0));
+    return bindingOf(this.#socket);
   }
 
   /** Allows large messages, now that the other end has proved its key. */

@@ -3,6 +3,7 @@
 import type { IncomingMessage } from 'node:http';
 import { WebSocket } from 'ws';
 import { lookupUntil } from '../../client/lookup.ts';
+import { directTls, isProxied, tlsUrl } from '../../client/tls.ts';
 import { printable } from './log.ts';
 import type { TransportOptions } from './options.ts';
 
@@ -38,9 +39,6 @@ export interface DialOptions {
 /** A member that dials through a proxy sends its knock in this header. */
 export const PROXY_HEADER = 'synod-proxied';
 
-/** [NET-1] True if the address is that of a TLS proxy, whose certificate is checked. Otherwise the member itself ends the TLS connection. */
-export const isProxied = (url: string): boolean => new URL(url).protocol === 'wss:';
-
 export function dial({ url, knock, tls, options, opened, failed }: DialOptions): Dialling {
   let settled = false;
   const limits = {
@@ -57,14 +55,10 @@ export function dial({ url, knock, tls, options, opened, failed }: DialOptions):
     // enough, and saves a copy of a broadcast frame for each peer.
     generateMask: (mask: Buffer) => mask.fill(0),
   };
-  // A member's TLS certificate proves nothing. With one small key share, the knock fits into the first packet.
-  const direct = { rejectUnauthorized: false, minVersion: 'TLSv1.3', ecdhCurve: 'X25519' } as const;
   const way = isProxied(url)
     ? { ...tls, headers: { [PROXY_HEADER]: knock } }
-    : { ...direct, ALPNProtocols: ['http/1.1', knock] };
-  const { protocol, hostname, port, pathname, search } = new URL(url);
-  const target = protocol === 'wss:' ? url : `wss://${hostname}:${port || 80}${pathname}${search}`;
-  const ws = new WebSocket(target, { ...limits, ...way });
+    : { ...directTls, ALPNProtocols: ['http/1.1', knock] };
+  const ws = new WebSocket(tlsUrl(url), { ...limits, ...way });
   const fail = (why: string): void => {
     if (settled) return;
     settled = true;

@@ -8,6 +8,7 @@
 // [EPO-23] A connection survives a change of either key. After its own switch, this side first announces its new key. If the peer must
 // prove a new key, incoming frames are ignored and outgoing frames wait until it has done so.
 
+import { isProxied } from '../../client/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { decodeFrame, kindInFrame } from '../../protocol/wire/frame.ts';
@@ -17,7 +18,7 @@ import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
 import { Backoff } from './backoff.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { Context } from './context.ts';
-import { type Dialled, type DialTls, dial, isProxied } from './dial.ts';
+import { type Dialled, type DialTls, dial } from './dial.ts';
 import { knockFor } from './knock.ts';
 import { FrameQueue } from './queue.ts';
 

@@ -2,6 +2,7 @@
 // or in the kernel's.
 
 import { randomBytes } from 'node:crypto';
+import { isProxied } from '../../client/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { Budget } from '../budget/budget.ts';
@@ -11,7 +12,7 @@ import { type Mismatch, RefusedBuilds } from './builds.ts';
 import type { ClientEvents, ClientSocket } from './client.ts';
 import { type Connection, closeCode } from './connection.ts';
 import { Context } from './context.ts';
-import { type DialTls, isProxied } from './dial.ts';
+import type { DialTls } from './dial.ts';
 import { type Log, printable } from './log.ts';
 import { defaultOptions, lanes, type TransportOptions } from './options.ts';
 import { type LinkEnds, PeerConnection } from './peer-connection.ts';

@@ -6,7 +6,6 @@ import { createServer as createTcpServer, type Socket, type Server as TcpServer 
 import type { Duplex } from 'node:stream';
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:tls';
 import { type WebSocket, WebSocketServer } from 'ws';
-import type { Bytes } from '../../crypto/bytes.ts';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
 import type { Peer } from '../../protocol/wire/handshake.ts';
 import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
@@ -219,7 +218,7 @@ export class Server {
     }
     const { listen, budget } = this.#parts;
     const isProxied = listen.behindProxy === true && (PROXY_HEADER in request.headers || !('encrypted' in socket));
-    const call = { socket, path, isBound: path !== 'client' && !isProxied };
+    const call = { socket, path, isBound: path === 'client' ? 'encrypted' in socket : !isProxied };
     this.#paid(socket, budget.prices.handshake, () =>
       this.#ws.handleUpgrade(request, stream, head, (ws) => this.#opened(ws, call)),
     );
@@ -258,20 +257,22 @@ export class Server {
     });
   }
 
-  #authenticated(connection: Connection, { role, key }: Peer, session: ConnectionKeys, path: Lane | 'client'): void {
+  #authenticated(connection: Connection, peer: Peer, session: ConnectionKeys, path: Lane | 'client'): void {
+    const { role } = peer;
     if (role === 'replica' && path !== 'client') {
       this.#parts.onPeer({ lane: path, connection, session });
       return;
     }
     if (role === 'client' && path === 'client') {
-      this.#client(connection, key, session);
+      this.#client(connection, peer, session);
       return;
     }
     connection.close(closeCode.handshake, 'role-path');
     this.#context.handshakeRefused('role-path', connection.address, 'in');
   }
 
-  #client(connection: Connection, clientKey: Bytes, session: ConnectionKeys): void {
+  #client(connection: Connection, peer: Peer, session: ConnectionKeys): void {
+    const clientKey = peer.key;
     const { onClient, context, credentials, budget } = this.#parts;
     let events: ClientEvents | undefined;
     const isNamed = budget.isNamed(clientKey);
@@ -290,7 +291,7 @@ export class Server {
     leaves?.connection.terminate('clients-max');
     events = clientSocket({
       connection,
-      clientKey,
+      peer,
       bufferedBytesMax: context.options.client.socketBytesMax,
       due: () => rekeyFrame(session, credentials()),
       onClient,

@@ -1,8 +1,11 @@
 // The wire formats and the rules that this build knows. docs/upgrades.md says when each number rises.
 
 const WIRE_MIN = 1;
-const WIRE_MAX = 1;
+const WIRE_MAX = 2;
 const RULES_MAX = 2;
+
+/** The first wire format in which a client can bind its connection. */
+export const WIRE_BOUND = 2;
 
 /** The description that a program gives of itself in its hello. */
 export interface Build {

@@ -7,7 +7,7 @@
 //   auth   ------------------------->             signs the transcript as direction 1
 //          <-------------------------  auth       signs the transcript as direction 2
 //
-// Each message is a signed frame. The transcript covers both keys and both hellos, so an auth is valid for only one peer (no relay). The
+// Each message is a signed frame. The transcript covers both keys and both hellos, so an auth is valid for only one peer. The
 // direction prevents an auth from being sent back to its signer (no reflection).
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
@@ -15,7 +15,7 @@ import type { Crypto } from '../../crypto/provider.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import { asHash, type Epoch, type Hash, type Member, type ReplicaId } from '../base/types.ts';
-import { type Build, commonWire, thisBuild, VERSION_PATTERN } from '../base/versions.ts';
+import { type Build, commonWire, thisBuild, VERSION_PATTERN, WIRE_BOUND } from '../base/versions.ts';
 import { Fields, Problem } from './fields.ts';
 import { type Frame, frameSigningBytes } from './frame.ts';
 import type { HandshakeKind } from './kinds.ts';
@@ -27,6 +27,9 @@ const LIMITS = { bytesMax: 1024, depthMax: 4, valuesMax: 64 };
 
 export type PeerRole = 'replica' | 'client';
 
+/** [WIRE-51] The thing that ties a client's frames to its proof: the TLS connection, or the session in each query's signature. */
+export type BoundTo = 'session' | 'tls';
+
 export interface Hello {
   readonly kind: 'hello';
   readonly build: Build;
@@ -36,6 +39,8 @@ export interface Hello {
   readonly role: PeerRole;
   /** 32 random bytes, never used before. */
   readonly nonce: Bytes;
+  /** Only in a client's hello. */
+  readonly boundTo?: BoundTo;
 }
 
 export interface Auth {
@@ -70,12 +75,13 @@ export type HandshakeCode =
   | 'handshake-key-changed';
 
 const numberOfRole: Record<PeerRole, number> = { replica: 1, client: 2 };
+const numberOfBinding: Record<BoundTo, number> = { session: 1, tls: 2 };
 export const sessionTag = domainTag('synod-v1:session');
 
 export function encodeHandshakePayload(message: HandshakeMessage): Bytes {
   if (message.kind === 'auth') return encodeMsgpack([message.transcript]);
   if (message.kind === 'rekey') return encodeMsgpack([message.epoch, message.transcript]);
-  const { build, chainId, epoch, role, nonce } = message;
+  const { build, chainId, epoch, role, nonce, boundTo } = message;
   return encodeMsgpack([
     build.wireMin,
     chainId,
@@ -85,6 +91,7 @@ export function encodeHandshakePayload(message: HandshakeMessage): Bytes {
     build.wireMax,
     build.rules,
     build.version,
+    ...(boundTo === undefined ? [] : [numberOfBinding[boundTo]]),
   ]);
 }
 
@@ -110,6 +117,8 @@ function readAuth(value: Parameters<typeof Fields.of>[0], problem: Problem): Aut
 function readHello(value: Parameters<typeof Fields.of>[0], problem: Problem): Hello {
   const f = Fields.of(Array.isArray(value) ? value.slice(0, HELLO_FIELDS) : value, HELLO_FIELDS, '', problem);
   const wireMin = f.uint('wireMin');
+  const number = Array.isArray(value) ? value[HELLO_FIELDS] : undefined;
+  const boundTo = (['session', 'tls'] as const).find((each) => numberOfBinding[each] === number);
   return {
     kind: 'hello',
     chainId: f.hash('chainId'),
@@ -117,6 +126,7 @@ function readHello(value: Parameters<typeof Fields.of>[0], problem: Problem): He
     role: f.uint('role', 2, 1) === 1 ? 'replica' : 'client',
     nonce: f.owned('nonce', 32),
     build: { wireMin, wireMax: f.uint('wireMax'), rules: f.uint('rules'), version: f.text('version', VERSION_PATTERN) },
+    ...(boundTo && { boundTo }),
   };
 }
 
@@ -154,8 +164,7 @@ export interface HandshakeOptions {
   readonly chainId: Hash;
   readonly epoch: Epoch;
   /**
-   * The current members, who may connect as replicas. Null accepts any responder, for an initiator that knows no current key. Such an
-   * initiator requests only epoch proofs, which it can verify (WIRE-35).
+   * The current members, who may connect as replicas. Null for a client, which names its node in `expected`.
    */
   readonly members: readonly Member[] | null;
   /** True if a key belonged to a member in an earlier epoch. Such a key is refused with its own code. Default: false. */
@@ -171,6 +180,8 @@ export interface HandshakeOptions {
   readonly nonce: Bytes;
   /** [NET-1] The TLS exporter of the connection, 32 bytes. If absent or null, the handshake is not bound to TLS. */
   readonly binding?: Bytes | null;
+  /** [WIRE-52] True if this client signs the session into its queries when there is no `binding`. Default: false. */
+  readonly bindsQueries?: boolean;
   /** The key that must answer, when dialling a specific replica. Null accepts any key that the rules allow. */
   readonly expected: Bytes | null;
 }
@@ -185,6 +196,8 @@ export interface Peer {
   readonly build: Build;
   /** The wire format of the connection. Null only in the refusal `handshake-version`. */
   readonly wire: number | null;
+  /** Null between replicas, and if the client binds nothing. */
+  readonly boundTo: BoundTo | null;
   /** The connection's unique id, equal at both ends: the transcript of the initiator's auth. */
   readonly session: Hash;
 }
@@ -207,8 +220,9 @@ export class Handshake {
 
   constructor(options: HandshakeOptions) {
     this.#options = options;
-    const { chainId, epoch, role, nonce, build = thisBuild } = options;
-    this.#hello = { kind: 'hello', build, chainId, epoch, role, nonce };
+    const { chainId, epoch, role, nonce, build = thisBuild, binding, bindsQueries } = options;
+    const boundTo = role === 'client' && (binding ? 'tls' : bindsQueries && 'session');
+    this.#hello = { kind: 'hello', build, chainId, epoch, role, nonce, ...(boundTo && { boundTo }) };
   }
 
   /** Returns the initiator's hello. A responder sends nothing until it receives a hello. */
@@ -257,13 +271,16 @@ export class Handshake {
     return equalBytes(claimed, this.#transcript(theirDirection)) ? undefined : 'handshake-transcript';
   }
 
-  #helloCame({ role, epoch, build }: Hello, { payload, sender }: Frame): HandshakeStep {
+  #helloCame(hello: Hello, { payload, sender }: Frame): HandshakeStep {
+    const { role, epoch, build } = hello;
     const member = memberWith(this.#options.members ?? [], sender);
     const replica = role === 'replica' && member !== undefined ? member.id : null;
     const wire = commonWire(this.#hello.build, build);
+    const client = [this.#hello, hello].find((each) => each.role === 'client');
+    const boundTo = (wire ?? 0) >= WIRE_BOUND ? (client?.boundTo ?? null) : null;
     // Copy the bytes, because they outlive the frame.
     this.#theirs = {
-      peer: { role, key: new Uint8Array(sender), replica, epoch, build, wire },
+      peer: { role, key: new Uint8Array(sender), replica, epoch, build, wire, boundTo },
       payload: new Uint8Array(payload),
     };
     this.#state = 'auth';
@@ -283,9 +300,9 @@ export class Handshake {
   }
 
   #transcript(direction: Direction): Hash {
-    const { crypto, chainId, key, side, binding = null } = this.#options;
+    const { crypto, chainId, key, side, role, binding = null } = this.#options;
     // This runs only after the peer's hello, so both values are known.
-    const theirKey = this.#theirs!.peer.key;
+    const { key: theirKey, role: theirRole, boundTo } = this.#theirs!.peer;
     const theirHello = this.#theirs!.payload;
     const ourHello = encodeHandshakePayload(this.#hello);
     const unbound = transcript(
@@ -295,7 +312,8 @@ export class Handshake {
         ? { chainId, initiatorKey: key, responderKey: theirKey, initiatorHello: ourHello, responderHello: theirHello }
         : { chainId, initiatorKey: theirKey, responderKey: key, initiatorHello: theirHello, responderHello: ourHello },
     );
-    return binding === null ? unbound : asHash(crypto.sha256(concat(unbound, binding)));
+    const signsTls = boundTo === 'tls' || (role === 'replica' && theirRole === 'replica');
+    return binding === null || !signsTls ? unbound : asHash(crypto.sha256(concat(unbound, binding)));
   }
 }
 

@@ -3,6 +3,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutWriter, pooledBytes } from '../base/layout.ts';
+import type { Peer } from './handshake.ts';
 import type { Message } from './payload.ts';
 
 /** [WIRE-18] Returns the payload itself. If it holds bundles, returns a layout of its content, with hashes in place of bundles and blocks. */
@@ -26,4 +27,15 @@ export function signedPart(message: Message, payload: Bytes): Bytes {
     default:
       return payload;
   }
+}
+
+/** Returns the bytes that the signature of a client's next query covers. Call it once for each query, in order. */
+export type SignedPart = (payload: Bytes) => Bytes;
+
+/** [WIRE-52] Begins the queries of a connection. If they are bound to the session, each signature is valid once, and only there. */
+export function signedPartsOf({ boundTo, session }: Peer): SignedPart {
+  if (boundTo !== 'session') return (payload) => payload;
+  let count = 0;
+  return (payload) =>
+    new LayoutWriter(32 + 8 + payload.length).bytes(session, 32).u64(count++).bytes(payload, payload.length).done();
 }

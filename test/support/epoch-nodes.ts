@@ -3,7 +3,8 @@
 
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
-import { type WebSocket, WebSocketServer } from 'ws';
+import type { WebSocket, WebSocketServer } from 'ws';
+import { bindingOf } from '../../client/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';
@@ -15,6 +16,7 @@ import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } fro
 import { Handshake, type HandshakeMessage, type Peer } from '../../protocol/wire/handshake.ts';
 import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import { type EpochWorld, sha256 } from './epoch-world.ts';
+import { tlsWebSocketServer } from './sockets.ts';
 
 export class EpochNode {
   readonly world: EpochWorld;
@@ -47,9 +49,9 @@ export class EpochNode {
   }
 
   async start(): Promise<this> {
-    const server = new WebSocketServer({ host: '127.0.0.1', port: this.#port, perMessageDeflate: false });
-    server.on('connection', (socket) => {
-      const door = new Door(socket, this);
+    const server = tlsWebSocketServer(this.#port);
+    server.on('connection', (socket, request) => {
+      const door = new Door(socket, this, bindingOf(request.socket));
       this.#doors.add(door);
       socket.on('close', () => this.#doors.delete(door));
     });
@@ -114,7 +116,7 @@ class Door {
   #stream: { next: number; to: number; headersOnly: boolean; credit: number } | null = null;
   readonly #waiting = new Set<Bytes>();
 
-  constructor(socket: WebSocket, node: EpochNode) {
+  constructor(socket: WebSocket, node: EpochNode, binding: Bytes | null) {
     this.#socket = socket;
     this.#node = node;
     const { world, key, known } = node;
@@ -132,6 +134,7 @@ class Door {
       role: 'replica',
       nonce: globalThis.crypto.getRandomValues(new Uint8Array(32)),
       expected: null,
+      binding,
     });
     this.#handshake.start();
     socket.on('message', (data) => this.#received(data as Buffer));

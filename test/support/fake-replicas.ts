@@ -2,8 +2,9 @@
 
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
-import { type WebSocket, WebSocketServer } from 'ws';
+import type { WebSocket, WebSocketServer } from 'ws';
 import { type Client, ClientError, type ClientOptions, connect, type FollowedBlock } from '../../client/index.ts';
+import { bindingOf } from '../../client/tls.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView, type ReplicaId } from '../../protocol/base/types.ts';
@@ -15,6 +16,7 @@ import { signingBytes } from '../../protocol/verify/verify.ts';
 import type * as door from '../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import { Handshake, type HandshakeMessage } from '../../protocol/wire/handshake.ts';
+import { tlsWebSocketServer } from './sockets.ts';
 import {
   block,
   bundle,
@@ -117,7 +119,7 @@ class Door {
   /** Stays connected, but sends nothing more. */
   silent = false;
 
-  constructor(socket: WebSocket, replica: Replica) {
+  constructor(socket: WebSocket, replica: Replica, binding: Bytes | null) {
     this.socket = socket;
     this.replica = replica;
     this.handshake = new Handshake({
@@ -132,6 +134,7 @@ class Door {
       key: replica.key.publicKey,
       nonce: globalThis.crypto.getRandomValues(new Uint8Array(32)),
       expected: null,
+      binding,
     });
     this.handshake.start();
     socket.on('message', (data) => this.#received(data as Buffer));
@@ -255,8 +258,8 @@ export class Replica {
   }
 
   async start(): Promise<void> {
-    const server = new WebSocketServer({ host: '127.0.0.1', port: this.#port, perMessageDeflate: false });
-    server.on('connection', (socket) => new Door(socket, this));
+    const server = tlsWebSocketServer(this.#port);
+    server.on('connection', (socket, request) => new Door(socket, this, bindingOf(request.socket)));
     await once(server, 'listening');
     this.#port = (server.address() as AddressInfo).port;
     this.#server = server;

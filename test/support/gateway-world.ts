@@ -406,6 +406,7 @@ export interface World {
 
 interface WorldOptions {
   readonly access?: Pick<Access, 'admit'>;
+  readonly mayRead?: GatewayOptions['mayRead'];
   readonly evidence?: EvidenceSource;
   /** The clock of the gateway and its budget. */
   readonly now?: () => number;
@@ -439,6 +440,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     meter: metrics,
     publicKey: () => self.publicKey,
     signStatement,
+    ...(options.mayRead && { mayRead: options.mayRead }),
     ...(options.now && { now: options.now }),
     ...(options.gateway && { limits: options.gateway }),
     ...(options.epochs && { epochs: options.epochs }),

@@ -5,13 +5,13 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { WebSocketServer } from 'ws';
 import { lookupUntil } from '../../client/lookup.ts';
 import { openWebSocket } from '../../client/socket.ts';
 import { fetchAnswer } from '../../daemon/cli/replica-http.ts';
 import { dial } from '../../daemon/transport/dial.ts';
 import { defaultOptions } from '../../daemon/transport/options.ts';
 import { nameServer, type Zone } from './name-server.ts';
+import { tlsWebSocketServer } from './sockets.ts';
 
 const zone: Zone = new Map([
   ['live.test', '127.0.0.1'],
@@ -46,11 +46,10 @@ assert.match(String(await find('nobody.test')), /ENOTFOUND|EAI_AGAIN/);
 
 configure('');
 const server = createServer((_, response) => response.end('{}')).listen(7000, '127.0.0.1');
-new WebSocketServer({ server });
-await once(server, 'listening');
+await Promise.all([once(server, 'listening'), once(tlsWebSocketServer(7001), 'listening')]);
 const open = (name: string) =>
   new Promise((resolve) =>
-    openWebSocket(`ws://${name}:7000`, { open: () => resolve('open'), message() {}, closed: resolve }),
+    openWebSocket(`ws://${name}:7001`, { open: () => resolve('open'), message() {}, closed: resolve }),
   );
 const get = (name: string) => fetchAnswer(`http://${name}:7000/`, 60_000);
 const dialPeer = (name: string) =>

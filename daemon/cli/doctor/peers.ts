@@ -41,12 +41,13 @@ export async function askMembers(config: NodeConfig, epochs: EpochChain, key: Se
     while (poller.report === null && poller.problem === 'silent' && performance.now() < end) await sleep(20);
     const { report, problem, aheadMs, build } = poller;
     poller.close();
+    // [AUTH-11] An older member of a closed chain refuses this reader, but can still work with this build.
+    const isRefused =
+      problem === 'read-refused' ||
+      (problem === 'handshake-version' && build !== null && commonWire(ownBuild(), build) !== null);
     return {
       name,
-      problem:
-        report || problem === 'read-refused'
-          ? null
-          : printable(`${url}: ${/\bE[A-Z_]{4,}/.exec(problem)?.[0] ?? problem}`),
+      problem: report || isRefused ? null : printable(`${url}: ${/\bE[A-Z_]{4,}/.exec(problem)?.[0] ?? problem}`),
       build,
       aheadMs,
     };
