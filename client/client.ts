@@ -286,7 +286,10 @@ export class Client {
    */
   follow(request: FollowRequest): FollowStream {
     if (this.#closed) throw closedError(this.epochs);
-    refuseUnknown(request, { from: true, to: true, headersOnly: true, after: true });
+    refuseUnknown(request, { from: true, to: true, headersOnly: true, after: true, source: true });
+    const { source } = request;
+    const sources = this.#sources.filter(({ name }) => source === undefined || name === source);
+    if (source !== undefined && sources.length === 0) throw new ClientError('option-invalid', { option: 'source' });
     if (this.#streams.size >= streamsMax) throw new ClientError('option-invalid', { option: 'follow', streamsMax });
     const stream = new FollowStream(
       {
@@ -295,8 +298,8 @@ export class Client {
         settings: this.#settings,
         crypto: this.#crypto,
         chain: this.#chain,
-        links: this.#links,
-        sources: this.#sources,
+        links: source === undefined ? this.#links : [],
+        sources,
         dial: ({ member, name, url, expected }, events) =>
           this.#link({ member, name, url, publicKey: expected }, events),
         outdated: (link) => this.#outdated(link),

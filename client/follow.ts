@@ -19,6 +19,8 @@ export interface FollowRequest {
   /** The last height wanted. If absent, the stream waits for new blocks forever. */
   readonly to?: number;
   readonly headersOnly?: boolean;
+  /** The name of one of the client's `sources`. The stream then reads from no other node. */
+  readonly source?: string;
   /** The caller's last block, which makes `from` optional: the stream continues it, or ends with `history-fork`. */
   readonly after?: { readonly height: number; readonly hash: Uint8Array; readonly epoch?: TrustedHead['epoch'] };
 }
@@ -372,7 +374,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
           return;
         }
         this.#prunedAnswers += 1;
-        if (this.#oldest && this.#chain.began === false && this.#prunedAnswers <= prunedAnswersMax) {
+        if (this.#oldest && !this.#chain.began && this.#prunedAnswers <= prunedAnswersMax && !this.#isOffered(lowest)) {
           this.#chain.skipTo(lowest);
           this.#credit = 0;
           this.#ask();
@@ -382,6 +384,13 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
         this.#leave(code, 'keep');
         return;
     }
+  }
+
+  /** True if a node that was not tried yet offers a block below this height. One node's claim must not make the stream skip that block. */
+  #isOffered(below: Height): boolean {
+    const { links, sources } = this.#world;
+    const others = [...links, ...sources].filter((link) => link !== this.#sourceLink && !this.#avoided.has(link.id));
+    return others.some(({ open, claim }) => open && claim !== null && claim.lowest < below);
   }
 
   #finish(end: ClientError | 'done'): void {

@@ -9,6 +9,7 @@ import { SecretKey } from '../keys/keypair.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { quorumsOf } from '../protocol/base/modes.ts';
 import type { Epoch, ReplicaId } from '../protocol/base/types.ts';
+import { contiguousFrom } from '../protocol/chain/gaps.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../protocol/chain/log-records.ts';
 import type { EpochEnd } from '../protocol/core.ts';
@@ -33,6 +34,7 @@ import { EpochScout, knownAddresses } from './epochs/epoch-scout.ts';
 import { addEpoch, EpochOver, keepEpochs, writeEpochs } from './epochs/epochs.ts';
 import { forkedHistory, unknownRules } from './epochs/history-error.ts';
 import { guardOf, type OwnKey, openLatestGuard, openSpare, placeIn, readingKey } from './epochs/node-keys.ts';
+import { startBackfill } from './epochs/observe.ts';
 import { openNodeLog } from './epochs/own-log.ts';
 import { EvidenceBook } from './evidence/evidence.ts';
 import type { Logger, PeerTransport, ReplicaPort } from './ports.ts';
@@ -197,6 +199,7 @@ export class MemberNode {
         'in quarantine: what this key has signed is not known, so it votes for nothing until the others have gone on far enough',
       );
     this.#run.replica.start(this.#peers);
+    resources.use(startBackfill(this.#parts));
     const position = { chain: toHex(first.chainId), epoch: this.#run.own.epoch, height: this.#replica.head().height };
     logger.info({ ...this.#services.addresses, member: config.member, ...position }, 'started');
   }
@@ -287,7 +290,9 @@ export class MemberNode {
     );
     const connected = numbersIn(own, this.#run, this.#services.transport.connectedPeers());
     const from =
-      log === null ? { log, inherited: { ledger, lowest: this.#parts.log.lowest }, connected } : { log, connected };
+      log === null
+        ? { log, inherited: { ledger, lowest: contiguousFrom(this.#parts.log) }, connected }
+        : { log, connected };
     this.#newest = beginEpochRun(this.#parts, { own, from, guard, marks: marksIn(guard, own.epoch), self });
     return { run: this.#newest, guard, foreseen: connected };
   }

@@ -94,6 +94,7 @@ export const seriesTable = {
   // Disk.
   synod_log_write_seconds: { type: 'histogram', help: 'One synced write of the log.', buckets: fastSeconds },
   synod_log_write_bytes: { type: 'histogram', help: 'Bytes of one synced write of the log.', buckets: bytes },
+  synod_log_missing_blocks: { type: 'gauge', help: 'Blocks in gaps of the log, which the retention asks for.' },
   synod_log_lowest_height: { type: 'gauge', help: 'Lowest decided block that is still kept.' },
   synod_log_bytes: { type: 'gauge', help: 'Bytes that the log takes on disk.' },
   synod_disk_free_bytes: { type: 'gauge', help: 'Free bytes on the volume of the data directory.' },

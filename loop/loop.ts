@@ -7,6 +7,7 @@
 
 import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { contiguousFrom, type Extent } from '../protocol/chain/gaps.ts';
 import type { Core, Input, Ready, Stall } from '../protocol/core.ts';
 import { type Proven, type Witness, withProofs } from '../protocol/engine/crash-proof.ts';
 import type { Arrived, PeerInbox } from './inbox.ts';
@@ -15,7 +16,7 @@ import { LOOP_LIMITS } from './limits.ts';
 export interface LoopParts<Frame> {
   readonly self: ReplicaId;
   readonly inbox: PeerInbox<Frame>;
-  readonly log: { readonly lowest: Height };
+  readonly log: Extent;
   /** [CFT-PR-1] In crash-fault mode: the proof of a block is this replica's signature. */
   readonly witness?: Witness | undefined;
   /** [STALL-5] How far the wall clock is ahead of the clock of the turns, in milliseconds. */
@@ -112,8 +113,8 @@ export class Loop<Frame> {
     this.#bundles = 0;
     this.#bundleBytes = 0;
     inbox.take(inputs);
-    if (log.lowest !== this.#lowest) {
-      this.#lowest = log.lowest;
+    if (contiguousFrom(log) !== this.#lowest) {
+      this.#lowest = contiguousFrom(log);
       inputs.push({ type: 'retained', lowest: this.#lowest });
     }
     if ((this.#parts.isDiskLow?.() ?? false) !== this.#isDiskLow) {

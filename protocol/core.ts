@@ -95,7 +95,7 @@ export type Input =
   | { readonly type: 'connected'; readonly peer: ReplicaId }
   /** The connection has closed. This is only a hint, never a reason to distrust the peer. */
   | { readonly type: 'disconnected'; readonly peer: ReplicaId }
-  /** The lowest decided height that the log still serves. The core reports it in status messages. */
+  /** The height from which the log serves every decided block. The core reports it in status messages. */
   | { readonly type: 'retained'; readonly lowest: Height }
   /** Whether this replica's disk is nearly full. The core reports it in status messages. */
   | { readonly type: 'disk'; readonly isLow: boolean }

@@ -5,6 +5,7 @@ import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import type { ServedLog } from '../loop/server.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { asHash, asHeight, type Hash, type Height, type View } from '../protocol/base/types.ts';
+import { contiguousFrom, type Gap, nextHeld, withGap, without } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/chain/log-records.ts';
 import { STATE_CHUNKS } from '../protocol/engine/ledger.ts';
 
@@ -41,8 +42,8 @@ export class SimDisk {
   readonly chunks = new Map<number, { readonly height: number; readonly bytes: Bytes }[]>();
   readonly checkpoints = new Map<number, StoredCheckpoint>();
   hardState: Bytes | null = null;
-  /** The lowest decided height that is still here. */
-  lowest = asHeight(1);
+  /** [LOG-10] The heights that checkpoints from peers have skipped. The simulator never fills them. */
+  gaps: readonly Gap[] = [];
   /** Blocks below head - retain are forgotten once a stable checkpoint lies above them. */
   retain = Number.POSITIVE_INFINITY;
   /** Batches written; the position that the guard remembers. */
@@ -50,6 +51,8 @@ export class SimDisk {
   /** [LOG-3] Writes below this one may be forgotten. A guard that depends on one of them cannot start. */
   floor = 0;
   #head = asHeight(0);
+  /** Retention has deleted everything below this height. */
+  #trimmed = 1;
   /** The newest two stable checkpoints. Only their state is complete. */
   #stable = 0;
   #previousStable = 0;
@@ -70,7 +73,8 @@ export class SimDisk {
     refill(this.chunks, other.chunks, (versions) => [...versions]);
     refill(this.checkpoints, other.checkpoints);
     this.hardState = other.hardState;
-    this.lowest = other.lowest;
+    this.gaps = other.gaps;
+    this.#trimmed = other.#trimmed;
     this.writes = other.writes;
     this.floor = other.floor;
     this.#head = other.#head;
@@ -80,6 +84,11 @@ export class SimDisk {
 
   get head(): Height {
     return this.#head;
+  }
+
+  /** The lowest decided height that is still here. */
+  get lowest(): Height {
+    return nextHeld({ lowest: this.#trimmed, gaps: this.gaps }, 1);
   }
 
   get stable(): number {
@@ -156,13 +165,12 @@ export class SimDisk {
         if (record.certificate !== null) this.#becameStable(record.height);
         return;
       case 'reset-to-checkpoint':
-        for (const height of [...this.decided.keys()]) if (height <= record.height) this.#forget(height);
+        assert(record.height > this.#head, 'a checkpoint from peers lies above the head');
+        this.#apply({ type: 'forget-accepted', height: record.height });
         this.checkpoints.set(record.height, record);
-        this.lowest = asHeight(record.height + 1);
-        this.#head = asHeight(Math.max(this.#head, record.height));
-        for (const height of [...this.accepted.keys()]) if (height <= record.height) this.accepted.delete(height);
-        for (const height of [...this.#blocks.keys()]) if (height <= record.height) this.#blocks.delete(height);
-        // LOG-10: chunks included; those of the new state were written before.
+        this.gaps = withGap(this.gaps, { from: this.#head + 1, to: record.height });
+        this.#head = record.height;
+        // LOG-10: the chunks of the new state were written before.
         for (const [chunk, versions] of this.chunks)
           this.chunks.set(
             chunk,
@@ -191,12 +199,11 @@ export class SimDisk {
   /** LOG-8, all at once. */
   #trim(): void {
     const below = Math.min(this.#stable, this.#head - this.retain + 1);
-    for (; this.lowest < below; this.lowest = asHeight(this.lowest + 1)) this.#forget(this.lowest);
-  }
-
-  #forget(height: number): void {
-    this.decided.delete(height);
-    this.#blocks.delete(height);
+    for (; this.#trimmed < below; this.#trimmed++) {
+      this.decided.delete(this.#trimmed);
+      this.#blocks.delete(this.#trimmed);
+    }
+    this.gaps = without(this.gaps, { from: 0, to: below - 1 });
   }
 
   block(height: number, hash: Hash): BlockBytes | undefined {
@@ -297,7 +304,7 @@ export class SimDisk {
         view,
         bytes: this.block(height, hash)!, // written before it was accepted
       })),
-      lowest: this.lowest,
+      lowest: contiguousFrom(this),
     };
   }
 }

@@ -7,6 +7,7 @@ import { native } from '../crypto/native.ts';
 import { assert } from '../protocol/base/assert.ts';
 import type { Hash, Height } from '../protocol/base/types.ts';
 import { decodeHeader } from '../protocol/chain/block.ts';
+import { contiguousFrom } from '../protocol/chain/gaps.ts';
 import type { LogPosition, LogRecord, RecoveredLog } from '../protocol/chain/log-records.ts';
 import { isPlaced } from '../protocol/verify/place.ts';
 import { type LogStore, openLogStore } from '../storage/log-store.ts';
@@ -102,10 +103,10 @@ class RealLog {
     if (position !== undefined) this.store.moveFloor(position);
   }
 
-  /** [LOG-15] Throws unless the log proves that its oldest block is an ancestor of its head. */
+  /** [LOG-15] Throws unless the log proves that its first block above all gaps is an ancestor of its head. */
   async provePlace(): Promise<void> {
     const { store } = this;
-    const { lowest, head } = store;
+    const [lowest, head] = [contiguousFrom(store), store.head];
     if (lowest >= head) return;
     const [block, end] = [await store.readDecided(lowest), await store.readDecided(head)];
     assert(block !== undefined && end !== undefined, 'the log holds its oldest block and its head');

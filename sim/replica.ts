@@ -13,6 +13,7 @@ import { assert } from '../protocol/base/assert.ts';
 import { undecidedMax } from '../protocol/base/bounds.ts';
 import { isByzantine } from '../protocol/base/modes.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
+import { contiguousFrom } from '../protocol/chain/gaps.ts';
 import { storedParameters } from '../protocol/chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../protocol/chain/log-records.ts';
 import type { Core, EpochEnd, Input } from '../protocol/core.ts';
@@ -447,7 +448,7 @@ export class SimReplica {
     if (this.world.strikes(this, 'epoch-ended')) return;
     const ledger = this.core?.successor ?? null;
     const { bundles, frames } = this.#loop!.leave(); // it has ended, and did not crash
-    this.boot(ledger === null ? null : { ledger, lowest: this.disk.lowest }, endsQuarantine);
+    this.boot(ledger === null ? null : { ledger, lowest: contiguousFrom(this.disk) }, endsQuarantine);
     for (const bundle of [...waiting, ...bundles])
       if (fits(bundle, this.epoch.parameters)) this.input({ type: 'bundle', bundle });
     this.world.began(this);

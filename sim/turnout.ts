@@ -1,5 +1,6 @@
 // Compares the turnout that replicas report with the actual votes (WHY-8). `synod why` uses it to count how many more members may fail.
 
+import { contiguousFrom } from '../protocol/chain/gaps.ts';
 import type { Explanation } from '../protocol/explanation.ts';
 import type { Cluster } from './cluster.ts';
 import { fail } from './failure.ts';
@@ -16,7 +17,7 @@ const KNOWN_MS_MAX = 30_000;
 export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
   // If logs keep fewer blocks than are decided during a state transfer, a replica goes from one transfer to the next, and cannot vote.
   const isServed = (id: number) =>
-    sound.some((other) => other !== id && cluster.nodes[other]!.disk.lowest <= cluster.height(id) + 1);
+    sound.some((other) => other !== id && contiguousFrom(cluster.nodes[other]!.disk) <= cluster.height(id) + 1);
   const explained = () =>
     sound.filter(isServed).flatMap((id) => {
       const { core, epoch } = cluster.nodes[id]!;

@@ -4,6 +4,7 @@ import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { assert, unreachable } from '../protocol/base/assert.ts';
 import { asHeight } from '../protocol/base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader, type Sha256 } from '../protocol/chain/block.ts';
+import { lacks, withGap } from '../protocol/chain/gaps.ts';
 import type { LogRecord, StoredBlock } from '../protocol/chain/log-records.ts';
 import { Batch } from './batch.ts';
 import type { KeyValueStore } from './kv.ts';
@@ -15,10 +16,8 @@ import {
   decodeDecided,
   decodeHeaderRecord,
   encodeAccepted,
-  encodeBounds,
   encodeCheckpoint,
   keys,
-  unseal,
 } from './layout.ts';
 import { addChunkVersion, type LogState, retireChunks } from './state.ts';
 
@@ -36,8 +35,6 @@ export interface Applied {
   readonly decided: readonly (Omit<StoredBlock, 'bytes'> & { readonly header: Bytes; readonly body: Bytes | null })[];
   /** Blocks decided earlier whose own certificate came now. */
   readonly certified: ReadonlyMap<number, Bytes>;
-  /** The height of a checkpoint from peers that replaced the log, if the blocks above did not link to it. */
-  readonly cutAbove: number | null;
 }
 
 type Of<T extends LogRecord['type']> = Extract<LogRecord, { type: T }>;
@@ -58,7 +55,6 @@ class Run {
   /** Only the last of several in one batch is written. */
   #hardState: Bytes | null = null;
   readonly #accepted = new Map<number, Of<'accepted'>>();
-  #cutAbove: number | null = null;
 
   constructor(context: ApplyContext) {
     this.#context = context;
@@ -84,7 +80,7 @@ class Run {
       case 'checkpoint':
         return await this.#checkpoint(record);
       case 'reset-to-checkpoint':
-        return await this.#reset(record);
+        return this.#reset(record);
       case 'log-tree':
         return this.#batch.put(keys.tree(record.height), ...record.hashes);
       default:
@@ -110,7 +106,6 @@ class Run {
       batch: this.#batch,
       decided: [...this.#decided.values()],
       certified: this.#certified,
-      cutAbove: this.#cutAbove,
     };
   }
 
@@ -150,7 +145,7 @@ class Run {
 
   /** Handles a repeated decision, which may now bring its own certificate. A different block would be a fork. */
   async #decidedAgain({ height, hash, certificate }: Of<'decided'>): Promise<void> {
-    if (height < this.#state.bounds.lowest) return;
+    if (lacks(this.#state.bounds, height)) return;
     const known = this.#decided.get(height) ?? (await this.#readDecided(height));
     assert(known !== undefined && equalBytes(known.hash, hash), `a decided block never changes: ${height}`);
     if (certificate === null || known.certificate !== null) return;
@@ -193,68 +188,24 @@ class Run {
     retireChunks(state);
   }
 
-  /** [LOG-10] Restarts the log from a checkpoint of the peers. Decided blocks above the checkpoint stay only if they link to it. */
-  async #reset({ height, header, place, certificate }: Of<'reset-to-checkpoint'>): Promise<void> {
+  /** [LOG-10] Moves the head up to a checkpoint of the peers. Every decided block stays, and the heights in between become a gap. */
+  #reset({ height, header, place, certificate }: Of<'reset-to-checkpoint'>): void {
     const state = this.#state;
     assert(this.#header(header, height) !== undefined, 'a checkpoint of this chain and of its height');
-    assert(height + 1 >= state.bounds.lowest, `no way back below the lowest block: ${height}`);
-    const hash = blockHash(this.#context.sha256, header);
-    const above = height < state.head ? await this.#decidedHeader(height + 1) : null;
-    const parent = above === null ? undefined : this.#header(above, height + 1)?.parent;
-    if (parent === undefined || !equalBytes(parent, hash)) {
-      await this.#cutDecidedAbove(height);
-      state.head = height;
-      state.headHash = hash;
-      this.#cutAbove = height;
-    }
-    for (const known of [...this.#decided.keys()]) if (known <= height) this.#decided.delete(known);
-    await this.#drop(keys.start('tree'), keys.tree(height));
-    state.pending.dropTo(height);
-    state.bounds = { ...state.bounds, lowest: height + 1, chunkFloor: height };
-    this.#batch.put(keys.bounds, encodeBounds(state.bounds));
+    assert(height > state.head, `a checkpoint from peers lies above the head: ${height}`);
+    this.#forgetAccepted(height);
+    const gaps = withGap(state.bounds.gaps, { from: state.head + 1, to: height });
+    state.bounds = { ...state.bounds, gaps, chunkFloor: height };
+    state.head = height;
+    state.headHash = blockHash(this.#context.sha256, header);
+    this.#batch.putBounds(state.bounds);
     this.#batch.put(keys.checkpoint(height), encodeCheckpoint({ header, place, certificate }));
-    if (height > state.stable || this.#cutAbove !== null) {
-      state.stable = height;
-      state.stableSequence = state.position.sequence + 1;
-    }
-    // A recovery must not use anything older: the earlier versions belong to the replaced log.
+    state.stable = height;
+    state.stableSequence = state.position.sequence + 1;
+    // A recovery must not use anything older: the earlier versions belong to the replaced state.
     state.previousStable = 0;
     state.previousStableSequence = 0;
     retireChunks(state);
-  }
-
-  /** Rare, and unbounded on purpose: all blocks that do not link must be deleted in this batch. */
-  async #cutDecidedAbove(height: number): Promise<void> {
-    const state = this.#state;
-    for (let above = height + 1; above <= state.head; above++) {
-      const record = this.#decided.get(above) ?? (await this.#readDecided(above));
-      const header = await this.#decidedHeader(above);
-      if (record !== undefined && header !== null) this.#dropBlock(above, { hash: record.hash, header });
-      this.#batch.del(keys.decided(above));
-      const list = await this.#context.kv.get(keys.bundles(above));
-      if (list !== undefined) {
-        const digests = unseal(keys.bundles(above), list);
-        for (let at = 0; at < digests.length; at += 32) {
-          this.#batch.delUnlisted(keys.bundle(digests.subarray(at, at + 32)));
-        }
-      }
-      this.#batch.del(keys.bundles(above));
-      this.#decided.delete(above);
-    }
-    await this.#drop(keys.checkpoint(height + 1), keys.end('checkpoint'));
-    await this.#drop(keys.tree(height + 1), keys.end('tree'));
-    for (const [chunk, versions] of state.chunkVersions) {
-      for (const version of versions.filter((v) => v > height)) this.#batch.del(keys.chunk(chunk, version));
-      state.chunkVersions.set(
-        chunk,
-        versions.filter((v) => v <= height),
-      );
-    }
-  }
-
-  /** Deletes all stored keys in this range. */
-  async #drop(gte: Bytes, lt: Bytes): Promise<void> {
-    for await (const { key } of this.#context.kv.range({ gte, lt, values: false })) this.#batch.del(key);
   }
 
   /** Deletes the header, and also the body unless its hash is `kept`. */
@@ -276,7 +227,7 @@ class Run {
   async #decidedHeader(height: number): Promise<Bytes | null> {
     const inBatch = this.#decided.get(height);
     if (inBatch !== undefined) return inBatch.header;
-    if (height > this.#state.head || height < this.#state.bounds.lowest) return null;
+    if (height > this.#state.head || lacks(this.#state.bounds, height)) return null;
     const record = await this.#readDecided(height);
     if (record === undefined) return null;
     const key = keys.header(height, record.hash);

@@ -3,7 +3,18 @@
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import type { JournalItem } from './journal.ts';
 import type { KvOp } from './kv.ts';
-import { checksum, column, encodeHeaderRecord, encodeHeight, type HeaderRecord, keys, seal } from './layout.ts';
+import {
+  type Bounds,
+  checksum,
+  column,
+  encodeBounds,
+  encodeGaps,
+  encodeHeaderRecord,
+  encodeHeight,
+  type HeaderRecord,
+  keys,
+  seal,
+} from './layout.ts';
 
 export class Batch {
   readonly ops: KvOp[] = [];
@@ -48,6 +59,12 @@ export class Batch {
       view.setUint32(at + 41, checksum(slab.subarray(at, at + 41)));
       this.ops.push({ type: 'put', key: slab.subarray(at, at + 33), value: slab.subarray(at + 33, at + row) });
     }
+  }
+
+  putBounds(bounds: Bounds): void {
+    if (bounds.gaps.length === 0) this.del(keys.gaps);
+    else this.put(keys.gaps, encodeGaps(bounds));
+    this.put(keys.bounds, encodeBounds(bounds));
   }
 
   del(key: Bytes): void {

@@ -129,8 +129,9 @@ class BulkStore implements KeyValueStore {
   }
 
   async reclaim(gte: Bytes, lt: Bytes): Promise<void> {
-    await this.#engine.reclaim(gte, lt);
+    // The files go first, because a compaction needs free space.
     await this.#underWay.track(() => this.#dropFiles());
+    await this.#engine.reclaim(gte, lt);
   }
 
   sizeBytes(): Promise<number> {

@@ -6,6 +6,7 @@ import { assert } from '../protocol/base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
 import { asHash, asHeight, asView, type Hash, type Height, type View } from '../protocol/base/types.ts';
 import { decodeHeader, HEADER_BYTES } from '../protocol/chain/block.ts';
+import { contiguousFrom, type Extent } from '../protocol/chain/gaps.ts';
 import { crc32 } from './checksum.ts';
 import { StorageError } from './errors.ts';
 
@@ -19,6 +20,7 @@ export const column = {
   meta: 0x01,
   hardState: 0x02,
   bounds: 0x03,
+  gaps: 0x04,
   accepted: 0x10,
   decided: 0x11,
   checkpoint: 0x12,
@@ -41,6 +43,7 @@ export const keys = {
   meta: Uint8Array.of(column.meta),
   hardState: Uint8Array.of(column.hardState),
   bounds: Uint8Array.of(column.bounds),
+  gaps: Uint8Array.of(column.gaps),
   accepted: (height: number): Bytes => numbered(column.accepted, height),
   decided: (height: number): Bytes => numbered(column.decided, height),
   checkpoint: (height: number): Bytes => numbered(column.checkpoint, height),
@@ -52,8 +55,8 @@ export const keys = {
   body: (height: number, bodyHash: Bytes): Bytes => concat(numbered(column.body, height), bodyHash),
   bundle: (digest: Bytes): Bytes => concat(Uint8Array.of(column.bundle), digest),
   chunk: (chunk: number, height: number): Bytes => new LayoutWriter(13).u8(column.chunk).u32(chunk).u64(height).done(),
-  /** Lower end of a height's keys in the header or the body column, whatever the hash. */
-  at: (name: 'header' | 'body', height: number): Bytes => numbered(column[name], height),
+  /** Lower end of a height's keys in a column, whatever the hash. */
+  at: (name: 'header' | 'body' | 'decided' | 'bundles', height: number): Bytes => numbered(column[name], height),
   /** First key of a column; the first key after it is the start of the next byte. */
   start: (name: Column): Bytes => Uint8Array.of(column[name]),
   end: (name: Column): Bytes => Uint8Array.of(column[name] + 1),
@@ -80,7 +83,7 @@ export function placeOf(key: Bytes): KeyPlace | undefined {
   const kind = key.length === 0 ? undefined : columnNames.get(key[0]!);
   if (kind === undefined) return undefined;
   const none = { kind, number: -1, chunk: -1, hash: key.subarray(key.length) };
-  if (kind === 'meta' || kind === 'hardState' || kind === 'bounds') return key.length === 1 ? none : undefined;
+  if (['meta', 'hardState', 'bounds', 'gaps'].includes(kind)) return key.length === 1 ? none : undefined;
   if (kind === 'bundle') return key.length === 33 ? { ...none, hash: key.subarray(1) } : undefined;
   const reader = new LayoutReader(key);
   reader.u8();
@@ -220,7 +223,7 @@ export function decodeCheckpoint(key: Bytes, value: Bytes): CheckpointRecord {
 }
 
 /** The lower bounds of the log. */
-export interface Bounds {
+export interface Bounds extends Extent {
   /** Nothing below this height exists any more for a reader. */
   readonly lowest: number;
   /** Everything below this height is deleted; between it and `lowest` the deletion is still under way. */
@@ -229,15 +232,37 @@ export interface Bounds {
   readonly chunkFloor: number;
 }
 
+/** [LOG-19] Describes only the blocks above the last gap, so that release 0.1.0 neither reads nor deletes the older ones. */
 export function encodeBounds(bounds: Bounds): Bytes {
-  return new LayoutWriter(24).u64(bounds.lowest).u64(bounds.purged).u64(bounds.chunkFloor).done();
+  const lowest = contiguousFrom(bounds);
+  const purged = bounds.gaps.length === 0 ? bounds.purged : lowest;
+  return new LayoutWriter(24).u64(lowest).u64(purged).u64(bounds.chunkFloor).done();
 }
 
-export function decodeBounds(value: Bytes): Bounds {
+export function encodeGaps({ lowest, purged, gaps }: Bounds): Bytes {
+  const out = new LayoutWriter(16 + 16 * gaps.length).u64(lowest).u64(purged);
+  for (const { from, to } of gaps) out.u64(from).u64(to);
+  return out.done();
+}
+
+export function decodeBounds(value: Bytes, gapsValue: Bytes | undefined): Bounds {
   const payload = unseal(keys.bounds, value);
   if (payload.length !== 24) throw damaged(keys.bounds, 'length');
   const reader = new LayoutReader(payload);
-  return { lowest: reader.u64(), purged: reader.u64(), chunkFloor: reader.u64() };
+  const bounds = { lowest: reader.u64(), purged: reader.u64(), chunkFloor: reader.u64(), gaps: [] };
+  if (gapsValue === undefined) return bounds;
+  const older = decodeGaps(gapsValue);
+  // [LOG-19] If the two differ, release 0.1.0 has deleted blocks above the gaps, and some headers below them. Finish that deletion.
+  return contiguousFrom(older) === bounds.lowest ? { ...bounds, ...older } : { ...bounds, purged: older.purged };
+}
+
+function decodeGaps(value: Bytes): Omit<Bounds, 'chunkFloor'> {
+  const payload = unseal(keys.gaps, value);
+  if (payload.length < 32 || payload.length % 16 !== 0) throw damaged(keys.gaps, 'length');
+  const reader = new LayoutReader(payload);
+  const [lowest, purged] = [reader.u64(), reader.u64()];
+  const gaps = Array.from({ length: payload.length / 16 - 1 }, () => ({ from: reader.u64(), to: reader.u64() }));
+  return { lowest, purged, gaps };
 }
 
 export function encodeHeight(height: number): Bytes {

@@ -7,14 +7,16 @@ import type { Roots } from '../crypto/sparse-tree.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import type { Place } from '../protocol/chain/block.ts';
+import { type Gap, lacks, nextHeld, without } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/chain/log-records.ts';
 import { type Applied, applyRecords } from './apply.ts';
-import type { Batch } from './batch.ts';
+import { Batch } from './batch.ts';
 import { StorageError } from './errors.ts';
+import { addFilled, type FilledBlock, isLinked } from './fill.ts';
 import { encodeEntry, entryHash } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
-import { damaged, decodeCheckpoint, decodeHeight, encodeBounds, keys, seal, unseal } from './layout.ts';
-import { readPlace, readTile, type Tile, type TileRead } from './log-tree.ts';
+import { damaged, decodeCheckpoint, decodeHeight, keys, seal, unseal } from './layout.ts';
+import { frontiersWith, readPlace, readTile, type Tile, type TileRead } from './log-tree.ts';
 import type { CheckpointRead, LogOptions, LogStore } from './port.ts';
 import { type DecidedRange, type DecidedRangeQuery, readBlock, readDecided, readDecidedRange } from './reader.ts';
 import { RecentBlocks } from './recent.ts';
@@ -57,20 +59,33 @@ class Log implements LogStore {
   readonly #state: LogState;
   readonly #recent: RecentBlocks;
   /** The state that readers see. It follows the writer's state when a batch is durable; `lowest` and the floors move earlier. */
-  readonly #view: { lowest: number; head: number; stable: number; previousStable: number; chunkFloor: number };
+  readonly #view: {
+    lowest: number;
+    gaps: readonly Gap[];
+    head: number;
+    stable: number;
+    previousStable: number;
+    chunkFloor: number;
+  };
   /** Cached subtree roots of the log tree. */
-  #roots: Roots = new BoundedCache(rootsMax);
+  readonly #roots: Roots = new BoundedCache(rootsMax);
   #position: LogPosition;
   #floor: number;
   #retainMin = 0;
   #retainFrom: number | undefined;
   #retainMax = Number.POSITIVE_INFINITY;
-  #writing: Promise<unknown> | undefined;
+  #isWriting = false;
+  /** Resolves when the last batch has ended. The batches of `write`, `fill` and `prune` take turns. */
+  #turn: Promise<unknown> = Promise.resolve();
+  #turns = 0;
   #failure: unknown;
   #failed = false;
   #closing: Promise<void> | undefined;
   #housekeeping: Promise<void> | undefined;
   #purge: Purge | undefined;
+  /** Counts the fills, because each makes a planned deletion incomplete. */
+  #fills = 0;
+  /** Begins at 0, because an earlier process may have left deleted blocks on the disk. */
   #unreclaimed = { from: 0, bytes: 0 };
 
   constructor(kv: KeyValueStore, options: LogOptions, state: LogState, recent: RecentBlocks) {
@@ -82,8 +97,14 @@ class Log implements LogStore {
     // Sequence 0 means that no signature depends on this log, so no floor limits the trimming of the journal.
     this.#floor = options.floor?.sequence || Number.POSITIVE_INFINITY;
     const { head, stable, previousStable, bounds } = state;
-    this.#view = { lowest: bounds.lowest, head, stable, previousStable, chunkFloor: bounds.chunkFloor };
-    this.#unreclaimed.from = bounds.purged;
+    this.#view = {
+      lowest: bounds.lowest,
+      gaps: bounds.gaps,
+      head,
+      stable,
+      previousStable,
+      chunkFloor: bounds.chunkFloor,
+    };
     this.#keepHouse();
   }
 
@@ -96,25 +117,79 @@ class Log implements LogStore {
   }
 
   get lowest(): Height {
-    return asHeight(Math.min(this.#view.lowest, this.#view.head + 1));
+    return nextHeld(this.#view, 1);
+  }
+
+  get gaps(): readonly Gap[] {
+    return this.#view.gaps;
   }
 
   async write(records: readonly LogRecord[]): Promise<LogPosition> {
     this.#assertUsable();
-    assert(this.#writing === undefined, 'one write in flight at a time');
+    assert(!this.#isWriting, 'one write in flight at a time');
     if (records.length === 0) return this.#position;
-    const writing = this.#write(records);
-    this.#writing = writing;
+    this.#isWriting = true;
     try {
-      return await writing;
-    } catch (error) {
-      // [LOG-12] The first failure is final.
-      this.#failed = true;
-      this.#failure = error;
-      throw error;
+      return await this.#inTurn(() => this.#write(records));
     } finally {
-      this.#writing = undefined;
+      this.#isWriting = false;
     }
+  }
+
+  async fill(blocks: readonly FilledBlock[]): Promise<boolean> {
+    this.#assertUsable();
+    if (!(await isLinked(this.#reader(), blocks))) return false;
+    const frontiers = await frontiersWith(this.#reader(), blocks);
+    this.#assertUsable();
+    await this.#inTurn(async () => {
+      const batch = new Batch();
+      this.#addPurge(batch);
+      for (const { size, hashes } of frontiers) batch.put(keys.tree(size), ...hashes);
+      addFilled(batch, this.#state, blocks);
+      await this.#commit(batch);
+      this.#fills += 1;
+      this.#purge = undefined;
+      this.#keepHouse();
+    });
+    return true;
+  }
+
+  async prune(): Promise<void> {
+    for (;;) {
+      await this.#housekeeping;
+      this.#assertUsable();
+      if (this.#state.bounds.purged >= lowestWanted(this.#state, this.#retain)) return;
+      if (this.#purge === undefined) await this.#planPurge();
+      this.#assertUsable();
+      await this.#inTurn(() => this.#write([]));
+    }
+  }
+
+  async reclaim(): Promise<void> {
+    await this.#housekeeping;
+    this.#assertUsable();
+    if (this.#unreclaimed.from < this.#state.bounds.purged)
+      await this.#reclaim(['body', 'decided', 'header', 'bundles']);
+  }
+
+  /** Runs the batch after the earlier ones, and at once if there are none. */
+  #inTurn<Result>(batch: () => Promise<Result>): Promise<Result> {
+    const run = async (): Promise<Result> => {
+      try {
+        if (this.#failed) throw this.#failure;
+        return await batch();
+      } catch (error) {
+        // [LOG-12] The first failure is final.
+        this.#failed = true;
+        this.#failure = error;
+        throw error;
+      } finally {
+        this.#turns -= 1;
+      }
+    };
+    const result = this.#turns++ === 0 ? run() : this.#turn.then(run);
+    this.#turn = result.catch(() => undefined);
+    return result;
   }
 
   moveFloor(floor: LogPosition): void {
@@ -145,11 +220,12 @@ class Log implements LogStore {
 
   async recover(): Promise<RecoveredLog> {
     this.#assertUsable();
-    assert(this.#writing === undefined, 'no write in flight');
-    // This process has written or checked every batch, so it need not read the journal.
-    const journal = { position: this.#position, first: this.#state.journalFirst, latest: new Map() };
-    const { recovered } = await load(this.#kv, this.#options, { journal, recent: this.#recent });
-    return recovered;
+    assert(!this.#isWriting, 'no write in flight');
+    return await this.#inTurn(async () => {
+      // This process has written or checked every batch, so it need not read the journal.
+      const journal = { position: this.#position, first: this.#state.journalFirst, latest: new Map() };
+      return (await load(this.#kv, this.#options, { journal, recent: this.#recent })).recovered;
+    });
   }
 
   async readDecided(height: Height): Promise<StoredBlock | undefined> {
@@ -183,7 +259,7 @@ class Log implements LogStore {
     const value = await this.#kv.get(key);
     if (value === undefined) return undefined;
     const height = decodeHeight(key, value);
-    return height < this.#view.lowest || height > this.#view.head ? undefined : height;
+    return lacks(this.#view, height) || height > this.#view.head ? undefined : height;
   }
 
   async readCheckpoint(height?: Height): Promise<CheckpointRead | undefined> {
@@ -215,7 +291,7 @@ class Log implements LogStore {
 
   close(): Promise<void> {
     this.#closing ??= (async () => {
-      await Promise.allSettled([this.#writing, this.#housekeeping]);
+      await Promise.allSettled([this.#turn, this.#housekeeping]);
       await this.#kv.close();
     })();
     return this.#closing;
@@ -225,33 +301,41 @@ class Log implements LogStore {
     const { sha256, chainId } = this.#options;
     const context = { kv: this.#kv, sha256, chainId, state: this.#state };
     const applied = await applyRecords(context, records);
-    const purge = this.#addPurge(applied);
-    this.#addChunkDeletes(applied.batch);
-    const { entry, position } = this.#makeEntry(applied.batch);
+    this.#addPurge(applied.batch);
+    await this.#commit(applied.batch, applied);
+    this.#keepHouse();
+    return this.#position;
+  }
+
+  async #commit(batch: Batch, applied?: Applied): Promise<void> {
+    this.#addChunkDeletes(batch);
+    const { entry, position } = this.#makeEntry(batch);
     this.#state.position = position;
     // Readers must stop reading below `lowest` before anything there is deleted.
     this.#view.lowest = this.#state.bounds.lowest;
     this.#view.chunkFloor = this.#state.bounds.chunkFloor;
     this.#view.previousStable = this.#state.previousStable;
     // The entry comes first: should an engine ever keep only the front of a batch, the entry names what is missing.
-    await this.#kv.write([entry, ...applied.batch.ops]);
-    this.#publish(applied, position);
-    if (purge !== undefined) this.#unreclaimed.bytes += purge.bodyBytes;
-    this.#keepHouse();
-    return position;
+    await this.#kv.write([entry, ...batch.ops]);
+    if (applied !== undefined) this.#remember(applied);
+    this.#view.gaps = this.#state.bounds.gaps;
+    this.#view.head = this.#state.head;
+    this.#view.stable = this.#state.stable;
+    this.#position = position;
   }
 
-  /** Adds the deletions that housekeeping has planned, if they are ready and no reset has made them obsolete. */
-  #addPurge({ batch }: Applied): Purge | undefined {
+  /** [LOG-8] Adds the deletions that housekeeping has planned, if they are ready and the retention still allows them. */
+  #addPurge(batch: Batch): void {
     const purge = this.#purge;
     this.#purge = undefined;
     const { bounds } = this.#state;
-    if (purge === undefined || purge.to <= bounds.purged) return undefined;
-    if (purge.to > lowestWanted(this.#state, this.#retain)) return undefined;
+    if (purge === undefined || purge.to <= bounds.purged) return;
+    if (purge.to > lowestWanted(this.#state, this.#retain)) return;
     for (const key of purge.deletes) batch.delUnlisted(key);
-    this.#state.bounds = { ...bounds, lowest: Math.max(bounds.lowest, purge.to), purged: purge.to };
-    batch.put(keys.bounds, encodeBounds(this.#state.bounds));
-    return purge;
+    const gaps = without(bounds.gaps, { from: 0, to: purge.to - 1 });
+    this.#state.bounds = { ...bounds, lowest: Math.max(bounds.lowest, purge.to), purged: purge.to, gaps };
+    batch.putBounds(this.#state.bounds);
+    this.#unreclaimed.bytes += purge.bodyBytes;
   }
 
   #addChunkDeletes(batch: Batch): void {
@@ -272,11 +356,7 @@ class Log implements LogStore {
     return { entry: { type: 'put', key, value: seal(key, payload).value }, position: { sequence, hash } };
   }
 
-  #publish(applied: Applied, position: LogPosition): void {
-    if (applied.cutAbove !== null) {
-      this.#recent.clear();
-      this.#roots = new BoundedCache(rootsMax);
-    }
+  #remember(applied: Applied): void {
     for (const { height, hash, certificate, header, body } of applied.decided) {
       if (body !== null) this.#recent.set({ height, hash, certificate, bytes: { header, body } });
     }
@@ -284,22 +364,17 @@ class Log implements LogStore {
       const known = this.#recent.get(height);
       if (known !== undefined) this.#recent.set({ ...known, certificate });
     }
-    this.#view.head = this.#state.head;
-    this.#view.stable = this.#state.stable;
-    this.#position = position;
   }
 
   /** Plans the next deletions and frees disk space, in the background. Never throws: an error only delays this work. */
   #keepHouse(): void {
     if (this.#housekeeping !== undefined || this.#closing !== undefined) return;
-    const { bounds, previousStable } = this.#state;
-    const target = lowestWanted(this.#state, this.#retain);
-    const wantPurge = this.#purge === undefined && bounds.purged < target;
+    const wantPurge = this.#purge === undefined && this.#state.bounds.purged < lowestWanted(this.#state, this.#retain);
     const wantReclaim = this.#unreclaimed.bytes >= reclaimBytes;
     if (!wantPurge && !wantReclaim) return;
     const work = async (): Promise<void> => {
-      if (wantReclaim) await this.#reclaim(bounds.purged);
-      if (wantPurge) this.#purge = await planPurge(this.#kv, bounds.purged, target, previousStable);
+      if (wantReclaim) await this.#reclaim(['body']);
+      if (wantPurge) await this.#planPurge();
     };
     this.#housekeeping = work()
       .catch(() => {
@@ -310,10 +385,20 @@ class Log implements LogStore {
       });
   }
 
-  async #reclaim(purged: number): Promise<void> {
+  async #planPurge(): Promise<void> {
+    const fills = this.#fills;
+    const purge = await planPurge(this.#kv, this.#state, lowestWanted(this.#state, this.#retain));
+    if (fills === this.#fills) this.#purge = purge;
+  }
+
+  /** Compacts the deleted heights of these columns. */
+  async #reclaim(columns: readonly Parameters<typeof keys.at>[0][]): Promise<void> {
     const { from } = this.#unreclaimed;
-    this.#unreclaimed = { from: purged, bytes: 0 };
-    await this.#kv.reclaim(keys.at('body', from), keys.at('body', purged));
+    const to = this.#state.bounds.purged;
+    this.#unreclaimed = { from: to, bytes: 0 };
+    // The last of the deletions may not be durable yet.
+    await this.#turn;
+    for (const name of columns) await this.#kv.reclaim(keys.at(name, from), keys.at(name, to));
   }
 
   #reader() {

@@ -2,10 +2,11 @@
 // proof of any block costs a few small reads, and adding a block costs almost nothing.
 
 import type { Bytes } from '../crypto/bytes.ts';
-import { bitsSet, type FrontierState } from '../crypto/frontier.ts';
+import { bitsSet, Frontier, type FrontierState } from '../crypto/frontier.ts';
 import { leafHash } from '../crypto/merkle.ts';
 import {
   FRONTIER_INTERVAL,
+  isFrontierKept,
   lastKept,
   type Roots,
   rootOf,
@@ -14,21 +15,22 @@ import {
 } from '../crypto/sparse-tree.ts';
 import { asHash, asHeight, type Height } from '../protocol/base/types.ts';
 import { decodeHeader, logLeafData, type Place } from '../protocol/chain/block.ts';
+import { lacks } from '../protocol/chain/gaps.ts';
+import type { StoredBlock } from '../protocol/chain/log-records.ts';
 import { damaged, decodeHeaderRecord, keys, placeOf, unseal } from './layout.ts';
 import { type ReaderContext, readDecidedRange } from './reader.ts';
 
 /** [LOG-16] Returns the first height whose header is still needed below `lowest`. The frontier before that height is needed too. */
 export const headersFrom = (lowest: number): number => lowest - (lowest % FRONTIER_INTERVAL);
 
-/** [LOG-15] Returns the proof that the block at `height` is under the log root of the block at `end`. Undefined if either is not stored. */
+/** [LOG-15] Returns the proof that the block at `height` is under the log root of the block at `end`. Undefined if a needed block is missing. */
 export async function readPlace(
   context: ReaderContext,
   roots: Roots,
   height: Height,
   end: Height,
 ): Promise<Place | undefined> {
-  const { lowest, head } = context.view;
-  if (height < lowest || height >= end || end > head) return undefined;
+  if (lacks(context.view, height) || height >= end || end > context.view.head) return undefined;
   // Block h + 1 is the leaf with index h.
   const next = asHeight(height + 1);
   const [{ blocks }, path] = await Promise.all([
@@ -57,7 +59,7 @@ export async function readTile(context: ReaderContext, roots: Roots, { level, in
   const start = index * TILE_WIDTH * span;
   const end = start + width * span;
   if (end > context.view.head) return 'undecided';
-  // After a state transfer, the headers below `lowest` may include blocks that were never decided.
+  // After a state transfer by release 0.1.0, the headers below `lowest` may include blocks that were never decided.
   if (start + span < context.view.lowest) return 'pruned';
   const tree = treeOf(context, roots);
   if (span === 1) {
@@ -74,6 +76,33 @@ export async function readTile(context: ReaderContext, roots: Roots, { level, in
   return hashes;
 }
 
+/**
+ * [LOG-18] Returns the frontiers that become known if these blocks fill a gap. That includes those of stored blocks above them, which were
+ * filled in earlier. Returns none if the block before them is missing, or has no frontier.
+ */
+export async function frontiersWith(context: ReaderContext, blocks: readonly StoredBlock[]): Promise<FrontierState[]> {
+  const { sha256, kv } = context;
+  const headers = blocks.map(({ bytes }) => decodeHeader(bytes.header)!); // the caller has verified the blocks
+  const start = headers[0]!.height - 1; // never empty
+  const frontier = Frontier.restore(sha256, await readFrontier(context, start))!; // `frontierIn` has checked it
+  const found: FrontierState[] = [];
+  const append = (leaves: readonly Bytes[]) => {
+    for (const data of leaves) {
+      frontier.append(leafHash(sha256, data));
+      if (isFrontierKept(frontier.size)) found.push(frontier.state());
+    }
+  };
+  append(await leavesIn(context, frontier.size, Math.min(start, frontier.size + FRONTIER_INTERVAL)));
+  if (frontier.size < start) return [];
+  append(headers.map(logLeafData));
+  for (;;) {
+    const due = lastKept(frontier.size + FRONTIER_INTERVAL);
+    if (due > context.view.head || (await kv.get(keys.tree(due))) !== undefined) return found;
+    append(await leavesIn(context, frontier.size, due));
+    if (frontier.size < due) return found;
+  }
+}
+
 function treeOf(context: ReaderContext, roots: Roots): SparseTree {
   const { sha256 } = context;
   return {
@@ -85,10 +114,7 @@ function treeOf(context: ReaderContext, roots: Roots): SparseTree {
 }
 
 async function readFrontier({ kv }: ReaderContext, size: number): Promise<FrontierState> {
-  const due = lastKept(size);
-  const value = due < 0 ? undefined : await kv.get(keys.tree(due));
-  if (value !== undefined) return frontierIn(keys.tree(due), value);
-  // A log that restarted from its peers' state begins with the frontier of that size (LOG-10).
+  // Above a gap the nearest frontier is that of the checkpoint, which may have any size (LOG-10).
   const range = { gte: keys.start('tree'), lt: keys.tree(size + 1), reverse: true, limit: 1 };
   for await (const entry of kv.range(range)) return frontierIn(entry.key, entry.value);
   return { size: 0, hashes: [] };

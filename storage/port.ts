@@ -5,6 +5,7 @@ import type { Bytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
 import type { Hash, Height } from '../protocol/base/types.ts';
 import type { Place } from '../protocol/chain/block.ts';
+import type { Gap } from '../protocol/chain/gaps.ts';
 import type {
   BlockBytes,
   LogPosition,
@@ -13,6 +14,7 @@ import type {
   StoredBlock,
   StoredCheckpoint,
 } from '../protocol/chain/log-records.ts';
+import type { FilledBlock } from './fill.ts';
 import type { Tile, TileRead } from './log-tree.ts';
 import type { DecidedRange, DecidedRangeQuery } from './reader.ts';
 import type { RetainBlocks } from './retention.ts';
@@ -38,6 +40,8 @@ export interface LogStore {
   readonly head: Height;
   /** The lowest stored decided block; head + 1 if there is none. */
   readonly lowest: Height;
+  /** [LOG-10] The blocks that the retention asks for and the log lacks. The first gap may lie below `lowest`. */
+  readonly gaps: readonly Gap[];
   /**
    * One synced batch; resolves to its position when it is durable. One at a time. The first failure is final: every later call of
    * any method rejects with the same error, since nobody knows what is durable, and the process must end.
@@ -55,6 +59,15 @@ export interface LogStore {
   retainAtMost(blocks: number): void;
   /** Keeps the blocks from this height on, regardless of all limits. */
   retainFrom(height: number): void;
+  /**
+   * [LOG-18] Stores consecutive blocks of a gap, between two calls of `write`. Resolves to false, and stores nothing, if they do not link
+   * to their stored neighbours.
+   */
+  fill(blocks: readonly FilledBlock[]): Promise<boolean>;
+  /** [LOG-8] Deletes all that the retention allows, in batches of its own. Without this call, only `write` deletes. */
+  prune(): Promise<void>;
+  /** Gives the space of deleted blocks back to the file system now, however little it is. May take seconds. */
+  reclaim(): Promise<void>;
   /** Returns what a start would find now, for a replica in quarantine that begins the next epoch (EPO-12). Do not call during a write. */
   recover(): Promise<RecoveredLog>;
   readDecided(height: Height): Promise<StoredBlock | undefined>;
@@ -65,7 +78,7 @@ export interface LogStore {
   readPlace(height: Height, end: Height): Promise<Place | undefined>;
   /** [WIRE-50] Returns a tile of the log tree, or the reason why the log cannot compute it. */
   readTile(tile: Tile): Promise<TileRead>;
-  /** Returns the height of the block with this bundle. Undefined if no block from `lowest` on holds it. */
+  /** Returns the height of the block with this bundle. Undefined if no stored block holds it. */
   findBundle(digest: Hash): Promise<Height | undefined>;
   /** The checkpoint at this height, stable or not; without a height the newest stable one. */
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined>;

@@ -3,6 +3,7 @@
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader, type Sha256 } from '../protocol/chain/block.ts';
+import { type Extent, lacks } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, StoredBlock } from '../protocol/chain/log-records.ts';
 import type { KeyValueStore } from './kv.ts';
 import { bodyHashIn, checksum, damaged, decodeDecided, decodeHeaderRecord, type HeaderRecord, keys } from './layout.ts';
@@ -28,7 +29,7 @@ export interface DecidedRangeQuery {
 }
 
 export interface DecidedRange {
-  /** Consecutive from `from`. Empty if `from` is below `lowest` or above `head`. */
+  /** Consecutive from `from`. Empty if `from` is not stored. Ends before a gap. */
   readonly blocks: readonly StoredBlock[];
   /** With `toCertificate`, if no block within the budget has a certificate: the following headers, up to the first certified one. */
   readonly proof: readonly StoredHeader[];
@@ -55,7 +56,7 @@ export interface ReaderContext {
   readonly sha256: Sha256;
   readonly recent: RecentBlocks;
   /** The durable range. Readers never see the data of a write in flight, which may still be lost. */
-  readonly view: { readonly lowest: number; readonly head: number };
+  readonly view: Extent & { readonly head: number };
 }
 
 export async function readDecided(context: ReaderContext, height: Height): Promise<StoredBlock | undefined> {
@@ -90,7 +91,7 @@ export async function readBlock(context: ReaderContext, height: Height, hash: Ha
   const bodyKey = keys.body(height, bodyHashIn(record.header));
   const body = await context.kv.get(bodyKey);
   // The block was pruned except for its header (LOG-16), or dropped during the read.
-  if (body === undefined && (height < context.view.lowest || (await context.kv.get(headerKey)) === undefined))
+  if (body === undefined && (lacks(context.view, height) || (await context.kv.get(headerKey)) === undefined))
     return undefined;
   return { header: record.header, body: checkedBody(bodyKey, record, body) };
 }
@@ -98,9 +99,7 @@ export async function readBlock(context: ReaderContext, height: Height, hash: Ha
 async function findWithin(context: ReaderContext, query: DecidedRangeQuery, headersOnly: boolean): Promise<Found[]> {
   const out: Found[] = [];
   let bytes = 0;
-  const { lowest, head } = context.view;
-  const to = Math.min(query.to, head);
-  if (query.from < lowest) return out;
+  const to = Math.min(query.to, endFrom(context, query.from));
   let heights = windowHeightsMin;
   for (let at: number = query.from; at <= to; ) {
     const end = Math.min(to, at + heights - 1);
@@ -120,7 +119,7 @@ async function findWithin(context: ReaderContext, query: DecidedRangeQuery, head
 }
 
 async function findProof(context: ReaderContext, after: Found): Promise<readonly Found[]> {
-  const to = Math.min(context.view.head, after.height + proofHeadersMax);
+  const to = Math.min(endFrom(context, after.height), after.height + proofHeadersMax);
   const headers = await find(context, after.height + 1, to);
   const end = headers.findIndex((found) => found.certificate !== null);
   if (end < 0) return [];
@@ -129,10 +128,16 @@ async function findProof(context: ReaderContext, after: Found): Promise<readonly
   return proof;
 }
 
+/** Returns the last height of the stored blocks that follow each other from `from` on. Less than `from` if that block is missing. */
+function endFrom({ view }: ReaderContext, from: number): number {
+  if (lacks(view, from)) return from - 1;
+  return (view.gaps.find((gap) => gap.from > from)?.from ?? view.head + 1) - 1;
+}
+
 /** Returns decided entries and headers from..to, from memory if possible. Returns none if the first ones were pruned meanwhile. */
 async function find(context: ReaderContext, from: number, to: number): Promise<readonly Found[]> {
   const { kv, recent, view } = context;
-  if (from < view.lowest || to > view.head) return [];
+  if (to > endFrom(context, from)) return [];
   const out: (Found | undefined)[] = [];
   const wanted: number[] = [];
   for (let height = from; height <= to; height++) {

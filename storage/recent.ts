@@ -31,11 +31,6 @@ export class RecentBlocks {
       this.#bytes -= sizeOf(oldest);
     }
   }
-
-  clear(): void {
-    this.#blocks.clear();
-    this.#bytes = 0;
-  }
 }
 
 export interface PendingBlock extends HeaderRecord {
@@ -85,11 +80,6 @@ export class PendingBlocks {
     this.#heights.delete(height);
     for (const block of blocks) this.#bytes -= block.body?.length ?? 0;
     return blocks;
-  }
-
-  /** Forgets every block at or below a height. */
-  dropTo(height: number): void {
-    for (const known of [...this.#heights.keys()]) if (known <= height) this.take(known);
   }
 }
 

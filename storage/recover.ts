@@ -4,6 +4,7 @@
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { asHash, asHeight, type Hash } from '../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
+import { contiguousFrom } from '../protocol/chain/gaps.ts';
 import type { RecoveredLog, StoredBlock, StoredCheckpoint } from '../protocol/chain/log-records.ts';
 import { StorageError } from './errors.ts';
 import { checkValues, type Journal, noPosition, readJournal } from './journal.ts';
@@ -59,11 +60,12 @@ export async function load(
     readChunkVersions(kv),
     kv.get(keys.hardState),
   ]);
-  const head = Math.max(decidedHead?.height ?? 0, bounds.lowest - 1);
+  const head = Math.max(decidedHead?.height ?? 0, contiguousFrom(bounds) - 1);
   const found = await readCheckpoints(kv, bounds, head);
-  const context: ReaderContext = { kv, sha256: options.sha256, recent, view: { lowest: bounds.lowest, head } };
+  const context: ReaderContext = { kv, sha256: options.sha256, recent, view: { ...bounds, head } };
   const checkpoint = await completed(context, found.newest);
-  if (checkpoint === null && bounds.lowest > 1) throw damaged(keys.checkpoint(bounds.lowest - 1), 'missing');
+  const lowest = contiguousFrom(bounds);
+  if (checkpoint === null && lowest > 1) throw damaged(keys.checkpoint(lowest - 1), 'missing');
   const base = checkpoint === null ? null : blockHash(options.sha256, checkpoint.header);
   const decided = await loadDecided(context, checkpoint?.height ?? 0, base);
   for (const block of decided) recent.set(block);
@@ -95,7 +97,7 @@ export async function load(
       stable: found.stable,
       decided,
       accepted,
-      lowest: asHeight(bounds.lowest),
+      lowest,
     },
   };
 }
@@ -118,8 +120,8 @@ async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise
 }
 
 async function readBounds(kv: KeyValueStore): Promise<Bounds> {
-  const value = await kv.get(keys.bounds);
-  return value === undefined ? { lowest: 1, purged: 1, chunkFloor: 0 } : decodeBounds(value);
+  const [value, gaps] = await kv.getMany([keys.bounds, keys.gaps]);
+  return value === undefined ? { lowest: 1, purged: 1, chunkFloor: 0, gaps: [] } : decodeBounds(value, gaps);
 }
 
 async function readDecidedHead(

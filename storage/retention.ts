@@ -2,6 +2,7 @@
 // that no recovery needs. A background compaction of the emptied range frees the disk space.
 
 import type { Bytes } from '../crypto/bytes.ts';
+import { gapAt } from '../protocol/chain/gaps.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
 import { bodyHashIn, decodeHeaderRecord, keys, placeOf, unseal } from './layout.ts';
@@ -46,13 +47,11 @@ export interface Purge {
   readonly bodyBytes: number;
 }
 
-/** Returns the deletions for the next heights in [from, target). Ignores damage in those records, but throws errors of the engine. */
-export async function planPurge(
-  kv: KeyValueStore,
-  from: number,
-  target: number,
-  previousStable: number,
-): Promise<Purge> {
+/** Returns the deletions for the next heights below `target`. Ignores damage in those records, but throws errors of the engine. */
+export async function planPurge(kv: KeyValueStore, state: LogState, target: number): Promise<Purge> {
+  const { bounds, previousStable } = state;
+  // A gap has nothing to delete, however long it is.
+  const from = Math.min(target, (gapAt(bounds.gaps, bounds.purged)?.to ?? bounds.purged - 1) + 1);
   const limit = Math.min(target, from + purgeHeightsMax);
   const deletes: Bytes[] = [];
   let bodyBytes = 0;
@@ -75,7 +74,7 @@ export async function planPurge(
     else deletes.push(...(await bodiesAt(kv, place.number)));
     bodyBytes += record?.bodyBytes ?? 0;
   }
-  deletes.push(...(await needlessForTree(kv, headersFrom(from), headersFrom(to))));
+  deletes.push(...(await needlessForTree(kv, headersFrom(bounds.purged), headersFrom(to))));
   const checkpoints = { gte: keys.start('checkpoint'), lt: keys.checkpoint(Math.min(to, previousStable)) };
   if (previousStable > 0) {
     for await (const { key } of kv.range({ ...checkpoints, values: false, limit: purgeHeightsMax })) deletes.push(key);

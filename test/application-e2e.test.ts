@@ -67,7 +67,7 @@ t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
   const restore = (count: number) =>
     restoreSnapshot({
       options: optionsIn(directory),
-      replica: { log: { lowest: asHeight(5), head: asHeight(9), retainFrom: () => {} } },
+      replica: { log: { lowest: asHeight(5), head: asHeight(9), gaps: [], retainFrom: () => {} } },
       logger,
       peers: {
         urls: ['peer'],

@@ -32,6 +32,7 @@ import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { begin, boundsOf, clientOf, everywhere, orders, started, text } from './support/cluster-world.ts';
 import { fillOtherBuckets } from './support/full-table.ts';
+import { options } from './support/storage-compliance.ts';
 import { testdir } from './support/testdir.ts';
 import { codesOf, network, own } from './support/why-cluster.ts';
 
@@ -187,8 +188,8 @@ t.test('WHY-11: one low disk is a warning, and f+1 are why nothing is ordered', 
 });
 
 t.test('DISK-1: the budget in bytes follows the sizes of blocks', async (t) => {
-  t.equal(new BlockBudget(1e6, { lowest: 101, head: 500, bytes: 4e6 }).blocksMax, 100);
-  const budget = new BlockBudget(1e6, { lowest: 1, head: 0, bytes: 0 });
+  t.equal(new BlockBudget(1e6, { lowest: 101, gaps: [], head: 500, bytes: 4e6 }).blocksMax, 100);
+  const budget = new BlockBudget(1e6, { lowest: 1, gaps: [], head: 0, bytes: 0 });
   let height = 0;
   const after = (count: number, bytes: number) => {
     for (let i = 0; i < count; i++)
@@ -201,6 +202,15 @@ t.test('DISK-1: the budget in bytes follows the sizes of blocks', async (t) => {
   );
 });
 
+t.test('DISK-1: a gap takes no space until it is filled', async (t) => {
+  const gaps = [{ from: 101, to: 9_900 }];
+  t.equal(new BlockBudget(1.5e6, { lowest: 1, gaps, head: 10_000, bytes: 2e6 }).blocksMax, 9_950);
+  const budget = new BlockBudget(2e6, { lowest: 1, gaps, head: 10_000, bytes: 2e6 });
+  t.equal(budget.blocksMax, Number.POSITIVE_INFINITY);
+  budget.insert([{ height: asHeight(101), payloadBytes: 2e5 - 1_024, bundleCount: 0 }]);
+  t.equal(budget.blocksMax, 9_980);
+});
+
 t.test('DISK-3: when space is short, only recordings are deleted', async (t) => {
   const dataDir = testdir(t, { recorder: { '0000000001.flight': 'a', '0000000002.flight': 'b', notes: 'c' } });
   const recorderDir = join(dataDir, 'recorder');
@@ -208,7 +218,7 @@ t.test('DISK-3: when space is short, only recordings are deleted', async (t) => 
     let rests = 0;
     const watch = await DiskWatch.open({
       config: { dataDir, recorderDir, diskReserveMiB },
-      log: { lowest: asHeight(1), head: asHeight(0), sizeBytes: async () => 0, retainAtMost: () => {} },
+      log: (await openLogStore(new MemoryDisk().open(), options())).log,
       recorder: { rest: async () => void rests++ },
       meter: { gauge: () => {} },
       logger: { warn: () => {}, info: () => {} },

@@ -374,3 +374,64 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
   t.strictSame(await served(fourth), []);
   await log.close();
 });
+
+/** A replica of seven that has asked the only peer that is ahead for a checkpoint. That peer says that it has pruned everything. */
+function boastedTo() {
+  const solo = new Solo({ n: 7, self: 6, parameters: small }).connect();
+  const blocks = history(solo, 8);
+  const snapshot = snapshotsOf(solo, blocks).at(-1)!;
+  const ahead = { height: asHeight(8), stable: asHeight(8), lowest: asHeight(9) };
+  /** Waits, and answers each request for a checkpoint. Returns the requests for chunks. */
+  const offer = (ms: number, alive = [0]): Fetch[] => {
+    for (const end = solo.now + ms; solo.now < end; )
+      for (const { to } of sentKinds(solo.wait(50, { alive, ahead }), 'fetch-checkpoint')) {
+        const fetches = fetchesOf(solo.hear(Number(to), snapshot.proof()));
+        if (fetches.length > 0) return fetches;
+      }
+    return [];
+  };
+  /** Answers all requests for chunks. True if the state was installed. */
+  const serve = (first: readonly Fetch[]): boolean => {
+    for (let fetches = first; fetches.length > 0; )
+      fetches = fetchesOf(solo.all(...fetches.map(({ to, chunk }) => heard(to, snapshot.answer(chunk)))));
+    return solo.core.explain().height === 8;
+  };
+  return { solo, blocks, offer, serve };
+}
+
+t.test('PBFT-CU-7: f peers cannot make a replica skip blocks before the others had time to deliver', async (t) => {
+  const { solo, offer, serve } = boastedTo();
+  t.same(offer(10 * T, [0, 1]), []);
+  t.not(solo.core.explain().phase, 'catching-up');
+  t.ok(serve(offer(5 * T, [0, 1])), 'nobody has delivered');
+});
+
+t.test('PBFT-CU-7: f+1 peers that have pruned the next block are believed at once', async (t) => {
+  const { offer, serve } = boastedTo();
+  t.ok(serve(offer(2 * T, [0, 1, 2])));
+});
+
+t.test('PBFT-CU-7: a block that arrives begins the time again, also during a transfer', async (t) => {
+  const { solo, blocks, offer, serve } = boastedTo();
+  const fetches = offer(15 * T);
+  t.ok(fetches.length > 0);
+  solo.decide(blocks[0]!);
+  t.notOk(serve(fetches));
+  t.equal(solo.core.explain().height, 1);
+  t.same(offer(10 * T), []);
+});
+
+t.test(
+  'PBFT-CU-6 PBFT-CU-7: liars that offer blocks in turn cannot keep a replica from the only checkpoint',
+  async (t) => {
+    const solo = new Solo({ n: 19, self: 18, parameters: small }).connect();
+    const status = (lowest: number) => solo.status({ height: asHeight(8), lowest: asHeight(lowest) });
+    let isAsked = false;
+    for (const end = solo.now + 40 * T; solo.now < end && !isAsked; ) {
+      const liars = [1, 2, 3, 4, 5, 6].map((id) => heard(id, status(1)));
+      const outs = [solo.all(heard(0, status(9)), ...liars), solo.wait(T / 2, { alive: [] })];
+      isAsked = outs.some((out) => sentKinds(out, 'fetch-checkpoint').length > 0);
+    }
+    t.ok(isAsked);
+  },
+);

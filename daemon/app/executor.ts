@@ -8,6 +8,7 @@ import type { State } from '../../client/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { type Block, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { isGrant } from '../../protocol/chain/grant.ts';
 import { isFiller } from '../../protocol/engine/filler.ts';
 import { isControl } from '../../protocol/verify/verify.ts';
@@ -142,11 +143,14 @@ export class Executor {
     replica.log.retainFrom(Number.POSITIVE_INFINITY);
     this.states.clear();
     this.results.clear();
-    while (!signal.aborted && !(app.has.snapshots && (await restoreSnapshot({ options, peers, replica, logger }))))
+    // The missing blocks may still arrive (LOG-18).
+    while (!signal.aborted && this.height + 1 < contiguousFrom(replica.log)) {
+      if (app.has.snapshots && (await restoreSnapshot({ options, peers, replica, logger }))) return;
       await this.#pause();
+    }
   }
 
-  /** Returns if the log begins above the application. Throws when the process ends. */
+  /** Returns if the log lacks a block that the application needs. Throws when the process ends. */
   async #feed(app: AppProcess): Promise<void> {
     const { replica, meter } = this.#parts;
     const opened = app.position;
@@ -161,7 +165,7 @@ export class Executor {
     const bill = (micros: number) => meter.count('synod_app_execute_seconds_total', {}, micros / 1e6);
     for (let next = opened.height + 1; failure === null; ) {
       let block = this.#waiting.get(next);
-      if (block === undefined && next < replica.log.lowest) return;
+      if (block === undefined && next < contiguousFrom(replica.log)) return;
       if (this.process === null) {
         const hash = await this.#hashAt(opened.height);
         if (hash !== undefined) {

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import type { Snapshot } from '../../client/application.ts';
 import { bytesOf } from '../../client/state-statement.ts';
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
@@ -67,7 +68,7 @@ export class Offers {
 interface Restoring {
   readonly options: AppProcessOptions;
   readonly peers: Pick<Peers, 'urls' | 'talk' | 'stateAt'>;
-  readonly replica: { readonly log: Pick<ReplicaPort['log'], 'lowest' | 'head' | 'retainFrom'> };
+  readonly replica: { readonly log: Pick<ReplicaPort['log'], 'lowest' | 'gaps' | 'head' | 'retainFrom'> };
   readonly logger: Pick<Logger, 'info' | 'warn'>;
 }
 
@@ -82,7 +83,7 @@ export async function restoreSnapshot(restoring: Restoring): Promise<boolean> {
     try {
       await clean();
       await mkdir(fresh, { mode: 0o700 });
-      replica.log.retainFrom(replica.log.lowest);
+      replica.log.retainFrom(contiguousFrom(replica.log));
       const height = await peers.talk(url, ANSWER_MS_MAX, (ask) => restoreInto(fresh, ask, restoring));
       // A crash between these two leaves no state, and the next start restores again.
       await rename(directory, old);
@@ -106,7 +107,7 @@ async function restoreInto(
 ): Promise<number> {
   // Ask for a recent one: a member that has restarted has no statements for earlier heights.
   const offer = decodeAs(offerSchema, await ask('snapshot', log.head));
-  if (offer === null || offer.height + 1 < log.lowest) throw new Error('it offers none that reaches this log');
+  if (offer === null || offer.height + 1 < contiguousFrom(log)) throw new Error('it offers none that reaches this log');
   const state = await peers.stateAt(offer.height);
   if (state === null) throw new Error(`too few members confirm a state at height ${offer.height}`);
   const snapshot = { ...offer, hash: bytesOf(state.hash) };

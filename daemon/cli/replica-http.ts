@@ -41,6 +41,7 @@ const statusSchema = z.object({
   hash: z.string(),
   stable: z.int(),
   lowest: z.int(),
+  gaps: z.array(z.object({ from: z.int(), to: z.int() })).default([]),
   highestSeen: z.int(),
   pool: z.object({ bundles: z.int(), bytes: z.int() }),
   viewChanges: z.int(),

@@ -7,6 +7,7 @@ import { native } from '../../crypto/native.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { asHeight, type Epoch, type Height } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
+import { nextHeld } from '../../protocol/chain/gaps.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -112,10 +113,11 @@ async function linkOutOf(log: LogStore, epoch: Epoch, genesis: Genesis): Promise
 async function lastOf(log: LogStore, epoch: Epoch): Promise<Height> {
   let [from, to]: [number, number] = [log.lowest, log.head];
   while (from < to) {
-    const height = asHeight(Math.ceil((from + to) / 2));
+    const middle = Math.ceil((from + to) / 2);
+    const height = nextHeld(log, middle);
     const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 0, headersOnly: true });
     const header = blocks[0] === undefined ? undefined : decodeHeader(blocks[0].bytes.header);
-    if (header === undefined || header.epoch > epoch) to = height - 1;
+    if (header === undefined || header.epoch > epoch) to = middle - 1;
     else from = height;
   }
   return asHeight(from);

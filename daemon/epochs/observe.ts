@@ -24,6 +24,7 @@ import type { Logger } from '../ports.ts';
 import { DiskWatch } from '../services/disk.ts';
 import { type NodeContext, openContext, openServices } from '../services/services.ts';
 import { SpentBytes } from '../transport/minor-gc.ts';
+import { Backfill, type BackfillParts } from './backfill.ts';
 import { keepEpochs, writeEpochs } from './epochs.ts';
 import { forkedHistory, unknownHistory, unknownRules } from './history-error.ts';
 import { hasGuard, type OwnKey, readingKey } from './node-keys.ts';
@@ -148,6 +149,7 @@ async function serveReaders(
     http: { signer: null },
   });
   resources.defer(() => services.drain());
+  resources.use(startBackfill({ ...context, log: port.log, epochs, keys, disk }));
   const { height, epoch } = port.explain();
   logger.info({ listen: services.addresses.listen, epoch, height }, 'observing');
 }
@@ -182,6 +184,20 @@ export function addressesOf(
     const url = addressOf(member?.address, givenByConfig(epochs, name, peers.get(name)));
     return url === undefined || name === own ? [] : [{ name, url }];
   });
+}
+
+/** [LOG-18] Fills the gaps of a member's or an observer's log, from the members and the sources. */
+export function startBackfill(
+  parts: NodeContext & Pick<BackfillParts, 'log' | 'epochs' | 'disk'> & { readonly keys: readonly OwnKey[] },
+): Backfill {
+  const { config, epochs, keys } = parts;
+  const members = () =>
+    addressesOf(config, epochs).map(({ name, url }) => {
+      const member = epochs.last.members.find((each) => each.name === name);
+      return { name, url, publicKey: member && toHex(member.publicKey) };
+    });
+  const nodes = () => [...members(), ...config.sources];
+  return new Backfill({ ...parts, nodes, key: () => readingKey(keys, epochs.last) });
 }
 
 /**

@@ -4,6 +4,7 @@ import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
+import { lacks } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Grant } from '../../protocol/chain/grant.ts';
 import type { Decided } from '../../protocol/core.ts';
@@ -140,7 +141,7 @@ export class ObserverPort implements ReplicaPort {
 
   explainHeight(height: Height): HeightExplanation {
     const { height: head } = this.#head;
-    const stage = height > head ? 'unknown' : height < this.log.lowest ? 'pruned' : 'decided';
+    const stage = height > head ? 'unknown' : lacks(this.log, height) ? 'pruned' : 'decided';
     return { height, stage, view: asView(0), candidates: [] };
   }
 

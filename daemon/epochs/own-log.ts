@@ -70,6 +70,7 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   const { sha256 } = native;
   const document = epochOf(sha256, genesis, recovered);
   if (!knowsRules(document)) throw unknownRules(document);
+  log.retainAtLeast(document.parameters.retainBlocksMin);
   const { epoch } = document;
   const epochs = await readEpochs(config.epochsFile, genesis, logger);
   const end = epochs?.endOf(epoch);
@@ -86,6 +87,7 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   }
   const next = epochs.recoveredAt(epoch, { height, hash });
   if (next !== null) await log.write(observer.recover(next));
+  log.retainAtLeast(observer.document.parameters.retainBlocksMin);
   logger.warn({ epoch: observer.document.epoch, height: end.height }, 'a recovery has ended the epoch of this log');
   return { log, recovered: await log.recover() };
 }

@@ -1,6 +1,7 @@
 // Blocks by height for all streams of this replica: from memory near the head, from the log below, as sealed frames of a bounded size.
 
 import { asHeight, type Height } from '../../protocol/base/types.ts';
+import { nextHeld } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
 import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
 import { type Account, ownTurn } from '../budget/budget.ts';
@@ -57,8 +58,9 @@ export class FollowSource {
     return this.#options.head();
   }
 
-  lowest(): Height {
-    return this.#options.reader.lowest();
+  /** Returns the first height from `from` on that is neither pruned nor in a gap. */
+  lowest(from = 1): Height {
+    return nextHeld(this.#options.reader.extent, from);
   }
 
   /**

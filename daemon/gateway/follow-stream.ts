@@ -87,7 +87,7 @@ export class FollowStream {
   /** Sends one frame. Returns false if there is nothing to send before the next wake. */
   async #sendSome(): Promise<boolean> {
     const { source, request, account } = this.#parts;
-    const lowest = source.lowest();
+    const lowest = source.lowest(this.#next);
     if (this.#next === 0) this.#next = Math.max(1, lowest);
     if (this.#next > this.#to) {
       this.#end('reached');
@@ -106,7 +106,7 @@ export class FollowStream {
     if (this.#stopped) return false;
     if (batch === undefined) {
       // The block was pruned during the read. The next round reports that.
-      if (source.lowest() > from) return true;
+      if (source.lowest(from) > from) return true;
       // Decided, gone from memory, and not durable yet.
       this.#wakeLater();
       return false;
@@ -126,6 +126,6 @@ export class FollowStream {
 
   #end(code: FollowEnd['code']): void {
     this.#stopped = true;
-    this.#parts.ended(code, this.#parts.source.lowest());
+    this.#parts.ended(code, this.#parts.source.lowest(code === 'pruned' ? this.#next : 1));
   }
 }

@@ -217,7 +217,7 @@ export class Gateway {
     const { height, certificate: known } = this.#replica.head();
     // The replica may know a certificate of a lower block only; it proves nothing of this height.
     const certificate = known?.height === height ? known : null;
-    const lowest = asHeight(Math.min(this.reader.lowest(), height + 1));
+    const lowest = asHeight(Math.min(this.reader.extent.lowest, height + 1));
     const quarantined = phase === 'quarantine';
     const head = { kind: 'head', epoch, view, primary, height, lowest, quarantined } as const;
     const facts = [...Object.values(head), certificate === null, toHex(this.#publicKey())].join();

@@ -49,9 +49,8 @@ export class LogReader {
     this.#wire = { ...wire, parameters: storedParameters(wire.parameters) };
   }
 
-  /** Returns the lowest stored height, or head + 1 if no block is stored. */
-  lowest(): Height {
-    return this.#log.lowest;
+  get extent(): Pick<LogStore, 'lowest' | 'gaps'> {
+    return this.#log;
   }
 
   /** The highest block that is durable here; the replica may have decided a few more. */

@@ -5,6 +5,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
 import type { Account } from '../budget/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
@@ -131,11 +132,13 @@ export class ReceiptTracker {
   /** Like `find`, but also returns the searched range. Rejects if the log cannot be read. */
   async look(digest: Hash, account?: Account): Promise<Looked> {
     let height = this.#reader.head();
+    // A gap that is filled during the search was not searched.
+    const first = contiguousFrom(this.#reader.extent);
     for (const maker of this.#fresh) {
       const { header } = maker.chain.block;
       if (header.height <= height) continue;
       const found = maker.find(digest);
-      if (found !== null) return { found, lowest: this.#reader.lowest(), height };
+      if (found !== null) return { found, lowest: first, height };
       // This block counts as searched, though it is not durable yet.
       if (header.height === height + 1) height = header.height;
     }
@@ -145,7 +148,7 @@ export class ReceiptTracker {
     const found = maker?.find(digest) ?? null;
     // The range excludes blocks that were pruned during the search, and a block that cannot be proved yet.
     const top = at === undefined || found !== null ? height : asHeight(Math.min(height, at - 1));
-    return { found, lowest: this.#reader.lowest(), height: top };
+    return { found, lowest: asHeight(Math.max(first, contiguousFrom(this.#reader.extent))), height: top };
   }
 
   async #heightOf(digest: Hash): Promise<Height | undefined> {

@@ -3,6 +3,7 @@
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import { contiguousFrom, lackInWords, lacks } from '../../protocol/chain/gaps.ts';
 import type { ReadRefusal } from '../../protocol/core.ts';
 import { certificateForm, type EpochChain } from '../../protocol/verify/verify.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
@@ -50,10 +51,8 @@ export class Reads {
       const encoding = word(query.get('encoding'), { name: 'encoding', words: ['hex', 'base64'] });
       if (isFault(height)) return problem('path-invalid', 'a height is an integer from 1', { field: 'height' });
       if (isFault(encoding)) return encoding;
-      if (height < this.#reader.lowest())
-        return problem('block-pruned', `the lowest block that is kept is ${this.#reader.lowest()}`, {
-          field: 'height',
-        });
+      const { extent } = this.#reader;
+      if (lacks(extent, height)) return problem('block-pruned', lackInWords(extent, height), { field: 'height' });
       const chain = await this.#tracker.chain(asHeight(height), account);
       if (chain !== undefined) {
         const place = await this.#reader.places.of(chain.block.header);
@@ -67,13 +66,13 @@ export class Reads {
 
   async headers({ query }: Exchange): Promise<Reply | Problem> {
     const head = this.#reader.head();
-    const lowest = this.#reader.lowest();
+    const { extent } = this.#reader;
     const limit = integer(query.get('limit'), { name: 'limit', min: 1, max: headersMax, fallback: headersDefault });
     if (isFault(limit)) return limit;
-    const fallback = Math.max(1, lowest, head - limit + 1);
+    const fallback = Math.max(contiguousFrom(extent), head - limit + 1);
     const from = integer(query.get('from'), { name: 'from', min: 1, max: Number.MAX_SAFE_INTEGER, fallback });
     if (isFault(from)) return from;
-    if (from < lowest) return problem('block-pruned', `the lowest block that is kept is ${lowest}`, { field: 'from' });
+    if (lacks(extent, from)) return problem('block-pruned', lackInWords(extent, from), { field: 'from' });
     const to = asHeight(Math.min(head, from + limit - 1));
     const range = { from: asHeight(from), to, bytesMax: headersBytesMax, blocksMax: limit, headersOnly: true };
     const found = from > to ? [] : await this.#reader.places.put(await this.#reader.followed(range));
@@ -88,7 +87,7 @@ export class Reads {
         ...placeField(place),
       };
     });
-    return json(200, { blocks, next: from + blocks.length, lowest, head });
+    return json(200, { blocks, next: from + blocks.length, lowest: extent.lowest, head });
   }
 
   /** [CFT-RP-1] */

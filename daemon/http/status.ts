@@ -93,6 +93,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boole
     hash: toHex(hash),
     stable,
     lowest: log.lowest,
+    gaps: log.gaps,
     highestSeen,
     pool,
     inFlight,

@@ -1,6 +1,7 @@
 // The GET routes that serve the log as a tiled transparency log (c2sp.org/tlog-tiles).
 
 import { concat } from '../../crypto/bytes.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { type EpochChain, exportCheckpointNote } from '../../protocol/verify/verify.ts';
 import { decodeCheckpointCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import { TILE_WIDTH, type Tile } from '../../storage/log-tree.ts';
@@ -46,7 +47,7 @@ export async function tile({ log }: ReplicaPort, { path, account }: Exchange): P
   if (items === 'pruned')
     return problem(
       'tile-pruned',
-      `blocks below ${log.lowest} are gone here: ask a node that has kept every block`,
+      `blocks below ${contiguousFrom(log)} are missing here: ask a node that has kept every block`,
       blame,
     );
   const parts =

@@ -4,6 +4,7 @@
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
+import { lacks } from '../../protocol/chain/gaps.ts';
 import { costOf } from '../../protocol/engine/pool-limits.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/engine/search.ts';
 import type { Candidate } from '../../protocol/explanation.ts';
@@ -113,12 +114,14 @@ export class Why {
     // Read the log first, so that the core's answer is at least as recent.
     const chain = await tracker.chain(height, account);
     const explanation = replica.explainHeight(height);
-    const isPruned = height < log.lowest && explanation.stage === 'decided';
+    // The core does not know the blocks below a gap.
+    const isPast = explanation.stage === 'decided' || explanation.stage === 'pruned';
     return {
-      explanation: isPruned ? { ...explanation, stage: 'pruned' } : explanation,
+      explanation: isPast ? { ...explanation, stage: lacks(log, height) ? 'pruned' : 'decided' } : explanation,
       decided: chain === undefined ? null : decidedFacts(chain),
       head: replica.head().height,
       lowest: log.lowest,
+      gaps: log.gaps,
       quorum: quorumsOf(genesis).quorum,
       members: genesis.members.length,
       trusted: !isByzantine(genesis.protocol),

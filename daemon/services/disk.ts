@@ -2,6 +2,7 @@
 
 import { statfs } from 'node:fs/promises';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
+import type { Extent } from '../../protocol/chain/gaps.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Meter } from '../ports.ts';
@@ -39,29 +40,56 @@ export async function dropRecordings(config: DiskConfig, logger: Pick<Log, 'warn
   }
 }
 
+type Sized = Pick<BlockHeader, 'height' | 'payloadBytes' | 'bundleCount'>;
+
+const bytesOf = ({ payloadBytes, bundleCount }: Sized): number =>
+  BLOCK_BYTES + payloadBytes + bundleCount * BUNDLE_BYTES;
+
 /** [DISK-1] Computes how many of the newest blocks fit into a byte limit. Counts written bytes, since files shrink long after a deletion. */
 export class BlockBudget {
   readonly #bytesMax: number;
   /** Bytes of all blocks up to a height, rising. */
-  readonly #marks: { readonly height: number; readonly bytes: number }[];
+  #marks: { readonly height: number; readonly bytes: number }[];
   #head: { readonly height: number; readonly bytes: number };
 
   /** `found` is the log at the start. Its blocks are assumed to have equal sizes. */
-  constructor(bytesMax: number, found: { readonly lowest: number; readonly head: number; readonly bytes: number }) {
+  constructor(bytesMax: number, found: Extent & { readonly head: number; readonly bytes: number }) {
+    const { lowest, head, bytes } = found;
+    const gaps = found.gaps.filter(({ from }) => from > lowest);
+    const blocksTo = (height: number) =>
+      gaps.reduce((sum, { from, to }) => (to <= height ? sum - (to - from + 1) : sum), height - lowest + 1);
+    const edges = gaps.flatMap(({ from, to }) => [from - 1, to]);
     this.#bytesMax = bytesMax;
-    this.#head = { height: found.head, bytes: found.bytes };
-    this.#marks = [{ height: found.lowest - 1, bytes: 0 }, this.#head];
+    this.#head = { height: head, bytes };
+    this.#marks = [
+      { height: lowest - 1, bytes: 0 },
+      ...edges.map((height) => ({ height, bytes: (bytes * blocksTo(height)) / blocksTo(head) })),
+      this.#head,
+    ];
   }
 
-  add({ height, payloadBytes, bundleCount }: Pick<BlockHeader, 'height' | 'payloadBytes' | 'bundleCount'>): void {
-    this.#head = { height, bytes: this.#head.bytes + BLOCK_BYTES + payloadBytes + bundleCount * BUNDLE_BYTES };
+  add(header: Sized): void {
+    // The heights that a checkpoint has skipped take no space.
+    if (header.height > this.#head.height + 1)
+      this.#marks.push(this.#head, { ...this.#head, height: header.height - 1 });
+    this.#head = { height: header.height, bytes: this.#head.bytes + bytesOf(header) };
     if (this.#head.bytes - this.#marks.at(-1)!.bytes >= this.#bytesMax / MARKS) this.#marks.push(this.#head);
-    while (this.#marks[1]!.bytes < this.#head.bytes - this.#bytesMax) this.#marks.shift(); // the last mark is within the budget
+  }
+
+  /** Counts consecutive blocks that have filled a gap. */
+  insert(headers: readonly Sized[]): void {
+    const bytes = headers.reduce((sum, header) => sum + bytesOf(header), 0);
+    const from = headers[0]?.height ?? 0;
+    if (from <= this.#marks[0]!.height) this.#marks.unshift({ ...this.#marks[0]!, height: from - 1 });
+    this.#marks = this.#marks.map((mark) => (mark.height < from ? mark : { ...mark, bytes: mark.bytes + bytes }));
+    this.#head = { height: Math.max(this.#head.height, from), bytes: this.#head.bytes + bytes };
+    if (this.#marks.at(-1)!.height < from) this.#marks.push(this.#head);
   }
 
   get blocksMax(): number {
     const excess = this.#head.bytes - this.#bytesMax;
     if (excess <= 0) return Number.POSITIVE_INFINITY;
+    while (this.#marks[1]!.bytes < excess) this.#marks.shift(); // the last mark is within the budget
     const [below, above] = [this.#marks[0]!, this.#marks[1]!];
     const part = (excess - below.bytes) / (above.bytes - below.bytes);
     return Math.floor(this.#head.height - below.height - part * (above.height - below.height));
@@ -70,7 +98,7 @@ export class BlockBudget {
 
 interface DiskParts {
   readonly config: DiskConfig;
-  readonly log: Pick<LogStore, 'lowest' | 'head' | 'sizeBytes' | 'retainAtMost'>;
+  readonly log: Pick<LogStore, 'lowest' | 'gaps' | 'head' | 'sizeBytes' | 'retainAtMost' | 'prune' | 'reclaim'>;
   readonly recorder: Pick<Recorder, 'rest'> | null;
   readonly meter: Pick<Meter, 'gauge'>;
   readonly logger: Pick<Log, 'warn' | 'info'>;
@@ -79,6 +107,8 @@ interface DiskParts {
 export class DiskWatch {
   /** [DISK-2] Becomes true when less than the reserve is free, and false when 1.5 times the reserve is free. */
   isLow = false;
+  /** True while less than twice the reserve is free. */
+  isShort = false;
   /** For the console. `daysToFull` is null if the disk does not fill, or if the trend is too short. */
   outlook: { freeBytes: number; daysToFull: number | null } | null = null;
   readonly #parts: DiskParts;
@@ -88,14 +118,22 @@ export class DiskWatch {
   #looks = 0;
   #timer: NodeJS.Timeout | undefined;
   #looking: Promise<void>;
+  #pruning: Promise<void> | null = null;
+  /** The log's head at the last look. */
+  #head = -1;
 
   static async open(parts: DiskParts): Promise<DiskWatch> {
     const { log, config } = parts;
-    const found = async () => ({ lowest: log.lowest, head: log.head, bytes: await log.sizeBytes() });
-    const watch = new DiskWatch(
-      parts,
-      config.retainMiB === undefined ? null : new BlockBudget(config.retainMiB * MIB, await found()),
-    );
+    const bytesMax = (config.retainMiB ?? Number.POSITIVE_INFINITY) * MIB;
+    let blocks: BlockBudget | null = null;
+    if (config.retainMiB !== undefined) {
+      // Blocks that are deleted already must not count against the others.
+      if ((await log.sizeBytes()) > bytesMax) await log.reclaim();
+      const { lowest, gaps, head } = log;
+      blocks = new BlockBudget(bytesMax, { lowest, gaps, head, bytes: await log.sizeBytes() });
+      log.retainAtMost(blocks.blocksMax);
+    }
+    const watch = new DiskWatch(parts, blocks);
     await watch.#looking;
     return watch;
   }
@@ -112,6 +150,13 @@ export class DiskWatch {
     this.#parts.log.retainAtMost(this.#blocks.blocksMax);
   }
 
+  filled(headers: readonly BlockHeader[]): void {
+    if (this.#blocks === null) return;
+    this.#blocks.insert(headers);
+    this.#parts.log.retainAtMost(this.#blocks.blocksMax);
+  }
+
+  /** Does not wait for pruning, which ends when the log closes. */
   async close(): Promise<void> {
     await this.#looking;
     clearTimeout(this.#timer);
@@ -125,13 +170,28 @@ export class DiskWatch {
     }, LOOK_MS).unref();
   }
 
+  /** [DISK-4] Applies the retention without waiting for new blocks, whose writes usually carry the deletions. */
+  async #prune(): Promise<void> {
+    const { log } = this.#parts;
+    await log.prune();
+    if (this.isShort) await log.reclaim();
+  }
+
   async #look(): Promise<void> {
     const { config, log, recorder, meter, logger } = this.#parts;
     if ((await spaceOf(config)).isShort) {
       await recorder?.rest(60 * LOOK_MS);
       await dropRecordings(config, logger);
     }
-    const { free, reserve } = await spaceOf(config);
+    const { free, reserve, isShort } = await spaceOf(config);
+    this.isShort = isShort;
+    if (isShort || log.head === this.#head)
+      this.#pruning ??= this.#prune()
+        .catch(() => undefined) // as in #keepLooking
+        .finally(() => {
+          this.#pruning = null;
+        });
+    this.#head = log.head;
     const wasLow = this.isLow;
     this.isLow = free < (wasLow ? 1.5 : 1) * reserve;
     if (this.isLow && !wasLow)

@@ -100,6 +100,8 @@ export class Metrics implements Meter {
       this.#forgetAllBut(names);
       this.#explained(this.#watched.explain(), names);
       this.gauge('synod_log_lowest_height', log.lowest);
+      const missing = log.gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
+      this.gauge('synod_log_missing_blocks', missing);
       const depths = this.#watched.queueDepths?.();
       if (depths !== undefined) {
         for (const queue of ['frames', 'inputs', 'records'] as const)

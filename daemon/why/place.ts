@@ -2,6 +2,7 @@
 
 import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
+import { type Gap, lackInWords } from '../../protocol/chain/gaps.ts';
 import type { Candidate, HeightExplanation, Pooled } from '../../protocol/explanation.ts';
 import { printable } from '../transport/log.ts';
 import type { Diagnosis } from './diagnosis.ts';
@@ -25,6 +26,7 @@ export interface HeightFacts {
   readonly decided: DecidedFacts | null;
   readonly head: Height;
   readonly lowest: Height;
+  readonly gaps?: readonly Gap[];
   readonly quorum: number;
   readonly members: number;
   /** True in crash-fault mode. Values are then "accepted", and two rival values prove no fault. */
@@ -62,11 +64,11 @@ export type BundleStage =
   | 'decided';
 
 export function heightWords(facts: HeightFacts, speech: Speech): string {
-  const { explanation, decided, head, lowest, trusted } = facts;
+  const { explanation, decided, head, lowest, gaps = [], trusted } = facts;
   const { height, stage, candidates, view } = explanation;
   switch (stage) {
     case 'pruned':
-      return `block ${height} is decided, but no longer stored: the lowest stored block is ${lowest}`;
+      return `block ${height} is decided, but no longer stored: ${lackInWords({ lowest, gaps }, height)}`;
     case 'decided':
       return decided === null ? `block ${height} is decided` : decidedWords(height, decided, speech);
     case 'committed':

@@ -39,7 +39,7 @@ export type LogRecord =
       readonly place: Bytes;
       readonly certificate: Bytes | null;
     }
-  /** Restarts the log from a fetched checkpoint, which replaces everything at or below its height. */
+  /** [LOG-10] Moves the head up to a fetched checkpoint, whose state replaces the old one. Deletes no decided block. */
   | {
       readonly type: 'reset-to-checkpoint';
       readonly height: Height;
@@ -93,6 +93,6 @@ export interface RecoveredLog {
     readonly view: View;
     readonly bytes: BlockBytes;
   }[];
-  /** The height of the lowest decided block that is still stored; head + 1 if there is none. */
+  /** The height from which every decided block is stored; head + 1 if the head's block is not. */
   readonly lowest: Height;
 }

@@ -89,6 +89,8 @@ const BLOCKS_PER_REQUEST = 256;
 const CHUNKS_IN_FLIGHT_MAX = 16;
 const SHORTFALL_MAX = 8;
 const REQUESTS_PER_FULL_ANSWER = 4;
+/** [PBFT-CU-7] In view timeouts: long enough to ask a skipped peer again. Each faulty peer can waste one more. */
+const DELIVERY_TIMEOUTS = 8;
 
 export class CatchUp {
   readonly #actions: CatchUpActions;
@@ -104,6 +106,8 @@ export class CatchUp {
   #request: { readonly peer: ReplicaId; readonly at: Millis; readonly what: 'blocks' | 'checkpoint' } | null = null;
   /** [PBFT-CU-6] The requests for pruned blocks that no answers have made up for. */
   #shortfall = 0;
+  /** [PBFT-CU-7] Since when a checkpoint has proved that the block above height `at` exists. */
+  #owed: { readonly since: Millis; readonly at: Height } | null = null;
   #transfer: Transfer | null = null;
   /** Since when peers have reported a stable checkpoint at or below our head whose certificate we lack. */
   #unstableSince: Millis | null = null;
@@ -237,10 +241,10 @@ export class CatchUp {
       host.out.events.push({ type: 'catching-up', from, to: believed });
     }
     const serving = ahead.filter(([, { status }]) => status === null || status.lowest <= from);
-    const isPruned = honestClaim(host, 'lowest') > from;
-    if (!isPruned) this.#shortfall = 0;
+    const isScarce = isPruned(host) || isOverdue(host, this.#gainedAt ?? host.now);
+    if (!isScarce) this.#shortfall = 0;
     if (serving.length > 0 && this.#shortfall < SHORTFALL_MAX) {
-      if (isPruned) this.#shortfall += 1;
+      if (isScarce) this.#shortfall += 1;
       const [peer] = serving[this.#turn++ % serving.length]!;
       const to = asHeight(Math.min(goal, host.ledger.height + BLOCKS_PER_REQUEST));
       this.#send(host, peer, 'blocks', { kind: 'fetch-blocks', from, to });
@@ -248,9 +252,14 @@ export class CatchUp {
       // [PBFT-CU-3] No peer serves the next blocks, or only too slowly, so fetch a checkpoint.
       const [peer] = ahead[this.#turn++ % ahead.length]!;
       this.#shortfall = Math.max(0, this.#shortfall - 1);
-      this.#announced = true;
+      this.#announced ||= this.#maySkip(host);
       this.#send(host, peer, 'checkpoint', { kind: 'fetch-checkpoint' });
     }
+  }
+
+  /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
+  #maySkip(host: CatchUpHost): boolean {
+    return isPruned(host) || (this.#owed?.at === host.ledger.height && isOverdue(host, this.#owed.since));
   }
 
   #send(host: CatchUpHost, peer: ReplicaId, what: 'blocks' | 'checkpoint', message: Request): void {
@@ -302,6 +311,8 @@ export class CatchUp {
       if (this.#goal(host) > host.ledger.height) this.#passOver(host, signed.sender);
       return;
     }
+    if (this.#owed?.at !== host.ledger.height) this.#owed = { since: host.now, at: host.ledger.height };
+    if (!this.#maySkip(host)) return this.#passOver(host, signed.sender);
     // [PBFT-CU-5] Only the sender might still have this state.
     if (checkpoint.height + host.parameters.checkpointInterval < honestClaim(host, 'stable'))
       return this.#passOver(host, signed.sender);
@@ -360,7 +371,7 @@ export class CatchUp {
     }
     if (transfer.chunks.size < STATE_CHUNKS) return this.#askForChunks(host, transfer);
     this.#transfer = null;
-    if (transfer.certificate.height <= host.ledger.height) return; // blocks came first
+    if (transfer.certificate.height <= host.ledger.height || !this.#maySkip(host)) return; // blocks came first
     this.#shortfall = 0;
     this.#actions.install(transfer);
     host.out.events.push({ type: 'checkpoint-installed', height: transfer.certificate.height });
@@ -427,6 +438,7 @@ export class CatchUp {
       gainedAt: this.#gainedAt,
       request: this.#request,
       shortfall: this.#shortfall,
+      owed: this.#owed,
       transfer: this.#transfer,
       unstableSince: this.#unstableSince,
       announced: this.#announced,
@@ -442,12 +454,20 @@ export class CatchUp {
     this.#gainedAt = fields.gainedAt;
     this.#request = fields.request;
     this.#shortfall = fields.shortfall ?? 0; // absent from recordings of 0.1.0
+    this.#owed = fields.owed ?? null; // as above
     this.#transfer = fields.transfer;
     this.#unstableSince = fields.unstableSince;
     this.#announced = fields.announced;
     this.#turn = fields.turn;
   }
 }
+
+/** True if at least one honest peer says that it no longer has the next block. */
+const isPruned = (host: CatchUpHost): boolean => honestClaim(host, 'lowest') > host.ledger.height + 1;
+
+/** True if a peer that has the next block would have delivered it by now. */
+const isOverdue = ({ now, quorums, parameters }: CatchUpHost, since: Millis): boolean =>
+  now - since >= (DELIVERY_TIMEOUTS + quorums.f) * parameters.viewTimeoutMs;
 
 /** Returns the highest value that the status of at least one honest, connected peer reaches. */
 function honestClaim({ peers, quorums }: CatchUpHost, field: 'height' | 'stable' | 'lowest'): number {

@@ -97,7 +97,7 @@ export interface CertifiedState {
   readonly chunks: ReadonlyMap<number, Bytes>;
 }
 
-/** [PBFT-CU-3] Resets the ledger and the log to the checkpoint. No decided block is lost, because the peers hold them. */
+/** [PBFT-CU-3] Moves the ledger and the log up to the checkpoint. The log keeps its decided blocks (LOG-10). */
 export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, chunks }: CertifiedState): void {
   const { height } = certificate;
   assert(height > s.ledger.height, 'a checkpoint is installed only above the head');

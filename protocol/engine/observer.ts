@@ -122,7 +122,7 @@ export class Observer {
     return checkpointOf(this.#ledger);
   }
 
-  /** [EPO-20] Installs a certified checkpoint above the head, from any epoch. Returns the records for one synced write, which reset the log. */
+  /** [EPO-20] Installs a certified checkpoint above the head, from any epoch. Returns the records for one synced write. */
   install({ certificate, headerBytes, chunks }: CertifiedState): LogRecord[] {
     const { height } = certificate;
     assert(height > this.height, 'a checkpoint is installed only above the head');

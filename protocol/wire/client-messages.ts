@@ -139,7 +139,7 @@ export interface FollowBlocks {
   readonly blocks: readonly FollowedBlock[];
 }
 
-/** Ends the stream, with the reason and the lowest height that the replica still has. */
+/** Ends the stream, with the reason and the lowest height that the replica still has. For `pruned`: the lowest above the missing block. */
 export interface FollowEnd {
   readonly kind: 'follow-end';
   readonly code: 'reached' | 'pruned' | 'draining';

@@ -21,7 +21,7 @@ export interface Status {
   readonly hash: Hash;
   /** The sender's last stable checkpoint; 0 before the first. */
   readonly stable: Height;
-  /** The lowest height whose block the sender still serves. */
+  /** The height from which the sender serves every block up to its head. */
   readonly lowest: Height;
   /** [BLK-9] The sender's wall time. */
   readonly time: WallTime;

@@ -20,6 +20,7 @@ const statusSchema = z.object({
   epoch: z.int(),
   height: z.int(),
   lowest: z.int(),
+  gaps: z.array(z.object({ from: z.int(), to: z.int() })).default([]),
   peers: z.array(z.object({ name: z.string(), connected: z.boolean() })),
 });
 

@@ -441,6 +441,7 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
     'accepted without its block': () => [accepted(block(2, zero))],
     'a block under a wrong hash': () => [{ ...block(2, zero), hash: zero }],
     'a block under a wrong height': () => [{ ...block(2, zero), height: asHeight(3) }],
+    'a checkpoint at the head': () => [reset(chain(1)[0]!)],
     'a way back below the lowest': () => [reset(block(5, zero)), reset(block(3, zero))],
   };
   for (const [name, records] of Object.entries(contradictions)) {
@@ -630,79 +631,48 @@ async function retentionSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Pro
 }
 
 async function resetSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promise<void> {
-  await t.test('LOG-10 a checkpoint from peers far ahead replaces everything', async (t) => {
-    const reopen = await fresh(t);
-    let kv = await reopen();
-    let { log } = await openLogStore(kv, options());
-    const mine = chain(10);
-    await log.write([...mine, ...mine.map((b) => decided(b)), chunk(4, 0), chunk(4, 1), checkpoint(4), hardState('h')]);
-    const far = chain(3, { from: 500, salt: 5 });
-    const undecided = block(11, mine[9]!.hash);
-    await log.write([undecided, accepted(undecided), chunk(500, 0)]);
-    await log.write([chunk(500, 2), reset(far[0]!)]);
-    t.same([log.head, log.lowest], [500, 501]);
-    t.equal(await log.readDecided(asHeight(5)), undefined);
-    t.equal(await log.findBundle(digestsOf(5)[0]!), undefined);
-    t.equal(await log.readStateChunk(asHeight(500), 1), undefined, 'a chunk of the old state does not shine through');
-    t.match(await log.readCheckpoint(), { height: 500 });
-    await log.write([far[1]!, decided(far[1]!)]);
-    await settleUntil(log, async () => (await keysIn(kv, 'bundle')) <= 3 && (await keysIn(kv, 'accepted')) === 0);
-    for (const name of ['decided', 'header', 'body', 'bundles'] as const) t.equal(await keysIn(kv, name), 1, name);
-    t.same([await keysIn(kv, 'accepted'), await keysIn(kv, 'chunk'), await keysIn(kv, 'bundle')], [0, 2, 3]);
-    const floor = log.position;
-    await log.close();
-    kv = await reopen();
-    const opened = await openLogStore(kv, options({ floor }));
-    log = opened.log;
-    t.match(opened.recovered, { lowest: 501, checkpoint: { height: 500 }, stable: { height: 500 } });
-    t.same([...opened.recovered.checkpoint!.chunks.keys()], [0, 2]);
-    t.same(
-      opened.recovered.decided.map((b) => Number(b.height)),
-      [501],
-    );
-    await log.write([far[2]!, decided(far[2]!)]);
-    await log.close();
-  });
-
-  await t.test('LOG-10 what is decided above stays if it links, and goes if it does not', async (t) => {
-    const mine = chain(10);
-    const make = async () => {
+  await t.test(
+    'LOG-10 a checkpoint from peers far ahead replaces the state, and deletes no decided block',
+    async (t) => {
       const reopen = await fresh(t);
-      const kv = await reopen();
-      const { log } = await openLogStore(kv, options());
+      let kv = await reopen();
+      let { log } = await openLogStore(kv, options());
+      const mine = chain(10);
       await log.write([
         ...mine,
         ...mine.map((b) => decided(b)),
-        chunk(2, 0),
-        checkpoint(2),
-        chunk(8, 0),
-        checkpoint(8),
+        chunk(4, 0),
+        chunk(4, 1),
+        checkpoint(4),
+        hardState('h'),
       ]);
-      return { reopen, kv, log };
-    };
-    const linking = await make();
-    await linking.log.write([chunk(6, 0), reset(mine[5]!)]);
-    t.same([linking.log.head, linking.log.lowest], [10, 7]);
-    t.match(await linking.log.readCheckpoint(), { height: 8 });
-    await linking.log.close();
-    const kept = await openLogStore(await linking.reopen(), options());
-    t.match(kept.recovered, { lowest: 7, checkpoint: { height: 8 } });
-    t.equal(kept.recovered.decided.length, 2);
-    await kept.log.close();
-
-    const foreign = await make();
-    const other = block(6, mine[4]!.hash, { salt: 3 });
-    await foreign.log.write([chunk(6, 0), reset(other)]);
-    t.same([foreign.log.head, foreign.log.lowest], [6, 7]);
-    t.equal(await foreign.log.findBundle(digestsOf(9)[0]!), undefined);
-    const next = block(7, other.hash);
-    await foreign.log.write([next, decided(next)]);
-    await settleUntil(foreign.log, async () => (await keysIn(foreign.kv, 'body')) <= 1);
-    t.same([await keysIn(foreign.kv, 'decided'), await keysIn(foreign.kv, 'body')], [1, 1]);
-    await foreign.log.close();
-    const cut = await openLogStore(await foreign.reopen(), options());
-    t.match(cut.recovered, { lowest: 7, checkpoint: { height: 6 }, stable: { height: 6 } });
-    t.equal(cut.recovered.decided.length, 1);
-    await cut.log.close();
-  });
+      const far = chain(3, { from: 500, salt: 5 });
+      const undecided = block(11, mine[9]!.hash);
+      await log.write([undecided, accepted(undecided), chunk(500, 0)]);
+      await log.write([chunk(500, 2), reset(far[0]!)]);
+      t.same([log.head, log.lowest, log.gaps], [500, 1, [{ from: 11, to: 500 }]]);
+      t.same((await log.readDecided(asHeight(5)))?.hash, mine[4]!.hash);
+      t.equal(await log.findBundle(digestsOf(5)[0]!), 5);
+      t.equal(await log.readStateChunk(asHeight(500), 1), undefined, 'a chunk of the old state does not shine through');
+      t.match(await log.readCheckpoint(), { height: 500 });
+      await log.write([far[1]!, decided(far[1]!)]);
+      await log.prune();
+      for (const name of ['decided', 'header', 'body', 'bundles'] as const) t.equal(await keysIn(kv, name), 11, name);
+      t.same([await keysIn(kv, 'accepted'), await keysIn(kv, 'chunk'), await keysIn(kv, 'bundle')], [0, 2, 33]);
+      const floor = log.position;
+      await log.close();
+      kv = await reopen();
+      const opened = await openLogStore(kv, options({ floor }));
+      log = opened.log;
+      t.match(opened.recovered, { lowest: 501, checkpoint: { height: 500 }, stable: { height: 500 } });
+      t.same([...opened.recovered.checkpoint!.chunks.keys()], [0, 2]);
+      t.same(
+        opened.recovered.decided.map((b) => Number(b.height)),
+        [501],
+      );
+      t.same([log.lowest, log.gaps], [1, [{ from: 11, to: 500 }]]);
+      await log.write([far[2]!, decided(far[2]!)]);
+      await log.close();
+    },
+  );
 }

@@ -3,7 +3,8 @@
 
 import type { Test } from 'tap';
 import { ascii, toHex } from '../../crypto/bytes.ts';
-import { asHash, type Hash } from '../../protocol/base/types.ts';
+import { asHash, asHeight, type Hash } from '../../protocol/base/types.ts';
+import { lacks } from '../../protocol/chain/gaps.ts';
 import type { LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
@@ -29,7 +30,6 @@ interface Model {
   hardState: string | null;
   head: number;
   headHash: Hash;
-  lowest: number;
   chunkFloor: number;
   /** By height: block and certificate. */
   decided: Map<number, { block: BlockRecord; certificate: string | null }>;
@@ -45,7 +45,6 @@ const empty = (): Model => ({
   hardState: null,
   head: 0,
   headHash: zero,
-  lowest: 1,
   chunkFloor: 0,
   decided: new Map(),
   blocks: new Map(),
@@ -96,7 +95,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
     weight: 1,
     arbitrary: fc.record({
       type: fc.constant('reset' as const),
-      ahead: fc.integer({ min: 0, max: 5 }),
+      ahead: fc.integer({ min: 1, max: 5 }),
       chunks: chunksOf,
     }),
   },
@@ -144,18 +143,14 @@ function play(model: Model, step: Step, counter: number): readonly LogRecord[] {
     }
     case 'reset': {
       const at = model.head + step.ahead;
-      const own = model.decided.get(at)?.block;
-      if (at === 0 || at < model.lowest) return [];
-      const to = own ?? block(at, zero, { salt: 77 });
+      const to = block(at, zero, { salt: 77 });
       for (const versions of model.chunks.values())
         for (const height of [...versions.keys()]) if (height < at) versions.delete(height);
-      model.decided.clear();
       for (const [hash, known] of [...model.blocks]) if (known.height <= at) model.blocks.delete(hash);
       for (const height of [...model.accepted.keys()]) if (height <= at) model.accepted.delete(height);
       model.checkpoints = new Map([[at, true]]);
       model.head = at;
       model.headHash = to.hash;
-      model.lowest = at + 1;
       model.chunkFloor = at;
       return [...writeChunks(model, at, step.chunks, counter), reset(to)];
     }
@@ -230,17 +225,18 @@ function same(found: unknown, wanted: unknown, when: string): void {
 /** Checks that all retained data reads back as written. */
 async function readBack(log: LogStore, model: Model, retain: number | 'all'): Promise<void> {
   const stable = Math.max(0, ...[...model.checkpoints].filter(([, isStable]) => isStable).map(([height]) => height));
-  const mayGo = retain === 'all' ? model.lowest : Math.max(model.lowest, Math.min(model.head - retain, stable));
-  if (log.lowest > mayGo) throw new Error(`pruned to ${log.lowest}, allowed ${mayGo}`);
+  const keptFrom = retain === 'all' ? 1 : Math.min(model.head - retain, stable);
   same(Number(log.head), model.head, 'head');
-  const query = { from: log.lowest, to: log.head, bytesMax: 1 << 30 };
-  const { blocks } = await log.readDecidedRange(query);
-  const wanted = [...model.decided.values()].filter(({ block }) => block.height >= log.lowest);
-  same(
-    blocks.map(({ hash, bytes }) => `${toHex(hash)} ${toHex(bytes.body)}`),
-    wanted.map(({ block }) => `${toHex(block.hash)} ${toHex(block.bytes.body)}`),
-    'blocks',
-  );
+  for (let height = 1; height <= model.head; height++) {
+    const [found, wanted] = [await log.readDecided(asHeight(height)), model.decided.get(height)?.block];
+    same(lacks(log, height), found === undefined, `what the log says of block ${height}`);
+    if (found === undefined && height < keptFrom) continue;
+    same(
+      found && `${toHex(found.hash)} ${toHex(found.bytes.body)}`,
+      wanted && `${toHex(wanted.hash)} ${toHex(wanted.bytes.body)}`,
+      `block ${height}`,
+    );
+  }
   for (const known of model.blocks.values()) {
     const found = await log.readBlock(known.height, known.hash);
     if (found === undefined) throw new Error(`undecided block ${known.height} is gone`);

@@ -6,6 +6,7 @@ import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { asEpoch, asHeight } from '../../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../../protocol/chain/block.ts';
+import { lackInWords, lacks } from '../../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../../protocol/verify/verify.ts';
 import type { FollowedBlock } from '../../../protocol/wire/client-messages.ts';
@@ -49,6 +50,7 @@ export function exportCommand(): Command {
     .addHelpText(
       'after',
       `
+If a block between the first and the last is missing, no file is written.
 The file may hold a few blocks above --to: up to the first one whose own certificate covers it. If it begins in a later epoch,
 it includes the epoch proofs, so that the genesis document is enough to verify it.
 
@@ -89,9 +91,11 @@ async function exportLog(config: string, options: Options): Promise<void> {
     const { log } = await openLogStore(kv, { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' });
     const reader = new LogReader({ log, wire: { sha256, parameters: genesis.parameters }, epochs });
     const to = lastBlock(options, log.head);
-    const from = Math.max(options.from ?? 1, log.lowest);
-    if (from > to)
-      throw new Complaint({ code: 'chain-empty', sentence: `${member} keeps blocks from ${log.lowest} on` });
+    const from = options.from ?? Math.min(log.lowest, to);
+    const missing = lacks(log, from) ? from : log.gaps.find((gap) => gap.from > from)?.from;
+    if (missing !== undefined && missing <= to)
+      throw notKept(`${member} lacks block ${missing}: ${lackInWords(log, missing)}`);
+    if (to > log.head) throw notKept(`${member} has blocks up to ${log.head} only`);
     await writeChain(options.out, { genesis, epochs: () => epochs, to, blocks: certifiedBlocks(reader, from) });
     await log.close();
   } finally {
@@ -122,6 +126,13 @@ async function* certifiedBlocks(reader: LogReader, from: number): AsyncGenerator
   }
 }
 
+const notKept = (sentence: string): Complaint =>
+  new Complaint({
+    code: 'blocks-missing',
+    sentence,
+    remedy: 'Choose other heights with --from and --to, or export from a node that has kept these blocks.',
+  });
+
 function lastBlock(options: Options, head: number): number {
   const to = options.to ?? head;
   if (to === 0) throw new Complaint({ code: 'chain-empty', sentence: 'no block has been decided yet' });
@@ -149,6 +160,8 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
     for await (const block of blocks) {
       const header = decodeHeader(block.headerBytes);
       if (header === undefined) throw new Error('export: a block whose header does not decode');
+      if (first === undefined && header.height > to)
+        throw notKept(`the oldest block that is kept is ${header.height}, which lies above ${to}`);
       if (first === undefined) for (const link of linksFor(header, epochs())) await file.link(link);
       await file.append(block);
       first ??= header.height;

@@ -18,6 +18,7 @@ import {
 } from '../../../keys/sign-state-file.ts';
 import { isByzantine, type Protocol } from '../../../protocol/base/modes.ts';
 import { asEpoch, type Member } from '../../../protocol/base/types.ts';
+import { gapsInWords } from '../../../protocol/chain/gaps.ts';
 import type { LogPosition } from '../../../protocol/chain/log-records.ts';
 import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
 import { StorageError } from '../../../storage/errors.ts';
@@ -217,8 +218,9 @@ async function lookAtLog(
     });
     const { epoch, members } = epochOf(sha256, genesis, recovered);
     const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
+    const gaps = log.gaps.length === 0 ? '' : ` (${gapsInWords(log.gaps)})`;
     await log.close();
-    return { words: `sound, ${blocks}${epoch === 0 ? '' : `, in epoch ${epoch}`}`, members };
+    return { words: `sound, ${blocks}${gaps}${epoch === 0 ? '' : `, in epoch ${epoch}`}`, members };
   } catch (error) {
     await kv.close();
     throw error;

@@ -1,6 +1,7 @@
 // `synod status`: shows each replica's position, and what the stuck ones wait for.
 
 import { Command } from 'commander';
+import { gapsInWords } from '../../../protocol/chain/gaps.ts';
 import { printable } from '../../transport/log.ts';
 import { buildInWords } from '../../version.ts';
 import { openClient } from '../clients.ts';
@@ -130,6 +131,8 @@ async function print(rows: readonly Row[]): Promise<void> {
   if (rows.some(({ detail }) => detail?.chain.access === 'open'))
     await writeLine(dim('the chain is open: anybody who reaches a replica may write'));
   for (const { name, detail } of rows) {
+    if (detail !== null && detail.gaps.length > 0)
+      await writeLine(`${name}: ${gapsInWords(detail.gaps)}; the node asks the others for them`);
     if (detail?.reason !== null && detail !== null)
       await writeLine(`${name}: not ready, ${detail.reason.message} [${detail.reason.code}]`);
   }

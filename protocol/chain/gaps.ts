@@ -1,0 +1,56 @@
+// The heights that a log holds. A checkpoint from peers moves the head past blocks that the log never had, and leaves a gap (LOG-10).
+
+import { asHeight, type Height } from '../base/types.ts';
+
+/** Decided blocks that a log should hold and lacks. Both ends are included. */
+export interface Gap {
+  readonly from: number;
+  readonly to: number;
+}
+
+/** A log holds the blocks from `lowest` to its head, except those in `gaps`. */
+export interface Extent {
+  readonly lowest: number;
+  /** Rising, with at least one stored block between any two. */
+  readonly gaps: readonly Gap[];
+}
+
+export const gapAt = (gaps: readonly Gap[], height: number): Gap | undefined =>
+  gaps.find(({ from, to }) => from <= height && height <= to);
+
+/** Returns the first height from `height` on that is neither pruned nor in a gap. */
+export function nextHeld({ lowest, gaps }: Extent, height: number): Height {
+  const from = Math.max(lowest, height);
+  return asHeight((gapAt(gaps, from)?.to ?? from - 1) + 1);
+}
+
+/** True if the block is pruned or in a gap. */
+export const lacks = (extent: Extent, height: number): boolean => nextHeld(extent, height) > height;
+
+/** Returns the height from which no block is missing up to the head. */
+export const contiguousFrom = ({ lowest, gaps }: Extent): Height =>
+  asHeight(Math.max(lowest, (gaps.at(-1)?.to ?? 0) + 1));
+
+/** Adds a gap above all others. */
+export function withGap(gaps: readonly Gap[], gap: Gap): readonly Gap[] {
+  const last = gaps.at(-1);
+  return last?.to === gap.from - 1 ? [...gaps.slice(0, -1), { from: last.from, to: gap.to }] : [...gaps, gap];
+}
+
+/** Takes these heights out of the gaps, because they were filled or are no longer wanted. */
+export function without(gaps: readonly Gap[], { from, to }: Gap): readonly Gap[] {
+  const parts = gaps.flatMap((gap) => [
+    { from: gap.from, to: Math.min(gap.to, from - 1) },
+    { from: Math.max(gap.from, to + 1), to: gap.to },
+  ]);
+  return parts.filter((part) => part.from <= part.to);
+}
+
+export const gapsInWords = (gaps: readonly Gap[]): string =>
+  `blocks ${gaps.map(({ from, to }) => `${from} to ${to}`).join(', ')} are missing`;
+
+/** Says why a log lacks this block. */
+export function lackInWords({ lowest, gaps }: Extent, height: number): string {
+  const gap = gapAt(gaps, height);
+  return gap === undefined ? `the lowest stored block is ${lowest}` : `${gapsInWords([gap])} here`;
+}

@@ -1,0 +1,86 @@
+// An archive of a closed chain is away while the others prune, with real processes. It keeps its blocks, names its gap, and fills the gap
+// when a node with the blocks returns.
+// Suite: long, 30 s.
+
+import { randomBytes } from 'node:crypto';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { connect } from '../client/index.ts';
+import { directoryBytes } from '../storage/files.ts';
+import { EpochNet, GENESIS } from './support/epoch-net.ts';
+import { testdir } from './support/testdir.ts';
+
+t.setTimeout(0);
+
+const MIB = 2 ** 20;
+
+t.test('[LOG-10] [LOG-18] [DISK-4] an archive returns after the others have pruned', async (t) => {
+  const dir = testdir(t);
+  const net = new EpochNet(t, dir);
+  const { synod, ok, start, stop, config, door, status, eventually } = net;
+  const configure = (name: string, more: object) =>
+    writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), ...more }));
+  const parameters = ['viewTimeoutMs=10000', 'checkpointInterval=4', 'window=2'].flatMap((each) => ['--param', each]);
+  await ok('keys', 'generate', 'issuer.key', '--unsealed');
+  await ok('init', 'net', '--unsealed', '--replicas', '5', '--issuer', 'issuer.key', ...parameters);
+  // node-3 is the archive. node-4 has the blocks of its gap, and is down when the archive returns.
+  const all = [0, 1, 2, 3, 4].map((i) => `node-${i}`);
+  const pruning = all.slice(0, 3);
+  const open = { access: 'open' };
+  for (const name of all) {
+    const http = { ...config(name).http, roles: { read: open, submit: open } };
+    configure(name, { recorderMiB: 0, retainBlocks: 'all', http });
+    start(name);
+  }
+  await net.inEpoch(0, all);
+  await ok('grant', 'add', 'net/client.key', '--key', 'issuer.key', '--network', 'net');
+  const client = await connect({
+    genesis: readFileSync(join(dir, 'net/genesis.json')),
+    replicas: all.map((name) => ({ name, url: `ws://127.0.0.1:${config(name).listen.port}` })),
+    key: readFileSync(join(dir, 'net/client.key'), 'utf8'),
+  });
+  t.teardown(() => client.close());
+  for (let i = 0; i < 4; i++) await client.submit(Buffer.from(`early ${i}`));
+  await net.isClose('node-3', 'node-0');
+  await stop('node-3');
+  for (let i = 0; i < 12; i++) await client.submit(Buffer.from(`missed ${i}`));
+  for (let i = 0; i < 45; i++) await Promise.all(Array.from({ length: 16 }, () => client.submit(randomBytes(120_000))));
+  await client.close();
+  for (const name of all.slice(1)) if (name !== 'node-3') await net.isClose(name, 'node-0');
+  await Promise.all(all.map(stop));
+
+  // The remedy for a low disk. No block is decided from here on.
+  const size = () => directoryBytes(join(dir, 'net/node-0/data/log'));
+  const before = await size();
+  for (const name of pruning) {
+    configure(name, { retainMiB: 64, diskReserveMiB: 2 ** 32 });
+    start(name);
+  }
+  for (const name of pruning) await eventually(`${name} prunes`, async () => ((await status(name))?.lowest ?? 0) > 10);
+  await eventually(`the log shrinks from ${before} bytes`, async () => (await size()) < before - 8 * MIB);
+  const exported = (...more: string[]) => synod('export', '--out', 'part.chain', ...more);
+  t.match(await exported('--network', 'net', '--to', '3'), { code: 1, stderr: /lies above 3.*blocks-missing/s });
+  t.notOk(existsSync(join(dir, 'part.chain')));
+
+  start('node-3');
+  await net.isClose('node-3', 'node-0');
+  const gaps = async () => (await status('node-3'))?.gaps;
+  await eventually('the checkpoint is stored', async () => ((await gaps())?.length ?? 0) > 0);
+  const [gap] = (await gaps())!;
+  t.equal((await status('node-3'))?.lowest, 1);
+  t.equal((await fetch(`${door('node-3')}/v1/blocks/2`)).status, 200);
+  t.match(await (await fetch(`${door('node-3')}/v1/blocks/${gap!.from}`)).text(), /block-pruned/);
+  t.match((await ok('status', '--network', 'net')).stdout, `node-3: blocks ${gap!.from} to `);
+  t.match(await exported('--network', 'net', '--from', '1', '--to', '3'), { code: 0, stdout: /blocks 1 to 3/ });
+  t.match(await exported('--network', 'net', '--from', '1'), { stderr: /\[pruned\]/ });
+  await stop('node-3');
+  t.match(await exported('--config', 'net/node-3/config.json'), { code: 1, stderr: `lacks block ${gap!.from}` });
+
+  start('node-3');
+  start('node-4');
+  await eventually('the gap is filled', async () => (await gaps())?.length === 0, 300_000);
+  await stop('node-3');
+  t.match(await exported('--config', 'net/node-3/config.json'), { code: 0, stdout: /blocks 1 to/ });
+  t.equal((await synod('verify', 'part.chain', ...GENESIS)).code, 0);
+});
