@@ -1,5 +1,6 @@
 // [DNS-1] HTTP requests to nodes. Node's `fetch` takes no `lookup`, and goes on connecting after its signal has aborted.
 
+import { setMaxListeners } from 'node:events';
 import { request as http } from 'node:http';
 import { request as https } from 'node:https';
 import { lookupUntil } from './lookup.ts';
@@ -14,6 +15,8 @@ export interface NodeRequest {
 /** Works like `fetch`. Follows no redirect, because that could take a token to another node behind the same proxy. */
 export function fetchFromNode(url: string, { body, ...options }: NodeRequest): Promise<Response> {
   return new Promise((resolve, reject) => {
+    // The requests to all members may share one signal.
+    setMaxListeners(0, options.signal);
     const target = new URL(url);
     const send = target.protocol === 'https:' ? https : http;
     const request = send(target, { ...options, lookup: lookupUntil(options.signal) }, (answer) => {

@@ -114,6 +114,7 @@ t.test('[FND-7] no network is founded that its operators could never change', as
   ] as const) {
     const old = changed(honest, { ...fields, rules: undefined });
     t.ok(load(old), 'a network of version 0.1.0 still starts');
+    t.throws(() => load(changed(honest, fields)), { message }, 'no node starts with a later document');
     await t.rejects(run('show', old), { message });
     await t.rejects(accept(old), { message });
   }
