@@ -3,7 +3,9 @@
 // Suite: long, 15 s.
 
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { fetchCheckpoint } from '../client/checkpoint.ts';
@@ -622,6 +624,25 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
   // While the observer reaches only liars, it cannot detect the forgery.
   t.equal(await run('late', [0, 1, 2], 'member', 4_000), false);
   await t.rejects(run('late', [0, 1, 2, 3], 'member'), { code: 'history-fork' }, 'then it does, and says so');
+
+  const stopping = new AbortController();
+  const silent = createServer(() => stopping.abort()).listen(0, '127.0.0.1');
+  await once(silent, 'listening');
+  t.teardown(() => silent.close());
+  const peers = new Map([...'abcd'].map((name) => [name, `ws://127.0.0.1:${(silent.address() as AddressInfo).port}`]));
+  let connections = 0;
+  silent.on('connection', (socket) => {
+    connections += 1;
+    t.teardown(() => socket.destroy());
+  });
+  await observe({
+    config: { ...config('stopped', [0]), peers },
+    keys,
+    until: 'member',
+    logger,
+    signal: stopping.signal,
+  });
+  t.equal(connections, 1, '[DNS-1] an observer that is stopped while it waits for a node dials no other');
 });
 
 const program = modulePath('daemon/main.ts');
