@@ -181,7 +181,7 @@ export class MemberNode {
       disk,
       readingKey: () => readingKey(this.#parts.keys, epochs.last),
       gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
-      transport: { ...transport, events: replica, overloaded: () => replica.overloaded() },
+      transport: { ...transport, events: replica, overloaded: (peer, lane) => replica.overloaded(peer, lane) },
       http: { signer: clientSigner(SecretKey.generate(), first.chainId), evidence },
     });
     this.#peers = between.peers?.(this.#services.transport) ?? this.#services.transport;

@@ -61,6 +61,8 @@ export interface ReplicaPort {
   grantOf(key: Bytes): Grant | null;
   /** Absent at an observer, which has no pool. */
   explainPool?(): PoolExplanation;
+  /** [SHARE-6] Returns the peers that keep asking for more than their share. Absent at an observer. */
+  heldBack?(): ReplicaId[];
   /** Returns how long the current synced write has taken, or 0 if there is none. */
   writingMs(): number;
   /** The last decided height, with a certificate that covers it once one is known. */

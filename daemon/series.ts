@@ -112,6 +112,7 @@ export const seriesTable = {
 
   // Transport.
   synod_peer_duplicate: { type: 'gauge', help: '1 while two processes use the key of a peer.', labels: ['peer'] },
+  synod_peer_held_back: { type: 'gauge', help: '1 while a peer asks for more than its share.', labels: ['peer'] },
   synod_transport_connections: { type: 'gauge', help: 'Open sockets of the listener.' },
   synod_transport_connections_unauthenticated: { type: 'gauge', help: 'Sockets whose handshake is not finished.' },
   synod_transport_clients: { type: 'gauge', help: 'Clients after their handshake.' },
@@ -135,7 +136,7 @@ export const seriesTable = {
     labels: ['version', 'wire_min', 'wire_max', 'log', 'rules'],
   },
   synod_transport_punished_total: { type: 'counter', help: 'Peers cut off for a broken rule.', labels: ['peer'] },
-  synod_transport_overloads_total: { type: 'counter', help: 'Times the bulk lanes were not read for overload.' },
+  synod_transport_overloads_total: { type: 'counter', help: 'Times the reading of a lane was paused.' },
   synod_transport_peers_connected: { type: 'gauge', help: 'Peers with a vote lane.' },
   synod_transport_queue_frames: { type: 'gauge', help: 'Frames that wait for a peer.', labels: ['peer', 'lane'] },
   synod_transport_queue_bytes: { type: 'gauge', help: 'Bytes that wait for a peer.', labels: ['peer', 'lane'] },

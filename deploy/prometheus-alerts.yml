@@ -57,6 +57,17 @@ groups:
           summary: "Two processes use the key of {{ $labels.peer }}, says {{ $labels.member }}"
           description: "`synod why` shows their addresses. Stop one, or replace the key."
 
+      - alert: SynodPeerHeldBack
+        expr: >-
+          (synod_peer_held_back == 1)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.peer }} asks for more than its share, says {{ $labels.member }}"
+          description: "If that member neither catches up nor forwards for many clients, it is faulty."
+
       - alert: SynodEvidence
         expr: >-
           (synod_evidence_kept > 0 and on (job, instance, peer) synod_peer_up)

@@ -1,4 +1,4 @@
-// Turns frames from peers into inputs of the core: queues them within bounds, decodes them, drops unwanted ones and verifies the rest.
+// Turns frames from peers into inputs of the core: queues them by peer and lane, decodes them, drops unwanted ones and verifies the rest.
 // Invalid frames are refused with a code, and frames of the next epoch are kept for it.
 // A vote waits here until it can complete a quorum (LOOP-1). This cuts the steps per block from six to three; unneeded votes cost no step.
 
@@ -7,8 +7,9 @@ import type { Epoch, Hash, ReplicaId } from '../protocol/base/types.ts';
 import type { Core, Input } from '../protocol/core.ts';
 import { epochIn } from '../protocol/verify/verify.ts';
 import type { PrePrepare, ReplicaMessage, Signed, Verified, Vote } from '../protocol/wire/replica-messages.ts';
-import { canBeCarried, isAnswer, isRequest, isVote, type Request } from './kinds.ts';
+import { canBeCarried, isAnswer, isRequest, isRequestKind, isVote, type Lane, laneOf, type Request } from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
+import { type PeerShares, SHARE_PRICES } from './shares.ts';
 
 /** A frame as it came, from an authenticated peer. */
 export interface Arrived<Frame> {
@@ -28,12 +29,14 @@ export interface Opener<Frame> {
   /** Returns undefined for an unknown kind. */
   kindOf(frame: Frame): string | undefined;
   open(arrived: Arrived<Frame>): Signed<ReplicaMessage> | NotOpened;
-  /** Verifies signatures and certificates. On failure, counts the refusal and returns null. */
+  /** Verifies signatures and certificates. On failure, counts the refusal and returns null. May omit unwanted bundles of a forward. */
   check(signed: Signed<ReplicaMessage>, arrived: Pick<Arrived<Frame>, 'from' | 'key'>): Verified<ReplicaMessage> | null;
 }
 
 export interface InboxParts<Frame> {
-  readonly core: Pick<Core, 'wants' | 'presses'>;
+  readonly core: Pick<Core, 'wants' | 'presses' | 'needs'>;
+  /** Absent if members are trusted, or if work takes no time, as in the simulator. */
+  readonly shares?: PeerShares | undefined;
   readonly opener: Opener<Frame>;
   /** Milliseconds of any clock. */
   readonly now: () => number;
@@ -50,12 +53,32 @@ const mayWait: Partial<Record<string, true>> = { prepare: true, commit: true, st
 
 const nobody: ReadonlySet<ReplicaId> = new Set();
 
+interface Queued<Frame> extends Arrived<Frame> {
+  readonly at: number;
+  /** Counts the frames of all peers. */
+  readonly number: number;
+  /** Set if the frame was decoded on arrival. */
+  readonly signed: Signed<ReplicaMessage> | null;
+}
+
+/** The waiting frames of one peer. A frame's kind decides its lane, whichever connection brought it. */
+interface Queue<Frame> {
+  readonly from: ReplicaId;
+  readonly lane: Lane;
+  readonly frames: Queued<Frame>[];
+  bytes: number;
+  /** When the queue last had its turn, as a count of frames taken. */
+  servedAt: number;
+}
+
 export class PeerInbox<Frame> {
   readonly #parts: InboxParts<Frame>;
-  /** `signed` is set if the frame was decoded on arrival. */
-  #frames: (Arrived<Frame> & { readonly at: number; readonly signed: Signed<ReplicaMessage> | null })[] = [];
-  #bytes = 0;
-  readonly #framesOf = new Map<ReplicaId, number>();
+  readonly #queues = { vote: new Map<ReplicaId, Queue<Frame>>(), bulk: new Map<ReplicaId, Queue<Frame>>() };
+  /** The queues that are not empty. */
+  readonly #filled = new Set<Queue<Frame>>();
+  #pushed = 0;
+  #taken = 0;
+  #isBehind = false;
   /** The votes in the queue, and the votes that the current turn has verified. */
   readonly #waiting = new CastVotes();
   readonly #votes = new CastVotes();
@@ -68,31 +91,67 @@ export class PeerInbox<Frame> {
 
   /** Frames that wait. */
   get size(): number {
-    return this.#frames.length;
+    return this.#pushed - this.#taken;
   }
   get bytes(): number {
-    return this.#bytes;
+    return [...this.#filled].reduce((sum, { bytes }) => sum + bytes, 0);
   }
-  /** When the oldest waiting frame arrived. Null if none waits. */
+  /** True if the last turn had no time for all frames that were due. */
+  get isBehind(): boolean {
+    return this.#isBehind;
+  }
+  /** When the oldest waiting frame arrived, or null. The backlog of a peer in debt does not count: it is no stall. */
   get oldestAt(): number | null {
-    return this.#frames[0]?.at ?? null;
+    const times = [...this.#filled].flatMap((queue) => (this.#owes(queue) ? [] : queue.frames[0]!.at)); // not empty
+    return times.length === 0 ? null : Math.min(...times);
   }
 
-  /** Queues a frame, and returns true if a turn is due. Frames beyond a peer's share are dropped; the peer will retransmit. */
+  /** [SHARE-2] True if the peer's connection of this lane should not be read now. Either connection can fill either queue. */
+  isBlocked(from: ReplicaId, lane: Lane): boolean {
+    const { shares } = this.#parts;
+    const { framesPerPeerMax, frameBytesPerPeerMax } = LOOP_LIMITS;
+    const [votes, bulk] = [this.#queue(from, 'vote'), this.#queue(from, 'bulk')];
+    const bytes = votes.bytes + bulk.bytes;
+    if (bytes >= frameBytesPerPeerMax || shares?.holds(from, 'vote')) return true;
+    const isHalfFull = bytes >= frameBytesPerPeerMax / 2 || bulk.frames.length >= framesPerPeerMax / 2;
+    return lane === 'bulk' && (isHalfFull || shares?.holds(from, 'bulk') === true);
+  }
+
+  /** Queues a frame, and returns true if a turn is due. Frames beyond a queue's limit are dropped; the peer will retransmit. */
   push(arrived: Arrived<Frame>): boolean {
-    const { opener, now, dropped } = this.#parts;
+    const { opener, now, dropped, shares } = this.#parts;
     const { from, frame, key } = arrived;
-    const waiting = this.#framesOf.get(from) ?? 0;
-    if (waiting >= LOOP_LIMITS.framesPerPeerMax) {
-      dropped();
-      return true;
+    const kind = opener.kindOf(frame);
+    const queue = this.#queue(from, isRequestKind(kind) ? 'bulk' : laneOf(kind));
+    const at = now();
+    const isFull = queue.frames.length >= LOOP_LIMITS.framesPerPeerMax;
+    if (isFull) dropped();
+    const signed = isFull ? 'unwanted' : this.#glance(arrived, kind);
+    if (signed === 'unwanted') {
+      shares?.charge(from, 'vote', this.#costOf(frame, at));
+      return false;
     }
-    const signed = key === undefined ? this.#glance(arrived) : null;
-    if (signed === 'unwanted') return false;
-    this.#framesOf.set(from, waiting + 1);
-    this.#frames.push({ from, frame, key, at: now(), signed });
-    this.#bytes += opener.sizeOf(frame);
+    queue.frames.push({ from, frame, key, at, number: this.#pushed++, signed });
+    queue.bytes += opener.sizeOf(frame);
+    this.#filled.add(queue);
+    if (shares?.holds(from, queue.lane)) return false;
     return signed === null || this.presses(signed.message, signed.sender);
+  }
+
+  #queue(from: ReplicaId, lane: Lane): Queue<Frame> {
+    const queue = this.#queues[lane].get(from) ?? { from, lane, frames: [], bytes: 0, servedAt: 0 };
+    this.#queues[lane].set(from, queue);
+    return queue;
+  }
+
+  #owes({ from, lane }: Queue<Frame>): boolean {
+    return this.#parts.shares?.isInDebt(from, lane) === true;
+  }
+
+  /** Returns the cost of a frame whose handling began at `since`. */
+  #costOf(frame: Frame, since: number): number {
+    const { opener, now } = this.#parts;
+    return SHARE_PRICES.measured * (now() - since) + SHARE_PRICES.frame + SHARE_PRICES.byteIn * opener.sizeOf(frame);
   }
 
   /** [LOOP-1] Whether a turn is due for a message that waits, or for this replica's own pledge. */
@@ -105,9 +164,9 @@ export class PeerInbox<Frame> {
   }
 
   /** Decodes a frame of a kind that may wait. Returns null for other kinds and for irregular frames, which the turn handles. */
-  #glance(arrived: Arrived<Frame>): Signed<ReplicaMessage> | 'unwanted' | null {
+  #glance(arrived: Arrived<Frame>, kind = ''): Signed<ReplicaMessage> | 'unwanted' | null {
     const { opener, core } = this.#parts;
-    if (core.presses === undefined || mayWait[opener.kindOf(arrived.frame) ?? ''] === undefined) return null;
+    if (core.presses === undefined || arrived.key !== undefined || mayWait[kind] === undefined) return null;
     const signed = opener.open(arrived);
     if (!('message' in signed)) return null;
     const { message, sender } = signed;
@@ -118,32 +177,71 @@ export class PeerInbox<Frame> {
 
   /** Turns as many frames into inputs as one turn has time for. */
   take(inputs: Input[]): void {
-    const { opener, now } = this.#parts;
+    const { opener, now, shares } = this.#parts;
     const began = now();
-    let taken = 0;
     this.#waiting.clear();
     this.#votes.clear();
-    for (const input of inputs)
-      if (input.type === 'own' && isVote(input.signed.message))
-        this.#votes.add(input.signed.message, input.signed.sender);
-    for (const { from, frame, key, signed } of this.#frames) {
-      taken += 1;
-      this.#bytes -= opener.sizeOf(frame);
-      this.#framesOf.set(from, (this.#framesOf.get(from) ?? 1) - 1);
-      const arrived = { from, frame, key };
-      const input = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
-      if (input !== null) inputs.push(input);
-      if (now() - began > LOOP_LIMITS.turnMsMax) break;
+    for (const input of inputs) {
+      if (input.type !== 'own' || !isVote(input.signed.message)) continue;
+      this.#votes.add(input.signed.message, input.signed.sender);
+      shares?.voted();
     }
-    this.#frames.splice(0, taken);
+    // Only a queue that is served can get into debt during the turn.
+    const ranks = new Map<Queue<Frame>, number>();
+    for (const queue of this.#filled) this.#rank(queue, ranks);
+    for (let since = began; ranks.size > 0 && since - began <= LOOP_LIMITS.turnMsMax; since = now()) {
+      const [queue] = [...ranks].reduce((first, other) => (other[1] < first[1] ? other : first));
+      const { from, frame, key, signed } = queue.frames.shift()!; // a ranked queue is not empty
+      queue.bytes -= opener.sizeOf(frame);
+      queue.servedAt = ++this.#taken;
+      if (queue.frames.length === 0) this.#filled.delete(queue);
+      const arrived = { from, frame, key };
+      const checked = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
+      const isFirst = checked !== null && this.#note(checked);
+      shares?.charge(from, queue.lane, this.#dueFor(isFirst ? checked : null, this.#costOf(frame, since)));
+      if (checked !== null && isRequest(checked.message)) this.#parts.requested(from, checked.message);
+      else if (checked !== null) inputs.push({ type: 'message', signed: checked });
+      this.#rank(queue, ranks);
+    }
+    this.#isBehind = ranks.size > 0;
+  }
+
+  /**
+   * [SHARE-3] Sets the queue's place in this turn; the lowest goes first. Frames are taken in order of arrival while time suffices.
+   * Otherwise votes come first, and peers take turns. A peer in debt always comes last.
+   */
+  #rank(queue: Queue<Frame>, ranks: Map<Queue<Frame>, number>): void {
+    const { from, lane, frames, servedAt } = queue;
+    const [next] = frames;
+    if (next === undefined || this.#parts.shares?.holds(from, lane)) return void ranks.delete(queue);
+    const group = this.#owes(queue) ? 2 : Number(this.#isBehind && lane === 'bulk');
+    ranks.set(queue, group * (this.#pushed + 1) + (this.#isBehind ? servedAt : next.number));
+  }
+
+  /** Notes a verified vote or proposal. Returns false if this turn has already had one of that sender for the same place. */
+  #note({ message, sender }: Signed<ReplicaMessage>): boolean {
+    if (isVote(message)) return this.#votes.add(message, sender);
+    return message.kind !== 'pre-prepare' || this.#votes.proposed(message, sender);
+  }
+
+  /** [SHARE-1] Returns what the peer owes for a frame that cost `ms`. `signed` is null if the frame was of no use. */
+  #dueFor(signed: Signed<ReplicaMessage> | null, ms: number): number {
+    const { core, shares } = this.#parts;
+    if (signed === null || shares === undefined) return ms;
+    const { message, sender } = signed;
+    const isNeeded = core.needs?.(message, sender) === true;
+    if (message.kind === 'forward') return shares.forwarded(sender, message.bundles, ms, isNeeded);
+    if (isNeeded && message.kind === 'pre-prepare') shares.offered(sender, message.block.bundles);
+    return isNeeded ? 0 : ms;
   }
 
   /** Returns all waiting frames for the next epoch, starting with those that were kept for it. */
   leave(): readonly Arrived<Frame>[] {
-    return [...[...this.#early.values()].flatMap(({ frames }) => frames), ...this.#frames];
+    const waiting = [...this.#filled].flatMap(({ frames }) => frames).sort((a, b) => a.number - b.number);
+    return [...[...this.#early.values()].flatMap(({ frames }) => frames), ...waiting];
   }
 
-  #open(arrived: Arrived<Frame>): Input | null {
+  #open(arrived: Arrived<Frame>): Verified<ReplicaMessage> | null {
     const { from, frame, key } = arrived;
     const { opener } = this.#parts;
     // [EPO-23] Every frame under another key belongs to a later epoch, except answers to this replica's requests.
@@ -157,22 +255,14 @@ export class PeerInbox<Frame> {
     return this.#check(arrived, signed);
   }
 
-  #check(arrived: Arrived<Frame>, signed: Signed<ReplicaMessage>): Input | null {
+  #check(arrived: Arrived<Frame>, signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> | null {
     const { core, opener } = this.#parts;
     const { from } = arrived;
     const { message, sender } = signed;
     if (!core.wants(message, sender, isVote(message) ? this.#votes.like(message) : undefined)) return null;
     // Only pledges may be relayed (PBFT-NV-5). Other messages must come from their signer.
     if (sender !== from && !canBeCarried(message.kind)) return this.#refuse(from, 'not-the-sender', message.kind);
-    const checked = opener.check(signed, arrived);
-    if (checked === null) return null;
-    if (isVote(message)) this.#votes.add(message, sender);
-    if (message.kind === 'pre-prepare') this.#votes.proposed(message, sender);
-    if (isRequest(message)) {
-      this.#parts.requested(from, message);
-      return null;
-    }
-    return { type: 'message', signed: checked };
+    return opener.check(signed, arrived);
   }
 
   #refuse(from: ReplicaId, code: string, kind: string): null {
@@ -220,16 +310,19 @@ class CastVotes {
     return voters;
   }
 
-  add({ kind, view, height, hash }: Omit<Vote, 'epoch' | 'hash'> & { hash: Hash | null }, sender: ReplicaId): void {
+  /** Returns true for the sender's first vote at this place. */
+  add({ kind, view, height, hash }: Omit<Vote, 'epoch' | 'hash'> & { hash: Hash | null }, sender: ReplicaId): boolean {
     const views = this.#places.get(height) ?? new Map<number, VotesAtPlace>();
     const place = views.get(view) ?? { prepare: new Map(), commit: new Map() };
     this.#places.set(height, views.set(view, place));
-    if (!place[kind].has(sender)) place[kind].set(sender, hash);
+    if (place[kind].has(sender)) return false;
+    place[kind].set(sender, hash);
+    return true;
   }
 
   /** The core may take the proposal for its sender's prepare (PBFT-PP-5), or refuse it: so no prepare of that sender is sure to count. */
-  proposed({ view, block }: PrePrepare, sender: ReplicaId): void {
-    this.add({ kind: 'prepare', view, height: block.header.height, hash: null }, sender);
+  proposed({ view, block }: PrePrepare, sender: ReplicaId): boolean {
+    return this.add({ kind: 'prepare', view, height: block.header.height, hash: null }, sender);
   }
 
   clear(): void {

@@ -32,7 +32,7 @@ const LANES: Partial<Record<ReplicaMessage['kind'], Lane>> = {
   'state-chunk': 'bulk',
   'checkpoint-proof': 'bulk',
 };
-export const laneOf = (kind: ReplicaMessage['kind']): Lane => LANES[kind] ?? 'vote';
+export const laneOf = (kind: string | undefined): Lane => LANES[kind as ReplicaMessage['kind']] ?? 'vote'; // other keys give undefined
 
 /** True for pledges that any peer may relay, because their signatures prove them. */
 export function canBeCarried(kind: ReplicaMessage['kind']): boolean {
@@ -41,8 +41,9 @@ export function canBeCarried(kind: ReplicaMessage['kind']): boolean {
   );
 }
 
-export function isRequest(message: ReplicaMessage): message is Request {
-  const { kind } = message;
+export const isRequest = (message: ReplicaMessage): message is Request => isRequestKind(message.kind);
+
+export function isRequestKind(kind: string | undefined): boolean {
   return kind === 'fetch-block' || kind === 'fetch-blocks' || kind === 'fetch-checkpoint' || kind === 'fetch-state';
 }
 

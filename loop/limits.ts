@@ -2,10 +2,9 @@
 
 /** Every queue of the loop has its bound. */
 export const LOOP_LIMITS = {
-  /** Frames that wait for the loop; beyond it the transport stops reading bulk lanes. */
-  framesMax: 4096,
-  frameBytesMax: 64 << 20,
+  /** Frames of one peer that wait for the loop, in each lane, and their bytes in both. At half of either, its bulk lane is not read. */
   framesPerPeerMax: 1024,
+  frameBytesPerPeerMax: 16 << 20,
   /** Frames kept for the next epoch: enough for two blocks. */
   earlyFramesPerPeerMax: 256,
   earlyBytesPerPeerMax: 2 << 20,

@@ -17,3 +17,14 @@ export function run<T>(reading: Reading<T>, read?: unknown): Eventually<T> {
     if (next.value instanceof Promise) return next.value.then((value: unknown) => run(reading, value));
   }
 }
+
+/** Returns the same computation, which tells `spent` how long each of its steps took. Waiting for a read does not count. */
+export function* timed<T>(reading: Reading<T>, clock: () => number, spent: (ms: number) => void): Reading<T> {
+  for (let read: unknown; ; ) {
+    const began = clock();
+    const next = reading.next(read);
+    spent(clock() - began);
+    if (next.done === true) return next.value;
+    read = yield next.value;
+  }
+}

@@ -64,10 +64,11 @@ export class Server {
 
   /** The answer; null if this replica does not have what is asked for. Rejects only if the log does. */
   answer(request: Request): Eventually<Answer | null> {
-    return run(this.#answer(request));
+    return run(this.reading(request));
   }
 
-  *#answer(request: Request): Reading<Answer | null> {
+  /** The same, for a caller that runs the steps itself. */
+  *reading(request: Request): Reading<Answer | null> {
     switch (request.kind) {
       case 'fetch-blocks':
         return yield* this.#blocks(request);

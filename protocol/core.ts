@@ -57,6 +57,15 @@ export interface Core {
    * If this returns false, the caller may postpone the message, unverified, until the next step. If the method is absent, postpone nothing.
    */
   presses?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
+  /**
+   * [SHARE-1] True if ordering needs this wanted message, so that its sender is not charged for it (loop/shares.ts).
+   * This method and the next two members are absent in crash-fault mode, which trusts every peer.
+   */
+  needs?(message: ReplicaMessage, sender: ReplicaId): boolean;
+  /** [SHARE-5] False if the pool would refuse this forwarded bundle, so that its signature is not worth checking. */
+  wantsBundle?(bundle: SignedBundle, sender: ReplicaId): boolean;
+  /** The primary of the last view that this replica has entered or asked for. */
+  readonly primary?: ReplicaId;
   /** Returns the bundle if it waits in the pool, so that the caller need not decode or verify it again. */
   pooled(digest: Hash): SignedBundle | undefined;
   /** Returns the replica's status for `synod why`, /readyz, the dashboard and the metrics. The explain methods change nothing. */

@@ -11,12 +11,14 @@ import { Clock } from '../daemon/replica/clock.ts';
 import { frameInbox } from '../daemon/replica/frames.ts';
 import { Speaker } from '../daemon/replica/persist-then-send.ts';
 import { Replica } from '../daemon/replica/replica.ts';
+import { lanes } from '../daemon/transport/options.ts';
 import { GuardRefusal } from '../keys/errors.ts';
 import type { Guard } from '../keys/guard.ts';
 import { type SimulationKey, simulationKey } from '../keys/simulation-key.ts';
 import type { GuardState, PledgeBatch, ProposalPlace } from '../keys/vote-guard.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
 import { LAZY_WRITE_MS_MAX } from '../loop/pending.ts';
+import { SHARE_LIMITS, SHARE_PRICES } from '../loop/shares.ts';
 import { InvariantViolation } from '../protocol/base/assert.ts';
 import { type VotePhase, voteSigningBytes } from '../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
@@ -57,9 +59,9 @@ async function turns(count = 10): Promise<void> {
   for (let i = 0; i < count; i++) await turn();
 }
 async function until(what: string, condition: () => boolean): Promise<void> {
-  const deadline = performance.now() + deadlineMs;
+  const deadline = process.uptime() + deadlineMs / 1_000;
   while (!condition()) {
-    if (performance.now() > deadline) throw new Error(`not within ${deadlineMs} ms: ${what}`);
+    if (process.uptime() > deadline) throw new Error(`not within ${deadlineMs} ms: ${what}`);
     await turn();
   }
 }
@@ -447,7 +449,7 @@ t.test('no peer exceeds its share of the queue, and drops are counted (A14)', as
     t.equal(replica.queueDepths().frames, framesPerPeerMax + 5);
     t.equal(replica.queueDepths().frameBytes, framesPerPeerMax * flood.length + 5 * honest.length);
     t.equal(dropped(), 7 * round, 'counted');
-    t.notOk(replica.overloaded());
+    t.notOk(replica.overloaded(asReplicaId(1), 'bulk'));
     await until('an empty queue', () => replica.queueDepths().frames === 0);
     t.strictSame(
       [looked.get(1), looked.get(2)],
@@ -456,9 +458,12 @@ t.test('no peer exceeds its share of the queue, and drops are counted (A14)', as
     );
     t.equal(replica.queueDepths().frameBytes, 0);
   }
-  for (let i = 0; i < framesPerPeerMax; i++)
-    for (const id of [1, 2]) replica.frame(asReplicaId(id), id === 1 ? flood : honest);
-  t.ok(replica.overloaded(), 'bulk lanes are read no further when half of the queue is taken');
+  const request = stage.frame(1, { kind: 'fetch-checkpoint' });
+  for (let i = 0; i < framesPerPeerMax / 2; i++) replica.frame(asReplicaId(1), request);
+  const paused = [1, 2].flatMap((id) =>
+    lanes.filter((lane) => replica.overloaded(asReplicaId(id), lane)).map((lane) => `${id} ${lane}`),
+  );
+  t.strictSame(paused, ['1 bulk'], 'a bulk lane is read no further when half of its own queue is taken');
 });
 
 t.test('a turn takes no further frame when its time is up, and the next one takes the rest (A32)', async (t) => {
@@ -806,7 +811,7 @@ t.test('[LOOP-2] no needed vote is dropped unread, in whichever order a liar sen
   const completes = (phase: VotePhase, ...turns: readonly Frames[]): boolean => {
     const { core } = new Solo({ n }).connect();
     const parts = { core: core as unknown as Core, verify: context, meter }; // the core receives only its own kinds
-    const inbox = frameInbox({ ...parts, refused() {}, requested() {} });
+    const inbox = frameInbox({ ...parts, now: () => performance.now(), refused() {}, requested() {} });
     for (const frames of turns) {
       for (const [from, bytes] of frames) inbox.push({ from: asReplicaId(from), frame: bytes });
       while (inbox.size > 0) {
@@ -954,6 +959,28 @@ t.test('requests are bounded for each peer separately (PBFT-CU-1)', async (t) =>
   await until('more answers', () => answered(1) === requestsPerPeerMax + 4);
   t.equal(answered(2), 3, 'answered, it may ask again');
   t.strictSame(stage.network.punished, []);
+});
+
+t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new connection', async (t) => {
+  const stage = await Stage.open(t);
+  // Work takes no time, so only prices count, and no debt is paid.
+  performance.now = () => 0;
+  t.teardown(() => Reflect.deleteProperty(performance, 'now'));
+  const replica = stage.replica(t, stage.solo.connect().core, new Clock({ wall: () => stage.solo.now }));
+  const block = stage.solo.block({ bundles: [stage.solo.client.bundle([new Uint8Array(60_000)])] });
+  replica.frame(asReplicaId(0), stage.frame(0, proposal(block)));
+  await until('its vote', () => stage.network.names.includes('prepare 0/1'));
+  const request = stage.frame(1, { kind: 'fetch-block', height: block.header.height, hash: block.hash });
+  const answers = () => stage.network.names.filter((name) => name === 'block-data').length;
+  const most = SHARE_LIMITS.creditMs / (SHARE_PRICES.byteOut * 60_000);
+  for (let asked = 1; asked < most && !replica.overloaded(asReplicaId(1), 'bulk'); asked++) {
+    replica.frame(asReplicaId(1), request);
+    await until('the answer', () => answers() === asked);
+  }
+  t.ok(replica.overloaded(asReplicaId(1), 'bulk') && answers() > most / 2, `after ${answers()} answers`);
+  t.notOk(replica.overloaded(asReplicaId(1), 'vote'));
+  for (let ms = 0; ms < 2 * SHARE_LIMITS.creditMs; ms += SHARE_PRICES.connection) replica.connected(asReplicaId(2));
+  t.ok(replica.overloaded(asReplicaId(2), 'vote'));
 });
 
 // ---- when the core is called -------------------------------------------------------------------------------------------------

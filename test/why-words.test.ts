@@ -298,6 +298,10 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'member-away', who: ids(1), since: ago(1_500), have: 3, need: 3, of: 4 },
     'south was last heard 1.5 s ago; 3 of 4 answer, 3 are needed',
   ],
+  [
+    { code: 'held-back', who: ids(2), since: null },
+    "the messages of east cost more than a member's share, and are held back",
+  ],
   [{ code: 'not-voting', who: ids(2), since: ago(90_000) }, 'east answers and does not vote for 90.0 s'],
   [{ code: 'not-voting', who: ids(1, 2), since: null }, 'south and east answer and do not vote'],
   [
@@ -377,6 +381,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'primary-slow': 'wait',
     stalled: 'disk',
     'member-away': 'start',
+    'held-back': 'look',
     'not-voting': 'look',
     'two-proposals': 'wait',
     'proven-faulty': 'replace',

@@ -123,6 +123,7 @@ export class Reporter {
       explanation: replica.explain(),
       draining: this.draining,
       duplicates: this.#parts.duplicates?.(),
+      heldBack: replica.heldBack?.(),
       wallClock: Date.now(),
       writingMs: Math.round(replica.writingMs()),
       app: app?.trouble ?? undefined,

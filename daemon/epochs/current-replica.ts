@@ -12,7 +12,7 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../../protocol/explanation.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { EvidenceBook } from '../evidence/evidence.ts';
-import type { PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
+import type { Lane, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
 import type { Replica } from '../replica/replica.ts';
 import { Passage } from './passage.ts';
 
@@ -86,8 +86,8 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   disconnected(peer: ReplicaId): void {
     this.#now.disconnected(peer);
   }
-  overloaded(): boolean {
-    return this.#now.overloaded();
+  overloaded(peer: ReplicaId, lane: Lane): boolean {
+    return this.#now.overloaded(peer, lane);
   }
 
   // ---- for the APIs -------------------------------------------------------------------------------------------------
@@ -137,6 +137,9 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
 
   explainBundle(digest: Hash): BundleExplanation {
     return this.#now.explainBundle(digest);
+  }
+  heldBack(): ReplicaId[] {
+    return this.#now.heldBack();
   }
   writingMs(): number {
     return this.#now.writingMs();

@@ -48,7 +48,8 @@ export class Why {
     const { replica, draining } = this.#parts;
     const { genesis, self } = replica;
     const duplicates = this.#parts.duplicates?.() ?? [];
-    const report = { ...reportOf(replica, draining()), duplicates, app: this.#parts.app?.trouble };
+    const heldBack = replica.heldBack?.() ?? [];
+    const report = { ...reportOf(replica, draining()), duplicates, heldBack, app: this.#parts.app?.trouble };
     const { explanation } = report;
     const diagnosis = diagnose(report);
     const { state, causes, ready, action, margin } = diagnosis;
@@ -74,6 +75,7 @@ export class Why {
       writingMs: report.writingMs,
       ...(report.app ? { app: report.app } : {}),
       ...(duplicates.length > 0 ? { duplicates } : {}),
+      ...(heldBack.length > 0 ? { heldBack } : {}),
       explanation: { ...explanation, hash: toHex(explanation.hash) },
     };
   }

@@ -161,20 +161,21 @@ export class Speaker implements Voice {
 
   /**
    * Signs and sends at once a message that is not a pledge. A proposal's signature is this replica's prepare, which the guard allows before
-   * the mark is written.
+   * the mark is written. Returns the size of the payload.
    */
-  sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void {
+  sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): number {
     const { guard, self } = this.#parts;
     const payload = encodePayload(message);
     let signature: Bytes;
     if (message.kind === 'pre-prepare') {
       const proposed = this.#signProposal(message);
-      if (proposed === null) return;
+      if (proposed === null) return 0;
       signature = proposed;
     } else {
       signature = guard.signStatement(message.kind, signedPart(message, payload));
     }
     this.#sendFrame(to, { kind: message.kind, payload, sender: this.#publicKeys[self]!, signature });
+    return payload.length;
   }
 
   /**

@@ -4,14 +4,17 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Guard } from '../../keys/guard.ts';
-import { proposedIn, type Request } from '../../loop/kinds.ts';
+import { type Lane, proposedIn, type Request } from '../../loop/kinds.ts';
 import { LOOP_LIMITS } from '../../loop/limits.ts';
 import { type Left, Loop } from '../../loop/loop.ts';
+import { run, timed } from '../../loop/reading.ts';
 import { Server } from '../../loop/server.ts';
+import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../../loop/shares.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
+import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { Grant } from '../../protocol/chain/grant.ts';
 import type { Admission, Core, EpochEnd, Input, Ready, Stall } from '../../protocol/core.ts';
 import type { Proven, Witness } from '../../protocol/engine/crash-proof.ts';
@@ -59,6 +62,9 @@ export class Replica implements ReplicaPort, PeerEvents {
   #transport: PeerTransport | null = null;
 
   readonly #inbox: FrameInbox;
+  readonly #shares: PeerShares | undefined;
+  /** [SHARE-6] The peers that were last reported as held back, and when. */
+  #reported = { peers: [] as readonly ReplicaId[], at: Number.NEGATIVE_INFINITY };
   readonly #loop: Loop<Bytes>;
   #turn: NodeJS.Immediate | null = null;
   #alarm: NodeJS.Timeout | null = null;
@@ -84,8 +90,13 @@ export class Replica implements ReplicaPort, PeerEvents {
       failed: (error) => this.#die(error),
     });
     const { core, verify, meter, self, log, witness, clock } = parts;
+    const faultyMax = byzantineQuorums(parts.genesis.members.length).oneHonest - 1;
+    const now = () => performance.now();
+    this.#shares = core.needs && new PeerShares({ core, self, faultyMax, now });
     this.#inbox = frameInbox({
       core,
+      shares: this.#shares,
+      now,
       verify,
       meter,
       refused: (from, code, kind) => this.#refused(from, code, kind, 'frame'),
@@ -128,6 +139,7 @@ export class Replica implements ReplicaPort, PeerEvents {
   }
 
   connected(peer: ReplicaId): void {
+    this.#shares?.charge(peer, 'vote', SHARE_PRICES.connection);
     this.#input({ type: 'connected', peer });
   }
 
@@ -136,21 +148,19 @@ export class Replica implements ReplicaPort, PeerEvents {
   }
 
   submit(bundle: SignedBundle): boolean {
-    return !this.#draining && !this.#stopped && this.#loop.submit(bundle);
+    if (this.#draining || this.#stopped || !this.#loop.submit(bundle)) return false;
+    this.#shares?.offered(this.self, [bundle]);
+    return true;
   }
 
   readPoint(): Promise<ReadPoint> {
     return this.#reads.ask((id) => this.#input({ type: 'read', id }));
   }
 
-  /** While true, the transport leaves bulk data in the kernel's buffers and so pushes back on the sender. */
-  overloaded(): boolean {
-    const { framesMax, frameBytesMax, unwrittenBytesMax } = LOOP_LIMITS;
-    return (
-      this.#inbox.size >= framesMax / 2 ||
-      this.#inbox.bytes >= frameBytesMax / 2 ||
-      this.#speaker.waiting.bytes >= unwrittenBytesMax
-    );
+  /** While true, the transport leaves the peer's data in the kernel's buffers, and so pushes back on the sender. */
+  overloaded(peer: ReplicaId, lane: Lane): boolean {
+    const isDiskBehind = lane === 'bulk' && this.#speaker.waiting.bytes >= LOOP_LIMITS.unwrittenBytesMax;
+    return isDiskBehind || this.#inbox.isBlocked(peer, lane);
   }
 
   #input(input: Input): void {
@@ -173,7 +183,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     try {
       const ready = this.#loop.turn(this.#parts.clock.now());
       if (ready !== null) this.#tell(ready);
-      if (this.#inbox.size > 0) this.#wake();
+      if (this.#inbox.isBehind) this.#wake();
     } catch (error) {
       this.#die(error);
     }
@@ -189,7 +199,12 @@ export class Replica implements ReplicaPort, PeerEvents {
     recorder?.after(ready);
     meter.observe('synod_step_ms', performance.now() - started);
     meter.observe('synod_step_inputs', inputs.length);
-    for (const { message } of ready.send) this.#sawProposed(message);
+    for (const { to, message } of ready.send) {
+      this.#sawProposed(message);
+      // Only a new connection makes a primary retransmit its proposals to a single peer.
+      if (message.kind === 'pre-prepare' && typeof to === 'number')
+        this.#shares?.charge(to, 'vote', SHARE_PRICES.byteOut * message.block.header.payloadBytes);
+    }
     return ready;
   }
 
@@ -251,7 +266,25 @@ export class Replica implements ReplicaPort, PeerEvents {
       for (const subscriber of this.#subscribers) subscriber.event?.(event);
     }
     if (ready.ended !== null) return this.#end(ready.ended);
+    this.#reportHeldBack();
     this.#setAlarm();
+  }
+
+  /** [SHARE-6] */
+  #reportHeldBack(): void {
+    const { meter, logger, clock } = this.#parts;
+    if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
+    const peers = this.heldBack();
+    for (const { id, name } of this.genesis.members) {
+      if (id !== this.self) meter.gauge('synod_peer_held_back', Number(peers.includes(id)), { peer: name });
+      if (peers.includes(id) && !this.#reported.peers.includes(id))
+        logger.warn({ peer: name, code: 'held-back' }, 'a peer asks for more than its share, and is held back');
+    }
+    this.#reported = { peers, at: clock.now() };
+  }
+
+  heldBack(): ReplicaId[] {
+    return this.#shares?.heldBack() ?? [];
   }
 
   /** Takes no further turn. The owner prepares the next epoch meanwhile, and begins it when this epoch is durable. */
@@ -285,9 +318,17 @@ export class Replica implements ReplicaPort, PeerEvents {
     const open = this.#requests.get(from) ?? 0;
     if (open >= LOOP_LIMITS.requestsPerPeerMax) return;
     this.#requests.set(from, open + 1);
-    Promise.resolve(this.#server.answer(request))
+    const charge = (ms: number) => this.#shares?.charge(from, 'bulk', ms);
+    // [SHARE-1] Blocks are paid in advance. Otherwise many large answers would be under way before the first is charged.
+    const isLarge = request.kind === 'fetch-blocks' || request.kind === 'fetch-block';
+    const advanceMs = isLarge ? 4 * SHARE_PRICES.byteOut * FRAME_BYTES_MAX : 0;
+    charge(advanceMs);
+    const reading = timed(this.#server.reading(request), () => performance.now(), charge);
+    Promise.resolve(run(reading))
       .then((answer) => {
-        if (answer !== null && !this.#stopped) this.#speaker.sendStatement(from, answer);
+        const began = performance.now();
+        const bytes = answer === null || this.#stopped ? 0 : this.#speaker.sendStatement(from, answer);
+        charge(performance.now() - began + SHARE_PRICES.read + SHARE_PRICES.byteOut * bytes - advanceMs);
       })
       .catch((error: unknown) => {
         // After a stop the log is closed, so a pending request may fail.

@@ -16,9 +16,9 @@ import { Reporter } from '../console/reporter.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
-import type { Duplicate, Logger, PeerEvents, ReplicaPort } from '../ports.ts';
+import type { Duplicate, Logger, ReplicaPort } from '../ports.ts';
 import { Metrics } from '../telemetry/metrics.ts';
-import { Transport, type TransportEpoch } from '../transport/peers.ts';
+import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
 import { formats, version } from '../version.ts';
 import type { DiskWatch } from './disk.ts';
 import { Resources } from './resources.ts';
@@ -48,7 +48,7 @@ export interface Role {
   readonly disk: DiskWatch;
   readonly readingKey: () => SecretKey;
   readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
-  readonly transport: TransportEpoch & { readonly events: PeerEvents; readonly overloaded: () => boolean };
+  readonly transport: TransportEpoch & Pick<TransportConfig, 'events' | 'overloaded'>;
   readonly http: Pick<HttpApiOptions, 'signer' | 'evidence'>;
 }
 

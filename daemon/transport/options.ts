@@ -67,7 +67,7 @@ export interface TransportOptions {
   readonly vote: LaneLimits;
   readonly bulk: LaneLimits;
   readonly client: ConnectionLimits;
-  /** How often to check whether the replica is still overloaded. Bulk lanes are not read meanwhile. */
+  /** How often to check whether the replica takes a peer's frames again. That lane is not read meanwhile. */
   readonly overloadPollMs: number;
 
   /** The side with the higher replica id leaves the first dial to the other one for this long. */

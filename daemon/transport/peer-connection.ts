@@ -49,6 +49,7 @@ export interface PeerConnectionParts {
   readonly holds: () => boolean;
   /** `key` is set if the peer uses its key of a later epoch. */
   readonly frame: (bytes: Bytes, key?: Bytes) => void;
+  readonly overloaded: (lane: Lane) => boolean;
   /** Called for each connection that proves the peer's current key, and for the live one at each sweep. */
   readonly saw: (connection: Connection) => void;
   readonly up: () => void;
@@ -181,7 +182,8 @@ export class PeerConnection {
       return;
     }
     // Every new connection makes the core retransmit, so limit how often a peer can cause that.
-    if (!dialledBySelf && this.#context.now() - this.#attachedAt < this.#context.options.connectionMsMin) {
+    const isSoon = !dialledBySelf && this.#context.now() - this.#attachedAt < this.#context.options.connectionMsMin;
+    if (isSoon || this.#parts.overloaded('vote')) {
       connection.close(closeCode.duplicate, 'too-soon');
       return;
     }
@@ -194,15 +196,14 @@ export class PeerConnection {
     this.#live?.connection.probe();
   }
 
-  /** Stops reading while the replica is overloaded. */
-  pause(): void {
-    this.#paused = true;
+  /** [SHARE-2] Stops reading while the replica cannot take this peer's frames. The kernel's buffers fill, and the rest waits at the sender. */
+  #pushBack(): void {
+    const isOverloaded = !this.#closed && this.#parts.overloaded(this.#parts.lane);
+    if (isOverloaded && !this.#paused) this.#context.tally.count('synod_transport_overloads_total');
+    this.#paused = isOverloaded;
+    if (!isOverloaded) return this.#live?.connection.resume('owner');
     this.#live?.connection.pause('owner');
-  }
-
-  resume(): void {
-    this.#paused = false;
-    this.#live?.connection.resume('owner');
+    setTimeout(() => this.#pushBack(), this.#context.options.overloadPollMs).unref();
   }
 
   /** Called every sweepMs. Connections that came in are swept by the server. */
@@ -373,6 +374,7 @@ export class PeerConnection {
     if (kindInFrame(bytes) === 'rekey') this.#rekeyed(live, bytes);
     else if (live.standing === 'present') this.#parts.frame(bytes);
     else if (live.standing === 'ahead') this.#parts.frame(bytes, live.session.peer.key);
+    if (!this.#paused) this.#pushBack();
   }
 
   /** [EPO-23] Announces this replica's new key. Queued frames go first, because the old key signed them. */

@@ -37,8 +37,8 @@ export interface TransportConfig extends TransportEpoch {
   readonly events: PeerEvents;
   /** A client has proved its key. Absent: clients are refused. */
   readonly onClient?: (socket: ClientSocket) => ClientEvents;
-  /** While this returns true, bulk lanes are not read. */
-  readonly overloaded: () => boolean;
+  /** [SHARE-2] While this returns true, the peer's lane is not read. For the vote lane, its new connections are refused too. */
+  readonly overloaded: (peer: ReplicaId, lane: Lane) => boolean;
   readonly meter: Meter;
   readonly log: Log;
   readonly options?: Partial<TransportOptions>;
@@ -75,7 +75,6 @@ export class Transport implements PeerTransport {
   #server: Server | undefined;
   #meeting: NodeJS.Timeout | undefined;
   #sweeper: NodeJS.Timeout | undefined;
-  #overload: NodeJS.Timeout | undefined;
   #closed = false;
 
   /** Listens and begins to dial. Rejects if the port is unavailable or an address is invalid; the operator must fix both. */
@@ -183,7 +182,6 @@ export class Transport implements PeerTransport {
     if (this.#closed) return;
     this.#closed = true;
     clearInterval(this.#sweeper);
-    clearTimeout(this.#overload);
     clearTimeout(this.#meeting);
     this.#cutLeavers();
     for (const peer of this.#peers.values()) for (const lane of lanes) peer.links[lane].close();
@@ -232,7 +230,7 @@ export class Transport implements PeerTransport {
   }
 
   #peer(ends: LinkEnds, { name, publicKey: key }: Member, url: string | undefined): Peer {
-    const { events, tls = {} } = this.#config;
+    const { events, overloaded, tls = {} } = this.#config;
     const common = {
       context: this.#context,
       ends,
@@ -242,13 +240,14 @@ export class Transport implements PeerTransport {
       tls,
       credentials: () => this.#credentials,
       refusedFor: () => peer.penalty.remaining(this.#context.now()),
+      frame: (bytes: Bytes, key?: Bytes) => events.frame(peer.id, bytes, key),
+      overloaded: (lane: Lane) => overloaded(peer.id, lane),
     };
     const vote = new PeerConnection({
       ...common,
       lane: 'vote',
       url: url === undefined ? undefined : laneUrl(url, 'vote'),
       holds: () => false,
-      frame: (bytes, key) => events.frame(peer.id, bytes, key),
       up: () => {
         this.#context.log.info({ peer: name }, 'peer connected');
         events.connected(peer.id);
@@ -269,10 +268,6 @@ export class Transport implements PeerTransport {
       url: url === undefined ? undefined : laneUrl(url, 'bulk'),
       // The peer is connected, so this lane should follow soon.
       holds: () => vote.isUp,
-      frame: (bytes, key) => {
-        events.frame(peer.id, bytes, key);
-        this.#checkOverload();
-      },
       up: () => {},
       down: () => vote.probe(),
     });
@@ -299,23 +294,6 @@ export class Transport implements PeerTransport {
       return;
     }
     peer.links[lane].arrived(connection, session);
-  }
-
-  /** Pauses the bulk lanes if the replica is overloaded. The kernel's buffers then fill, and further data waits at the senders. */
-  #checkOverload(): void {
-    if (this.#overload !== undefined || this.#closed || !this.#config.overloaded()) return;
-    for (const peer of this.#peers.values()) peer.links.bulk.pause();
-    this.#context.tally.count('synod_transport_overloads_total');
-    this.#overload = setTimeout(() => this.#endOverload(), this.#context.options.overloadPollMs);
-  }
-
-  #endOverload(): void {
-    if (this.#config.overloaded()) {
-      this.#overload = setTimeout(() => this.#endOverload(), this.#context.options.overloadPollMs);
-      return;
-    }
-    this.#overload = undefined;
-    for (const peer of this.#peers.values()) peer.links.bulk.resume();
   }
 
   #sweep(): void {

@@ -15,6 +15,7 @@ export interface Report {
   readonly writingMs: number;
   readonly app?: AppTrouble | null | undefined;
   readonly duplicates?: readonly Duplicate[] | undefined;
+  readonly heldBack?: readonly number[] | undefined;
 }
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
@@ -26,6 +27,8 @@ export type Cause = ReplicaCause | NetworkCause;
 export type ReplicaCause =
   | About<'draining'>
   | DuplicateCause
+  /** [SHARE-6] These peers ask for more than their share of this replica's time. */
+  | About<'held-back'>
   | (About<'application'> & AppTrouble)
   /**
    * This replica (`who`) does not vote, because it may have forgotten votes (REC-1). Standing: `have` of `need` peers have answered, and
@@ -162,6 +165,8 @@ const notReadyCodes: readonly CauseCode[] = [
 export function diagnose(report: Report): Diagnosis {
   const { explanation, draining } = report;
   const causes = draining ? [drainingOf(explanation)] : [...duplicatesOf(report), ...causesOf(report)];
+  const held = explanation.peers.flatMap(({ replica }) => (report.heldBack?.includes(replica) ? replica : []));
+  if (held.length > 0) causes.push({ code: 'held-back', who: held, since: null });
   if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
   const answering = explanation.peers.filter((peer) => answers(explanation, peer));
   return {
@@ -472,6 +477,7 @@ export function actionFor(cause: Cause): Action | null {
     case 'block-missing':
       return { code: 'look', who, count: Math.min(who.length, 1) };
     case 'application':
+    case 'held-back':
     case 'not-voting':
     case 'door-silent':
       return { code: 'look', who, count: who.length };

@@ -103,5 +103,6 @@ export const reportSchema = z.object({
     .array(z.object({ replica: id, addresses: z.array(word).max(8) }))
     .max(127)
     .optional(),
+  heldBack: z.array(id).max(127).optional(),
   explanation: explanationSchema,
 });

@@ -61,6 +61,7 @@ const degradedCodes: readonly Cause['code'][] = [
   'not-voting',
   'proven-faulty',
   'duplicate-process',
+  'held-back',
   'quarantine',
   'cut-off',
   'catching-up',
@@ -189,6 +190,8 @@ export function causeWords(cause: Cause, speech: Speech): string {
       const at = cause.addresses.map(printable).join(' and ') || 'addresses that the replicas see differently';
       return `two processes use the key of ${who()}, at ${at}`;
     }
+    case 'held-back':
+      return `the messages of ${who()} cost more than a member's share, and are held back`;
     case 'not-voting':
       return `${who()} ${answer(cause.who)} and ${cause.who.length === 1 ? 'does' : 'do'} not vote${lasting}`;
     case 'member-away':

@@ -23,6 +23,13 @@ const OWED_LOOKED_AT_MAX = 16;
 const forbidden = (ledger: Ledger, chain: readonly Extension[], bundle: SignedBundle) =>
   ledger.accessProblem([], bundle) && ledger.accessProblem(chain, bundle);
 
+interface PoolHost {
+  readonly now: Millis;
+  readonly ledger: Ledger;
+  readonly chain: readonly Extension[];
+  readonly parameters: Parameters;
+}
+
 export class Pool {
   /** [DISK-2] While true, all but control and grant transactions are refused. Waiting ones are held back, and no primary is blamed for them. */
   controlOnly = false;
@@ -96,26 +103,25 @@ export class Pool {
     return this.#entries.get(hex(digest))?.bundle;
   }
 
-  /** [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been checked. */
-  admit(
-    bundle: SignedBundle,
-    {
-      now,
-      ledger,
-      chain,
-      parameters,
-    }: { now: Millis; ledger: Ledger; chain: readonly Extension[]; parameters: Parameters },
-  ): AdmissionCode {
-    const digest = hex(bundle.digest);
-    if (this.#entries.has(digest)) return 'known';
+  /** [SHARE-5] Returns why the ledger rules the bundle out, or null. The answer depends on no signature and on no other pooled bundle. */
+  ledgerProblem(bundle: SignedBundle, { ledger, chain, parameters }: Omit<PoolHost, 'now'>): AdmissionCode | null {
     const nextHeight = plus.height(ledger.height, 1);
     if (bundle.validUntil < nextHeight) return 'expired';
     if (bundle.validUntil > ledger.height + validBlocksMax(bundle.sequence, parameters)) return 'valid-until-too-far';
     const nextSequence = ledger.nextSequence([], bundle, nextHeight);
     if (bundle.sequence < nextSequence) return 'sequence-passed';
     const problem = forbidden(ledger, chain, bundle);
+    return problem ?? (bundle.sequence >= nextSequence + this.#limits.sessionWindowMax ? 'sequence-gap' : null);
+  }
+
+  /** [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been checked. */
+  admit(bundle: SignedBundle, host: PoolHost): AdmissionCode {
+    const { now, ledger, chain, parameters } = host;
+    if (this.has(bundle.digest)) return 'known';
+    const problem = this.ledgerProblem(bundle, host);
     if (problem !== null) return problem;
-    if (bundle.sequence >= nextSequence + this.#limits.sessionWindowMax) return 'sequence-gap';
+    const nextHeight = plus.height(ledger.height, 1);
+    const nextSequence = ledger.nextSequence([], bundle, nextHeight);
     const name = toHex(bundle.client) as Hex; // as above
     const client = this.#clients.get(name) ?? { name, sessions: new Map(), bundles: 0, cost: 0 };
     const key = sessionKey(bundle);

@@ -6,6 +6,7 @@ import { InvariantViolation, unreachable } from '../base/assert.ts';
 import { ACCEPTED_MAX } from '../base/bounds.ts';
 import { byzantineQuorums } from '../base/quorum.ts';
 import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
 import type { Core, Stall } from '../core.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
@@ -53,7 +54,7 @@ import {
   onViewChange,
   showNewView,
 } from './view-change.ts';
-import { mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
+import { isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 
 export class Pbft extends Shell implements Core {
   protected readonly s: State;
@@ -227,6 +228,21 @@ export class Pbft extends Shell implements Core {
       default:
         return true;
     }
+  }
+
+  needs(message: ReplicaMessage, sender: ReplicaId): boolean {
+    return isNeeded(this.s, message, sender);
+  }
+
+  /** [SHARE-5] A primary proposes its bundles. Its forwards are left over from an earlier view, and would delay its proposals. */
+  wantsBundle(bundle: SignedBundle, sender: ReplicaId): boolean {
+    const { s } = this;
+    if (sender === this.primary && s.view.mode === 'active') return false;
+    return s.pool.has(bundle.digest) || s.pool.ledgerProblem(bundle, s) === null;
+  }
+
+  get primary(): ReplicaId {
+    return primaryOf(this.s, this.s.view.number);
   }
 
   /** [LOOP-1] */

@@ -2,8 +2,9 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../base/types.ts';
-import type { PrePrepare, Status, Vote } from '../wire/replica-messages.ts';
-import { horizonOf, type State } from './state.ts';
+import { POOL_LIMITS } from '../engine/pool-limits.ts';
+import type { PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
+import { horizonOf, primaryOf, type State, tip } from './state.ts';
 
 /** [LOOP-2] True if the vote is still needed for a quorum, or contradicts a counted vote (ACC-1). */
 export function wantsVote(
@@ -67,4 +68,34 @@ export function wantsProposal(s: State, { view, block }: PrePrepare): boolean {
   if (view > s.view.number || s.view.mode !== 'active') return true;
   const known = s.view.proposed.get(height);
   return height <= horizonOf(s) && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
+}
+
+/** [SHARE-1] True if ordering needs this wanted message. A peer can send only a few such messages for each block, view or request. */
+export function isNeeded(s: State, message: ReplicaMessage, sender: ReplicaId): boolean {
+  const isCurrent = 'view' in message && message.view === s.view.number && s.view.mode === 'active';
+  switch (message.kind) {
+    case 'prepare':
+    case 'commit': {
+      const { kind, height } = message;
+      const isOpen = height > s.ledger.height && height <= horizonOf(s);
+      return isCurrent && isOpen && s.view.votes.of(kind, height, sender) === undefined;
+    }
+    case 'pre-prepare': {
+      const isNear = message.block.header.height <= tip(s).height + 2 * s.parameters.window;
+      return isCurrent && isNear && sender === primaryOf(s, message.view);
+    }
+    case 'view-change':
+      return !isCurrent && (message.view === s.view.number || message.view === s.view.number + 1);
+    case 'forward':
+      return s.pool.bundles < POOL_LIMITS.poolBundlesMax / 2 && s.pool.cost < POOL_LIMITS.poolCostMax / 2;
+    case 'new-view':
+    case 'standing':
+    case 'blocks':
+    case 'block-data':
+    case 'checkpoint-proof':
+    case 'state-chunk':
+      return true;
+    default:
+      return false;
+  }
 }

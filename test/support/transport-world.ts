@@ -113,7 +113,7 @@ export class Node {
         disconnected: (peer) => node.#event(`disconnected ${peer}`),
       },
       onClient: (socket) => node.#client(socket),
-      overloaded: () => node.overloaded,
+      overloaded: (_, lane) => lane === 'bulk' && node.overloaded,
       meter: {
         count: (name, labels = {}, by = 1) => {
           const id = [name, ...Object.values(labels)].join(' ');

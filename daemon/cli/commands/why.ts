@@ -96,7 +96,7 @@ async function ask(endpoint: Endpoint, { chainId }: Endpoints, timeout: number):
   if ('problem' in answer) return failed(answer.problem);
   const parsed = whySchema.safeParse(answer.json);
   if (!parsed.success) return failed('not-synod');
-  const { replica, chain, draining, writingMs, app, duplicates, explanation } = parsed.data;
+  const { replica, chain, draining, writingMs, app, duplicates, heldBack, explanation } = parsed.data;
   if (explanation.peers.length === 0 && explanation.self === chain.members.length) return failed('observer');
   const isSound = explanation.self === replica.replica && explanation.peers.length === chain.members.length - 1;
   const inRange = [
@@ -110,7 +110,7 @@ async function ask(endpoint: Endpoint, { chainId }: Endpoints, timeout: number):
   if (chainId !== null && chain.chainId !== chainId) return failed('other-chain');
   if (endpoint.name !== null && chain.members[replica.replica] !== endpoint.name) return failed('other-replica');
   // The cast: numbers and hex become the core's own types, which differ in name only; nothing here signs or orders by them.
-  const report = { explanation: explanation as unknown as Explanation, draining, writingMs, app, duplicates };
+  const report = { explanation: explanation as unknown as Explanation, draining, writingMs, app, duplicates, heldBack };
   return {
     endpoint,
     chain,

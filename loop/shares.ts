@@ -1,0 +1,178 @@
+// Each peer's share of the event loop, the disk and the uplink (SHARE-1 to SHARE-6, ADR 24). Work that ordering needs is free. All other
+// work is timed, and charged to the peer that caused it. Time pays the debts. A peer that owes too much waits while this replica votes.
+
+import type { ReplicaId } from '../protocol/base/types.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import type { Core } from '../protocol/core.ts';
+import type { Lane } from './kinds.ts';
+
+export const SHARE_LIMITS = {
+  /** The part of the time that f peers get together, and the least part of one peer. */
+  share: { vote: 0.05, bulk: 0.15 },
+  shareMin: 0.01,
+  primaryFactor: 2,
+  /** An account that owes more waits. */
+  creditMs: 250,
+  /** The most for one piece of work, because a pause of the whole process may fall into the measurement. */
+  chargeMsMax: { vote: 100, bulk: 500 },
+  /** Shares bind for this long after a vote of this replica. */
+  contentionMs: 1_000,
+  /** A source of bundles competes with the others while its last bundle waits, and for this long afterwards. */
+  competesMs: 250,
+  /** A peer is reported if it has waited again and again for this long. */
+  reportMs: 1_000,
+} as const;
+
+/** Prices in milliseconds, for work that no stopwatch here can see. */
+export const SHARE_PRICES = {
+  /** Measured time counts twice, for the core's step, the flight recorder and the garbage. */
+  measured: 2,
+  frame: 0.01,
+  byteIn: 2 / 2 ** 20,
+  /** To read a byte from the log or to write it, and to send it. */
+  byteOut: 8 / 2 ** 20,
+  /** To ask the disk for an answer, whatever its size. */
+  read: 0.2,
+  connection: 10,
+  /** To order a bundle, one of its transactions, and a new session. */
+  bundle: 0.15,
+  transaction: 0.002,
+  session: 0.5,
+  /** A backup passes a forwarded bundle on. It must accept far fewer than the primary accepts from it. */
+  relayFactor: 4,
+  /** Each vote of this replica pays for a peer's vote that comes too late to be needed. */
+  lateVote: 0.25,
+} as const;
+
+interface Account {
+  debtMs: number;
+  paidAt: number;
+  /** The lane's income at `paidAt`. */
+  incomeMs: number;
+}
+
+export interface SharesParts {
+  readonly core: Pick<Core, 'primary' | 'pooled'>;
+  readonly self: ReplicaId;
+  readonly faultyMax: number;
+  /** Milliseconds of any clock. */
+  readonly now: () => number;
+}
+
+export class PeerShares {
+  readonly #parts: SharesParts;
+  readonly #faulty: number;
+  readonly #accounts = { vote: new Map<ReplicaId, Account>(), bulk: new Map<ReplicaId, Account>() };
+  /** What each account has earned since the start, besides time. */
+  readonly #incomeMs = { vote: 0, bulk: 0 };
+  /** The last new bundle of each peer, and of this replica's own clients. */
+  readonly #sources = new Map<ReplicaId, { readonly last: SignedBundle; at: number }>();
+  readonly #held = new Map<ReplicaId, { readonly since: number; readonly at: number }>();
+  #votedAt = Number.NEGATIVE_INFINITY;
+  #primary: ReplicaId | undefined;
+
+  constructor(parts: SharesParts) {
+    this.#parts = parts;
+    this.#faulty = Math.max(1, parts.faultyMax);
+    this.#primary = parts.core.primary;
+  }
+
+  /** A negative charge is a refund. */
+  charge(peer: ReplicaId, lane: Lane, ms: number): void {
+    const { chargeMsMax, creditMs } = SHARE_LIMITS;
+    const account = this.#account(peer, lane);
+    account.debtMs += Math.min(ms, chargeMsMax[lane]);
+    // Time that nobody else wanted is not owed later.
+    if (!this.#isContended(account.paidAt)) account.debtMs = Math.min(account.debtMs, creditMs);
+  }
+
+  /** True if the peer has spent half of its credit. A flood stays near the whole credit, now above it and now below. */
+  isInDebt(peer: ReplicaId, lane: Lane): boolean {
+    return this.#account(peer, lane).debtMs > SHARE_LIMITS.creditMs / 2;
+  }
+
+  /** [SHARE-2] True if the peer's frames of this lane must wait. */
+  holds(peer: ReplicaId, lane: Lane): boolean {
+    const at = this.#parts.now();
+    if (!this.#isContended(at) || this.#account(peer, lane).debtMs <= SHARE_LIMITS.creditMs) return false;
+    const before = this.#held.get(peer);
+    const goesOn = before !== undefined && at - before.at < SHARE_LIMITS.reportMs;
+    this.#held.set(peer, { since: goesOn ? before.since : at, at });
+    return true;
+  }
+
+  /** [SHARE-6] Returns the peers that keep asking for more than their share. */
+  heldBack(): ReplicaId[] {
+    const { reportMs } = SHARE_LIMITS;
+    const now = this.#parts.now();
+    return [...this.#held].flatMap(([peer, { since, at }]) =>
+      now - at < reportMs && at - since >= reportMs ? peer : [],
+    );
+  }
+
+  /** Notes a vote of this replica. */
+  voted(): void {
+    this.#votedAt = this.#parts.now();
+    this.#incomeMs.vote += SHARE_PRICES.lateVote;
+  }
+
+  /** [SHARE-4] Notes bundles that a peer or this replica's clients want ordered. Every other peer earns a part of their price. */
+  offered(source: ReplicaId, bundles: readonly SignedBundle[]): void {
+    const last = bundles.at(-1);
+    if (last === undefined) return;
+    const earnedMs = priceOf(bundles) / 2 / this.#faulty;
+    const own = this.#account(source, 'bulk');
+    this.#incomeMs.bulk += earnedMs;
+    own.incomeMs += earnedMs;
+    this.#sources.set(source, { last, at: this.#parts.now() });
+  }
+
+  /** [SHARE-4] Notes a verified forward that took `ms`, and returns what it costs. `hasRoom` is false if the pool is filling up. */
+  forwarded(from: ReplicaId, bundles: readonly SignedBundle[], ms: number, hasRoom: boolean): number {
+    const { core, self } = this.#parts;
+    const fresh = bundles.filter(({ digest }) => core.pooled(digest) === undefined);
+    if (core.primary !== self) return Math.max(ms, SHARE_PRICES.relayFactor * priceOf(fresh));
+    this.offered(from, fresh);
+    return fresh.length > 0 && hasRoom && !this.#hasRival(from) ? 0 : Math.max(ms, priceOf(fresh));
+  }
+
+  #hasRival(from: ReplicaId): boolean {
+    const now = this.#parts.now();
+    for (const [id, source] of this.#sources) {
+      if (id === from) continue;
+      if (this.#parts.core.pooled(source.last.digest) !== undefined) source.at = now;
+      if (now - source.at < SHARE_LIMITS.competesMs) return true;
+      this.#sources.delete(id);
+    }
+    return false;
+  }
+
+  #isContended(now: number): boolean {
+    return now - this.#votedAt < SHARE_LIMITS.contentionMs;
+  }
+
+  /** [SHARE-1] Returns the account, after paying with the time and the income since the last call. */
+  #account(peer: ReplicaId, lane: Lane): Account {
+    const { share, shareMin, primaryFactor } = SHARE_LIMITS;
+    const { primary } = this.#parts.core;
+    // A new primary's proposals must not wait for what it sent during the view change.
+    if (primary !== undefined && primary !== this.#primary) this.#accounts.bulk.delete(primary);
+    this.#primary = primary;
+    const [now, incomeMs] = [this.#parts.now(), this.#incomeMs[lane]];
+    const account = this.#accounts[lane].get(peer) ?? { debtMs: 0, paidAt: now, incomeMs };
+    this.#accounts[lane].set(peer, account);
+    const rate = Math.max(shareMin, share[lane] / this.#faulty) * (peer === primary ? primaryFactor : 1);
+    account.debtMs = Math.max(0, account.debtMs - rate * (now - account.paidAt) - (incomeMs - account.incomeMs));
+    account.paidAt = now;
+    account.incomeMs = incomeMs;
+    return account;
+  }
+}
+
+function priceOf(bundles: readonly SignedBundle[]): number {
+  const { bundle, transaction, session, byteOut } = SHARE_PRICES;
+  let ms = 0;
+  for (const { sequence, transactions, payload } of bundles)
+    ms += bundle + transaction * transactions.length + byteOut * payload.length + (sequence === 1 ? session : 0);
+  return ms;
+}
