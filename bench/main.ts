@@ -12,11 +12,12 @@ import { makeDirectory, removeDirectory } from './cluster.ts';
 import { type DelaysResult, measureDelays } from './delays.ts';
 import { type EpochsResult, measureEpochs } from './epochs.ts';
 import { type FailoverResult, measureFailover } from './failover.ts';
+import { MEMBER_ATTACKS, type MemberAttack } from './faulty-member.ts';
 import { measureFloors } from './floors.ts';
 import { hotSpots } from './hot-spots.ts';
 import { asJson, asTables, describeMachine, loadNow, type RunResult } from './report.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
-import { measureCrowd, measureSiege } from './siege.ts';
+import { measureCrowd, measureFaultyMember, measureSiege } from './siege.ts';
 import { targetsOf } from './targets.ts';
 
 const parts = [
@@ -30,11 +31,21 @@ const parts = [
   'family',
   'delays',
   'siege',
+  'member',
   'crowd',
   'application',
   'capacity',
 ] as const;
-const skippedInHaste: readonly string[] = ['soak', 'family', 'delays', 'siege', 'crowd', 'application', 'capacity'];
+const skippedInHaste: readonly string[] = [
+  'soak',
+  'family',
+  'delays',
+  'siege',
+  'member',
+  'crowd',
+  'application',
+  'capacity',
+];
 type Part = (typeof parts)[number];
 
 interface Options {
@@ -43,6 +54,7 @@ interface Options {
   readonly seconds?: number;
   readonly json?: string;
   readonly protocol?: readonly Protocol[];
+  readonly attack?: readonly MemberAttack[];
   readonly n?: number;
   readonly size?: number;
   readonly bundle?: number;
@@ -62,6 +74,7 @@ const program = new Command('bench')
   .addOption(new Option('--only <part...>', 'one or more parts').choices(parts))
   .option('--seconds <n>', 'length of each measured phase (default: 10; quick: 3)', wholeNumber(1, 3600))
   .addOption(new Option('--protocol <word...>', 'protocols for the part `family` (default: all)').choices(protocols))
+  .addOption(new Option('--attack <word...>', 'attacks for the part `member` (default: all)').choices(MEMBER_ATTACKS))
   .option('--n <n>', 'replicas (default: 4 and 7)', wholeNumber(3, 31))
   .option('--size <bytes>', 'size of a transaction (default: 256 and 1024)', wholeNumber(1, 100_000))
   .option('--bundle <n>', 'transactions in a bundle (default: 1 and 500)', wholeNumber(1, 1024))
@@ -101,9 +114,11 @@ async function bench(options: Options): Promise<void> {
   if (wants('capacity')) {
     say('capacity');
     process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
-    // This table needs no floors.
-    if (only?.length === 1 && options.json === undefined) return;
   }
+  if (wants('member'))
+    process.stdout.write(`${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, seconds, say)}\n\n`);
+  // Those tables need no floors.
+  if (only?.every((part) => part === 'capacity' || part === 'member') && options.json === undefined) return;
   say('floors');
   const floors = await inDirectory((directory) =>
     measureFloors({

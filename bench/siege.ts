@@ -1,4 +1,5 @@
-// Measures how much of their rate honest clients keep while every replica is attacked (attacks.ts): by each attack alone, then by all.
+// Measures how much of their rate honest clients keep while every replica is attacked: by strangers (attacks.ts), or by a member
+// (faulty-member.ts).
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -12,6 +13,7 @@ import { SecretKey } from '../keys/keypair.ts';
 import type { Hash } from '../protocol/base/types.ts';
 import { ATTACKS, type AttackTask } from './attacks.ts';
 import { BenchCluster } from './cluster.ts';
+import type { MemberAttack, MemberTask } from './faulty-member.ts';
 import { table } from './report.ts';
 import { pause, startWorker } from './task.ts';
 
@@ -79,6 +81,53 @@ export const measureSiege = (seconds: number, say: (what: string) => void): Prom
     }
   });
 
+/** Returns the table. Each attack of the last member is compared with the seconds just before it, in which that member is down. */
+export const measureFaultyMember = (
+  attacks: readonly MemberAttack[],
+  seconds: number,
+  say: (what: string) => void,
+): Promise<string> =>
+  withCluster(async (cluster) => {
+    const client = await clientOf(cluster);
+    const users = new Array<User>(USERS).fill((bytes) => client.submit(bytes));
+    const [name, honest] = [cluster.names.at(-1)!, cluster.names.slice(0, -1)]; // there are four
+    try {
+      await largeBlocks(client);
+      await cluster.kill(name);
+      const rows = [
+        ['attack', 'tx/s while down', 'under attack', 'kept', 'new views', 'longest turn, ms', 'held back'],
+      ];
+      await rateOf(users, seconds);
+      for (const attack of attacks) {
+        say(`faulty member: ${attack}`);
+        const before = await rateOf(users, seconds);
+        const { height, view } = await cluster.lead();
+        await during(
+          { kind: 'member', directory: cluster.directory, name, attack, height, view },
+          seconds,
+          async () => {
+            const since = Date.now();
+            const rate = await rateOf(users, seconds);
+            const lines = honest.flatMap((each) => logSince(cluster, each, since));
+            const held = new Set(lines.flatMap(({ code, peer }) => (code === 'held-back' ? [peer] : [])));
+            const costs = [(await cluster.lead()).view - view, Math.max(0, ...lines.map(({ turnMs }) => turnMs ?? 0))];
+            rows.push([
+              attack,
+              whole(before),
+              whole(rate),
+              (rate / before).toFixed(2),
+              ...costs.map(whole),
+              [...held].join(),
+            ]);
+          },
+        );
+      }
+      return table('Faulty member', rows);
+    } finally {
+      await client.close();
+    }
+  });
+
 /** Returns the table of many users with one transaction each in flight: with an SDK client each, and at the HTTP APIs. */
 export const measureCrowd = (seconds: number): Promise<string> =>
   withCluster(async (cluster) => {
@@ -110,7 +159,11 @@ function poster(url: string, agent: Agent): User {
   };
 }
 
-async function during<Result>(task: AttackTask, seconds: number, measure: () => Promise<Result>): Promise<Result> {
+async function during<Result>(
+  task: AttackTask | MemberTask,
+  seconds: number,
+  measure: () => Promise<Result>,
+): Promise<Result> {
   let onMark = () => {};
   const begun = new Promise<void>((resolve) => {
     onMark = resolve;
@@ -153,7 +206,13 @@ async function rateOf(users: readonly User[], seconds: number): Promise<number> 
   return rate;
 }
 
-const logLine = z.object({ time: z.coerce.date(), msg: z.string().optional(), turnMs: z.number().optional() });
+const logLine = z.object({
+  time: z.coerce.date(),
+  msg: z.string().optional(),
+  code: z.unknown().optional(),
+  peer: z.unknown().optional(),
+  turnMs: z.number().optional(),
+});
 
 function logSince(cluster: BenchCluster, name: string, since: number): z.infer<typeof logLine>[] {
   const lines = readFileSync(cluster.logOf(name), 'utf8').split('\n').slice(0, -1);

@@ -4,10 +4,11 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { modulePath } from '../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../daemon/signals.ts';
 import type { AttackTask } from './attacks.ts';
+import type { MemberTask } from './faulty-member.ts';
 import type { FloorTask } from './floor-tasks.ts';
 import type { LoadTask } from './load.ts';
 
-export type Task = LoadTask | FloorTask | AttackTask;
+export type Task = LoadTask | FloorTask | AttackTask | MemberTask;
 
 export type Report =
   | { readonly type: 'mark'; readonly name: string; readonly value?: number }

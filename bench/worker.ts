@@ -37,8 +37,9 @@ async function run(kind: string, task: Task): Promise<unknown> {
     const { runLoad } = await import('./load.ts');
     return runLoad(task, tell, stopped);
   }
-  if (task.kind === 'attack') {
-    (await import('./attacks.ts')).attack(task);
+  if (task.kind === 'attack' || task.kind === 'member') {
+    if (task.kind === 'attack') (await import('./attacks.ts')).attack(task);
+    else await (await import('./faulty-member.ts')).attackAsMember(task);
     tell({ type: 'mark', name: 'begun' });
     return stopped;
   }

@@ -181,7 +181,8 @@ t.test('only keys/ can sign', async (t) => {
   const privateNames = ['signBytes', 'exportSeed'];
   const broken: string[] = [];
   for (const { path, folder, imports } of sources) {
-    if (folder === 'keys') continue;
+    // The bench's faulty member signs what no guard would.
+    if (folder === 'keys' || path === 'bench/faulty-member.ts') continue;
     for (const { target, own, names } of imports) {
       if (own && topOf(target) === 'keys')
         for (const name of names) if (privateNames.includes(name)) broken.push(`${path} imports ${name} of ${target}`);
