@@ -126,7 +126,8 @@ t.test('[CON-6] only valid signatures of this epoch count', async (t) => {
   const digest = fx.hashOf(1);
   const signature = fx.replicas[0]!.sign(controlSigningBytes(fx.chainId, digest));
   const signatures = document.members.map(({ operatorKey }) => ({ operatorKey, signature }));
-  const control = { digest, signatures, body: { chainId: fx.chainId, epochHash: document.hash, changes: [] } } as never;
+  const body = { chainId: fx.chainId, epoch: document.epoch, epochHash: document.hash, changes: [] };
+  const control = { digest, signatures, body } as never;
   t.same(changeOf('file', control, document)?.signed, [names[0]]);
   t.equal(changeOf('file', control, { ...document, hash: digest }), null);
 });
