@@ -6,6 +6,7 @@ import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
 import { InvariantViolation } from '../protocol/base/assert.ts';
+import { isByzantine } from '../protocol/base/modes.ts';
 import { asHeight, asReplicaId, type Height, type ReplicaId } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
@@ -19,6 +20,7 @@ import { KnownEpochs } from './epochs.ts';
 import { ClusterEvent, type ClusterRefusal } from './events.ts';
 import { Hosts, isAmong, type Reaches } from './hosts.ts';
 import { deserved, memberIn, nodeOf } from './membership.ts';
+import { ModelChecks } from './model-checks.ts';
 import { type Faults, Network, type Tamper, type Weather } from './network.ts';
 import type { ClusterOptions } from './options.ts';
 import { Dice, seedOf } from './random.ts';
@@ -78,6 +80,10 @@ export class Cluster {
   readonly #hasHistory: boolean;
   readonly epochs: KnownEpochs;
   readonly #seals: Seals;
+  /** By epoch. */
+  readonly #models = new Map<number, ModelChecks>();
+  /** Replicas in whose name a test or the adversary has signed. */
+  readonly #impersonated = new Set<number>();
   readonly #heights: number[];
   /** Heights that each replica has delivered, across restarts. */
   readonly #deliveredEver: Set<number>[];
@@ -261,6 +267,7 @@ export class Cluster {
     this.#heights[id] = height;
     const mayBeBehind = node.guard.quarantined || this.rolledBack.has(id) || this.hosts.second(id) !== undefined;
     this.checks.booted(node.id, height, epoch.epoch, mayBeBehind);
+    this.#modelOf(node)?.started(id, node.guard.quarantined);
     this.trace.add(this.now);
     this.trace.add(-1 - id);
     this.#say(id, () => `starts in epoch ${epoch.epoch} at height ${height}`);
@@ -335,6 +342,7 @@ export class Cluster {
   // ---- signing ------------------------------------------------------------------------------------------------------
 
   sign<M extends ReplicaMessage>(id: ReplicaId, message: M): Verified<M> {
+    this.#impersonated.add(id);
     return this.#seals.sign(id, message);
   }
 
@@ -358,9 +366,21 @@ export class Cluster {
     this.#sendOne(host, to, signed);
   }
 
-  #check({ id, member }: SimReplica, signed: Signed<ReplicaMessage>): void {
+  #check(host: SimReplica, signed: Signed<ReplicaMessage>): void {
+    const { id, member } = host;
     if (this.rolledBack.has(id) && signed.sender === member) this.checks.saidUnknowing(id, signed);
     else if (!this.byzantine.has(id)) this.checks.said(id, signed, signed.sender === member);
+    if (signed.sender === member) this.#modelOf(host)?.said(id, signed.message);
+  }
+
+  /** Returns the model of the replica's epoch, if that runs PBFT. docs/proof.md says which replicas count as faulty there. */
+  #modelOf({ epoch }: SimReplica): ModelChecks | undefined {
+    if (isByzantine(epoch.protocol) && !this.#models.has(epoch.epoch)) {
+      const isFaulty = (id: number) =>
+        this.byzantine.has(id) || this.wasRolledBack.has(id) || this.#impersonated.has(id);
+      this.#models.set(epoch.epoch, new ModelChecks(epoch, isFaulty, () => this.checks.mayFork));
+    }
+    return this.#models.get(epoch.epoch);
   }
 
   #sendOne(host: SimReplica, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
@@ -411,6 +431,7 @@ export class Cluster {
   #observe(replica: SimReplica, ready: Ready): void {
     const { id } = replica;
     if (!this.byzantine.has(id)) this.checks.kept(id, ready);
+    this.#modelOf(replica)?.stepped(id, ready);
     if (this.#hasHistory) {
       for (const refusal of ready.refusals) this.refusals.push({ at: id, ...refusal });
       for (const { culprit } of ready.evidence) this.evidence.push({ at: id, culprit });

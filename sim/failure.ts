@@ -11,6 +11,7 @@ export const CHECKS = [
   'views-never-run-back',
   'lock-is-kept',
   'base-is-kept',
+  'step-of-the-model',
   'certificates-verify',
   'one-certificate-per-place',
   'within-bounds',

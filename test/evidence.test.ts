@@ -505,7 +505,7 @@ t.test('ACC-1: two new-views of one view', async (t) => {
   const { cluster, seen } = watched({ n: 7 });
   cluster.crash(1);
   cluster.crash(3);
-  const asked = [0, 1, 2, 3, 4, 5, 6].map((id) => signedBy(cluster, id, asking(1, null)));
+  const asked = [0, 1, 2, 3, 4, 5, 6].map((id) => cluster.sign(asReplicaId(id), asking(1, null)));
   const shown = (...ids: number[]): NewView => ({
     kind: 'new-view',
     epoch,

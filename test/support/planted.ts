@@ -464,6 +464,23 @@ class NoStanding extends Wrong {
   }
 }
 
+/** Times the next primary at once, without waiting for a quorum of requests (PBFT-VC-4). */
+class AsksTooEarly extends Wrong {
+  protected override spoil({ view, now }: State): void {
+    if (view.mode === 'changing') view.quorumAskedAt ??= now;
+  }
+}
+
+class AnswerHidesLock extends Wrong {
+  protected override afterwards(ready: Ready): Ready {
+    const send = ready.send.map(({ to, message }) => ({
+      to,
+      message: message.kind === 'standing' ? { ...message, prepared: null } : message,
+    }));
+    return { ...ready, send };
+  }
+}
+
 export const patched =
   <Class extends { readonly prototype: object }>(cls: Class, methods: Partial<Class['prototype']>) =>
   (): (() => void) => {
@@ -489,13 +506,13 @@ export const PLANTED: readonly PlantedBug[] = [
     name: 'a quorum is one vote too small',
     Replica: QuorumOffByOne,
     seedsMax: 3,
-    by: ['certificates-verify', 'one-block-per-height'],
+    by: ['certificates-verify', 'one-block-per-height', 'step-of-the-model'],
   },
   {
     name: 'a new view is opened by f + 1 requests',
     Replica: NewViewOfFewRequests,
     seedsMax: 3,
-    by: ['certificates-verify'],
+    by: ['certificates-verify', 'step-of-the-model'],
   },
   {
     name: 'a vote leaves before its write is durable',
@@ -533,34 +550,47 @@ export const PLANTED: readonly PlantedBug[] = [
     name: 'the disk says too early that it has written',
     Replica: LyingDisk,
     seedsMax: 2,
-    by: ['durable-before-spoken', 'no-invariant-breaks'],
+    by: ['durable-before-spoken', 'no-invariant-breaks', 'step-of-the-model'],
   },
   {
     name: 'a restart resets the guard',
     Replica: ForgetfulGuard,
     seedsMax: 10,
-    by: ['one-vote-per-place', 'views-never-run-back', 'lock-is-kept', 'durable-before-spoken', 'no-invariant-breaks'],
+    by: [
+      'one-vote-per-place',
+      'views-never-run-back',
+      'lock-is-kept',
+      'durable-before-spoken',
+      'no-invariant-breaks',
+      'step-of-the-model',
+    ],
   },
   {
     name: 'a primary leads a view again after a restart',
     Replica: LeadsAgain,
     seed: 4,
     seedsMax: 20,
-    by: ['one-vote-per-place', 'no-invariant-breaks'],
+    by: ['one-vote-per-place', 'no-invariant-breaks', 'step-of-the-model'],
   },
   {
     name: 'the base of a new view is not recomputed',
     Replica: BaseIgnored,
     seed: 4,
     seedsMax: 30,
-    by: ['base-is-kept', 'one-block-per-height', 'one-certificate-per-place', 'no-invariant-breaks'],
+    by: [
+      'base-is-kept',
+      'one-block-per-height',
+      'one-certificate-per-place',
+      'no-invariant-breaks',
+      'step-of-the-model',
+    ],
   },
-  { name: 'the lock is not kept', Replica: LockNotKept, seedsMax: 5, by: ['lock-is-kept'] },
+  { name: 'the lock is not kept', Replica: LockNotKept, seedsMax: 5, by: ['lock-is-kept', 'step-of-the-model'] },
   {
     name: 'a second proposal is accepted, and the guard not asked',
     Replica: EquivocationAccepted,
     seedsMax: 10,
-    by: ['one-vote-per-place', 'durable-before-spoken'],
+    by: ['one-vote-per-place', 'durable-before-spoken', 'step-of-the-model'],
   },
   {
     name: 'a checkpoint is stable with f + 1 votes',
@@ -568,19 +598,24 @@ export const PLANTED: readonly PlantedBug[] = [
     seedsMax: 20,
     by: ['certificates-verify'],
   },
-  { name: 'votes of another view are counted', Replica: VotesOfOtherViews, seedsMax: 5, by: ['certificates-verify'] },
+  {
+    name: 'votes of another view are counted',
+    Replica: VotesOfOtherViews,
+    seedsMax: 5,
+    by: ['certificates-verify', 'step-of-the-model'],
+  },
   {
     name: 'catch-up verifies nothing',
     Replica: CatchUpUnverified,
     seed: 6,
     seedsMax: 40,
-    by: ['certificates-verify', 'no-invariant-breaks', 'one-block-per-height'],
+    by: ['certificates-verify', 'no-invariant-breaks', 'one-block-per-height', 'step-of-the-model'],
   },
   {
     name: 'what is prepared counts as decided',
     Replica: DecidesWhatIsPrepared,
     seedsMax: 2,
-    by: ['certificates-verify'],
+    by: ['certificates-verify', 'step-of-the-model'],
   },
   { name: 'a decided block is not delivered', Replica: DeliversNotAll, seedsMax: 5, by: ['in-order'] },
   {
@@ -594,35 +629,35 @@ export const PLANTED: readonly PlantedBug[] = [
     Replica: NoQuarantine,
     seed: 9,
     seedsMax: 30,
-    by: ['one-vote-per-place', 'views-never-run-back', 'lock-is-kept', 'no-invariant-breaks'],
+    by: ['one-vote-per-place', 'views-never-run-back', 'lock-is-kept', 'no-invariant-breaks', 'step-of-the-model'],
   },
   {
     name: 'a quarantine ends when the others have answered, and not later',
     Replica: QuarantineTooShort,
     seed: 27,
     seedsMax: 40,
-    by: ['readmitted-above-votes'],
+    by: ['readmitted-above-votes', 'step-of-the-model'],
   },
   {
     name: 'the bound of a quarantine heeds nothing that its peers have proven',
     Replica: BoundOfNoProof,
     seed: 9,
     seedsMax: 40,
-    by: ['readmitted-above-votes'],
+    by: ['readmitted-above-votes', 'step-of-the-model'],
   },
   {
     name: 'the bound of a quarantine has no margin for votes above what is decided',
     Replica: BoundWithoutMargin,
     seed: 286,
     seedsMax: 300,
-    by: ['readmitted-above-votes'],
+    by: ['readmitted-above-votes', 'step-of-the-model'],
   },
   {
     name: 'a replica is readmitted in the view it is in',
     Replica: ReadmittedInItsView,
     seed: 22,
     seedsMax: 50,
-    by: ['readmitted-above-votes', 'views-never-run-back'],
+    by: ['readmitted-above-votes', 'views-never-run-back', 'step-of-the-model'],
   },
   {
     name: 'a quarantine ends with its epoch',
@@ -630,7 +665,7 @@ export const PLANTED: readonly PlantedBug[] = [
     changes: true,
     seed: 13,
     seedsMax: 80,
-    by: ['one-vote-per-place', 'views-never-run-back', 'lock-is-kept', 'no-invariant-breaks'],
+    by: ['one-vote-per-place', 'views-never-run-back', 'lock-is-kept', 'no-invariant-breaks', 'step-of-the-model'],
   },
   {
     name: 'the bound of a quarantine leaves out the block that its epoch starts from',
@@ -638,7 +673,19 @@ export const PLANTED: readonly PlantedBug[] = [
     changes: true,
     seed: 22,
     seedsMax: 80,
-    by: ['readmitted-above-votes'],
+    by: ['readmitted-above-votes', 'step-of-the-model'],
+  },
+  {
+    name: 'a view is asked for before a quorum wants the one below',
+    Replica: AsksTooEarly,
+    seedsMax: 20,
+    by: ['step-of-the-model'],
+  },
+  {
+    name: 'an answer to a replica in quarantine hides the lock',
+    Replica: AnswerHidesLock,
+    seedsMax: 20,
+    by: ['step-of-the-model'],
   },
   { name: 'time runs back', Replica: TimeRunsBack, seedsMax: 1, by: ['no-invariant-breaks'] },
   {
