@@ -19,7 +19,7 @@ import { BallotChecks, inEpoch } from './ballot-checks.ts';
 import { type Durable, isAbove, mustBeDurable, type ViewAndHeight } from './durable.ts';
 import { fail } from './failure.ts';
 import { Linearizability } from './linearizability.ts';
-import { sealOf } from './sealed.ts';
+import { originOf, sealOf } from './sealed.ts';
 
 export { CHECKS, CheckFailure, type CheckName, fail } from './failure.ts';
 
@@ -101,7 +101,7 @@ export class Checks {
   /** Records a restart. The replica's status may fall back to its durable state, but its signatures stay binding. */
   booted(replica: ReplicaId, height: number, epoch: number, forgets = false): void {
     const said = this.#said[replica]!;
-    // A replica with an older log may start, without voting, in an epoch that it had left.
+    // [EPO-19] A replica with an older log may start, without voting, in an epoch that it had left.
     if (epoch < said.epoch && !forgets)
       fail('views-never-run-back', `node-${replica} starts in epoch ${epoch}, after ${said.epoch}`);
     // In a new epoch views restart, and the locked block is decided.
@@ -208,7 +208,7 @@ export class Checks {
     const { votedTo, givenUp } = this.#said[replica]!;
     if (votedTo > height)
       fail('readmitted-above-votes', `node-${replica} votes again above height ${height}, and has voted at ${votedTo}`);
-    // The replica may have requested the next view. It enters that view on the others' requests, and does not request it again.
+    // [REC-4] The replica may have requested the next view. It enters that view on the others' requests, and does not request it again.
     if (givenUp > view + 1)
       fail('readmitted-above-votes', `node-${replica} votes again above view ${view}, and has asked for ${givenUp}`);
   }
@@ -226,7 +226,7 @@ export class Checks {
   #vote(replica: ReplicaId, vote: Omit<Vote, 'epoch'> & { readonly epoch: number }): void {
     const { kind: phase, epoch, view, height, hash } = vote;
     const said = this.#said[replica]!;
-    // A retransmission after the next epoch has begun.
+    // [EPO-12] A retransmission after the next epoch has begun. The views of its epoch no longer count.
     if (epoch < said.epoch) return this.#mark(replica, `${inEpoch(vote)}${phase} ${view} ${height}`, toHex(hash));
     if (view < said.givenUp)
       fail('views-never-run-back', `node-${replica} votes in view ${view}, which it gave up for ${said.givenUp}`);
@@ -272,18 +272,15 @@ export class Checks {
   }
 
   #soundInside(replica: ReplicaId, signed: Signed<ReplicaMessage>): void {
-    // A replica may serve blocks of an earlier epoch for catch-up. The blocks name their epoch.
+    // [EPO-14] A replica may serve blocks or a checkpoint of an earlier epoch. These name their epoch.
     const { message } = signed;
-    const epoch =
-      message.kind === 'blocks' ? (message.blocks[0]?.block.header.epoch ?? null) : this.#said[replica]!.epoch;
-    const context = epoch === null ? undefined : this.#contextOf(epoch);
-    if (context === undefined || (message.kind === 'checkpoint-proof' && message.checkpoint.epoch !== epoch)) return;
-    // Skip the check if the sender's key or number has changed since that epoch.
-    const name = `node-${replica}`;
-    const own = context.members.find((member) => member.name === name);
-    const now = this.#contextOf(this.#said[replica]!.epoch)?.members.find((member) => member.name === name);
-    if (own === undefined || own.id !== now?.id || !equalBytes(own.publicKey, now.publicKey)) return;
-    const verdict = verifyMessage(signed, context);
+    const own = originOf(signed) ?? this.#said[replica]!.epoch;
+    const served = message.kind === 'blocks' ? message.blocks[0]?.block.header : undefined;
+    const context = this.#contextOf((message.kind === 'checkpoint-proof' ? message.checkpoint : served)?.epoch ?? own);
+    if (context === undefined) return;
+    // [EPO-14] The sender signs with its current key, whatever key and number it had in that epoch.
+    const key = this.#contextOf(own)?.members[signed.sender]?.publicKey;
+    const verdict = verifyMessage({ ...signed, sender: context.members[0]!.id }, context, key);
     if (isRefusal(verdict))
       fail(
         'certificates-verify',
