@@ -1,7 +1,9 @@
 // Random epoch changes: members join and leave, keys are replaced and limits change, at any moment and sometimes two at once. The operators
 // only ensure that the next epoch tolerates the permanently broken members.
 
+import type { Bytes } from '../crypto/bytes.ts';
 import { isByzantine, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
+import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { parameterNames } from '../protocol/chain/genesis.ts';
 import { type Change, signaturesNeeded } from '../protocol/verify/verify.ts';
 import type { Cluster } from './cluster.ts';
@@ -20,6 +22,8 @@ export const CHANGE_KINDS = [
 ];
 /** Probability that an operator or an address is removed without a replacement. */
 const GONE = 0.2;
+/** The interval at which a hostile operator looks for its chance. */
+const HOSTILE_MS = 100;
 /** In runs that have changes. */
 const CHANGES_PER_MINUTE = [1, 14] as const;
 
@@ -65,6 +69,7 @@ export class Changes {
   readonly #cluster: Cluster;
   readonly #operators: Operators;
   readonly #broken: ReadonlySet<number>;
+  #hostile: number | null = null;
 
   /** @param broken nodes that the adversary controls, or that break permanently at some time */
   constructor(cluster: Cluster, { broken, realSignatures }: { broken: ReadonlySet<number>; realSignatures: boolean }) {
@@ -87,8 +92,42 @@ export class Changes {
   /** Submits the change to every running replica. Does nothing if the change is impossible now. */
   submit({ what, pick }: EpochChange): void {
     const bundle = this.#bundle(what, pick);
-    if (bundle === null) return;
-    for (const id of this.#cluster.live()) this.#cluster.submit(id, bundle);
+    if (bundle !== null) this.#cluster.submitToAll(bundle);
+  }
+
+  /** Returns a control transaction that a quorum has signed: the hostile operator's removal if that is possible, or else a new limit. */
+  signed(dice: Dice): Bytes {
+    const node = this.#hostile;
+    const isRemoved = node !== null && this.hasHostile && this.#mayGo(node);
+    const changes = isRemoved ? this.#removal(node) : [this.#setting(dice.between(0, 1_000))];
+    return this.#operators.bundle(changes, [], this.#signers(dice)).transactions[0]!;
+  }
+
+  /** True if a hostile operator can still sign. */
+  get hasHostile(): boolean {
+    const name = `node-${this.#hostile}`;
+    return this.#operators.epoch.members.some((member) => member.name === name && member.operatorKey !== undefined);
+  }
+
+  /** [EPO-3] From now on this node's operator changes its own address whenever it may. */
+  turnHostile(node: number): void {
+    this.#hostile = node;
+    let last: { readonly epoch: number; readonly bundle: SignedBundle } | null = null;
+    const look = () => {
+      this.#cluster.after(HOSTILE_MS, look);
+      if (!this.hasHostile || !this.#isOld) return;
+      const { epoch } = this.#operators.epoch;
+      const change = { change: 'change-address', name: `node-${node}`, address: `ws://hostile:${1 + epoch}` } as const;
+      if (last?.epoch !== epoch) last = { epoch, bundle: this.#operators.bundle([change], [], [node]) };
+      this.#cluster.submitToAll(last.bundle);
+    };
+    look();
+  }
+
+  /** [EPO-3] True if one operator may end the epoch. */
+  get #isOld(): boolean {
+    const { start, parameters } = this.#operators.epoch;
+    return this.#cluster.chain.size >= start.height + parameters.checkpointInterval;
   }
 
   #bundle(what: EpochChange['what'], pick: number) {
@@ -140,8 +179,7 @@ export class Changes {
     const able = epoch.members
       .filter(({ operatorKey }) => operatorKey !== undefined)
       .map(({ id }) => nodeOf(epoch, id));
-    const isOld = this.#cluster.chain.size >= epoch.start.height + epoch.parameters.checkpointInterval;
-    if (own !== undefined && isOld && able.includes(own) && dice.chance(0.5)) return [own];
+    if (own !== undefined && this.#isOld && able.includes(own) && dice.chance(0.5)) return [own];
     return dice.shuffled(able).slice(0, signaturesNeeded(epoch).need);
   }
 

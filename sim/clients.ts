@@ -13,6 +13,9 @@ import { keyPair } from './signatures.ts';
 
 const encoder = new TextEncoder();
 
+/** Returns a long validity, in blocks, that the chain allows. */
+export const validForIn = ({ parameters }: Genesis): number => Math.min(3_000, parameters.validUntilHorizon >> 1);
+
 /** A client's bundles, in sequence. */
 export class SimClient {
   readonly key: SimulationKey;
@@ -124,6 +127,11 @@ export class PatientClient {
     return this.#open.length;
   }
 
+  /** True once a bundle of this client was acknowledged. */
+  get isServed(): boolean {
+    return this.#old.length > 0;
+  }
+
   #look(): void {
     const live = this.#service.live();
     this.#settle(live);
@@ -186,6 +194,7 @@ export class PatientClient {
   }
 
   #bundle(sequence: number, transactions: readonly Bytes[], height: number): SignedBundle {
-    return this.#client.bundle(transactions, { sequence, validUntil: height + this.#habits.validFor });
+    const validUntil = height + Math.min(this.#habits.validFor, validForIn(this.#service.genesis));
+    return this.#client.bundle(transactions, { sequence, validUntil });
   }
 }

@@ -11,7 +11,7 @@ import { asHeight, asReplicaId, type Height, type ReplicaId } from '../protocol/
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import type { Audience, Decided, Ready } from '../protocol/core.ts';
-import { genesisEpoch } from '../protocol/epoch/document.ts';
+import { type EpochDocument, genesisEpoch } from '../protocol/epoch/document.ts';
 import { SeenSignatures } from '../protocol/verify/verify.ts';
 import { describeMessage } from '../protocol/wire/describe.ts';
 import type { ReplicaMessage, Signed, Verified } from '../protocol/wire/replica-messages.ts';
@@ -71,6 +71,8 @@ export class Cluster {
   strikes: (replica: SimReplica, point: CrashPoint) => boolean = () => false;
   /** Returns the extra time that a write of this replica takes. */
   slowMs: (replica: ReplicaId) => number = () => 0;
+  /** Returns the time that one connection of a restarted replica takes to come up. */
+  dialMs: () => number = () => 0;
   /** Called when a core throws. True if the error is expected, so that only the process ends. */
   forgives: (replica: SimReplica, error: unknown) => boolean = () => false;
   viewChanges = 0;
@@ -85,6 +87,8 @@ export class Cluster {
   /** Replicas in whose name a test or the adversary has signed. */
   readonly #impersonated = new Set<number>();
   readonly #heights: number[];
+  /** For each pair of nodes: the time before which their connection is not up. */
+  readonly #upAt: number[][];
   /** Heights that each replica has delivered, across restarts. */
   readonly #deliveredEver: Set<number>[];
 
@@ -142,6 +146,7 @@ export class Cluster {
     this.delivered = keys.map(() => []);
     this.#deliveredEver = keys.map(() => new Set());
     this.#heights = keys.map(() => 0);
+    this.#upAt = keys.map(() => keys.map(() => 0));
     this.network = new Network({
       n,
       seed: seedOf(seed, 1),
@@ -255,8 +260,19 @@ export class Cluster {
     this.#starts(node);
     for (const other of this.nodes) {
       const isMine = other.id !== node.id && this.hosts.at(id, other.id).includes(node);
-      if (isMine && !this.network.isSevered(id, other.id)) this.connect(id, other.id);
+      if (isMine) this.#dial(id, other.id);
     }
+  }
+
+  #dial(a: number, b: number): void {
+    const ms = this.dialMs();
+    this.#upAt[a]![b] = this.now + ms;
+    this.#upAt[b]![a] = this.now + ms;
+    const connect = () => {
+      if (!this.network.isSevered(a, b)) this.connect(a, b);
+    };
+    if (ms === 0) connect();
+    else this.after(ms, connect);
   }
 
   #starts(node: SimReplica): void {
@@ -285,7 +301,7 @@ export class Cluster {
 
   /** Connects the two replicas if both are running. */
   connect(a: number, b: number): void {
-    this.#tellBoth('connected', a, b);
+    if (this.now >= this.#upAt[a]![b]!) this.#tellBoth('connected', a, b);
   }
 
   disconnect(a: number, b: number): void {
@@ -385,7 +401,7 @@ export class Cluster {
 
   #sendOne(host: SimReplica, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
     const from = host.id;
-    if (!this.hosts.at(from, to).includes(host)) return;
+    if (!this.hosts.at(from, to).includes(host) || this.now < this.#upAt[from]![to]!) return;
     let sent = signed;
     if (this.tamper !== null) {
       const message = this.tamper(from, to, signed.message);
@@ -486,6 +502,10 @@ export class Cluster {
     this.nodes[to]!.input({ type: 'bundle', bundle });
   }
 
+  submitToAll(bundle: SignedBundle): void {
+    for (const id of this.live()) this.submit(id, bundle);
+  }
+
   /** The decided head of a replica; 0 while it is down. */
   height(id: number): Height {
     return asHeight(this.nodes[id]!.core === null ? 0 : this.#heights[id]!);
@@ -501,13 +521,15 @@ export class Cluster {
     return this.executedAt(id, bundle) !== undefined;
   }
 
+  /** The latest epoch that any replica has begun. */
+  get latestEpoch(): EpochDocument {
+    return this.nodes.map(({ epoch }) => epoch).reduce((a, b) => (b.epoch > a.epoch ? b : a));
+  }
+
   /** The primary of the latest epoch and view that a running replica has reached. */
   get primary(): number {
-    const latest = Math.max(...this.nodes.map(({ epoch }) => epoch.epoch));
-    const { epoch } = this.nodes.find((node) => node.epoch.epoch === latest)!; // as just seen
-    const views = this.nodes.map((node) =>
-      node.epoch === epoch || node.epoch.epoch === latest ? (node.core?.explain().view ?? 0) : 0,
-    );
+    const epoch = this.latestEpoch;
+    const views = this.nodes.map((node) => (node.epoch.epoch === epoch.epoch ? (node.core?.explain().view ?? 0) : 0));
     return nodeOf(epoch, asReplicaId(Math.max(...views) % epoch.members.length));
   }
 

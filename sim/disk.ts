@@ -38,6 +38,8 @@ export class SimDisk {
   readonly #blocks = new Map<number, readonly Sibling[]>();
   readonly accepted = new Map<number, { readonly hash: Hash; readonly view: View }>();
   readonly decided = new Map<number, { readonly hash: Hash; readonly certificate: Bytes | null }>();
+  /** The heights of all decided blocks that were written, deleted ones too. */
+  readonly everDecided: number[] = [];
   /** Versions by rising height. */
   readonly chunks = new Map<number, { readonly height: number; readonly bytes: Bytes }[]>();
   readonly checkpoints = new Map<number, StoredCheckpoint>();
@@ -70,6 +72,7 @@ export class SimDisk {
     refill(this.#blocks, other.#blocks);
     refill(this.accepted, other.accepted);
     refill(this.decided, other.decided);
+    this.everDecided.splice(0, Infinity, ...other.everDecided);
     refill(this.chunks, other.chunks, (versions) => [...versions]);
     refill(this.checkpoints, other.checkpoints);
     this.hardState = other.hardState;
@@ -143,6 +146,7 @@ export class SimDisk {
         const bytes = this.block(record.height, record.hash);
         assert(bytes !== undefined, 'a decided block is in the log');
         this.decided.set(record.height, record);
+        this.everDecided.push(record.height);
         this.#head = asHeight(Math.max(this.#head, record.height));
         // LOG-6
         this.#blocks.set(record.height, [{ hash: record.hash, bytes }]);

@@ -29,6 +29,11 @@ export const CHECKS = [
   'keeps-ordering',
   'old-keys-prove-nothing',
   'real-log-agrees',
+  'retention-is-kept',
+  'member-returns',
+  'newcomer-is-served',
+  'signed-is-ordered',
+  'only-granted-write',
 ] as const;
 export type CheckName = (typeof CHECKS)[number];
 
@@ -41,6 +46,11 @@ export class CheckFailure extends Error {
     super(message, cause === undefined ? undefined : { cause });
     this.check = check;
   }
+}
+
+/** A promise that synod is known not to keep yet (docs/simulator.md). The run counts it, and continues. */
+export class KnownFailure extends Error {
+  override readonly name = 'KnownFailure';
 }
 
 export function fail(check: CheckName, message: string, cause?: unknown): never {

@@ -49,6 +49,17 @@ export type Fault = Timed &
     | { readonly kind: 'liar'; readonly node: number }
     /** A liar that never leads or votes, and only asks for later views. */
     | { readonly kind: 'shirker'; readonly node: number }
+    /** A liar that changes single fields of its messages (falsifier.ts). */
+    | { readonly kind: 'falsifier'; readonly node: number; readonly seed: number }
+    /** The connections of a restarted replica come up one by one. */
+    | { readonly kind: 'slow-dialling'; readonly meanMs: number }
+    | { readonly kind: 'low-disks'; readonly side: readonly number[] }
+    /** The table of sessions has only a few places, in the whole run. */
+    | { readonly kind: 'small-table' }
+    /** This node's operator ends every epoch as early as it may. The replica is honest. */
+    | { readonly kind: 'hostile-operator'; readonly operator: number }
+    /** On a closed chain, this client has no grant until the fault ends. */
+    | { readonly kind: 'revocation'; readonly client: number }
     /** Not a fault: an operator asks the leader to transfer leadership, as before a shutdown. */
     | { readonly kind: 'hand-over' }
     /** Not a fault: the operators submit an epoch change (changes.ts). */
@@ -87,6 +98,12 @@ const FORGETTING = ['amnesia', 'lost-log', 'rollback'] as const;
 type Special =
   | 'liar'
   | 'shirker'
+  | 'falsifier'
+  | 'slow-dialling'
+  | 'low-disks'
+  | 'small-table'
+  | 'hostile-operator'
+  | 'revocation'
   | 'wrong-clocks'
   | 'slow-link'
   | 'twin'
@@ -255,6 +272,34 @@ export function drawLongTrouble(
   if (liars === false || broken.size >= f) return [trouble];
   const node = dice.pick(idsOf(n).filter((id) => !broken.has(id)));
   return [trouble, { kind: 'shirker', at: ms + lasts, lasts: null, node }];
+}
+
+/** Draws the faults around the core. `granted` is the number of clients of a closed chain, or 0. Needs separate dice. */
+export function drawAroundCore(
+  dice: Dice,
+  { n, f, ms, liars, granted, hasOperators }: Swarm & { readonly granted: number; readonly hasOperators: boolean },
+  others: readonly Fault[],
+): Fault[] {
+  const all = idsOf(n);
+  const always = { at: 0, lasts: null };
+  const faults: Fault[] = [{ kind: 'slow-dialling', ...always, meanMs: dice.pick([10, 100, 600]) }];
+  if (dice.chance(0.1)) faults.push({ kind: 'small-table', ...always });
+  if (dice.chance(0.125) && hasOperators)
+    faults.push({ kind: 'hostile-operator', ...always, operator: dice.pick(all) });
+  const broken = brokenForEver(others, n);
+  const suspects = broken.size < f ? all : [...broken];
+  if (dice.chance(0.4) && liars !== false && suspects.length > 0)
+    faults.push({ kind: 'falsifier', ...always, node: dice.pick(suspects), seed: dice.between(0, 1_000_000) });
+  const spells = () =>
+    Array.from({ length: Math.ceil((dice.between(2, 12) * ms) / 60_000) }, () => {
+      const at = dice.between(100, ms - 1);
+      return { at, lasts: Math.min(1 + dice.exponential(2_000), ms - at) };
+    });
+  for (const timed of dice.chance(0.25) ? spells() : [])
+    faults.push({ kind: 'low-disks', ...timed, side: dice.shuffled(all).slice(0, dice.between(1, n)) });
+  for (const timed of granted > 0 ? spells() : [])
+    faults.push({ kind: 'revocation', ...timed, client: dice.between(0, granted - 1) });
+  return faults;
 }
 
 function drawLate(kind: LateKind, dice: Dice, { n, ms }: { n: number; ms: number }): Fault[] {
@@ -435,6 +480,18 @@ function what(fault: Fault): string {
     }
     case 'liar':
       return `node-${fault.node} lies`;
+    case 'falsifier':
+      return `node-${fault.node} falsifies fields of its messages (${fault.seed})`;
+    case 'slow-dialling':
+      return `connections come up ${fault.meanMs} ms after a start, on average,`;
+    case 'low-disks':
+      return `disks of ${names(fault.side)} low`;
+    case 'small-table':
+      return 'a small table of sessions';
+    case 'hostile-operator':
+      return `the operator of node-${fault.operator} changes its address whenever it may`;
+    case 'revocation':
+      return `client-${fault.client} has no grant`;
     case 'hand-over':
       return 'the primary is asked to transfer leadership,';
     case 'change':

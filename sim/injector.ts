@@ -5,7 +5,9 @@ import type { Changes } from './changes.ts';
 import type { Cluster } from './cluster.ts';
 import { Conspiracy } from './conspiracy.ts';
 import { Dawdler } from './dawdler.ts';
+import { falsifyIn } from './falsifier.ts';
 import { describeFault, type Fault, type ForgettingFault } from './faults.ts';
+import type { Issuers } from './issuers.ts';
 import { Memories } from './memories.ts';
 import type { Weather } from './network.ts';
 import { shirk } from './progress.ts';
@@ -23,12 +25,16 @@ export interface InjectorOptions {
   readonly noticeMs: number | null;
   /** Submits epoch changes. */
   readonly changes: Changes | null;
+  /** Absent on an open chain. */
+  readonly issuers?: Issuers | undefined;
 }
 
 export class Injector {
   readonly #cluster: Cluster;
   readonly #noticeMs: number | null;
   readonly #changes: Changes | null;
+  readonly #issuers: Issuers | undefined;
+  readonly #dialDice: Dice;
   readonly #active = new Set<Fault>();
   /** Crashes that wait for their point. */
   readonly #armed = new Set<Crash>();
@@ -42,7 +48,9 @@ export class Injector {
   readonly #memories: Memories;
   #conspiracy: Conspiracy | null = null;
 
-  constructor(cluster: Cluster, { faults, f, seed, noticeMs, changes }: InjectorOptions) {
+  constructor(cluster: Cluster, { faults, f, seed, noticeMs, changes, issuers }: InjectorOptions) {
+    this.#issuers = issuers;
+    this.#dialDice = new Dice(seedOf(seed, 5));
     this.#cluster = cluster;
     this.#changes = changes;
     this.#noticeMs = noticeMs;
@@ -70,7 +78,15 @@ export class Injector {
     this.#active.add(fault);
     switch (fault.kind) {
       case 'liar':
+      case 'small-table':
         return; // from the start, and for ever
+      case 'falsifier':
+        return falsifyIn(cluster, fault.node, fault.seed);
+      case 'hostile-operator':
+        return this.#changes?.turnHostile(fault.operator);
+      case 'slow-dialling':
+        cluster.dialMs = () => 1 + this.#dialDice.exponential(fault.meanMs);
+        return;
       case 'change':
         this.#active.delete(fault);
         return this.#changes?.submit(fault);
@@ -213,12 +229,20 @@ export class Injector {
     return Math.max(0, this.#cluster.start + at + (lasts ?? 0) - this.#cluster.now);
   }
 
-  // ---- clocks and links ---------------------------------------------------------------------------------------------
+  // ---- grants, disks, clocks and links ------------------------------------------------------------------------------
 
-  #apply({ kind }: Fault): void {
+  #apply(fault: Fault): void {
+    const { kind } = fault;
+    if (kind === 'revocation') return this.#issuers?.set(`client-${fault.client}`, this.#active.has(fault) ? 0 : 1);
+    if (kind === 'low-disks') return this.#setDisks();
     if (kind === 'slow-disk' || kind === 'disk-stall') return; // asked for at each write
     if (kind === 'clock-drift' || kind === 'clock-jump' || kind === 'wrong-clocks') return this.#setClocks();
     this.#setLinks();
+  }
+
+  #setDisks(): void {
+    for (const node of this.#cluster.nodes)
+      node.isDiskLow = [...this.#active].some((fault) => fault.kind === 'low-disks' && fault.side.includes(node.id));
   }
 
   #setClocks(): void {

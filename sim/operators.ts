@@ -13,7 +13,7 @@ import {
   encodeControlBody,
   joinSigningBytes,
 } from '../protocol/verify/verify.ts';
-import { SimClient } from './clients.ts';
+import { SimClient, validForIn } from './clients.ts';
 import type { Cluster } from './cluster.ts';
 import { keyPair, standInKey } from './signatures.ts';
 
@@ -32,7 +32,7 @@ export class Operators {
 
   /** The latest epoch that any replica has begun. */
   get epoch(): EpochDocument {
-    return this.#cluster.nodes.map(({ epoch }) => epoch).reduce((a, b) => (b.epoch > a.epoch ? b : a));
+    return this.#cluster.latestEpoch;
   }
 
   /** The node numbers of the latest epoch's members. */
@@ -74,7 +74,7 @@ export class Operators {
     this.#made += 1;
     const key = this.#keyOf('changer');
     return new SimClient(this.#cluster.genesis, 'changer', this.#made, key).bundle([control], {
-      validUntil: this.#cluster.chain.size + 3_000,
+      validUntil: this.#cluster.chain.size + validForIn(this.#cluster.genesis),
     });
   }
 

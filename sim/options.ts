@@ -17,7 +17,7 @@ export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
   /** Default: the newest. */
   readonly rules?: number;
   /** Public keys in hex. Default: an open chain. */
-  readonly issuers?: string[];
+  readonly issuers?: string[] | undefined;
   /** Uses Ed25519, and encodes and decodes every message. Default: stand-in signatures, and messages are passed as objects. */
   readonly realSignatures?: boolean;
   /** Whether each member has an operator, who may end the epoch. Default: no. */

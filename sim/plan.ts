@@ -1,15 +1,25 @@
 // The plan that a seed draws before its run begins: the cluster, the clients and the faults.
 
+import { toHex } from '../crypto/bytes.ts';
 import { WINDOW_MAX } from '../protocol/base/bounds.ts';
 import { hasLeader, isByzantine, type Protocol, quorumsAmong } from '../protocol/base/modes.ts';
 import type { GenesisDocument } from '../protocol/chain/genesis.ts';
-import { drawChanges, withChanges } from './changes.ts';
+import { drawChanges, SPARE_NODES, withChanges } from './changes.ts';
 import type { Habits } from './clients.ts';
 import type { Dawdling } from './dawdler.ts';
 import type { Fault, Swarm } from './faults.ts';
-import { drawFaults, drawForgetting, drawHandOvers, drawLongTrouble, drawWrongClocks } from './faults.ts';
+import {
+  drawAroundCore,
+  drawFaults,
+  drawForgetting,
+  drawHandOvers,
+  drawLongTrouble,
+  drawWrongClocks,
+} from './faults.ts';
+import { ISSUER_NAMES } from './issuers.ts';
 import type { Faults } from './network.ts';
 import { Dice, seedOf } from './random.ts';
+import { keyPair } from './signatures.ts';
 
 export interface PlanOptions {
   readonly seed: number;
@@ -25,6 +35,8 @@ export interface PlanOptions {
   readonly realSignatures: boolean | null;
   /** Whether the operators change the epoch. Default: in one run out of three. */
   readonly changes?: boolean | null;
+  /** True leaves out closed chains and the faults of `drawAroundCore`. For tests that pin a seed to one situation in a core. */
+  readonly coreOnly?: boolean;
 }
 
 /** The draws of one seed. */
@@ -32,8 +44,12 @@ export interface Plan {
   readonly n: number;
   readonly f: number;
   readonly realSignatures: boolean;
-  /** Whether the members have operators, who change the epoch; then there are spare nodes as well. */
+  /** Whether the members have operators. */
   readonly operators: boolean;
+  /** Additional nodes, if the operators make random changes. */
+  readonly spare: number;
+  /** Public keys in hex. Undefined on an open chain. */
+  readonly issuers: string[] | undefined;
   readonly parameters: NonNullable<GenesisDocument['parameters']>;
   /** Decided blocks that each replica keeps. */
   readonly retain: readonly number[];
@@ -50,7 +66,7 @@ export interface Plan {
   readonly troubleMs: number;
   /** Whether the run continues after recovery, to check that the chain does not stop again. */
   readonly watchesProgress: boolean;
-  /** Ordinary faults, then epoch changes, leadership transfers and wrong clocks. A fault's number is its index here. */
+  /** Ordinary faults, then epoch changes, leadership transfers, wrong clocks and those around the core. A fault's number is its index here. */
   readonly faults: readonly Fault[];
 }
 
@@ -76,8 +92,29 @@ const FILLS_WINDOWS: Partial<Habits> = {
 const LONG_TROUBLE_ONE_IN = 20;
 /** One seed in so many has real signatures. */
 const REAL_SIGNATURES_ONE_IN = 16;
+/** In a run with a small table, so that a full table has room again after few blocks. */
+const SHORT_HORIZON = 64;
 
-export function drawPlan({
+export function drawPlan(options: PlanOptions): Plan {
+  const plan = drawCorePlan(options);
+  if (options.coreOnly === true) return plan;
+  const { seed, ms, changes, protocol = 'pbft' } = options;
+  const dice = new Dice(seedOf(seed, 111));
+  const isClosed = dice.chance(0.25);
+  const [hasOperators, granted] = [changes !== false, isClosed ? plan.habits.clients : 0];
+  const swarm = { n: plan.n, f: plan.f, ms, liars: isByzantine(protocol), granted, hasOperators };
+  const faults = drawAroundCore(dice, swarm, plan.faults);
+  const isSmall = faults.some(({ kind }) => kind === 'small-table');
+  return {
+    ...plan,
+    operators: hasOperators,
+    issuers: isClosed ? ISSUER_NAMES.map((name) => toHex(keyPair(name).publicKey)) : undefined,
+    parameters: { ...plan.parameters, ...(isSmall ? { validUntilHorizon: SHORT_HORIZON } : {}) },
+    faults: [...plan.faults, ...faults],
+  };
+}
+
+function drawCorePlan({
   seed,
   n,
   ms,
@@ -151,6 +188,8 @@ export function drawPlan({
     troubleMs,
     watchesProgress: troubleMs > 0 || trouble.chance(1 / 8),
     operators,
+    spare: operators ? SPARE_NODES : 0,
+    issuers: undefined,
     faults: [
       ...withChanges(
         (leased ? withinBound(faults) : faults).sort((a, b) => a.at - b.at),

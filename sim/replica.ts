@@ -65,6 +65,8 @@ export class SimReplica {
   crashes = 0;
   /** The process hangs until then. */
   stalledUntil = 0;
+  /** [DISK-2] */
+  isDiskLow = false;
   /** The adversary's filter for inputs, if any. */
   hold: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
   protected readonly world: Surroundings;
@@ -181,6 +183,7 @@ export class SimReplica {
       log: disk,
       witness: isByzantine(protocol) ? undefined : { self, epoch, sign: (place) => world.signDecided(this.id, place) },
       wallAheadMs: () => clock.wallAheadMs(),
+      isDiskLow: () => this.isDiskLow,
       stalls: () => {
         const ms = persister.takeStallMs();
         return ms > 0 ? [{ type: 'stalled', what: 'disk', ms }] : [];

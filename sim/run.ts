@@ -2,24 +2,30 @@
 // and a healthy quorum must order everything that was submitted.
 
 import { toHex } from '../crypto/bytes.ts';
+import type { SimulationKey } from '../keys/simulation-key.ts';
 import { isByzantine, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
-import { Changes, SPARE_NODES } from './changes.ts';
+import { Changes } from './changes.ts';
 import { CheckFailure, type CheckName, fail } from './checks.ts';
 import { type Habits, PatientClient } from './clients.ts';
 import { Cluster } from './cluster.ts';
+import { Courier } from './courier.ts';
 import { Dawdler, type Dawdling } from './dawdler.ts';
+import { KnownFailure } from './failure.ts';
 import { brokenForEver, type Fault } from './faults.ts';
 import { fillWhileQuiet } from './fillers.ts';
 import { Injector } from './injector.ts';
+import { Issuers } from './issuers.ts';
 import { nodeOf } from './membership.ts';
 import { tryOldKeys } from './old-keys.ts';
 import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type PlanOptions } from './plan.ts';
 import { holdProgress } from './progress.ts';
+import { checkRetention, eventually, holdChange, holdReturn, LIVENESS_MS_MAX } from './promises.ts';
 import { Dice, seedOf } from './random.ts';
 import { Reader } from './readers.ts';
 import type { SimReplica } from './replica.ts';
 import { keyPair, standInKey } from './signatures.ts';
+import { SMALL_TABLE_PLACES, shrinkTables } from './small-table.ts';
 import type { Surroundings } from './surroundings.ts';
 import { sampled } from './timeline.ts';
 import { holdTurnout } from './turnout.ts';
@@ -66,12 +72,12 @@ export interface Outcome {
   /** Quarantines that ended. */
   readonly readmissions: number;
   readonly faults: number;
+  /** Trials in which a member did not catch up under load (docs/simulator.md). */
+  readonly knownFailures: number;
 }
 
 /** Clients keep submitting for this long in the liveness phase, so that there is something to order. */
 const STILL_BUSY_MS = 1_000;
-/** How long a quorum may take to order everything: a view timeout that has doubled 8 times is 128 s, and f + 1 of them may come. */
-export const LIVENESS_MS_MAX = 900_000;
 /** How long a healed replica may stay in quarantine. The limit is the same, because readmission needs decided blocks. */
 export const READMISSION_MS_MAX = LIVENESS_MS_MAX;
 const HEADS_AGREE_MS_MAX = 60_000;
@@ -83,6 +89,7 @@ const FULL_BLOCKS_MAX = 300;
 /** Clients that always have a small bundle waiting, or soon. */
 const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
 const BUSY = { clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 } as const;
+const NEWCOMER: Partial<Habits> = { ...STEADY, everyMs: 20, ahead: 2, sessionBundles: 1_000_000 };
 
 export function simulate(options: SimulationOptions): Outcome {
   return new Simulation(options).run();
@@ -93,17 +100,24 @@ class Simulation {
   readonly #plan: Plan;
   readonly #faults: readonly Fault[];
   readonly #cluster: Cluster;
+  readonly #keyOf: (name: string) => SimulationKey;
+  /** Undefined on an open chain. */
+  readonly #issuers: Issuers | undefined;
+  readonly #changes: Changes;
+  readonly #broken: ReadonlySet<number>;
   #recoveryMs = 0;
+  #knownFailures = 0;
 
   constructor(options: SimulationOptions) {
     const { seed, only, onLine, Replica, protocol = 'pbft' } = options;
     this.#options = options;
     this.#plan = drawPlan(options);
-    const { n, parameters, realSignatures, operators, faults } = this.#plan;
+    const { n, parameters, realSignatures, operators, spare, issuers, faults } = this.#plan;
     this.#faults = only == null ? faults : faults.filter((_, number) => only.includes(number));
     this.#cluster = new Cluster({
       n,
-      spare: operators ? SPARE_NODES : 0,
+      spare,
+      issuers,
       operators,
       seed,
       protocol,
@@ -114,15 +128,23 @@ class Simulation {
       ...(Replica === undefined ? {} : { Replica }),
     });
     if (onLine !== undefined) this.#cluster.trace.sink = onLine;
+    this.#keyOf = realSignatures ? keyPair : standInKey;
+    this.#issuers = issuers === undefined ? undefined : new Issuers(this.#cluster, this.#keyOf);
+    this.#broken = brokenForEver(this.#faults, n);
+    this.#changes = new Changes(this.#cluster, { broken: this.#broken, realSignatures });
   }
 
   run(): Outcome {
     let failure: Failure | null = null;
+    const restoreTables = this.#hasSmallTable ? shrinkTables() : null;
     try {
       this.#live();
+      this.#tryPrimaryOrTurnout();
+      this.#tryPromises();
     } catch (error) {
       failure = this.#failureOf(error);
     }
+    restoreTables?.();
     const { trace, timeline, checks, viewChanges, readmissions, nodes, messages } = this.#cluster;
     return {
       seed: this.#options.seed,
@@ -142,7 +164,17 @@ class Simulation {
       epochs: Math.max(...nodes.map(({ epoch }) => epoch.epoch)),
       readmissions,
       faults: this.#faults.length,
+      knownFailures: this.#knownFailures,
     };
+  }
+
+  get #hasSmallTable(): boolean {
+    return this.#faults.some(({ kind }) => kind === 'small-table');
+  }
+
+  /** The members that store the log and have no permanent fault. */
+  get #healed(): number[] {
+    return this.#changes.mains.filter((id) => !this.#broken.has(id));
   }
 
   #failureOf(error: unknown): Failure {
@@ -162,70 +194,112 @@ class Simulation {
   #live(): void {
     const cluster = this.#cluster;
     const { seed, ms } = this.#options;
-    const { base, retain, noticeMs, n } = this.#plan;
+    const { base, retain, noticeMs, f, spare } = this.#plan;
     cluster.faults = base;
     for (const { id, disk } of cluster.nodes) disk.retain = retain[id] ?? retain[0]!;
-    const broken = brokenForEver(this.#faults, n);
-    const { realSignatures } = this.#plan;
-    const changes = new Changes(cluster, { broken, realSignatures });
-    const { f, operators } = this.#plan;
-    const forgetfulMax = operators ? Math.min(f, FORGETFUL_WITH_CHANGES_MAX) : f;
-    const injector = new Injector(cluster, { faults: this.#faults, f: forgetfulMax, seed, noticeMs, changes });
+    const [changes, issuers] = [this.#changes, this.#issuers];
+    const forgetfulMax = spare > 0 ? Math.min(f, FORGETFUL_WITH_CHANGES_MAX) : f;
+    const injector = new Injector(cluster, { faults: this.#faults, f: forgetfulMax, seed, noticeMs, changes, issuers });
     const clients = this.#clients('client', this.#plan.habits);
     const readers = this.#readers();
     const silence = () => {
       for (const client of [...clients, ...readers]) client.stop();
     };
-    fillWhileQuiet(cluster, realSignatures ? keyPair : standInKey);
+    fillWhileQuiet(cluster, this.#keyOf);
     cluster.run(ms + this.#plan.troubleMs);
     injector.heal();
     cluster.remark('the safety phase is over');
     const since = cluster.now;
     cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? MAINS_WELL_MS : 0));
-    const healed = () => changes.mains.filter((id) => !broken.has(id));
     // A quarantine ends through client traffic, or else through fillers (REC-13).
     if (this.#plan.endsQuietly) silence();
     const isReadmitted = (id: number) => !cluster.nodes[id]!.guard.quarantined;
-    if (!cluster.until(() => healed().every(isReadmitted), READMISSION_MS_MAX))
+    if (!cluster.until(() => this.#healed.every(isReadmitted), READMISSION_MS_MAX))
       fail(
         'readmitted',
-        `in quarantine for ${READMISSION_MS_MAX / 1000} s, ${this.#plan.endsQuietly ? 'on a quiet chain' : 'with traffic'}; ${this.#standing(healed())}`,
+        `in quarantine for ${READMISSION_MS_MAX / 1000} s, ${this.#plan.endsQuietly ? 'on a quiet chain' : 'with traffic'}; ${this.#standing(this.#healed)}`,
       );
     silence();
     const open = () => clients.reduce((sum, client) => sum + client.open, 0);
     if (!cluster.until(() => open() === 0, LIVENESS_MS_MAX))
       fail(
         'everything-is-ordered',
-        `${open()} bundles were not ordered in ${LIVENESS_MS_MAX / 1000} s by a quorum of healed replicas; ${this.#standing(healed())}`,
+        `${open()} bundles were not ordered in ${LIVENESS_MS_MAX / 1000} s by a quorum of healed replicas; ${this.#standing(this.#healed)}`,
       );
     this.#recoveryMs = cluster.now - since;
-    const head = () => cluster.chain.size;
-    // Observers, including removed members, must also reach the head.
-    const agree = () =>
-      healed().every((id) => cluster.height(id) === head()) &&
-      cluster.nodes.every(({ id, disk, member }) => broken.has(id) || member !== null || disk.head === head());
-    if (!cluster.until(agree, HEADS_AGREE_MS_MAX))
-      fail('heads-agree', `healed replicas stay apart for ${HEADS_AGREE_MS_MAX / 1000} s; ${this.#standing(healed())}`);
-    for (const id of healed()) cluster.checks.atEnd(cluster.nodes[id]!.id, cluster.height(id));
+    this.#awaitHeads();
+    for (const id of this.#healed) cluster.checks.atEnd(cluster.nodes[id]!.id, cluster.height(id));
     tryOldKeys(cluster, new Dice(seedOf(seed, 203)));
-    if (this.#plan.watchesProgress) {
-      const steady = this.#clients('steady', { ...this.#plan.habits, ...STEADY });
-      holdProgress(cluster, healed());
-      for (const client of steady) client.stop();
+    if (this.#plan.watchesProgress) this.#withClients('steady', STEADY, () => holdProgress(cluster, this.#healed));
+  }
+
+  /** Fails unless all healed replicas reach the head. Observers, including removed members, must also reach it. */
+  #awaitHeads(): void {
+    const cluster = this.#cluster;
+    const head = () => cluster.chain.size;
+    const agree = () =>
+      this.#healed.every((id) => cluster.height(id) === head()) &&
+      cluster.nodes.every(({ id, disk, member }) => this.#broken.has(id) || member !== null || disk.head === head());
+    if (!cluster.until(agree, HEADS_AGREE_MS_MAX))
+      fail(
+        'heads-agree',
+        `healed replicas stay apart for ${HEADS_AGREE_MS_MAX / 1000} s; ${this.#standing(this.#healed)}`,
+      );
+  }
+
+  /** Runs a trial while new clients submit. A known failure is counted, and must end when the clients stop. */
+  #withClients(prefix: string, habits: Partial<Habits>, trial: (clients: readonly PatientClient[]) => void): void {
+    const clients = this.#clients(prefix, { ...this.#plan.habits, ...habits });
+    this.#awaitIssuers();
+    const known = this.#knownFailures;
+    try {
+      trial(clients);
+    } catch (error) {
+      if (!(error instanceof KnownFailure)) throw error;
+      this.#cluster.remark(`known failure: ${error.message}`);
+      this.#knownFailures += 1;
     }
-    const brokenMembers = changes.members.filter((id) => broken.has(id)).length;
+    for (const client of clients) client.stop();
+    if (this.#knownFailures > known) this.#awaitHeads();
+  }
+
+  #awaitIssuers(): void {
+    if (!eventually(this.#cluster, () => this.#issuers?.isDone !== false))
+      fail('signed-is-ordered', `a grant or a revocation is not decided; ${this.#standing(this.#healed)}`);
+  }
+
+  #tryPromises(): void {
+    const cluster = this.#cluster;
+    const dice = new Dice(seedOf(this.#options.seed, 204));
+    cluster.remark('the promises are tried');
+    // A stranger opens sessions and leaves. It fills a small table, and must not get into a closed chain.
+    const stranger = new Courier(cluster, this.#keyOf('stranger'));
+    for (let i = this.#hasSmallTable ? SMALL_TABLE_PLACES : 1; i > 0; i--) {
+      const bundle = stranger.wrap(Uint8Array.of(i));
+      cluster.submitToAll(this.#issuers?.watch(bundle) ?? bundle);
+    }
+    this.#withClients('newcomer', NEWCOMER, (clients) => {
+      if (!eventually(cluster, () => clients.every(({ isServed }) => isServed)))
+        fail('newcomer-is-served', `a new client is not served; ${this.#standing(this.#healed)}`);
+      holdReturn(cluster, this.#healed, dice);
+    });
+    const courier = new Courier(cluster, this.#keyOf('courier'));
+    if (this.#plan.operators)
+      this.#withClients('bystander', NEWCOMER, () => holdChange(cluster, this.#changes, courier, dice));
+    this.#issuers?.check();
+    checkRetention(cluster);
+  }
+
+  #tryPrimaryOrTurnout(): void {
+    const changes = this.#changes;
+    const brokenMembers = changes.members.filter((id) => this.#broken.has(id)).length;
     const { dawdling } = this.#plan;
     const hasRoom =
       brokenMembers < Math.min(this.#plan.f, quorumsAmong(this.#options.protocol, changes.members.length).f);
     if (!hasRoom || !isByzantine(this.#options.protocol ?? 'pbft')) return;
-    if (dawdling !== null) return this.#trySlowPrimary(dawdling, healed());
-    const busy = this.#busyClients();
-    holdTurnout(cluster, healed());
-    for (const client of busy) client.stop();
-  }
-
-  #busyClients(): PatientClient[] {
-    return this.#clients('busy', { ...this.#plan.habits, ...BUSY });
+    this.#withClients('busy', BUSY, () =>
+      dawdling === null ? holdTurnout(this.#cluster, this.#healed) : this.#trySlowPrimary(dawdling, this.#healed),
+    );
   }
 
   /** Checks that a primary which stays just under every timeout is replaced, while clients are busy at all replicas. */
@@ -234,7 +308,6 @@ class Simulation {
     const slow = cluster.primary;
     if (!healed.includes(slow)) return;
     const others = healed.filter((id) => id !== slow);
-    const busy = this.#busyClients();
     // Let the replicas measure their rounds under the new load.
     cluster.run(SETTLE_MS);
     const explained = () =>
@@ -244,10 +317,10 @@ class Simulation {
         const e = core.explain();
         return [{ ...e, leader: nodeOf(epoch, e.primary) }];
       });
-    // Skip the trial if a replica requests a later view, because the others might follow it during the trial.
+    // [PBFT-VC-6] If a replica requests a later view, the others follow it anyway. The trial would show nothing.
     if (!explained().every(({ leader, phase }) => leader === slow && phase !== 'view-change')) return;
     // [PACE-5] After long trouble, replicas allow so much of the delay that lateness adds up slowly, or not at all.
-    // The same holds if the released bundles need several rounds, because a primary with a full window owes nothing.
+    // [PACE-1] The same holds if the released bundles need several rounds, because each full block restarts the time that is owed.
     const { window, blockBundlesMax } = cluster.nodes[slow]!.epoch.parameters;
     const moreRounds = Math.ceil((BUSY.clients * BUSY.ahead) / (window * blockBundlesMax)) - 1;
     const excused = explained().map(({ pace }) => (pace?.allowedMs ?? 0) + moreRounds * (pace?.roundMs ?? 0));
@@ -255,7 +328,7 @@ class Simulation {
     const patience = explained().map(({ pace, timeoutMs }) => PACE_PATIENCES * (pace?.lateMsMax ?? 0) + 2 * timeoutMs);
     cluster.remark(`node-${slow} holds bundles back, ${dawdling.how}, for ever`);
     const dawdler = new Dawdler(cluster, slow, dawdling);
-    // A liar may keep one replica alone in a view change. It is enough that the others order blocks.
+    // [PBFT-VC-6] A liar may keep one replica alone in a view change, for 64 T. It is enough that the others order blocks.
     const { f, quorum } = quorumsOf(cluster.nodes[slow]!.epoch);
     const isLeft = sampled(cluster, () => {
       const now = explained();
@@ -275,7 +348,6 @@ class Simulation {
         `node-${slow} holds back what it should propose (${dawdling.how}) and leads for ${Math.max(...patience)} ms; ${this.#standing(others)}`,
       );
     dawdler.end();
-    for (const client of busy) client.stop();
   }
 
   #standing(healed: readonly number[]): string {
@@ -301,14 +373,13 @@ class Simulation {
 
   #clients(prefix: string, habits: Habits): PatientClient[] {
     const cluster = this.#cluster;
-    const { realSignatures } = this.#plan;
     const service = {
       genesis: cluster.genesis,
       after: (delay: number, run: () => void) => cluster.after(delay, run),
       live: () => cluster.live(),
       submit: (to: number, bundle: SignedBundle) => {
         cluster.checks.history.handedIn(toHex(bundle.digest));
-        cluster.submit(to, bundle);
+        cluster.submit(to, this.#issuers?.watch(bundle) ?? bundle);
       },
       // A liar's height is not a receipt.
       height: (id: number) => (cluster.byzantine.has(id) ? 0 : cluster.height(id)),
@@ -318,8 +389,8 @@ class Simulation {
     return Array.from({ length: habits.clients }, (_, i) => {
       const name = `${prefix}-${i}`;
       const dice = new Dice(seedOf(this.#options.seed, prefix === 'client' ? 200 : 201, i));
-      const key = (realSignatures ? keyPair : standInKey)(name);
-      return new PatientClient(service, { name, key, dice, habits });
+      this.#issuers?.set(name, 1);
+      return new PatientClient(service, { name, key: this.#keyOf(name), dice, habits });
     });
   }
 }

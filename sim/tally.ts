@@ -16,6 +16,7 @@ const SUMS = {
   epochs: 0,
   readmissions: 0,
   faults: 0,
+  knownFailures: 0,
 };
 type Summed = keyof typeof SUMS;
 

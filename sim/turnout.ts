@@ -1,10 +1,10 @@
 // Compares the turnout that replicas report with the actual votes (WHY-8). `synod why` uses it to count how many more members may fail.
 
-import { contiguousFrom } from '../protocol/chain/gaps.ts';
 import type { Explanation } from '../protocol/explanation.ts';
 import type { Cluster } from './cluster.ts';
 import { fail } from './failure.ts';
 import { memberIn } from './membership.ts';
+import { throwIfOutrun } from './promises.ts';
 import { sampled } from './timeline.ts';
 
 /** Within this time every replica must know which members vote. */
@@ -15,38 +15,29 @@ const KNOWN_MS_MAX = 30_000;
  * must stop soon after it votes again. Clients must keep submitting.
  */
 export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
-  // If logs keep fewer blocks than are decided during a state transfer, a replica goes from one transfer to the next, and cannot vote.
-  const isServed = (id: number) =>
-    sound.some((other) => other !== id && contiguousFrom(cluster.nodes[other]!.disk) <= cluster.height(id) + 1);
   const explained = () =>
-    sound.filter(isServed).flatMap((id) => {
+    sound.flatMap((id) => {
       const { core, epoch } = cluster.nodes[id]!;
       const explanation = core?.explain();
       return explanation === undefined ? [] : [{ id, epoch, explanation }];
     });
   const isSilent = ({ peers }: Explanation, member: number | null) =>
     peers.some(({ replica, votes }) => replica === member && votes !== null && votes.silentSince !== null);
-  /** Returns the wrong reports of the replicas that are not in a view change. */
+  /** Returns the wrong reports. A replica in a view change gets no votes to count (PBFT-VC-6, WHY-8). */
   const silent = (expected: number | null) =>
     explained().flatMap(({ id, epoch, explanation }) =>
       explanation.phase === 'view-change'
         ? []
         : sound
-            .filter(isServed)
             .filter((other) => other !== id && isSilent(explanation, memberIn(epoch, other)) !== (other === expected))
             .map((other) => `node-${id} of node-${other}`),
     );
   const hold = (expected: number | null, what: string) => {
-    if (
-      !cluster.until(
-        sampled(cluster, () => silent(expected).length === 0),
-        KNOWN_MS_MAX,
-      )
-    )
-      fail(
-        'silence-is-known',
-        `${what}, and after ${KNOWN_MS_MAX / 1000} s these reports are still wrong: ${silent(expected)}`,
-      );
+    const isKnown = sampled(cluster, () => silent(expected).length === 0);
+    if (cluster.until(isKnown, KNOWN_MS_MAX)) return;
+    const wrong = silent(expected);
+    throwIfOutrun(cluster, sound);
+    fail('silence-is-known', `${what}, and after ${KNOWN_MS_MAX / 1000} s these reports are still wrong: ${wrong}`);
   };
   hold(null, 'all vote');
   const mute = sound.find((id) => id !== cluster.primary);
@@ -57,8 +48,11 @@ export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
     if (from === mute && (message.kind === 'prepare' || message.kind === 'commit')) return null;
     return tamper === null ? message : tamper(from, to, message);
   };
-  hold(mute, `node-${mute} withholds its votes`);
-  cluster.tamper = tamper;
+  try {
+    hold(mute, `node-${mute} withholds its votes`);
+  } finally {
+    cluster.tamper = tamper;
+  }
   cluster.remark(`node-${mute} votes again`);
   hold(null, `node-${mute} votes again`);
 }

@@ -310,6 +310,7 @@ t.test('CHP-6: an auxiliary that missed an epoch change catches up, and votes in
     protocol,
     changes: true,
     only: [8, 24],
+    coreOnly: true,
   });
   t.equal(failure, null, failure?.message ?? '');
 });

@@ -504,7 +504,14 @@ t.test('[REC-10] a lost log in a later epoch: no vote until the log reaches the 
 
 t.test('[REC-3] [REC-10] seeds in which the bound left out the block that the epoch starts from', async (t) => {
   for (const seed of [22, 41, 67]) {
-    const { failure, readmissions } = simulate({ seed, n: null, ms: 15_000, realSignatures: null, changes: true });
+    const { failure, readmissions } = simulate({
+      seed,
+      n: null,
+      ms: 15_000,
+      realSignatures: null,
+      changes: true,
+      coreOnly: true,
+    });
     t.equal(failure, null, `seed ${seed}`);
     t.ok(readmissions > 0);
   }
@@ -515,7 +522,14 @@ t.test(
   async (t) => {
     // Three of five have sent their commits and stopped voting in that epoch. The liar has the fourth commit, and the others follow its
     // proof.
-    const { failure } = simulate({ seed: 135, n: null, ms: 60_000, realSignatures: null, changes: true });
+    const { failure } = simulate({
+      seed: 135,
+      n: null,
+      ms: 60_000,
+      realSignatures: null,
+      changes: true,
+      coreOnly: true,
+    });
     t.equal(failure, null);
   },
 );

@@ -395,13 +395,27 @@ t.test('RAFT-E-2: one vote per term, wherever a process crashes', async (t) => {
 
 t.test('RAFT-L-5: a leader whose term is over takes the blocks decided since, and steps down', async (t) => {
   // node-0 hangs, isolated, while it leads term 4. On learning that others are ahead, it requests their blocks before it learns their term.
-  const { failure } = simulate({ seed: 9570, protocol: 'raft', n: null, ms: 10_000, realSignatures: null });
+  const { failure } = simulate({
+    seed: 9570,
+    protocol: 'raft',
+    n: null,
+    ms: 10_000,
+    realSignatures: null,
+    coreOnly: true,
+  });
   t.equal(failure, null);
 });
 
 t.test('RAFT-L-3: the entry that a leader begins with is taken, however many wait below it', async (t) => {
   // The window is one. There are as many leaders as entries may be pending, and none of them commits.
-  const { failure } = simulate({ seed: 3826, protocol: 'raft', n: null, ms: 10_000, realSignatures: null });
+  const { failure } = simulate({
+    seed: 3826,
+    protocol: 'raft',
+    n: null,
+    ms: 10_000,
+    realSignatures: null,
+    coreOnly: true,
+  });
   t.equal(failure, null);
 });
 
@@ -417,7 +431,10 @@ t.test('CFT-E-1: a failed candidate waits according to its own number, so ties d
   t.same(dueAt(3), waits(0, 1, 2), 'half of T for each place, twice as much after a failure');
   t.same(dueAt(4), waits(1, 2, 0), 'nobody is always the last');
   // node-0 and node-5 (now member 3) know different leaders. node-1 is asked so often that it never starts an election.
-  t.equal(simulate({ seed: 9311, protocol: 'raft', n: null, ms: 10_000, realSignatures: null }).failure, null);
+  t.equal(
+    simulate({ seed: 9311, protocol: 'raft', n: null, ms: 10_000, realSignatures: null, coreOnly: true }).failure,
+    null,
+  );
 });
 
 t.test('RAFT-L-5: a lagging replica takes blocks, or a checkpoint, and goes on from there', async (t) => {

@@ -722,7 +722,7 @@ t.test('synod replay: a line for each step, a part of them, the state, and JSON'
 
 t.test('synod sim --record: a recording of each simulated replica, with a segment for each start', async (t) => {
   const directory = join(testdir(t), 'runs');
-  const sim = (...args: readonly string[]) => synod(['sim', '--ms', '4000', '--json', ...args]);
+  const sim = (...args: readonly string[]) => synod(['sim', '--ms', '4000', '--no-changes', '--json', ...args]);
   const ran = await sim('--seed', '9', '--record', directory);
   t.equal(ran.code, 0, ran.stderr);
   const { crashes, digest } = JSON.parse(ran.stdout);

@@ -95,7 +95,7 @@ t.test('real signatures and stand-ins', async (t) => {
 // ---- faults ---------------------------------------------------------------------------------------------------------------
 
 t.test('the swarm draws all kinds, and never breaks more than f replicas for ever', async (t) => {
-  const forEver = ['twin', 'liar', 'amnesia', 'lost-log', 'rollback'];
+  const forEver = ['twin', 'liar', 'falsifier', 'amnesia', 'lost-log', 'rollback'];
   for (let seed = 1; seed <= 50; seed++) {
     const { faults } = drawPlan(life(seed, { n: 7, f: 0, ms: 60_000 }));
     if (brokenForEver(faults, 7).size > 0 || faults.some(({ kind }) => forEver.includes(kind)))
@@ -126,20 +126,26 @@ t.test('the swarm draws all kinds, and never breaks more than f replicas for eve
     'delay',
     'disk-stall',
     'duplication',
+    'falsifier',
+    'hostile-operator',
     'isolation',
     'liar',
     'loss',
     'lost-log',
+    'low-disks',
     'narrow-path',
     'one-way-partition',
     'partition',
     'power-cut',
     'reordering',
+    'revocation',
     'rollback',
     'shirker',
+    'slow-dialling',
     'slow-disk',
     'slow-link',
     'slow-primary',
+    'small-table',
     'stall',
     'twin',
     'wrong-clocks',
@@ -386,7 +392,7 @@ t.test('synod sim: one seed, a range, a trace, JSON', async (t) => {
 
 t.test('synod sim --changes: the operators change the epoch in every run, and with --no-changes in none', async (t) => {
   const drawn = (changes: boolean | null) =>
-    [1, 2, 3, 4, 5, 6].filter((seed) => drawPlan(life(seed, { changes })).operators).length;
+    [1, 2, 3, 4, 5, 6].filter((seed) => drawPlan(life(seed, { changes })).spare > 0).length;
   t.equal(drawn(true), 6);
   t.equal(drawn(false), 0);
   t.ok(drawn(null) > 0 && drawn(null) < 6, 'else it is drawn');

@@ -43,6 +43,7 @@ const outcomeSchema = z.strictObject({
   readmissions: count,
   epochs: count,
   faults: count,
+  knownFailures: count.default(0),
 });
 
 export class ResumeFile {

@@ -40,11 +40,11 @@ export interface PlantedBug {
   readonly by: readonly CheckName[];
 }
 
-/** Simulates a run with the bug in every replica. */
+/** Simulates a run with the bug in every replica. The bugs that need faults around the core are in test/promises.test.ts. */
 export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, 'Replica'>): Outcome {
   const takeOut = bug.plant?.();
   try {
-    return simulate({ changes: bug.changes ?? false, ...options, Replica: bug.Replica });
+    return simulate({ coreOnly: true, changes: bug.changes ?? false, ...options, Replica: bug.Replica });
   } finally {
     takeOut?.();
   }
