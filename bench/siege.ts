@@ -99,7 +99,6 @@ export const measureFaultyMember = (
       ];
       await rateOf(users, seconds);
       for (const attack of attacks) {
-        say(`faulty member: ${attack}`);
         const before = await rateOf(users, seconds);
         const { height, view } = await cluster.lead();
         await during(
@@ -119,6 +118,7 @@ export const measureFaultyMember = (
               ...costs.map(whole),
               [...held].join(),
             ]);
+            say(`faulty member: ${rows.at(-1)!.join(' ')}`);
           },
         );
       }

@@ -20,8 +20,10 @@ import {
   MEMBERS_MAX,
 } from '../protocol/wire/codec.ts';
 import { Caller, type Query } from './caller.ts';
+import { knockFor } from './knock.ts';
 import type { Settings } from './options.ts';
-import type { MessageSocket } from './socket.ts';
+import { randomBytes } from './runtime.ts';
+import type { MessageSocket, SocketEvents } from './socket.ts';
 
 export type ConnectionState = 'connecting' | 'handshake' | 'open' | 'waiting' | 'closed';
 
@@ -263,7 +265,7 @@ export class ReplicaConnection {
       if (this.#connection === connection && this.#state !== 'closed' && this.#state !== 'waiting') then();
     };
     this.#timer = setTimeout(() => this.#fail('handshake-timeout'), handshakeMsMax);
-    this.#socket = settings.openSocket(this.url, {
+    const events: SocketEvents = {
       open: (binding = null) =>
         current(() => {
           this.#state = 'handshake';
@@ -279,7 +281,16 @@ export class ReplicaConnection {
         }),
       message: (bytes) => current(() => this.#received(bytes)),
       closed: (reason) => current(() => this.end(reason === '' ? 'closed' : reason)),
-    });
+    };
+    this.#socket = settings.openSocket(this.url, events, this.#knock());
+  }
+
+  /** [NET-3] Returns a knock if an earlier attempt has ended. The first attempt has none, because a knock shows the client's key to the path. */
+  #knock(): string | undefined {
+    const { signer } = this.#options;
+    if (this.#attempts === 0 || signer === undefined || this.expected === undefined) return undefined;
+    const signStatement = (kind: string, payload: Bytes) => signer.signStatement(kind, payload);
+    return knockFor(this.expected, { key: signer.publicKey, nonce: () => randomBytes(32), signStatement });
   }
 
   #received(bytes: Bytes): void {

@@ -12,6 +12,7 @@ import { frameInbox } from '../daemon/replica/frames.ts';
 import { Speaker } from '../daemon/replica/persist-then-send.ts';
 import { Replica } from '../daemon/replica/replica.ts';
 import { lanes } from '../daemon/transport/options.ts';
+import { diagnose } from '../daemon/why/diagnosis.ts';
 import { GuardRefusal } from '../keys/errors.ts';
 import type { Guard } from '../keys/guard.ts';
 import { type SimulationKey, simulationKey } from '../keys/simulation-key.ts';
@@ -964,7 +965,8 @@ t.test('requests are bounded for each peer separately (PBFT-CU-1)', async (t) =>
 t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new connection', async (t) => {
   const stage = await Stage.open(t);
   // Work takes no time, so only prices count, and no debt is paid.
-  performance.now = () => 0;
+  let now = 0;
+  performance.now = () => now;
   t.teardown(() => Reflect.deleteProperty(performance, 'now'));
   const replica = stage.replica(t, stage.solo.connect().core, new Clock({ wall: () => stage.solo.now }));
   const block = stage.solo.block({ bundles: [stage.solo.client.bundle([new Uint8Array(60_000)])] });
@@ -981,6 +983,21 @@ t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new c
   t.notOk(replica.overloaded(asReplicaId(1), 'vote'));
   for (let ms = 0; ms < 2 * SHARE_LIMITS.creditMs; ms += SHARE_PRICES.connection) replica.connected(asReplicaId(2));
   t.ok(replica.overloaded(asReplicaId(2), 'vote'));
+
+  for (now = 900; now <= 1_100; now += 200) {
+    stage.solo.now += 200;
+    const next = stage.solo.block();
+    replica.frame(asReplicaId(0), stage.frame(0, proposal(next)));
+    await until('its next vote', () => stage.network.names.includes(`prepare 0/${next.header.height}`));
+    await turns();
+    t.ok(replica.overloaded(asReplicaId(2), 'vote'));
+  }
+  const report = { explanation: replica.explain(), draining: false, writingMs: 0, heldBack: replica.heldBack() };
+  t.match(
+    diagnose(report).causes.find(({ code }) => code === 'held-back'),
+    { who: [2] },
+    'SHARE-6: it is named',
+  );
 });
 
 // ---- when the core is called -------------------------------------------------------------------------------------------------

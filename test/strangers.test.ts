@@ -7,17 +7,23 @@ import { createServer as createHttpServer } from 'node:http';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
 import t, { type Test } from 'tap';
-import { toHex } from '../crypto/bytes.ts';
+import { connect as connectClient } from '../client/index.ts';
+import { knockFor } from '../client/knock.ts';
+import { type OpenSocket, openWebSocket } from '../client/socket.ts';
+import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { type Account, BUDGET_LIMITS, Budget, ownTurn } from '../daemon/budget/budget.ts';
+import { type Account, BUDGET_LIMITS, Budget, type BudgetOptions, ownTurn } from '../daemon/budget/budget.ts';
 import { calibrate } from '../daemon/budget/prices.ts';
 import { fetchAnswer, postTransaction } from '../daemon/cli/replica-http.ts';
+import { deferred } from '../daemon/deferred.ts';
 import { PoolShares } from '../daemon/gateway/pool-shares.ts';
 import { socketLimits } from '../daemon/services/sockets.ts';
 import { ClientPlaces } from '../daemon/transport/client-places.ts';
-import { Knocks, knockFor } from '../daemon/transport/knock.ts';
+import { Knocks } from '../daemon/transport/knock.ts';
+import { SecretKey } from '../keys/keypair.ts';
 import { makeTlsIdentity } from '../keys/tls-identity.ts';
 import { asEpoch } from '../protocol/base/types.ts';
+import { settingOf } from '../sim/setting.ts';
 import {
   alive,
   chainId,
@@ -42,10 +48,10 @@ t.setTimeout(0);
 const prices = calibrate();
 const nothing = () => {};
 
-function budgetWorld(named?: Uint8Array) {
+function budgetWorld(named?: Uint8Array, more: Partial<BudgetOptions> = {}) {
   const clock = { now: 0, isBusy: true };
   const names = new Set(named === undefined ? [] : [toHex(named)]);
-  const budget = new Budget({ prices, named: names, isBusy: () => clock.isBusy, now: () => clock.now });
+  const budget = new Budget({ prices, named: names, isBusy: () => clock.isBusy, now: () => clock.now, ...more });
   /** Each account takes all it can for five seconds, after one second of warm-up. Returns each one's percentage of that time. */
   const percents = (takers: readonly (() => Account)[], how: 'charge' | 'surcharge' = 'charge') => {
     const got = takers.map(() => 0);
@@ -84,6 +90,16 @@ t.test('BUD-3: new keys earn no time', async (t) => {
   clock.now += BUDGET_LIMITS.keyAgeMs;
   t.same(percents([newKeys, neighbour, stays('a', named)]), [15, 15, 30], 'behind one address');
   t.equal(percents([stays('b'), ...crowd])[0], 30, 'many old keys are one address');
+});
+
+t.test('GRANT-10: strangers together get one share of a closed chain', async (t) => {
+  const granted = randomBytes(32);
+  const percentAgainst = (addresses: number, isClosed: boolean) => {
+    const shareOf = (key: Uint8Array) => (key === granted ? 9 : undefined);
+    const { percents, stays } = budgetWorld(undefined, { shareOf, isClosed: () => isClosed });
+    return percents([stays('a', granted), ...Array.from({ length: addresses }, (_, i) => stays(`${i}`))])[0];
+  };
+  t.same([percentAgainst(1, true), percentAgainst(51, true), percentAgainst(51, false)], [54, 54, 9]);
 });
 
 t.test('BUD-4: expensive jobs of an account run one by one, and wait until its debt is paid', async (t) => {
@@ -171,7 +187,8 @@ t.test('NET-3: a knock counts once, at the member that it is for', async (t) => 
   });
   const [here, caller] = [as(memberKey(zero)), as(memberKey(one))];
   const knocks = new Knocks();
-  const heard = (knock: string, now = 0) => knocks.memberIn(Buffer.from(`before ${knock} after`), here, now);
+  const heard = (knock: string, now = 0) =>
+    knocks.callerIn(Buffer.from(`before ${knock} after`), here, now)?.member ?? null;
   const knock = knockFor(here.key, caller);
   t.equal(heard(knock.slice(0, 100)), null);
   t.same([heard(knock), heard(knock)], ['r1', null]);
@@ -180,15 +197,67 @@ t.test('NET-3: a knock counts once, at the member that it is for', async (t) => 
   t.equal(Array.from({ length: 30 }, () => heard(knockFor(here.key, caller), 1_000)).filter(Boolean).length, 16);
 });
 
-t.test('NET-3: a member gets in while strangers at its address have spent the budget', async (t) => {
-  const { budget } = budgetWorld();
-  budget.ofAddress('127.0.0.1', 'handshakes').charge(1e9);
+t.test('NET-3, NET-6: a known key gets in while strangers at its address have spent the budget', async (t) => {
+  const known = keyOf('known');
+  const { budget } = budgetWorld(known.publicKey);
+  for (const purpose of ['handshakes', 'strangers'] as const) budget.ofAddress('127.0.0.1', purpose).charge(1e9);
   const b = await Node.open(one, [], { budget, behindProxy: false });
   const stranger = new Stranger(b.port, '/client');
+  void shake(stranger, { key: keyOf('stranger'), role: 'client' }).catch(nothing);
   const a = await Node.open(zero, [[one, b.port]]);
   t.teardown(() => Promise.all([a.close(), b.close()]));
-  await a.until('connected', () => a.seen('connected 1') > 0);
-  t.not(stranger.ws.readyState, stranger.ws.OPEN);
+  await a.until('a member', () => a.seen('connected 1') > 0);
+
+  const account = budget.ofClient('', known.publicKey);
+  account.charge(BUDGET_LIMITS.creditMicros);
+  const impostor = new Stranger(b.port, '/client');
+  await shake(impostor, { key: { ...keyOf('impostor'), publicKey: known.publicKey }, role: 'client' });
+  t.notOk(account.defers(nothing), 'a false claim costs the key nothing');
+  await client(b, 'known');
+  t.ok(account.defers(nothing), 'its own handshake does');
+  t.same([b.clients.length, stranger.got, stranger.sent.length], [1, [], 1]);
+});
+
+t.test('NET-3: a known client that knocks gets through TLS while its address must wait', async (t) => {
+  const known = keyOf('known');
+  const { budget } = budgetWorld(known.publicKey);
+  budget.ofAddress('127.0.0.1', 'strangers').charge(1e9);
+  const node = await Node.open(one, [], { budget });
+  t.teardown(() => node.close());
+  const opened: string[] = [];
+  const dial = (name: string) =>
+    new Promise<void>((resolve) => {
+      const key = keyOf(name);
+      const knock = knockFor(memberKey(one).publicKey, {
+        key: key.publicKey,
+        nonce: () => randomBytes(32),
+        signStatement: signer(key),
+      });
+      const open = () => resolve(void opened.push(name));
+      openWebSocket(`ws://127.0.0.1:${node.port}`, { open, message: nothing, closed: () => resolve() }, knock);
+    });
+  void dial('stranger');
+  await dial('known');
+  t.same(opened, ['known']);
+});
+
+t.test('NET-3: the SDK shows its key in a knock only when it dials again', async (t) => {
+  const [{ genesis }, key] = [settingOf(4), SecretKey.generate()];
+  const { publicKey } = genesis.members[0]!;
+  const replicas = genesis.members.map(({ name }) => ({ name, url: `ws://${name}` }));
+  const here = { crypto: native, chainId: genesis.chainId, key: publicKey, members: () => [] };
+  const knocks = new Knocks((each) => equalBytes(each, key.publicKey));
+  const heard: boolean[] = [];
+  const { promise, resolve } = deferred<void>();
+  const openSocket: OpenSocket = (url, events, knock = '') => {
+    if (url === replicas[0]!.url && heard.push(knocks.callerIn(Buffer.from(knock), here, 0) !== null) === 2) resolve();
+    setImmediate(() => events.closed(''));
+    return { send: nothing, bufferedBytes: 0, close: nothing };
+  };
+  const options = { openSocket, reconnectMs: 1, connectTimeoutMs: 5_000 };
+  void connectClient({ genesis, replicas, key, options }).catch(nothing);
+  await promise;
+  t.same(heard.slice(0, 2), [false, true]);
 });
 
 // ---- TLS --------------------------------------------------------------------------------------------------------------------

@@ -1,5 +1,6 @@
 // The share of the event loop that clients and strangers get. Each step is charged to an account, and an account that owes too much waits.
 // Time pays the debts: evenly among the addresses that owe something, and evenly among the accounts of one address (max-min fairness).
+// On a closed chain, all strangers together count as one address.
 // Charges only delay work. They never decide whether a bundle or a block is valid.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
@@ -24,6 +25,10 @@ interface Debt {
   micros: number;
   /** The share of a granted key, or 1. */
   weight: number;
+  /** True if the account is that of a known key. */
+  isKnown: boolean;
+  /** True if the debt is cut to the credit, so that the account never waits. */
+  isCapped: boolean;
   /** Called in this order when the account may go on. */
   readonly waiting: Set<() => void>;
   /** Jobs that have not ended, and the end of the last one. */
@@ -38,6 +43,10 @@ export interface BudgetOptions {
   readonly named?: ReadonlySet<string> | undefined;
   /** Returns the share of a key that has a grant. Such a key counts as an address of its own. */
   readonly shareOf?: (key: Bytes) => number | undefined;
+  /** True for other keys that count as an address of their own: those of members and issuers. */
+  readonly isKnown?: (key: Bytes) => boolean;
+  /** True if the chain has issuers. Default: true if `shareOf` is given. */
+  readonly isClosed?: () => boolean;
   /** Default: measured now. */
   readonly prices?: Prices;
   /** A monotonic clock, in milliseconds. */
@@ -64,27 +73,32 @@ export class Budget {
     return this.#options.named?.has(toHex(key)) === true;
   }
 
-  /** True if the key is named, or has a grant. */
+  /** True if the key is known: named, granted, a member's or an issuer's. */
   hasOwnShare(key: Bytes): boolean {
-    return this.isNamed(key) || this.#options.shareOf?.(key) !== undefined;
+    return this.#weightOf(key) !== null;
   }
 
-  /** Returns the account for what an address does without a key. */
-  ofAddress(address: string, purpose: 'handshakes' | 'http' | 'metrics'): Account {
-    return this.#account(() => this.#debt(address, purpose));
+  #weightOf(key: Bytes): number | null {
+    return this.#options.shareOf?.(key) ?? (this.isNamed(key) || this.#options.isKnown?.(key) ? 1 : null);
   }
 
-  /** [BUD-3] Returns the account of a connection that has just proved this key. */
-  ofClient(address: string, key: Bytes): Account {
+  /**
+   * Returns the account for what an address does without a known key. [NET-6] `handshakes` is for the steps before a caller can name its key.
+   * That account never waits, because a known key may be behind the address. Its debt only slows the address's other accounts.
+   */
+  ofAddress(address: string, purpose: 'handshakes' | 'strangers' | 'http' | 'metrics'): Account {
+    return this.#account(() => Object.assign(this.#debt(address, purpose), { isCapped: purpose === 'handshakes' }));
+  }
+
+  /** [BUD-3] Returns the account of a connection that has just proved this key. `hasToken`: the operator has given the key a token. */
+  ofClient(address: string, key: Bytes, hasToken = false): Account {
     const name = toHex(key);
     const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
     return this.#account(() => {
       // [GRANT-10] A grant may begin or end while the connection lasts.
-      const weight = this.#options.shareOf?.(key) ?? (this.#options.named?.has(name) === true ? 1 : null);
+      const weight = this.#weightOf(key) ?? (hasToken ? 1 : null);
       if (weight === null) return this.#debt(address, this.#now() < ownFrom ? '' : name);
-      const debt = this.#debt(name, name, Number.POSITIVE_INFINITY);
-      debt.weight = weight;
-      return debt;
+      return Object.assign(this.#debt(name, name, Number.POSITIVE_INFINITY), { weight, isKnown: true });
     });
   }
 
@@ -104,12 +118,11 @@ export class Budget {
     const ms = this.#now() - this.#paidAt;
     if (ms < payEveryMs) return;
     this.#paidAt += ms;
-    const addresses = [...this.#debts.values()].map((accounts) => {
-      const debts = [...accounts.values()];
-      return { debts, weight: debts[0]?.weight ?? 1, micros: debts.reduce((sum, { micros }) => sum + micros, 0) };
-    });
-    for (const [{ debts }, part] of evenly(1_000 * ms * (this.#options.isBusy() ? share : surcharge), addresses))
-      for (const [debt, micros] of evenly(part, debts)) debt.micros -= micros;
+    const { isBusy, shareOf, isClosed = () => shareOf !== undefined } = this.#options;
+    const addresses = [...this.#debts.values()].map((accounts) => groupOf([...accounts.values()]));
+    const strangers = groupOf(addresses.filter(({ isKnown }) => !isKnown));
+    const debtors = isClosed() ? [strangers, ...addresses.filter(({ isKnown }) => isKnown)] : addresses;
+    payTo(groupOf(debtors), 1_000 * ms * (isBusy() ? share : surcharge));
     for (const [address, debts] of this.#debts) {
       for (const [name, { micros, waiting, jobs }] of debts)
         if (micros < 1 && waiting.size === 0 && jobs === 0) debts.delete(name);
@@ -153,7 +166,9 @@ export class Account {
 
   /** For work that orders a bundle, or hands out a new block. */
   charge(micros: number): void {
-    this.#debt().micros += micros;
+    const debt = this.#debt();
+    debt.micros += micros;
+    if (debt.isCapped) debt.micros = Math.min(debt.micros, BUDGET_LIMITS.creditMicros);
   }
 
   /** For all other work: handshakes, queries, history, and refused bundles. */
@@ -183,7 +198,15 @@ export class Account {
   }
 }
 
-const noDebt = (): Debt => ({ micros: 0, weight: 1, waiting: new Set(), jobs: 0, lastJob: Promise.resolve() });
+const noDebt = (): Debt => ({
+  micros: 0,
+  weight: 1,
+  isKnown: false,
+  isCapped: false,
+  waiting: new Set(),
+  jobs: 0,
+  lastJob: Promise.resolve(),
+});
 const isSolvent = ({ micros }: Debt): boolean => micros <= BUDGET_LIMITS.creditMicros;
 
 /** Returns the entry of this name, or makes it. If the map is full, returns the entry that all others share. */
@@ -194,8 +217,21 @@ function entryOf<Entry>(map: Map<string, Entry>, name: string, entriesMax: numbe
   return entry;
 }
 
+/** An account, or a group that shares its payments: the accounts of an address, or the addresses of all strangers. */
+type Debtor = Pick<Debt, 'micros' | 'weight' | 'isKnown'> & { readonly parts?: Debtor[] };
+
+function groupOf(parts: Debtor[]): Debtor {
+  const { weight = 1, isKnown = false } = parts[0] ?? {};
+  return { parts, weight, isKnown, micros: parts.reduce((sum, { micros }) => sum + micros, 0) };
+}
+
+function payTo(debtor: Debtor, micros: number): void {
+  debtor.micros -= micros;
+  for (const [part, paid] of evenly(micros, debtor.parts ?? [])) payTo(part, paid);
+}
+
 /** Divides an amount by weight. A debtor gets no more than it owes, and the others share the rest. */
-function evenly<Debtor extends Pick<Debt, 'micros' | 'weight'>>(amount: number, debtors: Debtor[]): [Debtor, number][] {
+function evenly(amount: number, debtors: Debtor[]): [Debtor, number][] {
   let left = amount;
   let weights = debtors.reduce((sum, { weight }) => sum + weight, 0);
   return debtors

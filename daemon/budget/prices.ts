@@ -16,7 +16,9 @@ export interface Prices {
   readonly session: number;
   /** To look something up in the log. */
   readonly lookup: number;
-  /** The socket from its start to its end, the WebSocket upgrade, a new key, two checks and two signatures. */
+  /** The socket from its start to its end, and the WebSocket upgrade. */
+  readonly upgrade: number;
+  /** A new key, two checks and two signatures, and a client's place. */
   readonly handshake: number;
   readonly tls: number;
   /** To decode one transaction and hash it into a tree. */
@@ -44,7 +46,8 @@ export function calibrate(): Prices {
     key: 2 * check,
     session: 32 * check,
     lookup: 2 * check,
-    handshake: 30 * check,
+    upgrade: 10 * check,
+    handshake: 20 * check,
     tls: 20 * check,
     transaction: (2 * hashes) / HASHES,
     byte: microsOf(() => native.sha256(bytes)) / bytes.length,

@@ -1,6 +1,6 @@
 // The gateway takes authenticated client connections from the transport, and serves them from the replica and its log.
 
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { Server } from '../../loop/server.ts';
 import { asHeight, type Epoch } from '../../protocol/base/types.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
@@ -80,7 +80,14 @@ export class Gateway {
     this.#meter = meter;
     this.#publicKey = publicKey;
     const shareOf = (key: Bytes) => options.replica.grantOf(key)?.share;
-    this.budget = new Budget({ isBusy: () => now() < this.#busyUntil, named: options.named, shareOf, now });
+    const isKnown = (key: Bytes) => {
+      const { members, issuers = [] } = replica.document;
+      return (
+        members.some(({ publicKey }) => equalBytes(publicKey, key)) || issuers.some((each) => equalBytes(each, key))
+      );
+    };
+    const [isBusy, isClosed] = [() => now() < this.#busyUntil, () => replica.document.issuers !== undefined];
+    this.budget = new Budget({ isBusy, isClosed, isKnown, named: options.named, shareOf, now });
     this.#sealer = frameSealer({ publicKey, signStatement });
     this.#server = new Server({
       log: replica.log,

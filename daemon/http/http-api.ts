@@ -312,7 +312,7 @@ export class HttpApi {
     };
     const bearer = admit();
     if (isFault(bearer)) return bearer;
-    const payer = (bearer && this.#payerOf(bearer.clientKey, rest.address)) ?? rest;
+    const payer = bearer === null ? rest : this.#payerOf(bearer.clientKey);
     // [DOOR-3] Probes are answered whatever else is going on.
     const isProbe = route.role === 'probe' || route.role === 'metrics';
     if ((this.#isFull || !this.#requests.hasRoom(payer.address)) && !isProbe)
@@ -335,11 +335,10 @@ export class HttpApi {
     }
   }
 
-  /** [GRANT-10] Returns the account of a token's key, which counts as an address of its own. Null if the key has no share. */
-  #payerOf(clientKey: string, address: string): Pick<Exchange, 'address' | 'account'> | null {
-    const { budget } = this.#options.gateway;
-    const key = Buffer.from(clientKey, 'hex');
-    return budget.hasOwnShare(key) ? { address: clientKey, account: budget.ofClient(address, key) } : null;
+  /** [BUD-3] [GRANT-10] Returns the account of a token's key, which counts as an address of its own. */
+  #payerOf(clientKey: string): Pick<Exchange, 'address' | 'account'> {
+    const account = this.#options.gateway.budget.ofClient(clientKey, Buffer.from(clientKey, 'hex'), true);
+    return { address: clientKey, account };
   }
 
   /** [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one. */

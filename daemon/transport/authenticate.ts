@@ -4,7 +4,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Epoch, Hash, Member } from '../../protocol/base/types.ts';
-import { decodeFrame, encodeFrame } from '../../protocol/wire/frame.ts';
+import { decodeFrame, encodeFrame, type Frame } from '../../protocol/wire/frame.ts';
 import {
   decodeHandshakePayload,
   encodeHandshakePayload,
@@ -45,6 +45,8 @@ export interface AuthenticateOptions {
   readonly expected: Bytes | null;
   /** [NET-1] True if the handshake must sign the TLS connection under it. A client's hello can decline that (WIRE-51). */
   readonly isBound: boolean;
+  /** Gets the key that the first frame claims, before any signature is checked. Calls `goOn` now, later or never. Default: now. */
+  readonly admit?: (key: Bytes, goOn: () => void) => void;
   /** Called once on success. The callee then owns the connection's handlers. */
   readonly done: (peer: Peer, session: ConnectionKeys) => void;
   /** Called once on failure, after the connection is closed. */
@@ -57,6 +59,7 @@ export function authenticate({
   side,
   expected,
   isBound,
+  admit = (_, goOn) => goOn(),
   done,
   refused,
 }: AuthenticateOptions): void {
@@ -82,9 +85,23 @@ export function authenticate({
 
   if (isBound && binding === null) return refuse('tls-required');
   connection.onClose = refused;
-  connection.onFrame = (bytes) => {
-    const frame = decodeFrame(bytes);
-    if ('refused' in frame) return refuse(frame.refused);
+  /** Passes each well-formed frame to `handle`. */
+  const listen = (handle: (frame: Frame) => void): void => {
+    connection.onFrame = (bytes) => {
+      const frame = decodeFrame(bytes);
+      return 'refused' in frame ? refuse(frame.refused) : handle(frame);
+    };
+  };
+  listen((first) => {
+    // The other end must wait for an answer to its hello.
+    listen(() => refuse('handshake-order'));
+    admit(first.sender, () => {
+      if (!connection.open) return;
+      listen(receive);
+      receive(first);
+    });
+  });
+  const receive = (frame: Frame): void => {
     const step = handshake.receive(frame);
     const reached = 'refused' in step ? step.proved : step;
     for (const message of reached?.send ?? []) connection.send(sealed(message, credentials));

@@ -8,6 +8,7 @@
 // [EPO-23] A connection survives a change of either key. After its own switch, this side first announces its new key. If the peer must
 // prove a new key, incoming frames are ignored and outgoing frames wait until it has done so.
 
+import { knockFor } from '../../client/knock.ts';
 import { isProxied } from '../../client/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
@@ -19,7 +20,6 @@ import { Backoff } from './backoff.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { Context } from './context.ts';
 import { type Dialled, type DialTls, dial } from './dial.ts';
-import { knockFor } from './knock.ts';
 import { FrameQueue } from './queue.ts';
 
 /** The dialled side sends this first, to accept the connection. It is MessagePack's nil, which is never a valid frame. */

@@ -9,7 +9,7 @@ import { type WebSocket, WebSocketServer } from 'ws';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
 import type { Peer } from '../../protocol/wire/handshake.ts';
 import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
-import type { Budget } from '../budget/budget.ts';
+import type { Account, Budget } from '../budget/budget.ts';
 import type { Lane } from '../ports.ts';
 import { Admission, addressGroup } from './admission.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
@@ -72,7 +72,7 @@ export class Server {
   readonly #tcp: TcpServer;
   readonly #tls: TlsServer;
   readonly #http: HttpServer;
-  readonly #knocks = new Knocks();
+  readonly #knocks: Knocks;
   readonly #ws: WebSocketServer;
   readonly #admission: Admission;
   readonly #connections = new Set<Connection>();
@@ -102,6 +102,7 @@ export class Server {
     this.#admission = new Admission(options, (code) =>
       tally.count('synod_transport_connections_refused_total', { code }),
     );
+    this.#knocks = new Knocks((key) => parts.budget.hasOwnShare(key));
     this.#places = new ClientPlaces(options);
     this.#http = createServer({ maxHeaderSize: options.headerBytesMax }, upgradeRequired);
     this.#tls = createTlsServer({ ...(parts.listen.tls ?? makeTlsIdentity()), minVersion: 'TLSv1.3' }, (socket) =>
@@ -183,19 +184,23 @@ export class Server {
     this.#admission.add(socket, context.now());
     socket.once('data', (first: Buffer) => {
       socket.pause().unshift(first);
-      const member = this.#knocks.memberIn(first, credentials(), context.now());
-      if (member !== null) this.#admission.knocked(socket, member);
+      const caller = this.#knocks.callerIn(first, credentials(), context.now());
+      if (caller?.member !== undefined) this.#admission.knocked(socket, caller.member);
+      const account = caller === null ? this.#accountOf(socket, 'strangers') : budget.ofClient('', caller.key);
       if (first[0] === TLS_HANDSHAKE)
-        return this.#paid(socket, budget.prices.tls, () => this.#tls.emit('connection', socket));
+        return this.#paid(socket, account, budget.prices.tls, () => this.#tls.emit('connection', socket));
       this.#http.emit('connection', socket);
       socket.resume();
     });
   }
 
-  /** [BUD-2] Takes a step of a handshake when the caller's address can pay for it. A member pays nothing. */
-  #paid(socket: Socket, micros: number, step: () => void): void {
+  #accountOf(socket: Socket, purpose: 'handshakes' | 'strangers'): Account {
+    return this.#parts.budget.ofAddress(addressGroup(socket.remoteAddress) ?? '', purpose);
+  }
+
+  /** [BUD-2] Takes a step of a handshake when the account can pay for it. A member that has knocked pays nothing. */
+  #paid(socket: Socket, account: Account, micros: number, step: () => void): void {
     if (this.#admission.hasKnocked(socket)) return step();
-    const account = this.#parts.budget.ofAddress(addressGroup(socket.remoteAddress) ?? '', 'handshakes');
     const pay = () => {
       if (socket.destroyed) return;
       account.surcharge(micros);
@@ -219,7 +224,7 @@ export class Server {
     const { listen, budget } = this.#parts;
     const isProxied = listen.behindProxy === true && (PROXY_HEADER in request.headers || !('encrypted' in socket));
     const call = { socket, path, isBound: path === 'client' ? 'encrypted' in socket : !isProxied };
-    this.#paid(socket, budget.prices.handshake, () =>
+    this.#paid(socket, this.#accountOf(socket, 'handshakes'), budget.prices.upgrade, () =>
       this.#ws.handleUpgrade(request, stream, head, (ws) => this.#opened(ws, call)),
     );
   }
@@ -241,7 +246,7 @@ export class Server {
   }
 
   #greet(connection: Connection, { socket, path, isBound }: Call): void {
-    const { context, credentials } = this.#parts;
+    const { context, credentials, budget } = this.#parts;
     if (!connection.open) return;
     authenticate({
       connection,
@@ -249,7 +254,14 @@ export class Server {
       side: 'responder',
       expected: null,
       isBound,
+      // [NET-6] Anybody can claim a known key, so that key pays only once it is proved.
+      admit: (key, goOn) => {
+        if (budget.hasOwnShare(key)) return this.#paid(socket, budget.ofClient(connection.host, key), 0, goOn);
+        this.#paid(socket, this.#accountOf(socket, 'strangers'), budget.prices.handshake, goOn);
+      },
       done: (peer, session) => {
+        if (budget.hasOwnShare(peer.key) && !this.#admission.hasKnocked(socket))
+          budget.ofClient(connection.host, peer.key).surcharge(budget.prices.upgrade + budget.prices.handshake);
         this.#authenticated(connection, peer, session, path);
         if (connection.open) this.#admission.authenticated(socket);
       },

@@ -99,7 +99,7 @@ async function sign(client: string, options: SignOptions): Promise<void> {
     });
   const change = { client: keyOf(client), share, end, epoch, serial };
   const transaction = signGrant(secret, chainId, change);
-  if (out === undefined) return submit(transaction, change, options);
+  if (out === undefined) return submit(transaction, change, options, secret);
   writeFileSync(out, `${JSON.stringify({ grant: toHex(transaction) })}\n`, { flag: 'wx' });
   await writeLine(
     `${out}: ${inWords(change)}; submit it before the operators change the network, and before any later file of this issuer`,
@@ -115,7 +115,13 @@ function submitFile(file: string, options: SubmitOptions): Promise<void> {
   return submit(transaction, change, options);
 }
 
-async function submit(transaction: Bytes, change: Omit<Grant, 'issuer'>, options: SubmitOptions): Promise<void> {
+/** [NET-6] Under the issuer's own key, the connection waits behind no stranger. */
+async function submit(
+  transaction: Bytes,
+  change: Omit<Grant, 'issuer'>,
+  options: SubmitOptions,
+  key = SecretKey.generate(),
+): Promise<void> {
   const late = () =>
     new Complaint({
       code: 'grant-not-decided',
@@ -123,7 +129,7 @@ async function submit(transaction: Bytes, change: Omit<Grant, 'issuer'>, options
       remedy: 'The change may still be ordered. Check `synod grant list` and `synod why`.',
       exit: EXIT.failure,
     });
-  const { height } = await withClient({ network: findNetwork(options), key: SecretKey.generate() }, (client) =>
+  const { height } = await withClient({ network: findNetwork(options), key }, (client) =>
     within(options.timeout, client.submit(transaction), late),
   );
   await writeLine(`decided at height ${height}: ${inWords(change)}`);
