@@ -1,4 +1,5 @@
 // [LOG-18] A log with a gap gets its blocks from other nodes, over real sockets.
+// Suite: long, 15 s.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';

@@ -849,6 +849,19 @@ t.test('pruned blocks are fetched from another replica; if all have pruned them,
   t.same(heights(await take(client.follow({ from: 'oldest', to: 12 }))), range(5, 12));
 });
 
+t.test('one replica cannot move the start of a stream past the blocks that others offer', async (t) => {
+  const { log, replicas, connect } = await cluster(t);
+  log.grow(12);
+  for (const replica of replicas) replica.lowest = 3;
+  const liar = replicas[1]!;
+  liar.lowest = 11;
+  liar.onHead = (door) => door.send({ ...liar.head(), lowest: asHeight(1) });
+  const client = await connect();
+  await until(() => client.status().every(({ claimedHeight }) => claimedHeight === 12));
+  t.same(heights(await take(client.follow({ from: 'oldest', to: 12 }))), range(3, 12));
+  t.throws(() => client.follow({ from: 3, source: 'nobody' }), { code: 'option-invalid' });
+});
+
 t.test('[APP-4] an outbox fails after f+1 refusals, and never signs the refused transaction again', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const outbox = new Outbox(await connect({ retryMs: 20 }), new FileStorage(`${testdir(t)}/outbox`));

@@ -595,6 +595,17 @@ t.test('follow: an old height is pruned, a future height waits, and 0 means the 
   t.equal(checkStream(ahead.blocks, replica.blocks, 103), null);
 });
 
+t.test('LOG-10 follow: the blocks below a gap are served, and the stream ends at the gap', async (t) => {
+  const { replica, client } = await world(t);
+  for (let i = 0; i < 3; i++) await replica.decide([[bundleOf('old')]]);
+  await replica.resetTo(100);
+  await replica.decide([[bundleOf('new')]]);
+  const mine = await client();
+  mine.send(follow(0));
+  t.match(await mine.next('follow-end'), { code: 'pruned', lowest: 101 });
+  t.equal(mine.blocks.length, 3);
+});
+
 t.test('follow: a reader that stalls uses bounded memory, delays no other, and misses nothing (A25)', async (t) => {
   const { replica, client, sockets } = await world(t);
   const blocks = 80;

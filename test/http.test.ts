@@ -430,7 +430,9 @@ t.test('HTTP: reads', async (t) => {
   t.strictSame([head.status, await head.text()], [200, '']);
   t.equal(http.routes.length, 23);
   await replica.resetTo(900);
-  const pruned = await ask(`${url}/v1/blocks/7`);
+  t.equal((await ask(`${url}/v1/blocks/7`)).status, 200, 'LOG-10: below the gap');
+  t.match((await ask(`${url}/v1/status`)).body, { lowest: 1, gaps: [{ from: 41, to: 900 }] });
+  const pruned = await ask(`${url}/v1/blocks/41`);
   t.strictSame([pruned.status, codeOf(pruned)], [410, 'block-pruned']);
 });
 

@@ -560,3 +560,29 @@ onDisk('a block is equal after a restart, byte for byte', async (t, backend) => 
   t.equal(toHex(recovered.decided[0]!.hash), toHex(big.hash));
   await again.close();
 });
+
+for (const backend of backends)
+  for (const bulkBytesMin of [1, 1 << 30])
+    t.test(
+      `${backend}: DISK-4 space comes back without a new block, ${bulkBytesMin === 1 ? 'from files' : 'from the engine'}`,
+      async (t) => {
+        const path = await directory(t);
+        const start = async () => (await openLogStore(await openStore(path, { backend, bulkBytesMin }), options())).log;
+        const blocks = chain(100, { bytes: 40_000 });
+        for (const part of [blocks.slice(0, 80), blocks.slice(80)]) {
+          const log = await start();
+          await log.write([...part, ...part.map((b) => decided(b)), checkpoint(part.at(-1)!.height)]);
+          await log.close();
+        }
+        const first = await start();
+        const before = await first.sizeBytes();
+        first.retainAtMost(10);
+        await first.prune();
+        await first.close();
+        const log = await start();
+        await log.reclaim();
+        t.ok((await log.sizeBytes()) < before / 3, `${await log.sizeBytes()} of ${before} bytes`);
+        t.equal(log.lowest, 90);
+        await log.close();
+      },
+    );

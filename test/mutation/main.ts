@@ -1,4 +1,4 @@
-// `npm run test:mutants`: tries one-line mutants of the protocols, the ledger, the verifiers and the guard, one at a time. Prints those
+// `npm run test:mutants`: tries one-line mutants of the protocols, the ledger, the verifiers, the guard and the log, one at a time. Prints those
 // that no nearby test detects. docs/adr/0012-mutants.md explains why this is our own tool.
 
 import {
@@ -38,16 +38,18 @@ Goes on where the last run stopped. Exit code 1: a mistake survived that test/mu
 const targets = [
   /^protocol\/(crash|epoch|paxos|pbft|raft)\/(?!explain)/,
   /^protocol\/base\/(bounds|quorum)\.js$/,
-  /^protocol\/(shell|chain\/grant|engine\/start)\.js$/,
-  /^protocol\/engine\/(begin-epoch|checkpoints|client-sessions|crash-proof|grants|ledger|observer|recover|votes|wall-clock)\.js$/,
+  /^protocol\/(shell|chain\/gaps|chain\/grant|engine\/start)\.js$/,
+  /^protocol\/engine\/(begin-epoch|catch-up|checkpoints|client-sessions|crash-proof|grants|ledger|observer|recover|votes|wall-clock)\.js$/,
   /^protocol\/verify\/(conflict|epoch-chain|evidence|place|verify.*)\.js$/,
   /^keys\/(.*guard|marks|pledges|sign-state|slots)\.js$/,
+  // Not the disk in memory, which only tests and the simulator use, and not the words of errors.
+  /^storage\/(?!memory|errors)/,
 ];
 /** Units and clusters in virtual time. None starts a process for each case. */
 const nearTests =
-  'adversary after-end amnesia bounds byzantine cheap clocks core-compliance epochs evidence family family-adversary ' +
-  'fast forks grants hand-over keys late-votes ledger liveness loop memory paxos places protocols quotas raft reads recovery ' +
-  'rival-ends rules rules-cluster scenarios slow snapshot spans transfer verify versions vote-guard wire wire-handshake';
+  'adversary after-end amnesia bounds bulk byzantine cheap clocks core-compliance epochs evidence family family-adversary ' +
+  'fast forks grants hand-over keys late-votes ledger liveness log-tree loop memory paxos places protocols quotas raft reads recovery ' +
+  'rival-ends rules rules-cluster scenarios slow snapshot spans storage tiles transfer verify versions vote-guard wire wire-handshake';
 
 const root = projectPath('.');
 const built = join(root, 'dist');
