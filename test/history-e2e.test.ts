@@ -19,18 +19,18 @@ t.test('[LOG-10] [LOG-18] [DISK-4] an archive returns after the others have prun
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { synod, ok, start, stop, config, door, status, eventually } = net;
-  const configure = (name: string, more: object) =>
-    writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), ...more }));
+  const configure = (name: string, more: object) => {
+    const http = { ...config(name).http, roles: { read: { access: 'open' }, submit: { access: 'open' } } };
+    writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), http, ...more }));
+  };
   const parameters = ['viewTimeoutMs=10000', 'checkpointInterval=4', 'window=2'].flatMap((each) => ['--param', each]);
   await ok('keys', 'generate', 'issuer.key', '--unsealed');
   await ok('init', 'net', '--unsealed', '--replicas', '5', '--issuer', 'issuer.key', ...parameters);
   // node-3 is the archive. node-4 has the blocks of its gap, and is down when the archive returns.
   const all = [0, 1, 2, 3, 4].map((i) => `node-${i}`);
   const pruning = all.slice(0, 3);
-  const open = { access: 'open' };
   for (const name of all) {
-    const http = { ...config(name).http, roles: { read: open, submit: open } };
-    configure(name, { recorderMiB: 0, retainBlocks: 'all', http });
+    configure(name, { recorderMiB: 0, retainBlocks: 'all' });
     start(name);
   }
   await net.inEpoch(0, all);
@@ -45,7 +45,7 @@ t.test('[LOG-10] [LOG-18] [DISK-4] an archive returns after the others have prun
   await net.isClose('node-3', 'node-0');
   await stop('node-3');
   for (let i = 0; i < 12; i++) await client.submit(Buffer.from(`missed ${i}`));
-  for (let i = 0; i < 45; i++) await Promise.all(Array.from({ length: 16 }, () => client.submit(randomBytes(120_000))));
+  for (let i = 0; i < 11; i++) await Promise.all(Array.from({ length: 64 }, () => client.submit(randomBytes(120_000))));
   await client.close();
   for (const name of all.slice(1)) if (name !== 'node-3') await net.isClose(name, 'node-0');
   await Promise.all(all.map(stop));
