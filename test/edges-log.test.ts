@@ -1,4 +1,4 @@
-// The log's gaps and its retention, on a disk in memory. Every case takes milliseconds, so the mutants run all of them.
+// The log on a disk in memory: its gaps, its retention and the compliance suite. The cases are quick, so the mutants run all of them.
 
 import t from 'tap';
 import { ascii } from '../crypto/bytes.ts';
@@ -20,6 +20,7 @@ import {
   block,
   chain,
   checkpoint,
+  compliance,
   decided,
   digestsOf,
   hardState,
@@ -249,4 +250,22 @@ t.test('LOG-19: release 0.1.0 sees the blocks above the last gap, and has nothin
   const pruned = seal(keys.bounds, encodeBounds({ ...seen, lowest: 305, purged: 305 })).value;
   const after = decodeBounds(pruned, await disk.copy().open().get(keys.gaps));
   t.same(after, { lowest: 305, purged: 1, chunkFloor: 300, gaps: [] }, 'after that release has pruned');
+});
+
+t.test('LOG-8: a block whose header is damaged is deleted with its body, and no other block', async (t) => {
+  const disk = new MemoryDisk();
+  const { log, kv } = await open(disk);
+  await log.write([...decide(1, 10), checkpoint(10)]);
+  await kv.write([{ type: 'put', key: keys.header(4, at(4).hash), value: ascii('damaged') }]);
+  log.retainAtMost(5);
+  await log.prune();
+  t.same([await stored(log), await keysIn(kv, 'body')], ['5-10', 6]);
+});
+
+compliance(t, 'memory', async () => {
+  const disk = new MemoryDisk();
+  return async () => {
+    disk.crash();
+    return disk.open();
+  };
 });

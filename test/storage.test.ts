@@ -1,4 +1,4 @@
-// Tests storage/. Runs the compliance suite on memory, RocksDB and LevelDB. Injects disk failures, for the last two with real files and
+// Tests storage/. Runs the compliance suite on RocksDB and LevelDB. Injects disk failures, in memory and with real files and
 // killed processes. Compares random histories with crashes against a model. If Node cannot load RocksDB, its tests are skipped.
 // Suite: long, every Node, 60 s.
 
@@ -45,14 +45,6 @@ async function directory(t: Test): Promise<string> {
   t.teardown(() => rm(path, { recursive: true, force: true }));
   return join(path, 'log');
 }
-
-compliance(t, 'memory', async () => {
-  const disk = new MemoryDisk();
-  return async () => {
-    disk.crash();
-    return disk.open();
-  };
-});
 
 const backends: readonly Backend[] = loadsRocks(process.versions.node)
   ? ['rocksdb', 'classic-level']

@@ -800,7 +800,7 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
     genesis: { ...fx.genesis, name: 'x', parameters: fx.parameters },
     self: asReplicaId(0),
     crypto: native,
-    log: { lowest: h(1) },
+    log: { lowest: h(1), gaps: [] },
     explain: () => calm(),
     explainHeight: (height: Height) => ({ height, stage: 'unknown', view: asView(0), candidates: [] }),
     explainBundle: () => ({ digest: null, transaction: null, height: null, pool: null }),
@@ -866,7 +866,7 @@ t.test('/v1/explain: an invalid place is refused, and each stage has its answer'
   });
   const pruned = routes({
     explainHeight: (height) => ({ height, stage: 'decided', view: asView(0), candidates: [] }),
-    log: { lowest: h(9) } as never,
+    log: { lowest: h(9), gaps: [] } as never,
   });
   t.match(await explained(pruned, '7'), { stage: 'pruned', words: /the lowest stored block is 9/ });
 });

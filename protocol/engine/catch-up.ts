@@ -241,7 +241,7 @@ export class CatchUp {
       host.out.events.push({ type: 'catching-up', from, to: believed });
     }
     const serving = ahead.filter(([, { status }]) => status === null || status.lowest <= from);
-    const isScarce = isPruned(host) || isOverdue(host, this.#gainedAt ?? host.now);
+    const isScarce = honestClaim(host, 'lowest') > from || isOverdue(host, this.#gainedAt ?? host.now);
     if (!isScarce) this.#shortfall = 0;
     if (serving.length > 0 && this.#shortfall < SHORTFALL_MAX) {
       if (isScarce) this.#shortfall += 1;
@@ -259,7 +259,12 @@ export class CatchUp {
 
   /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
   #maySkip(host: CatchUpHost): boolean {
-    return isPruned(host) || (this.#owed?.at === host.ledger.height && isOverdue(host, this.#owed.since));
+    // A peer's statement counts after its connection has closed, so that a transfer is not lost.
+    const gone = [...host.peers.values()].filter(({ status }) => (status?.lowest ?? 0) > host.ledger.height + 1);
+    return (
+      gone.length >= host.quorums.oneHonest ||
+      (this.#owed?.at === host.ledger.height && isOverdue(host, this.#owed.since))
+    );
   }
 
   #send(host: CatchUpHost, peer: ReplicaId, what: 'blocks' | 'checkpoint', message: Request): void {
@@ -461,9 +466,6 @@ export class CatchUp {
     this.#turn = fields.turn;
   }
 }
-
-/** True if at least one honest peer says that it no longer has the next block. */
-const isPruned = (host: CatchUpHost): boolean => honestClaim(host, 'lowest') > host.ledger.height + 1;
 
 /** True if a peer that has the next block would have delivered it by now. */
 const isOverdue = ({ now, quorums, parameters }: CatchUpHost, since: Millis): boolean =>
