@@ -111,6 +111,7 @@ t.test('LOG-10: checkpoints leave gaps, and every decided block stays readable',
   await holds(log);
   t.equal(recovered.lowest, 301, 'peers are offered no block below a gap');
   t.equal(lackInWords(log, 80), 'blocks 71 to 200 are missing here');
+  t.equal(lackInWords({ lowest: 9, gaps: [] }, 5), 'the lowest stored block is 9');
   await log.write([decided(at(100))]);
   await holds(log);
 });
@@ -189,6 +190,25 @@ t.test('LOG-8 DISK-4: the retention drops old ranges and gaps without a new bloc
   t.same(await keeping(0), ['320-330', 320, undefined, 11]);
   t.same([await keysIn(kv, 'header'), await keysIn(kv, 'decided'), await keysIn(kv, 'bundle')], [11, 11, 33]);
   t.equal(await stored((await open(disk, { floor: log.position })).log), '320-330');
+});
+
+t.test('LOG-16: the lowest block keeps its place, whatever the retention has deleted', async (t) => {
+  const { log } = await open(new MemoryDisk());
+  await log.write([...decide(1, 200), checkpoint(200)]);
+  for (const lowest of [63, 64, 130]) {
+    log.retainAtMost(200 - lowest);
+    await log.prune();
+    t.same(await placed(log, lowest - 1, lowest), [lowest]);
+  }
+});
+
+t.test('LOG-18: a fill also gives the frontier at the head', async (t) => {
+  const { log, kv } = await open(new MemoryDisk());
+  await log.write(skipTo(127));
+  await kv.write([{ type: 'del', key: keys.tree(127) }]);
+  await fill(log, 100, 127);
+  await fill(log, 1, 99);
+  t.equal(await keysIn(kv, 'tree'), 2);
 });
 
 t.test('LOG-8: a deletion that was planned is dropped if the retention has grown since', async (t) => {

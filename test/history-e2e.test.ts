@@ -1,21 +1,20 @@
 // An archive of a closed chain is away while the others prune, with real processes. It keeps its blocks, names its gap, and fills the gap
 // when a node with the blocks returns.
-// Suite: long, 30 s.
+// Suite: long, 25 s.
 
-import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { connect } from '../client/index.ts';
-import { directoryBytes } from '../storage/files.ts';
+import { native } from '../crypto/native.ts';
+import { openLogStore } from '../storage/log-store.ts';
+import { openStore } from '../storage/open.ts';
 import { EpochNet, GENESIS } from './support/epoch-net.ts';
 import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
 
-const MIB = 2 ** 20;
-
-t.test('[LOG-10] [LOG-18] [DISK-4] an archive returns after the others have pruned', async (t) => {
+t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { synod, ok, start, stop, config, door, status, eventually } = net;
@@ -23,7 +22,7 @@ t.test('[LOG-10] [LOG-18] [DISK-4] an archive returns after the others have prun
     const http = { ...config(name).http, roles: { read: { access: 'open' }, submit: { access: 'open' } } };
     writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), http, ...more }));
   };
-  const parameters = ['viewTimeoutMs=10000', 'checkpointInterval=4', 'window=2'].flatMap((each) => ['--param', each]);
+  const parameters = ['viewTimeoutMs=3000', 'checkpointInterval=4', 'window=2'].flatMap((each) => ['--param', each]);
   await ok('keys', 'generate', 'issuer.key', '--unsealed');
   await ok('init', 'net', '--unsealed', '--replicas', '5', '--issuer', 'issuer.key', ...parameters);
   // node-3 is the archive. node-4 has the blocks of its gap, and is down when the archive returns.
@@ -45,20 +44,20 @@ t.test('[LOG-10] [LOG-18] [DISK-4] an archive returns after the others have prun
   await net.isClose('node-3', 'node-0');
   await stop('node-3');
   for (let i = 0; i < 12; i++) await client.submit(Buffer.from(`missed ${i}`));
-  for (let i = 0; i < 11; i++) await Promise.all(Array.from({ length: 64 }, () => client.submit(randomBytes(120_000))));
   await client.close();
   for (const name of all.slice(1)) if (name !== 'node-3') await net.isClose(name, 'node-0');
   await Promise.all(all.map(stop));
 
-  // The remedy for a low disk. No block is decided from here on.
-  const size = () => directoryBytes(join(dir, 'net/node-0/data/log'));
-  const before = await size();
+  // A config keeps at least 1,024 blocks, which would take long to order.
   for (const name of pruning) {
-    configure(name, { retainMiB: 64, diskReserveMiB: 2 ** 32 });
+    const kept = { sha256: native.sha256, chainId: client.genesis.chainId, retainBlocks: 2 };
+    const { log } = await openLogStore(await openStore(join(dir, `net/${name}/data/log`)), { ...kept, floor: null });
+    await log.prune();
+    await log.close();
     start(name);
   }
-  for (const name of pruning) await eventually(`${name} prunes`, async () => ((await status(name))?.lowest ?? 0) > 10);
-  await eventually(`the log shrinks from ${before} bytes`, async () => (await size()) < before - 8 * MIB);
+  for (const name of pruning)
+    await eventually(`${name} has pruned`, async () => ((await status(name))?.lowest ?? 0) > 10);
   const exported = (...more: string[]) => synod('export', '--out', 'part.chain', ...more);
   t.match(await exported('--network', 'net', '--to', '3'), { code: 1, stderr: /lies above 3.*blocks-missing/s });
   t.notOk(existsSync(join(dir, 'part.chain')));

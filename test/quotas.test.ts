@@ -32,7 +32,7 @@ import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';
 import { begin, boundsOf, clientOf, everywhere, orders, started, text } from './support/cluster-world.ts';
 import { fillOtherBuckets } from './support/full-table.ts';
-import { options } from './support/storage-compliance.ts';
+import { chain, checkpoint, decided, options } from './support/storage-compliance.ts';
 import { testdir } from './support/testdir.ts';
 import { codesOf, network, own } from './support/why-cluster.ts';
 
@@ -209,6 +209,25 @@ t.test('DISK-1: a gap takes no space until it is filled', async (t) => {
   t.equal(budget.blocksMax, Number.POSITIVE_INFINITY);
   budget.insert([{ height: asHeight(101), payloadBytes: 2e5 - 1_024, bundleCount: 0 }]);
   t.equal(budget.blocksMax, 9_980);
+});
+
+t.test('DISK-4: a log that is too large shrinks after a start, although no block is decided', async (t) => {
+  const dataDir = testdir(t);
+  const kv = new MemoryDisk().open();
+  const { log } = await openLogStore(kv, options());
+  const blocks = chain(100, { bytes: 20_000 });
+  await log.write([...blocks, ...blocks.map((each) => decided(each)), checkpoint(100)]);
+  const reclaims = t.capture(kv, 'reclaim', async () => {});
+  const watch = await DiskWatch.open({
+    config: { dataDir, recorderDir: join(dataDir, 'recorder'), retainMiB: 1, diskReserveMiB: 2 ** 32 },
+    log,
+    recorder: null,
+    meter: { gauge: () => {} },
+    logger: { warn: () => {}, info: () => {} },
+  });
+  t.teardown(() => watch.close());
+  while (log.lowest === 1 || reclaims().length === 0) await new Promise((resolve) => setImmediate(resolve));
+  t.ok(log.lowest > 40 && log.lowest < 60, `from block ${log.lowest} on`);
 });
 
 t.test('DISK-3: when space is short, only recordings are deleted', async (t) => {
