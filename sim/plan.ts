@@ -110,6 +110,8 @@ export function drawPlan(options: PlanOptions): Plan {
     operators: hasOperators,
     issuers: isClosed ? ISSUER_NAMES.map((name) => toHex(keyPair(name).publicKey)) : undefined,
     parameters: { ...plan.parameters, ...(isSmall ? { validUntilHorizon: SHORT_HORIZON } : {}) },
+    // [PACE-1] A primary owes no bundle that has expired, or that finds the table full (SES-5). With a small table most bundles do.
+    dawdling: isSmall ? null : plan.dawdling,
     faults: [...plan.faults, ...faults],
   };
 }

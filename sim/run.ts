@@ -297,9 +297,12 @@ class Simulation {
     const hasRoom =
       brokenMembers < Math.min(this.#plan.f, quorumsAmong(this.#options.protocol, changes.members.length).f);
     if (!hasRoom || !isByzantine(this.#options.protocol ?? 'pbft')) return;
+    // [EPO-12] Each epoch has new cores, which have measured neither the pace nor the votes. So these trials need one epoch.
+    changes.isHostileResting = true;
     this.#withClients('busy', BUSY, () =>
       dawdling === null ? holdTurnout(this.#cluster, this.#healed) : this.#trySlowPrimary(dawdling, this.#healed),
     );
+    changes.isHostileResting = false;
   }
 
   /** Checks that a primary which stays just under every timeout is replaced, while clients are busy at all replicas. */

@@ -50,7 +50,7 @@ t.test(
   async (t) => {
     for (let seed = 1; seed <= SEEDS; seed++) {
       const Replica = twinned(tally, { seed, every: 20 });
-      const { failure } = simulate({ seed, n: null, ms: 15_000, realSignatures: null, Replica });
+      const { failure } = simulate({ seed, n: null, ms: 15_000, realSignatures: null, Replica, coreOnly: true });
       t.equal(failure, null, `seed ${seed}`);
     }
     t.comment(`${tally.steps} steps, ${tally.snapshots} snapshots, the largest of ${tally.largest} bytes`);
@@ -169,7 +169,15 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
     // Each new draw in the simulator alters which seeds change which field. So more seeds run until every field has changed.
     for (let seed = 1; seed <= SEEDS / 2 || (unseen().length > 0 && seed <= 4 * SEEDS); seed++) {
       const Replica = twinned(own, { seed, every: 20 });
-      const { failure } = simulate({ seed, protocol, n: null, ms: 15_000, realSignatures: null, Replica });
+      const { failure } = simulate({
+        seed,
+        protocol,
+        n: null,
+        ms: 15_000,
+        realSignatures: null,
+        Replica,
+        coreOnly: true,
+      });
       t.equal(failure, null, `seed ${seed}`);
     }
     t.comment(`${own.steps} steps, ${own.snapshots} snapshots, the largest of ${own.largest} bytes`);
@@ -349,7 +357,7 @@ t.test('FLR-1: a core restored from an incomplete snapshot diverges, and the twi
     try {
       for (let seed = 1; seed <= 12 && caught === undefined; seed++) {
         const Replica = twinned(newTally(), { seed, every: 10 });
-        const { failure } = simulate({ seed, n: null, ms: 10_000, realSignatures: false, Replica });
+        const { failure } = simulate({ seed, n: null, ms: 10_000, realSignatures: false, Replica, coreOnly: true });
         if (failure?.message.includes('restored from its snapshot') === true) caught = `seed ${seed}`;
       }
     } finally {

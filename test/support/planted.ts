@@ -568,7 +568,7 @@ export const PLANTED: readonly PlantedBug[] = [
   {
     name: 'a primary leads a view again after a restart',
     Replica: LeadsAgain,
-    seed: 4,
+    seed: 13,
     seedsMax: 20,
     by: ['one-vote-per-place', 'no-invariant-breaks', 'step-of-the-model'],
   },
@@ -634,7 +634,6 @@ export const PLANTED: readonly PlantedBug[] = [
   {
     name: 'a quarantine ends when the others have answered, and not later',
     Replica: QuarantineTooShort,
-    seed: 27,
     seedsMax: 40,
     by: ['readmitted-above-votes', 'step-of-the-model'],
   },
@@ -718,7 +717,6 @@ export const PLANTED: readonly PlantedBug[] = [
     name: 'nobody counts who votes',
     Replica: SimReplica,
     plant: patched(Turnout, { heard: () => {} }),
-    seed: 12,
     seedsMax: 20,
     by: ['silence-is-known'],
   },
