@@ -116,7 +116,9 @@ async function bench(options: Options): Promise<void> {
     process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
   }
   if (wants('member'))
-    process.stdout.write(`${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, seconds, say)}\n\n`);
+    process.stdout.write(
+      `${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, { seconds, viewTimeoutMs }, say)}\n\n`,
+    );
   // Those tables need no floors.
   if (only?.every((part) => part === 'capacity' || part === 'member') && options.json === undefined) return;
   say('floors');

@@ -29,12 +29,15 @@ type User = (transaction: Uint8Array) => Promise<unknown>;
 
 const whole = (value: number): string => value.toFixed(0);
 
-async function withCluster(measure: (cluster: BenchCluster) => Promise<string>): Promise<string> {
+async function withCluster(
+  measure: (cluster: BenchCluster) => Promise<string>,
+  viewTimeoutMs: number | null = null,
+): Promise<string> {
   const cluster = await BenchCluster.start({
     replicas: 4,
     standIns: { sign: false, sync: false },
     profileDirectory: null,
-    viewTimeoutMs: null,
+    viewTimeoutMs,
     recorderMiB: [],
     preload: moduleUrl('bench/turn-probe.ts'),
   });
@@ -84,7 +87,7 @@ export const measureSiege = (seconds: number, say: (what: string) => void): Prom
 /** Returns the table. Each attack of the last member is compared with the seconds just before it, in which that member is down. */
 export const measureFaultyMember = (
   attacks: readonly MemberAttack[],
-  seconds: number,
+  { seconds, viewTimeoutMs }: { seconds: number; viewTimeoutMs: number | null },
   say: (what: string) => void,
 ): Promise<string> =>
   withCluster(async (cluster) => {
@@ -101,12 +104,18 @@ export const measureFaultyMember = (
       for (const attack of attacks) {
         const before = await rateOf(users, seconds);
         const { height, view } = await cluster.lead();
+        // The users go on while the attacker prepares its frames.
+        let hasBegun = false;
+        const meanwhile = users.map(async (submit) => {
+          while (!hasBegun) await submit(randomBytes(256));
+        });
         await during(
           { kind: 'member', directory: cluster.directory, name, attack, height, view },
           seconds,
           async () => {
             const since = Date.now();
-            const rate = await rateOf(users, seconds);
+            hasBegun = true;
+            const [rate] = await Promise.all([rateOf(users, seconds), ...meanwhile]);
             const lines = honest.flatMap((each) => logSince(cluster, each, since));
             const held = new Set(lines.flatMap(({ code, peer }) => (code === 'held-back' ? [peer] : [])));
             const costs = [(await cluster.lead()).view - view, Math.max(0, ...lines.map(({ turnMs }) => turnMs ?? 0))];
@@ -126,7 +135,7 @@ export const measureFaultyMember = (
     } finally {
       await client.close();
     }
-  });
+  }, viewTimeoutMs);
 
 /** Returns the table of many users with one transaction each in flight: with an SDK client each, and at the HTTP APIs. */
 export const measureCrowd = (seconds: number): Promise<string> =>

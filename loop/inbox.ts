@@ -196,7 +196,8 @@ export class PeerInbox<Frame> {
       queue.servedAt = ++this.#taken;
       if (queue.frames.length === 0) this.#filled.delete(queue);
       const arrived = { from, frame, key };
-      const checked = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
+      const isSkipped = opener.kindOf(frame) === 'forward' && shares?.skipsForward(from) === true;
+      const checked = isSkipped ? null : signed === null ? this.#open(arrived) : this.#check(arrived, signed);
       const isFirst = checked !== null && this.#note(checked);
       shares?.charge(from, queue.lane, this.#dueFor(isFirst ? checked : null, this.#costOf(frame, since)));
       if (checked !== null && isRequest(checked.message)) this.#parts.requested(from, checked.message);

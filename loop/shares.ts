@@ -15,6 +15,9 @@ export const SHARE_LIMITS = {
   creditMs: 250,
   /** The most for one piece of work, because a pause of the whole process may fall into the measurement. */
   chargeMsMax: { vote: 100, bulk: 500 },
+  /** A backup reads a forward only below this debt, and charges no more than `relayMsMax`. So forwards never make a peer wait there. */
+  relayDebtMsMax: 40,
+  relayMsMax: 160,
   /** Shares bind for this long after a vote of this replica. */
   contentionMs: 1_000,
   /** A source of bundles competes with the others while its last bundle waits, and for this long afterwards. */
@@ -35,11 +38,11 @@ export const SHARE_PRICES = {
   read: 0.2,
   connection: 10,
   /** To order a bundle, one of its transactions, and a new session. */
-  bundle: 0.15,
+  bundle: 0.2,
   transaction: 0.002,
   session: 0.5,
   /** A backup passes a forwarded bundle on. It must accept far fewer than the primary accepts from it. */
-  relayFactor: 4,
+  relayFactor: 8,
   /** Each vote of this replica pays for a peer's vote that comes too late to be needed. */
   lateVote: 0.25,
 } as const;
@@ -127,13 +130,22 @@ export class PeerShares {
     this.#sources.set(source, { last, at: this.#parts.now() });
   }
 
+  /** [SHARE-4] True if the peer's next forward is dropped unread. A backup needs only a sample of the bundles that are overdue elsewhere. */
+  skipsForward(peer: ReplicaId): boolean {
+    const { core, self } = this.#parts;
+    return core.primary !== self && this.#account(peer, 'bulk').debtMs > SHARE_LIMITS.relayDebtMsMax;
+  }
+
   /** [SHARE-4] Notes a verified forward that took `ms`, and returns what it costs. `hasRoom` is false if the pool is filling up. */
   forwarded(from: ReplicaId, bundles: readonly SignedBundle[], ms: number, hasRoom: boolean): number {
     const { core, self } = this.#parts;
     const fresh = bundles.filter(({ digest }) => core.pooled(digest) === undefined);
-    if (core.primary !== self) return Math.max(ms, SHARE_PRICES.relayFactor * priceOf(fresh));
+    const relayMs = Math.min(SHARE_LIMITS.relayMsMax, SHARE_PRICES.relayFactor * priceOf(fresh));
+    if (core.primary !== self) return Math.max(ms, relayMs);
     this.offered(from, fresh);
-    return fresh.length > 0 && hasRoom && !this.#hasRival(from) ? 0 : Math.max(ms, priceOf(fresh));
+    if (hasRoom && !this.#hasRival(from)) return 0;
+    // An honest backup retransmits bundles that are only waiting here, and they cost little more than a hash.
+    return Math.max(fresh.length > 0 ? ms : ms / SHARE_PRICES.measured / 2, priceOf(fresh));
   }
 
   #hasRival(from: ReplicaId): boolean {

@@ -1,10 +1,16 @@
 // No kind of message lets a member take more than its share of the loop, and needed work never waits. The core, the inbox and the
 // signatures are real. The clock moves only when the test says so, and by a fixed time for each signature check.
 
+import { EventEmitter } from 'node:events';
+import { Socket } from 'node:net';
 import t from 'tap';
+import type { WebSocket } from 'ws';
 import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { frameInbox } from '../daemon/replica/frames.ts';
+import { closeCode } from '../daemon/transport/connection.ts';
+import { Context } from '../daemon/transport/context.ts';
+import { defaultOptions } from '../daemon/transport/options.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
 import { PeerShares, SHARE_LIMITS } from '../loop/shares.ts';
 import { asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
@@ -21,6 +27,8 @@ t.setTimeout(0);
 
 /** A slow machine, so that few signatures fill much time. */
 const CHECK_MS = 1;
+const meter = { count() {}, gauge() {}, observe() {} };
+const log = { debug() {}, info() {}, warn() {}, error() {} };
 const [one, two] = [asReplicaId(1), asReplicaId(2)];
 
 class World {
@@ -44,7 +52,6 @@ class World {
     const document = genesisEpoch(native.sha256, genesis);
     this.verify = { ...genesis, crypto: { ...native, verify }, epoch, span: firstSpan, quorum, document };
     this.shares = new PeerShares({ core, self: asReplicaId(self), faultyMax: 1, now });
-    const meter = { count() {}, gauge() {}, observe() {} };
     const refused = (_: number, code: string) => this.refusals.push(code);
     this.inbox = frameInbox({ core, shares: this.shares, verify: this.verify, meter, now, refused, requested() {} });
   }
@@ -103,7 +110,6 @@ const nonce = new Uint8Array(32);
 
 t.test('[SHARE-1] [SHARE-2] [SHARE-6] a member that floods gets its share, whatever it sends', async (t) => {
   const floods: Record<string, (world: World) => ReplicaMessage> = {
-    'bundles behind a gap': (world) => forward(world.bundles('gap', 9).slice(1)),
     'proposals for a later view': ({ solo }) => proposal(solo.block(), 5),
     'votes for a later view': ({ solo }) => vote('prepare', solo.block(), 5),
     'votes beyond the horizon': ({ solo }) => vote('commit', altered(solo.block(), { height: asHeight(1e7) })),
@@ -178,27 +184,38 @@ t.test(
     );
     t.strictSame([world.inbox.isBlocked(one, 'vote'), world.inbox.isBlocked(one, 'bulk')], [false, true]);
 
-    const slow = forward(world.bundles('gap', LOOP_LIMITS.turnMsMax + 2).slice(1));
+    const slow = proposal(world.solo.block({ bundles: world.bundles('slow', LOOP_LIMITS.turnMsMax) }), 2);
     for (let i = 0; i < 4; i++) world.push(2, slow);
     world.push(0, proposal(block));
     world.push(2, vote('prepare', block));
-    const order = [world.turn(), world.turn()].flat().map(({ kind }) => kind);
-    t.strictSame(order, ['forward', 'prepare', 'pre-prepare', 'forward']);
+    const order = [world.turn(), world.turn()].flat().map(({ kind, sender }) => `${kind} ${sender}`);
+    t.strictSame(order, ['pre-prepare 2', 'prepare 2', 'pre-prepare 0', 'pre-prepare 2']);
   },
 );
 
 t.test('[SHARE-4] valid bundles of a backup take all the time that no other source wants', async (t) => {
-  const partOf = (self: number, othersPerTurn: number) => {
-    const world = new World(self);
+  const partOf = (othersPerTurn: number) => {
+    const world = new World(0);
     const client = new SimClient(world.solo.genesis, 'many');
     const next = () => world.frame(1, forward(Array.from({ length: 8 }, () => client.bundle([text('x')]))));
     const others = new Array<SignedBundle>(othersPerTurn).fill(world.bundles('other', 1)[0]!);
-    return world.flood(1, next, { beforeTurn: () => world.shares.offered(asReplicaId(self), others) });
+    return world.flood(1, next, { beforeTurn: () => world.shares.offered(asReplicaId(0), others) });
   };
-  t.ok(partOf(0, 0) > 0.9, 'alone');
-  t.ok(partOf(0, 1) <= SHARE_LIMITS.share.bulk, 'beside a client of the primary');
-  t.ok(partOf(0, 200) > 0.9, 'beside others that ask for as much');
-  t.ok(partOf(3, 0) <= SHARE_LIMITS.share.bulk, 'at a backup');
+  t.ok(partOf(0) > 0.9, 'alone');
+  t.ok(partOf(1) <= SHARE_LIMITS.share.bulk, 'beside a client of the primary');
+  t.ok(partOf(200) > 0.9, 'beside others that ask for as much');
+});
+
+t.test('[SHARE-4] a backup pools a sample of what a peer forwards, and the peer never waits', async (t) => {
+  for (const votes of [true, false]) {
+    const world = new World(3);
+    for (let i = 0; i < 8; i++) {
+      world.push(1, forward(world.bundles(`client ${i}`, 100)));
+      world.turn({ votes });
+      t.notOk(world.inbox.isBlocked(one, 'bulk'));
+    }
+    t.strictSame([world.checks, world.inbox.size], [101, 0]);
+  }
 });
 
 t.test('[SHARE-5] a forwarded bundle that the ledger rules out costs no signature check', async (t) => {
@@ -237,4 +254,30 @@ t.test('[SHARE-1] only the view-change for the next view is free', async (t) => 
     [0, 1, 2].map((view) => core.needs(viewChange(view), one)),
     [false, true, false],
   );
+});
+
+t.test('[SHARE-2] bytes that make no frame are bounded too', async (t) => {
+  const calls: string[] = [];
+  const noted = (name: string) => () => void (calls.includes(name) || calls.push(name));
+  const ws = Object.assign(new EventEmitter(), {
+    pause: noted('pause'),
+    resume() {},
+    close() {},
+    terminate: noted('terminate'),
+  });
+  const socket = new Socket();
+  const context = new Context({ options: defaultOptions, meter, log, now: () => 0, random: () => 0 });
+  const connection = context.connection({ ws: ws as unknown as WebSocket, socket, channel: 'bulk' }); // all that is used
+  connection.authenticated();
+  const frame = Buffer.from([0x82, 100, ...new Uint8Array(100)]);
+  for (let i = 0; i < 10_000; i++) {
+    ws.emit('message', frame, true);
+    socket.emit('data', frame);
+  }
+  t.strictSame(calls, [], 'small frames that come whole');
+  for (let i = 0; i < 100; i++) for (const byte of frame) socket.emit('data', Buffer.of(byte));
+  t.strictSame(calls, ['pause'], 'the same frames, byte by byte');
+  connection.close(closeCode.policy, 'enough');
+  for (let i = 0; i < 10_000; i++) ws.emit('message', frame, true);
+  t.strictSame(calls, ['pause', 'terminate'], 'frames after the close');
 });

@@ -25,6 +25,12 @@ export const closeCode = {
   punished: 4003,
 } as const;
 
+/** A scrap is a small piece that ends no frame. Nobody is charged for a frame until it ends, and each piece costs a read. */
+const SCRAP_BYTES_MAX = 1024;
+const SCRAPS_PER_SECOND_MAX = 4096;
+/** What is still read after this side has closed. A frame or a piece counts as a scrap at least. */
+const LATE_BYTES_MAX = 4 << 20;
+
 export interface ConnectionParts {
   readonly ws: WebSocket;
   readonly socket: Socket;
@@ -75,6 +81,10 @@ export class Connection {
   #framesThisSecond = 0;
   #bytesThisSecond = 0;
   #controlAtSecond = 0;
+  #scrapsThisSecond = 0;
+  /** True if the chunk that is being read has ended a frame. */
+  #isFrameEnded = false;
+  #lateBytes = 0;
 
   /** Bytes ever handed to the socket by send. */
   #sentBytes = 0;
@@ -224,7 +234,8 @@ export class Connection {
   }
 
   #message(data: unknown, isBinary: boolean): void {
-    if (!this.#open) return;
+    this.#isFrameEnded = true;
+    if (!this.#open) return this.#readLate(0);
     if (!isBinary) {
       this.close(closeCode.unsupported, 'text-refused');
       return;
@@ -243,15 +254,17 @@ export class Connection {
 
   /** Called after the parser has seen the same bytes. */
   #read(chunk: Buffer): void {
-    if (!this.#open) return;
+    if (!this.#open) return this.#readLate(chunk.length);
     const now = this.#now();
     this.#meter.push(chunk, now);
     const second = Math.floor(now / 1000);
     if (second !== this.#second) {
       this.#second = second;
-      this.#framesThisSecond = this.#bytesThisSecond = 0;
+      this.#framesThisSecond = this.#bytesThisSecond = this.#scrapsThisSecond = 0;
       this.#controlAtSecond = this.#meter.controlFrames;
     }
+    if (!this.#isFrameEnded && chunk.length < SCRAP_BYTES_MAX) this.#scrapsThisSecond += 1;
+    this.#isFrameEnded = false;
     if (this.#meter.controlFrames - this.#controlAtSecond > this.#options.controlFramesPerSecondMax) {
       this.terminate('control-flood');
       return;
@@ -261,12 +274,20 @@ export class Connection {
       return;
     }
     const { ingressFramesPerSecondMax, ingressBytesPerSecondMax } = this.#limits;
-    if (this.#framesThisSecond <= ingressFramesPerSecondMax && this.#bytesThisSecond <= ingressBytesPerSecondMax)
-      return;
-    if (this.#paused.has('budget')) return;
+    const isFlood =
+      this.#framesThisSecond > ingressFramesPerSecondMax ||
+      this.#bytesThisSecond > ingressBytesPerSecondMax ||
+      this.#scrapsThisSecond > SCRAPS_PER_SECOND_MAX;
+    if (!isFlood || this.#paused.has('budget')) return;
     this.#flow.throttled += 1;
     this.pause('budget');
     setTimeout(() => this.resume('budget'), (second + 1) * 1000 - now).unref();
+  }
+
+  /** Ends the closing handshake early if the other end keeps sending. */
+  #readLate(bytes: number): void {
+    this.#lateBytes += Math.max(bytes, SCRAP_BYTES_MAX);
+    if (this.#lateBytes > LATE_BYTES_MAX) this.#ws.terminate();
   }
 
   /** Extends the wait for a pong, after another sign of activity. */
