@@ -9,7 +9,7 @@ import { epochIn } from '../protocol/verify/verify.ts';
 import type { PrePrepare, ReplicaMessage, Signed, Verified, Vote } from '../protocol/wire/replica-messages.ts';
 import { canBeCarried, isAnswer, isRequest, isRequestKind, isVote, type Lane, laneOf, type Request } from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
-import { type PeerShares, SHARE_PRICES } from './shares.ts';
+import type { PeerShares } from './shares.ts';
 
 /** A frame as it came, from an authenticated peer. */
 export interface Arrived<Frame> {
@@ -123,15 +123,15 @@ export class PeerInbox<Frame> {
     const { from, frame, key } = arrived;
     const kind = opener.kindOf(frame);
     const queue = this.#queue(from, isRequestKind(kind) ? 'bulk' : laneOf(kind));
-    const at = now();
+    const cost = shares?.meter(opener.sizeOf(frame));
     const isFull = queue.frames.length >= LOOP_LIMITS.framesPerPeerMax;
     if (isFull) dropped();
     const signed = isFull ? 'unwanted' : this.#glance(arrived, kind);
     if (signed === 'unwanted') {
-      shares?.charge(from, 'vote', this.#costOf(frame, at));
+      shares?.charge(from, 'vote', cost?.() ?? 0);
       return false;
     }
-    queue.frames.push({ from, frame, key, at, number: this.#pushed++, signed });
+    queue.frames.push({ from, frame, key, at: now(), number: this.#pushed++, signed });
     queue.bytes += opener.sizeOf(frame);
     this.#filled.add(queue);
     if (shares?.holds(from, queue.lane)) return false;
@@ -146,12 +146,6 @@ export class PeerInbox<Frame> {
 
   #owes({ from, lane }: Queue<Frame>): boolean {
     return this.#parts.shares?.isInDebt(from, lane) === true;
-  }
-
-  /** Returns the cost of a frame whose handling began at `since`. */
-  #costOf(frame: Frame, since: number): number {
-    const { opener, now } = this.#parts;
-    return SHARE_PRICES.measured * (now() - since) + SHARE_PRICES.frame + SHARE_PRICES.byteIn * opener.sizeOf(frame);
   }
 
   /** [LOOP-1] Whether a turn is due for a message that waits, or for this replica's own pledge. */
@@ -189,20 +183,22 @@ export class PeerInbox<Frame> {
     // Only a queue that is served can get into debt during the turn.
     const ranks = new Map<Queue<Frame>, number>();
     for (const queue of this.#filled) this.#rank(queue, ranks);
-    for (let since = began; ranks.size > 0 && since - began <= LOOP_LIMITS.turnMsMax; since = now()) {
+    while (ranks.size > 0) {
       const [queue] = [...ranks].reduce((first, other) => (other[1] < first[1] ? other : first));
       const { from, frame, key, signed } = queue.frames.shift()!; // a ranked queue is not empty
       queue.bytes -= opener.sizeOf(frame);
       queue.servedAt = ++this.#taken;
       if (queue.frames.length === 0) this.#filled.delete(queue);
       const arrived = { from, frame, key };
+      const cost = shares?.meter(opener.sizeOf(frame));
       const isSkipped = opener.kindOf(frame) === 'forward' && shares?.skipsForward(from) === true;
       const checked = isSkipped ? null : signed === null ? this.#open(arrived) : this.#check(arrived, signed);
       const isFirst = checked !== null && this.#note(checked);
-      shares?.charge(from, queue.lane, this.#dueFor(isFirst ? checked : null, this.#costOf(frame, since)));
+      shares?.charge(from, queue.lane, this.#dueFor(isFirst ? checked : null, cost?.() ?? 0));
       if (checked !== null && isRequest(checked.message)) this.#parts.requested(from, checked.message);
       else if (checked !== null) inputs.push({ type: 'message', signed: checked });
       this.#rank(queue, ranks);
+      if (now() - began > LOOP_LIMITS.turnMsMax) break;
     }
     this.#isBehind = ranks.size > 0;
   }

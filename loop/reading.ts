@@ -19,11 +19,11 @@ export function run<T>(reading: Reading<T>, read?: unknown): Eventually<T> {
 }
 
 /** Returns the same computation, which tells `spent` how long each of its steps took. Waiting for a read does not count. */
-export function* timed<T>(reading: Reading<T>, clock: () => number, spent: (ms: number) => void): Reading<T> {
+export function* timed<T>(reading: Reading<T>, stopwatch: () => () => number, spent: (ms: number) => void): Reading<T> {
   for (let read: unknown; ; ) {
-    const began = clock();
+    const elapsed = stopwatch();
     const next = reading.next(read);
-    spent(clock() - began);
+    spent(elapsed());
     if (next.done === true) return next.value;
     read = yield next.value;
   }

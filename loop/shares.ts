@@ -13,7 +13,7 @@ export const SHARE_LIMITS = {
   primaryFactor: 2,
   /** An account that owes more waits. */
   creditMs: 250,
-  /** The most for one piece of work, because a pause of the whole process may fall into the measurement. */
+  /** The most for one piece of work, because a garbage collection may fall into the measurement. */
   chargeMsMax: { vote: 100, bulk: 500 },
   /** A backup reads a forward only below this debt, and charges no more than `relayMsMax`. So forwards never make a peer wait there. */
   relayDebtMsMax: 40,
@@ -60,6 +60,8 @@ export interface SharesParts {
   readonly faultyMax: number;
   /** Milliseconds of any clock. */
   readonly now: () => number;
+  /** Returns a function that tells how much work this replica has done since the call, in milliseconds. */
+  readonly stopwatch: () => () => number;
 }
 
 export class PeerShares {
@@ -78,6 +80,13 @@ export class PeerShares {
     this.#parts = parts;
     this.#faulty = Math.max(1, parts.faultyMax);
     this.#primary = parts.core.primary;
+  }
+
+  /** Call this before a frame is handled. Returns a function that tells what the frame has cost. */
+  meter(bytes: number): () => number {
+    const { measured, frame, byteIn } = SHARE_PRICES;
+    const elapsed = this.#parts.stopwatch();
+    return () => measured * elapsed() + frame + byteIn * bytes;
   }
 
   /** A negative charge is a refund. */

@@ -49,9 +49,13 @@ class World {
       this.checks += 1;
       return native.verify(...of);
     };
+    const stopwatch = () => {
+      const began = this.now;
+      return () => this.now - began;
+    };
     const document = genesisEpoch(native.sha256, genesis);
     this.verify = { ...genesis, crypto: { ...native, verify }, epoch, span: firstSpan, quorum, document };
-    this.shares = new PeerShares({ core, self: asReplicaId(self), faultyMax: 1, now });
+    this.shares = new PeerShares({ core, self: asReplicaId(self), faultyMax: 1, now, stopwatch });
     const refused = (_: number, code: string) => this.refusals.push(code);
     this.inbox = frameInbox({ core, shares: this.shares, verify: this.verify, meter, now, refused, requested() {} });
   }

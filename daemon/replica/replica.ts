@@ -33,6 +33,7 @@ import { LoopLag } from './loop-lag.ts';
 import { Speaker } from './persist-then-send.ts';
 import { PhaseMeter } from './phases.ts';
 import { ReadTracker } from './read-tracker.ts';
+import { stopwatch } from './stopwatch.ts';
 
 export interface ReplicaParts {
   readonly core: Core;
@@ -92,7 +93,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     const { core, verify, meter, self, log, witness, clock } = parts;
     const faultyMax = byzantineQuorums(parts.genesis.members.length).oneHonest - 1;
     const now = () => performance.now();
-    this.#shares = core.needs && new PeerShares({ core, self, faultyMax, now });
+    this.#shares = core.needs && new PeerShares({ core, self, faultyMax, now, stopwatch });
     this.#inbox = frameInbox({
       core,
       shares: this.#shares,
@@ -323,12 +324,12 @@ export class Replica implements ReplicaPort, PeerEvents {
     const isLarge = request.kind === 'fetch-blocks' || request.kind === 'fetch-block';
     const advanceMs = isLarge ? 4 * SHARE_PRICES.byteOut * FRAME_BYTES_MAX : 0;
     charge(advanceMs);
-    const reading = timed(this.#server.reading(request), () => performance.now(), charge);
+    const reading = timed(this.#server.reading(request), stopwatch, charge);
     Promise.resolve(run(reading))
       .then((answer) => {
-        const began = performance.now();
+        const elapsed = stopwatch();
         const bytes = answer === null || this.#stopped ? 0 : this.#speaker.sendStatement(from, answer);
-        charge(performance.now() - began + SHARE_PRICES.read + SHARE_PRICES.byteOut * bytes - advanceMs);
+        charge(elapsed() + SHARE_PRICES.read + SHARE_PRICES.byteOut * bytes - advanceMs);
       })
       .catch((error: unknown) => {
         // After a stop the log is closed, so a pending request may fail.
