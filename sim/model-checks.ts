@@ -18,7 +18,7 @@ type Phase = 'prepare' | 'commit';
 type Link = { readonly height: number; parent: Link | null };
 /** A block in a view, and the nodes that have voted for it. */
 type Votes = ViewAndHeight & { readonly block: Link } & Readonly<Record<Phase, Set<number>>>;
-/** The height of the lock that each node has shown. */
+/** The lowest lock height that each node has shown. Any of its answers may be the one that arrives. */
 type Answers = Map<number, number>;
 
 /** All that one key has signed in the epoch. */
@@ -106,7 +106,7 @@ export class ModelChecks {
         const lock = this.#at(message.prepared);
         this.#showsLock(node, lock);
         const answers = this.#nonces.get(toHex(message.nonce));
-        if (answers?.has(node) === false) answers.set(node, lock.height);
+        answers?.set(node, Math.min(lock.height, answers.get(node) ?? Infinity));
         return;
       }
       default:

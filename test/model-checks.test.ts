@@ -168,6 +168,14 @@ condition('REC-3: a quorum of others must answer', /answers of no quorum/, (h, i
 condition('REC-3: the bound is 4 W above the answers', /answers of no quorum/, (h, isRight) =>
   passBound(h.forget().answer(OTHERS)).readmit(0, isRight ? 4 : 3, lock),
 );
+condition('REC-3: a later answer with a lower lock counts too', /answers of no quorum/, (h, isRight) => {
+  h.forget().prepare(OTHERS, 0, b(1)).prepare(OTHERS, 0, b(2));
+  h.answer(OTHERS, certificate(0, b(2)));
+  h.ask(OTHERS, 1).prepare(OTHERS, 1, a(1));
+  if (isRight) h.answer(OTHERS, certificate(1, a(1)));
+  h.decide(1, a(1), a(2), a(3), a(4), a(5), a(6));
+  h.readmit(1, 5, certificate(1, a(6)));
+});
 condition('REC-4: the view of the decision is given up', /decided nothing above/, (h, isRight) => {
   h.forget().answer(OTHERS).ask(OTHERS, 1).decide(1, a(1), a(2), a(3), a(4), a(5));
   h.readmit(isRight ? 1 : 0, 4, certificate(1, a(5)));
