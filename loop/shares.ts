@@ -18,7 +18,7 @@ export const SHARE_LIMITS = {
   /** A backup reads a forward only below this debt, and charges no more than `relayMsMax`. So forwards never make a peer wait there. */
   relayDebtMsMax: 40,
   relayMsMax: 160,
-  /** Shares bind for this long after a vote of this replica. */
+  /** Shares bind for this long after a vote of this replica, or after a forward that had a rival. */
   contentionMs: 1_000,
   /** A source of bundles competes with the others while its last bundle waits, and for this long afterwards. */
   competesMs: 250,
@@ -73,7 +73,7 @@ export class PeerShares {
   /** The last new bundle of each peer, and of this replica's own clients. */
   readonly #sources = new Map<ReplicaId, { readonly last: SignedBundle; at: number }>();
   readonly #held = new Map<ReplicaId, { readonly since: number; readonly at: number }>();
-  #votedAt = Number.NEGATIVE_INFINITY;
+  #contendedAt = Number.NEGATIVE_INFINITY;
   #primary: ReplicaId | undefined;
 
   constructor(parts: SharesParts) {
@@ -124,7 +124,7 @@ export class PeerShares {
 
   /** Notes a vote of this replica. */
   voted(): void {
-    this.#votedAt = this.#parts.now();
+    this.#contendedAt = this.#parts.now();
     this.#incomeMs.vote += SHARE_PRICES.lateVote;
   }
 
@@ -152,7 +152,10 @@ export class PeerShares {
     const relayMs = Math.min(SHARE_LIMITS.relayMsMax, SHARE_PRICES.relayFactor * priceOf(fresh));
     if (core.primary !== self) return Math.max(ms, relayMs);
     this.offered(from, fresh);
-    if (hasRoom && !this.#hasRival(from)) return 0;
+    const hasRival = this.#hasRival(from);
+    if (hasRoom && !hasRival) return 0;
+    // A flood can slow the blocks until votes are rare, and that must not lift the shares.
+    if (hasRival) this.#contendedAt = this.#parts.now();
     // An honest backup retransmits bundles that are only waiting here, and they cost little more than a hash.
     return Math.max(fresh.length > 0 ? ms : ms / SHARE_PRICES.measured / 2, priceOf(fresh));
   }
@@ -169,7 +172,7 @@ export class PeerShares {
   }
 
   #isContended(now: number): boolean {
-    return now - this.#votedAt < SHARE_LIMITS.contentionMs;
+    return now - this.#contendedAt < SHARE_LIMITS.contentionMs;
   }
 
   /** [SHARE-1] Returns the account, after paying with the time and the income since the last call. */

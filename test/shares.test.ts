@@ -198,15 +198,16 @@ t.test(
 );
 
 t.test('[SHARE-4] valid bundles of a backup take all the time that no other source wants', async (t) => {
-  const partOf = (othersPerTurn: number) => {
+  const partOf = (othersPerTurn: number, votes = true) => {
     const world = new World(0);
     const client = new SimClient(world.solo.genesis, 'many');
     const next = () => world.frame(1, forward(Array.from({ length: 8 }, () => client.bundle([text('x')]))));
     const others = new Array<SignedBundle>(othersPerTurn).fill(world.bundles('other', 1)[0]!);
-    return world.flood(1, next, { beforeTurn: () => world.shares.offered(asReplicaId(0), others) });
+    return world.flood(1, next, { votes, beforeTurn: () => world.shares.offered(asReplicaId(0), others) });
   };
   t.ok(partOf(0) > 0.9, 'alone');
   t.ok(partOf(1) <= SHARE_LIMITS.share.bulk, 'beside a client of the primary');
+  t.ok(partOf(1, false) <= SHARE_LIMITS.share.bulk, 'also while blocks are slow');
   t.ok(partOf(200) > 0.9, 'beside others that ask for as much');
 });
 
