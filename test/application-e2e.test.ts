@@ -180,7 +180,10 @@ t.test('a network with an application', async (t) => {
     signal: ending.signal,
   });
   await net.isClose('node-4', 'node-0');
-  t.ok((await net.status('node-4'))!.lowest > 1);
+  await net.eventually('the first blocks are neither kept nor wanted', async () => {
+    const status = await net.status('node-4');
+    return status !== null && Math.min(status.lowest, status.gaps[0]?.from ?? status.lowest) > 10;
+  });
   ending.abort();
   await skipping;
   net.start('node-4', '--observe');
