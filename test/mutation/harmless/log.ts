@@ -4,4 +4,11 @@ export const log: Readonly<Record<string, readonly string[]>> = {
   'Only saves a read: no checkpoint lies below height 0.': [
     'storage/retention.ts planPurge: previousStable > 0 => previousStable >= 0',
   ],
+  'Only saves work: an old plan deletes what is gone already, and every batch is followed by a new plan.': [
+    'storage/log-store.ts addPurge: purge.to <= bounds.purged => false',
+    'storage/log-store.ts prune: this.#purge === undefined => false',
+  ],
+  'The caller has verified the new headers, and the reader the stored ones.': [
+    'storage/fill.ts isLinked: header !== undefined => true',
+  ],
 };
