@@ -458,6 +458,9 @@ export class Cluster {
         this.readmissions += 1;
         if (!this.byzantine.has(id)) this.checks.readmitted(id, event);
       }
+      // [REC-3] The key may have voted for any block of the earlier epochs.
+      if (event.type === 'quarantine-bounded' && event.height < replica.epoch.start.height)
+        fail('readmitted-above-votes', `node-${id} takes ${event.height} as its bound, below the start of its epoch`);
       if (event.type === 'view-change-started') this.viewChanges += 1;
       if (event.type === 'checkpoint-installed' && 'height' in event) installed = event.height;
       if (!this.#hasHistory && this.trace.sink === null) continue;

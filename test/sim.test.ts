@@ -17,7 +17,7 @@ import type { Decided } from '../protocol/core.ts';
 import { EpochChain, firstSpan } from '../protocol/verify/verify.ts';
 import { CHECKS, CheckFailure, type CheckName } from '../sim/checks.ts';
 import { SimClient } from '../sim/clients.ts';
-import { Cluster, calm } from '../sim/cluster.ts';
+import { Cluster, type ClusterOptions, calm } from '../sim/cluster.ts';
 import { brokenForEver } from '../sim/faults.ts';
 import { fair } from '../sim/network.ts';
 import { tryOldKeys } from '../sim/old-keys.ts';
@@ -29,7 +29,7 @@ import { type SimulationOptions, simulate } from '../sim/run.ts';
 import { shrink } from '../sim/shrink.ts';
 import { keyPair, standInCrypto, standInKey } from '../sim/signatures.ts';
 import { openLogStore } from '../storage/log-store.ts';
-import { caughtAt, PLANTED, patched, simulateWith } from './support/planted.ts';
+import { BoundFromNothing, caughtAt, PLANTED, patched, simulateWith } from './support/planted.ts';
 import { program, type Run, synod } from './support/program.ts';
 import { testdir } from './support/testdir.ts';
 
@@ -342,6 +342,24 @@ t.test('EPO-29: a verifier that forgets the end of an epoch is caught', async (t
   });
   t.teardown(plant());
   t.throws(() => tryOldKeys(cluster, cluster.dice), /a verifier believes a forged block/);
+});
+
+t.test('REC-3: a bound that leaves out the block that its epoch starts from is caught', async (t) => {
+  const wipeInNewEpoch = (options: ClusterOptions) => {
+    const cluster = new Cluster({ operators: true, parameters: { window: 1 }, ...options });
+    const client = new SimClient(cluster.genesis, 'alice');
+    for (let i = 0; i < 10; i++, cluster.run(50)) cluster.submit(0, client.bundle([Buffer.from('x')]));
+    // Without a stable checkpoint the answers prove no height.
+    cluster.tamper = (_from, _to, message) => (message.kind === 'checkpoint' ? null : message);
+    cluster.submit(0, new Operators(cluster).bundle([{ change: 'set-policy', policy: { signatures: 4 } }]));
+    cluster.run(500);
+    cluster.crash(3);
+    cluster.nodes[3]!.keyring.lose();
+    cluster.boot(3);
+    cluster.run(1_000);
+  };
+  t.doesNotThrow(() => wipeInNewEpoch({}));
+  t.throws(() => wipeInNewEpoch({ Replica: BoundFromNothing }), /below the start of its epoch/);
 });
 
 t.test('a chain that stalls after it has recovered is caught', async (t) => {

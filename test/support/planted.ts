@@ -400,7 +400,7 @@ class QuarantineOfOneEpoch extends SimReplica {
 }
 
 /** As if every epoch began at height 0. */
-class BoundFromNothing extends Wrong {
+export class BoundFromNothing extends Wrong {
   readonly #spoilt = new WeakSet<object>();
 
   protected override spoil({ quarantine }: State): void {
@@ -665,14 +665,6 @@ export const PLANTED: readonly PlantedBug[] = [
     seed: 13,
     seedsMax: 80,
     by: ['one-vote-per-place', 'views-never-run-back', 'lock-is-kept', 'no-invariant-breaks', 'step-of-the-model'],
-  },
-  {
-    name: 'the bound of a quarantine leaves out the block that its epoch starts from',
-    Replica: BoundFromNothing,
-    changes: true,
-    seed: 22,
-    seedsMax: 80,
-    by: ['readmitted-above-votes', 'step-of-the-model'],
   },
   {
     name: 'a view is asked for before a quorum wants the one below',
