@@ -147,7 +147,7 @@ export class FakeReplica implements ReplicaPort {
     this.log = log;
     this.genesis = { ...genesis, parameters: { ...parameters, ...changes } };
     this.document = genesisEpoch(sha256, this.genesis);
-    this.#head = { height: asHeight(0), hash: fixture.hashOf(9), certificate: null };
+    this.#head = { ...this.document.start, certificate: null };
     this.explanation = fixture.calm(this.self);
   }
 
