@@ -15,7 +15,7 @@ export const SHARE_LIMITS = {
   creditMs: 250,
   /** The most for one piece of work, because a garbage collection may fall into the measurement. */
   chargeMsMax: { vote: 100, bulk: 500 },
-  /** A backup reads a forward only below this debt, and charges no more than `relayMsMax`. So forwards never make a peer wait there. */
+  /** A backup reads a forward only below this debt, and takes only the bundles that `relayMsMax` pays for. So forwards never make a peer wait there. */
   relayDebtMsMax: 40,
   relayMsMax: 160,
   /** Shares bind for this long after a vote of this replica, or after a forward that had a rival. */
@@ -143,6 +143,21 @@ export class PeerShares {
   skipsForward(peer: ReplicaId): boolean {
     const { core, self } = this.#parts;
     return core.primary !== self && this.#account(peer, 'bulk').debtMs > SHARE_LIMITS.relayDebtMsMax;
+  }
+
+  /**
+   * [SHARE-4] Returns the bundles of a forward that this replica takes. A backup takes the first few new ones, and at least one. Otherwise
+   * the income from ordering a flood would pay for a larger flood.
+   */
+  sample(bundles: readonly SignedBundle[]): readonly SignedBundle[] {
+    const { core, self } = this.#parts;
+    if (core.primary === self) return bundles;
+    const fresh = bundles.filter(({ digest }) => core.pooled(digest) === undefined);
+    let ms = 0;
+    return fresh.filter((bundle, i) => {
+      ms += SHARE_PRICES.relayFactor * priceOf([bundle]);
+      return i === 0 || ms <= SHARE_LIMITS.relayMsMax;
+    });
   }
 
   /** [SHARE-4] Notes a verified forward that took `ms`, and returns what it costs. `hasRoom` is false if the pool is filling up. */

@@ -219,8 +219,13 @@ t.test('[SHARE-4] a backup pools a sample of what a peer forwards, and the peer 
       world.turn({ votes });
       t.notOk(world.inbox.isBlocked(one, 'bulk'));
     }
-    t.strictSame([world.checks, world.inbox.size], [101, 0]);
+    t.strictSame([world.checks, world.inbox.size], [97, 0]);
   }
+  // Each new session is dear, so a large forward must not be cheaper for each bundle than a small one.
+  const world = new World(3);
+  world.push(1, forward(Array.from({ length: 100 }, (_, i) => world.bundles(`client ${i}`, 1)[0]!)));
+  world.turn();
+  t.equal(world.solo.core.explain().pool.bundles, 28);
 });
 
 t.test('[SHARE-5] a forwarded bundle that the ledger rules out costs no signature check', async (t) => {

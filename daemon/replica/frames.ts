@@ -36,7 +36,7 @@ export function frameInbox({ core, shares, verify, meter, now, refused, requeste
     check: (signed, { from, key }) => {
       const { kind } = signed.message;
       const started = performance.now();
-      const checked = verifyWanted(signed, core, verify, key);
+      const checked = verifyWanted(signed, { core, shares, verify }, key);
       meter.observe('synod_verify_ms', performance.now() - started, { kind });
       if (checked === null || !isRefusal(checked)) return checked;
       refused(from, checked.refused, kind);
@@ -48,10 +48,15 @@ export function frameInbox({ core, shares, verify, meter, now, refused, requeste
 }
 
 /** [SHARE-5] Verifies a message. Of a forward, verifies and keeps only the bundles that the core wants; returns null if it wants none. */
-function verifyWanted(signed: Signed<ReplicaMessage>, core: Core, verify: VerifyContext, key: Bytes | undefined) {
+function verifyWanted(
+  signed: Signed<ReplicaMessage>,
+  { core, shares, verify }: Pick<FrameInboxParts, 'core' | 'shares' | 'verify'>,
+  key: Bytes | undefined,
+) {
   const { message, sender } = signed;
   if (message.kind !== 'forward') return verifyMessage(signed, verify, key);
-  const wanted = new Set(message.bundles.filter((bundle) => core.wantsBundle?.(bundle, sender) ?? true));
+  const possible = message.bundles.filter((bundle) => core.wantsBundle?.(bundle, sender) ?? true);
+  const wanted = new Set(shares?.sample(possible) ?? possible);
   if (wanted.size === message.bundles.length) return verifyMessage(signed, verify, key);
   if (wanted.size === 0) return null;
   const bundleVerified = (bundle: SignedBundle) => !wanted.has(bundle) || verify.bundleVerified?.(bundle) === true;
