@@ -11,7 +11,7 @@ import { run, timed } from '../../loop/reading.ts';
 import { Server } from '../../loop/server.ts';
 import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../../loop/shares.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
-import { byzantineQuorums } from '../../protocol/base/quorum.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
@@ -91,7 +91,7 @@ export class Replica implements ReplicaPort, PeerEvents {
       failed: (error) => this.#die(error),
     });
     const { core, verify, meter, self, log, witness, clock } = parts;
-    const faultyMax = byzantineQuorums(parts.genesis.members.length).oneHonest - 1;
+    const faultyMax = quorumsOf(parts.genesis).f;
     const now = () => performance.now();
     this.#shares = core.needs && new PeerShares({ core, self, faultyMax, now, stopwatch });
     this.#inbox = frameInbox({
