@@ -341,7 +341,7 @@ const clocksOf = (own: number, peers: readonly (number | null)[], connected = tr
   parameters: { ...genesis.parameters, timeDriftMsMax: 100 },
 });
 
-t.test('BLK-9: the lower median of a quorum replaces a clock that differs by more than D/4', async (t) => {
+t.test('BLK-9: the clock of a quorum replaces a clock that differs by more than D/4', async (t) => {
   t.same(
     [525, 526].map((own) => blockClock(clocksOf(own, [500, 500]))),
     [525, 500],
@@ -351,15 +351,18 @@ t.test('BLK-9: the lower median of a quorum replaces a clock that differs by mor
   t.equal(blockClock(clocksOf(900, [500, 500], false)), 900);
 });
 
-t.test('BLK-4, BLK-10: a time may lie D beyond the clocks that remain without the f outermost', async (t) => {
+t.test('BLK-4, BLK-10: a time may lie D beyond the clocks of the voter and of a quorum', async (t) => {
   const problem = (time: number, parent = 0, heldUpMs = 0) =>
     timeProblem(clocksOf(500, [100, 600, 900]), asWallTime(time), { parent: asWallTime(parent), heldUpMs });
   t.same(
-    [399, 400, 700, 701].map((time) => problem(time)),
+    [399, 400, 600, 601].map((time) => problem(time)),
     [-101, 0, 0, 101],
   );
-  t.same([problem(800, 800), problem(801, 800)], [0, 201], 'a chain that is ahead goes on at its own time');
+  t.same([problem(800, 800), problem(801, 800)], [0, 301], 'a chain that is ahead goes on at its own time');
   t.same([problem(300, 300), problem(299, 300)], [-200, 0], "a time below the parent's is for the ledger to refuse");
+  const confirmed = (time: number) =>
+    timeProblem(clocksOf(700, [100, 100, 900]), asWallTime(time), { parent: asWallTime(0), heldUpMs: 0 });
+  t.same([800, 801].map(confirmed), [0, 101], 'one other clock confirms its own');
   t.same([problem(390, 0, 10), problem(389, 0, 10)], [0, -111]);
 });
 
