@@ -63,7 +63,14 @@ export class Memories {
         cluster.crash(id);
         this.#lostBelow.set(
           id,
-          Math.max(cluster.chain.size, disk.head, ...disk.accepted.keys(), ...guard.durable.marks.votes.keys()),
+          // A second loss must not hide the first, whose marks are gone.
+          Math.max(
+            this.#lostBelow.get(id) ?? 0,
+            cluster.chain.size,
+            disk.head,
+            ...disk.accepted.keys(),
+            ...guard.durable.marks.votes.keys(),
+          ),
         );
         disk.become(new SimDisk());
         node.keyring.giveUpLog();
