@@ -5,6 +5,7 @@ import { native } from '../crypto/native.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { decodeControl } from '../protocol/epoch/control.ts';
+import { ownerOf } from '../protocol/epoch/successor.ts';
 import { SimClient, validForIn } from './clients.ts';
 import type { Cluster } from './cluster.ts';
 
@@ -41,11 +42,11 @@ export class Courier {
     look();
   }
 
-  /** True if several operators have ended this epoch or a later one. One operator alone voids nothing. */
+  /** [EPO-34] True if this epoch or a later one has ended with more than an own change. */
   #isVoid(signedIn: number): boolean {
     return [...this.#cluster.checks.ends].some(([epoch, end]) => {
       const control = epoch < signedIn ? null : decodeControl(native.sha256, end.control);
-      return control !== null && !('refused' in control) && control.signatures.length > 1;
+      return control !== null && !('refused' in control) && ownerOf(control.body.changes) === null;
     });
   }
 }

@@ -200,7 +200,7 @@ function signersOf(epoch: EpochDocument, { signatures }: Control): Member[] | Co
 }
 
 /** Returns a member's name if the changes affect only its replica key or address. Otherwise null. */
-function ownerOf(changes: readonly Change[]): string | null {
+export function ownerOf(changes: readonly Change[]): string | null {
   let owner: string | null = null;
   for (const change of changes) {
     if (change.change !== 'replace-replica-key' && change.change !== 'change-address') return null;
