@@ -522,7 +522,7 @@ t.test('FLR-5: a recording of a run in each protocol replays to the same state',
   const folder = testdir(t);
   for (const protocol of protocols) {
     const runs = `${folder}/${protocol}`;
-    const lived = await synodSim('--protocol', protocol, '--seed', 5, '--ms', 4_000, '--record', runs);
+    const lived = await synodSim('--protocol', protocol, '--seed', 6, '--ms', 4_000, '--record', runs);
     t.equal(lived.code, 0, lived.stderr);
     const nodes = readdirSync(runs).filter((name) => name.startsWith('node-'));
     t.ok(nodes.length >= (protocol === 'pbft' ? 4 : 3));
