@@ -68,7 +68,7 @@ export class PeerShares {
   readonly #parts: SharesParts;
   readonly #faulty: number;
   readonly #accounts = { vote: new Map<ReplicaId, Account>(), bulk: new Map<ReplicaId, Account>() };
-  /** What each account has earned since the start, besides time. */
+  /** The income of each account since the start, besides time. */
   readonly #incomeMs = { vote: 0, bulk: 0 };
   /** The last new bundle of each peer, and of this replica's own clients. */
   readonly #sources = new Map<ReplicaId, { readonly last: SignedBundle; at: number }>();
