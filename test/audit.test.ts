@@ -44,7 +44,7 @@ class Forger {
   constructor(directory: string, n = 4) {
     this.directory = directory;
     mkdirSync(directory, { recursive: true });
-    this.network = settingOf(n);
+    this.network = settingOf(n, {}, { operators: true });
     this.#ledger = new Ledger({ sha256: native.sha256, genesis: this.network.genesis });
     writeFileSync(this.path('genesis.json'), this.network.document);
   }
