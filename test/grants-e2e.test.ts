@@ -41,7 +41,11 @@ t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and op
     await stage.allEqual();
     await says('submit x', /height 2/);
     await says('grant list', /closed\n.*\n.*share 7 +until 2999/);
-    await says('grant revoke net/client.key --key issuer.key --out r.json', /before any later file/, '--genesis net/genesis.json');
+    await says(
+      'grant revoke net/client.key --key issuer.key --out r.json',
+      /before any later file/,
+      '--genesis net/genesis.json',
+    );
     await says('grant submit r.json', /decided at height 3: revoke/);
     await says('grant submit r.json', /grant-refused/);
     await says('submit x', /not-granted/);
