@@ -456,7 +456,8 @@ export class Cluster {
     for (const event of ready.events) {
       if (event.type === 'readmitted') {
         this.readmissions += 1;
-        if (!this.byzantine.has(id)) this.checks.readmitted(id, event);
+        // [REC-14] Votes above the end of an epoch are void with it. model-checks.ts checks the conditions of that way out.
+        if (!this.byzantine.has(id) && ready.ended?.endsQuarantine !== true) this.checks.readmitted(id, event);
       }
       // [REC-3] The key may have voted for any block of the earlier epochs.
       if (event.type === 'quarantine-bounded' && event.height < replica.epoch.start.height)

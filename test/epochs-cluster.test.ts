@@ -482,6 +482,12 @@ t.test('[REC-14] an end that was decided before the loss of memory ends no quara
   t.ok(guard.quarantined);
 });
 
+t.test('[REC-14] a seed in which the key had voted above the block that ends the epoch', async (t) => {
+  const { failure, readmissions } = simulate({ seed: 100_838, n: null, ms: 30_000, realSignatures: null });
+  t.equal(failure, null);
+  t.ok(readmissions > 0);
+});
+
 t.test('[REC-10] a lost log in a later epoch: no vote until the log reaches the epoch of the marks', async (t) => {
   const { cluster, operators, order, everywhere, inEpoch } = begin();
   t.ok(everywhere(order('before')));
