@@ -34,7 +34,7 @@ try {
     readme: 'README.md',
     dependencies: [...Object.keys(project.dependencies), 'abstract-leveldown', 'node-gyp-build'], // the last two for rocksdb
     // Workers and child processes are started by path, so no import leads to them.
-    modules: ['dist/daemon', 'dist/examples'].flatMap(filesIn).filter((path) => path.endsWith('.js')),
+    modules: ['dist/cli', 'dist/daemon', 'dist/examples'].flatMap(filesIn).filter((path) => path.endsWith('.js')),
     files: [
       'README.md',
       'CHANGELOG.md',

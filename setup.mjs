@@ -6,6 +6,7 @@ import { spawnSync } from 'node:child_process';
 import {
   existsSync,
   lstatSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -22,10 +23,12 @@ const NODE_MIN = [20, 19];
 const root = dirname(fileURLToPath(import.meta.url));
 const SOURCE_FOLDERS = [
   'bench',
+  'cli',
   'client',
   'crypto',
   'daemon',
   'examples',
+  'inspect',
   'keys',
   'loop',
   'protocol',
@@ -35,6 +38,8 @@ const SOURCE_FOLDERS = [
 ];
 /** Written after a successful build. dist/.tsbuildinfo is not enough, since a failed or type-only run also updates it. */
 const builtStamp = join(root, 'dist', '.built');
+/** Scripts and service files that were written for release 0.1.0 start the program by this path. */
+const oldEntry = join(root, 'dist', 'daemon', 'main.js');
 
 requireNode();
 if (!process.argv.includes('--build-only')) {
@@ -114,6 +119,7 @@ function build() {
   const outputs = new Set(sources.map((path) => join(root, 'dist', `${relative(root, path).slice(0, -3)}.js`)));
   const page = join(root, 'dist', 'www');
   for (const name of ['index.html', 'main.js', 'main.css']) outputs.add(join(page, name));
+  outputs.add(oldEntry);
   // Nothing may stay in dist/ without a source. Another file may still import the deleted one, so compile again.
   for (const path of filesIn(join(root, 'dist'), '.js')) {
     if (outputs.has(path) || path.startsWith(join(page, sep))) continue;
@@ -139,6 +145,8 @@ function build() {
     'the compiler',
   );
   run([process.execPath], [join(root, 'page', 'build.mjs')], 'the bundler');
+  mkdirSync(dirname(oldEntry), { recursive: true });
+  writeFileSync(oldEntry, "import '../cli/main.js';\n");
   // Date the stamp at the start of the build, so that files edited meanwhile count as newer.
   writeFileSync(builtStamp, `built by setup.mjs with Node ${process.versions.node}\n`);
   utimesSync(builtStamp, startedAt, startedAt);

@@ -1,9 +1,9 @@
 // The cost of an application: the same transfers on four replicas, without and with examples/accounts.
 
 import { randomBytes } from 'node:crypto';
+import { findNetwork } from '../cli/shared/network.ts';
+import { table } from '../cli/shared/output.ts';
 import { connect } from '../client/index.ts';
-import { findNetwork } from '../daemon/cli/network.ts';
-import { table } from '../daemon/cli/output.ts';
 import { modulePath } from '../daemon/own-files.ts';
 import { BenchCluster } from './cluster.ts';
 import { median } from './histogram.ts';

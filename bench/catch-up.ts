@@ -4,7 +4,7 @@
 import { spawn } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { CONFIG_FILE, GENESIS_FILE } from '../daemon/cli/network-files.ts';
+import { CONFIG_FILE, GENESIS_FILE } from '../cli/shared/network-files.ts';
 import { NO_DEBUGGER } from '../daemon/signals.ts';
 import { makeObserver } from './changes.ts';
 import { BenchCluster, daemon } from './cluster.ts';

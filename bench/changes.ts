@@ -2,11 +2,11 @@
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { writeKeyFile } from '../cli/shared/key-files.ts';
+import { CONFIG_FILE, createSignState, OPERATORS_DIRECTORY, REPLICA_KEY_FILE } from '../cli/shared/network-files.ts';
+import { freePortRange } from '../cli/shared/ports.ts';
+import { fetchEpochs, postTransaction } from '../cli/shared/replica-http.ts';
 import { native } from '../crypto/native.ts';
-import { writeKeyFile } from '../daemon/cli/key-files.ts';
-import { CONFIG_FILE, createSignState, OPERATORS_DIRECTORY, REPLICA_KEY_FILE } from '../daemon/cli/network-files.ts';
-import { freePortRange } from '../daemon/cli/ports.ts';
-import { fetchEpochs, postTransaction } from '../daemon/cli/replica-http.ts';
 import type { NodeConfigDocument } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { loadKey } from '../keys/keystore.ts';

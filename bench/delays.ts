@@ -5,7 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { CONFIG_FILE } from '../daemon/cli/network-files.ts';
+import { CONFIG_FILE } from '../cli/shared/network-files.ts';
 import { isByzantine, mainMembers, type Protocol } from '../protocol/base/modes.ts';
 import { BenchCluster } from './cluster.ts';
 import { median } from './histogram.ts';

@@ -3,9 +3,9 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { setPriority } from 'node:os';
 import { join } from 'node:path';
+import { findNetwork } from '../cli/shared/network.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { findNetwork } from '../daemon/cli/network.ts';
 import { Transport } from '../daemon/transport/peers.ts';
 import { clientSigner } from '../keys/client-key.ts';
 import { SecretKey, signBytes } from '../keys/keypair.ts';

@@ -1,7 +1,7 @@
 // This machine's best performance, measured in the same run as the replicas, and the resulting minimum latency.
 
 import { join } from 'node:path';
-import { freePortRange } from '../daemon/cli/ports.ts';
+import { freePortRange } from '../cli/shared/ports.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
 import type { ComputeFloors } from './floor-tasks.ts';
 import type { Quantiles } from './histogram.ts';

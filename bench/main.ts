@@ -3,7 +3,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { Command, Option } from 'commander';
-import { wholeNumber } from '../daemon/cli/options.ts';
+import { wholeNumber } from '../cli/shared/options.ts';
 import { membersMin, type Protocol, protocols } from '../protocol/base/modes.ts';
 import { measureApplication } from './application.ts';
 import { measureCapacity } from './capacity.ts';

@@ -1,6 +1,6 @@
 // examples/accounts without the check of users' signatures, and with money in every account.
 
-import type { OrderedBlock } from '../client/application.ts';
+import type { OrderedBlock } from '../client/ledger/application.ts';
 import Accounts, { type Account } from '../examples/accounts/ledger.ts';
 
 export default class UnsignedAccounts extends Accounts {

@@ -10,26 +10,26 @@ import type { Genesis } from '../protocol/chain/genesis.ts';
 import { addressOf, type GivenAddress } from '../protocol/epoch/address.ts';
 import { type EpochChain, genesisOf, mainMembers, type TransactionReceipt } from '../protocol/verify/verify.ts';
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
-import { ChainView } from './chain-view.ts';
-import { BlockTrust } from './committed.ts';
-import { completeReceipt } from './complete.ts';
 import type { ReplicaAddress, SourceAddress } from './connect.ts';
-import { closedError, EpochLearner, learnProofs, learnTimeoutMs } from './epochs.ts';
 import { ClientError } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
-import { type Outcome, type Prepared, Sender, search, type Validity } from './find.ts';
-import { type FollowRequest, FollowStream } from './follow.ts';
-import { checkSubmitOptions, refuseUnknown, type Settings } from './options.ts';
-import { Pipeline } from './pipeline.ts';
-import { Readiness } from './readiness.ts';
-import type { BundleReceipt, Receipt } from './receipt.ts';
+import { completeReceipt } from './follow/complete.ts';
+import { type FollowRequest, FollowStream } from './follow/follow.ts';
+import { ChainView } from './net/chain-view.ts';
+import { closedError, EpochLearner, learnProofs, learnTimeoutMs } from './net/epochs.ts';
 import {
   type ConnectionEvents,
   type ConnectionOptions,
   ReplicaConnection,
   type ReplicaStatus,
-} from './replica-connection.ts';
-import { bundleReceiptOf, CommittedWaiter, receiptOf, type Shape, type Waiter } from './waiter.ts';
+} from './net/replica-connection.ts';
+import { checkSubmitOptions, refuseUnknown, type Settings } from './options.ts';
+import { Readiness } from './readiness.ts';
+import { BlockTrust } from './submit/committed.ts';
+import { type Outcome, type Prepared, Sender, search, type Validity } from './submit/find.ts';
+import { Pipeline } from './submit/pipeline.ts';
+import type { BundleReceipt, Receipt } from './submit/receipt.ts';
+import { bundleReceiptOf, CommittedWaiter, receiptOf, type Shape, type Waiter } from './submit/waiter.ts';
 
 /** One replica reports that it holds the bundle. This is no proof: the client tracks the bundle until the outcome is certain. */
 export interface Accepted<R> {

@@ -12,8 +12,8 @@ import { asHash, type Epoch } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
 import { Client } from './client.ts';
-import { learnEpochs, learnTimeoutMs } from './epochs.ts';
 import { ClientError } from './errors.ts';
+import { learnEpochs, learnTimeoutMs } from './net/epochs.ts';
 import { type ClientOptions, refuseUnknown, type Settings, settingsOf } from './options.ts';
 
 const seen = new SeenSignatures(1_024);

@@ -2,7 +2,7 @@
 
 import type { Parameters } from '../protocol/chain/genesis.ts';
 import { ClientError } from './errors.ts';
-import { type OpenSocket, openWebSocket } from './socket.ts';
+import { type OpenSocket, openWebSocket } from './net/socket.ts';
 
 export interface ClientOptions {
   /** How long `connect` may take. Default 10,000. */

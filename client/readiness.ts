@@ -1,7 +1,7 @@
 // Decides when a new client knows enough to begin.
 
 import type { Epoch } from '../protocol/base/types.ts';
-import type { ReplicaConnection } from './replica-connection.ts';
+import type { ReplicaConnection } from './net/replica-connection.ts';
 
 /** How long to wait for the remaining replicas, if enough others have answered. */
 const patienceMs = 1_000;

@@ -6,7 +6,7 @@ import type { ProvenTransaction } from '../protocol/verify/verify.ts';
 import { accepting, type ConnectRequest, readGenesis } from './connect.ts';
 import { ClientError } from './errors.ts';
 import { refuseUnknown } from './options.ts';
-import { verifyReceiptFile } from './receipt.ts';
+import { verifyReceiptFile } from './submit/receipt.ts';
 
 /** Returns what the receipt proves. Throws ClientError receipt-invalid or genesis-invalid, so that no caller can overlook a refusal. */
 export function verifyReceipt(

@@ -116,11 +116,11 @@ export interface NodeConfig {
   readonly app?: string | undefined;
   /** The replication log, in `dataDir`. */
   readonly logDir: string;
-  /** The vote guard's file (keys/guard.ts), in `dataDir`. `synod init` creates it, because only a new key may start without one. */
+  /** The vote guard's file (keys/guard/guard.ts), in `dataDir`. `synod init` creates it, because only a new key may start without one. */
   readonly signState: string;
-  /** The epoch proofs (epochs/epochs.ts), in `dataDir`. */
+  /** The epoch proofs (daemon/node/epoch-files.ts), in `dataDir`. */
   readonly epochsFile: string;
-  /** Evidence against other replicas (evidence/evidence.ts), in `dataDir`. */
+  /** Evidence against other replicas (daemon/replica/evidence-book.ts), in `dataDir`. */
   readonly evidenceDir: string;
   /** The flight recorder's segments (recorder/), in `dataDir`. */
   readonly recorderDir: string;

@@ -9,7 +9,7 @@ const root = isBuilt ? new URL('..', modules) : modules;
 /** Returns the absolute path of a file or folder in the repository, such as `docs/spec.md`. */
 export const projectPath = (path: string): string => fileURLToPath(new URL(path, root));
 
-/** Returns the module to run for a source file such as `daemon/main.ts`. Built code gets the built module. */
+/** Returns the module to run for a source file such as `cli/main.ts`. Built code gets the built module. */
 export const moduleUrl = (source: string): URL => new URL(isBuilt ? source.replace(/\.ts$/, '.js') : source, modules);
 
 export const modulePath = (source: string): string => fileURLToPath(moduleUrl(source));

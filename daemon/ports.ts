@@ -1,5 +1,5 @@
 // The interfaces between the daemon's parts. The loop (replica/replica.ts) knows neither sockets nor HTTP. The transport and the APIs know
-// nothing of the protocol. node.ts connects them.
+// nothing of the protocol. node/member.ts connects them.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -103,17 +103,3 @@ export interface Logger {
 }
 
 export type ReadPoint = { readonly height: Height } | { readonly refused: ReadRefusal };
-
-export const appStages = ['failed', 'hung', 'behind', 'restoring', 'stranded', 'diverged'] as const;
-
-/** The problem of a node's application. `height` is its position, or the first height at which it is known to differ. */
-export interface AppTrouble {
-  readonly stage: (typeof appStages)[number];
-  readonly height: number;
-}
-
-/** A member whose key is used by several processes at once, and their IP addresses. */
-export interface Duplicate {
-  readonly replica: number;
-  readonly addresses: string[];
-}

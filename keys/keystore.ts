@@ -13,10 +13,10 @@ import { toHex } from '../crypto/bytes.ts';
 import { type SealCost, seal } from '../crypto/seal.ts';
 import { errnoOf, KeyError } from './errors.ts';
 import { nameFirst } from './first-file.ts';
+import { syncDirectory } from './guard/slot-file.ts';
 import { contextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
 import { exportSeed, type SecretKey } from './keypair.ts';
 import { type PassphraseSource, readPassphrase } from './passphrase.ts';
-import { syncDirectory } from './slot-file.ts';
 
 /** A key file has about 500 bytes. */
 const fileBytesMax = 8192;

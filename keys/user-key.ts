@@ -1,4 +1,4 @@
-// The key of a ledger's user. synod does not check these signatures: the application does, with client/user-transaction.ts.
+// The key of a ledger's user. synod does not check these signatures: the application does, with client/ledger/user-transaction.ts.
 
 import { type Bytes, concat, toHex } from '../crypto/bytes.ts';
 import { encodeUtf8 } from '../crypto/utf8.ts';

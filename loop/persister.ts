@@ -4,7 +4,7 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { GuardRefusal } from '../keys/errors.ts';
-import type { VoteGuard } from '../keys/vote-guard.ts';
+import type { VoteGuard } from '../keys/guard/rules.ts';
 import { assert } from '../protocol/base/assert.ts';
 import type { Height, View } from '../protocol/base/types.ts';
 import type { LogPosition, LogRecord } from '../protocol/chain/log-records.ts';

@@ -3,7 +3,7 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Epoch, Hash, Height, Millis, ReplicaId, View } from './base/types.ts';
 
-/** A replica's status and waits, as data. daemon/why/ turns them into a diagnosis. */
+/** A replica's status and waits, as data. inspect/why/ turns them into a diagnosis. */
 export interface Explanation {
   /** When the core last took a step: ages are counted from here. */
   readonly at: Millis;

@@ -4,10 +4,9 @@ import { toHex } from '../crypto/bytes.ts';
 import { WINDOW_MAX } from '../protocol/base/bounds.ts';
 import { hasLeader, isByzantine, type Protocol, quorumsAmong } from '../protocol/base/modes.ts';
 import type { GenesisDocument } from '../protocol/chain/genesis.ts';
-import { drawChanges, SPARE_NODES, withChanges } from './changes.ts';
-import type { Habits } from './clients.ts';
-import type { Dawdling } from './dawdler.ts';
-import type { Fault, Swarm } from './faults.ts';
+import { drawChanges, SPARE_NODES, withChanges } from './faults/changes.ts';
+import type { Dawdling } from './faults/dawdler.ts';
+import type { Fault, Swarm } from './faults/faults.ts';
 import {
   drawAroundCore,
   drawFaults,
@@ -15,11 +14,12 @@ import {
   drawHandOvers,
   drawLongTrouble,
   drawWrongClocks,
-} from './faults.ts';
-import { ISSUER_NAMES } from './issuers.ts';
-import type { Faults } from './network.ts';
+} from './faults/faults.ts';
 import { Dice, seedOf } from './random.ts';
-import { keyPair } from './signatures.ts';
+import type { Habits } from './users/clients.ts';
+import { ISSUER_NAMES } from './users/issuers.ts';
+import type { Faults } from './world/network.ts';
+import { keyPair } from './world/signatures.ts';
 
 export interface PlanOptions {
   readonly seed: number;

@@ -1,8 +1,8 @@
 // Minimizes the faults of a failing run by delta debugging (Zeller and Hildebrandt, 2002). Removes halves of the list first, then smaller
 // pieces. If the same check still fails, the removed faults were not needed.
 
+import { simulateWithLog } from './checks/real-log.ts';
 import { drawPlan } from './plan.ts';
-import { simulateWithLog } from './real-log.ts';
 import type { Failure, Outcome, SimulationOptions } from './run.ts';
 
 export interface Shrunk {

@@ -2,12 +2,12 @@
 // value ends with a CRC-32 over its key and its bytes (LOG-2). Only a block's body is stored unchanged, with its CRC in the header record.
 
 import { type Bytes, concat } from '../crypto/bytes.ts';
+import { crc32 } from '../crypto/crc32.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
 import { asHash, asHeight, asView, type Hash, type Height, type View } from '../protocol/base/types.ts';
 import { decodeHeader, HEADER_BYTES } from '../protocol/chain/block.ts';
 import { contiguousFrom, type Extent } from '../protocol/chain/gaps.ts';
-import { crc32 } from './checksum.ts';
 import { StorageError } from './errors.ts';
 
 /** Written into the meta record; a reader refuses every other one. 2: bodies come first; 3: and by their own hash; 4: or in files (bulk.ts); 5: the log tree. */

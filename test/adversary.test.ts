@@ -8,9 +8,9 @@ import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { asWallTime } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
-import { SimClient } from '../sim/clients.ts';
-import { type Cluster, calm } from '../sim/cluster.ts';
-import { spoilt } from '../sim/rivals.ts';
+import { spoilt } from '../sim/faults/rivals.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { type Cluster, calm } from '../sim/world/cluster.ts';
 import {
   begin,
   boundsOf,

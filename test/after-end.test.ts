@@ -5,9 +5,9 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { ChainFileWriter } from '../cli/audit/chain-file.ts';
 import { native } from '../crypto/native.ts';
-import { ChainFileWriter } from '../daemon/cli/chain-file.ts';
-import { encodeEpochsFile } from '../daemon/proofs/epochs-file.ts';
+import { encodeEpochsFile } from '../inspect/proofs/epochs-file.ts';
 import { type Certificate, voteSigningBytes } from '../protocol/base/certificate.ts';
 import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import { type Block, blockHash, encodeHeader } from '../protocol/chain/block.ts';

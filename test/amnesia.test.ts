@@ -5,12 +5,12 @@
 // Suite: long, 50 s.
 
 import t from 'tap';
-import { decodeSignState, encodeSignState, firstState } from '../keys/sign-state.ts';
+import { decodeSignState, encodeSignState, firstState } from '../keys/guard/sign-state.ts';
 import { asEpoch, asHeight, asView } from '../protocol/base/types.ts';
 import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster, calm, type Tamper } from '../sim/cluster.ts';
-import { SimDisk } from '../sim/disk.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster, calm, type Tamper } from '../sim/world/cluster.ts';
+import { SimDisk } from '../sim/world/disk.ts';
 import { rollBack, snapshot, type Witness, wipe, witness } from './support/readmission.ts';
 import { heard, join, proposal, Solo, vote } from './support/solo.ts';
 import { load } from './support/torment.ts';

@@ -4,7 +4,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { native } from '../crypto/native.ts';
-import { Backfill } from '../daemon/epochs/backfill.ts';
+import { Backfill } from '../daemon/node/backfill.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { asHeight } from '../protocol/base/types.ts';
 import { Observer } from '../protocol/engine/observer.ts';

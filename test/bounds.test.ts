@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { defaultOptions } from '../daemon/transport/options.ts';
-import { beginEpoch, firstState, fits } from '../keys/sign-state.ts';
+import { beginEpoch, firstState, fits } from '../keys/guard/sign-state.ts';
 import { GUARDED_HEIGHTS_MAX, HORIZON_MAX, horizonAbove, WINDOW_MAX } from '../protocol/base/bounds.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
 import {

@@ -2,9 +2,9 @@
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';
+import { Chart } from '../cli/sim/chart.ts';
+import { explainProtocol } from '../cli/sim/explain.ts';
 import { projectPath } from '../daemon/own-files.ts';
-import { Chart } from '../daemon/sim/chart.ts';
-import { explainProtocol } from '../daemon/sim/explain.ts';
 import { type Protocol, protocols } from '../protocol/base/modes.ts';
 import { synod } from './support/program.ts';
 

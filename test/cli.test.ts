@@ -16,11 +16,11 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
+import { ChainFileWriter, readChainFile } from '../cli/audit/chain-file.ts';
+import { bitcoinMerkleRoot, displayed, parseBitcoinBlock } from '../cli/try/demo/bitcoin.ts';
 import { concat } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { ChainFileWriter, readChainFile } from '../daemon/cli/chain-file.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis } from '../daemon/config.ts';
-import { bitcoinMerkleRoot, displayed, parseBitcoinBlock } from '../daemon/demo/bitcoin.ts';
 import { projectPath } from '../daemon/own-files.ts';
 import { asMillis } from '../protocol/base/types.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';

@@ -2,10 +2,10 @@
 // Receipts and streams cross epochs too.
 
 import t from 'tap';
-import { fetchCheckpoint } from '../client/checkpoint.ts';
-import { learnEpochs } from '../client/epochs.ts';
 import { type Client, ClientError, connect, verifyReceiptFile } from '../client/index.ts';
-import { openWebSocket } from '../client/socket.ts';
+import { fetchCheckpoint } from '../client/net/checkpoint.ts';
+import { learnEpochs } from '../client/net/epochs.ts';
+import { openWebSocket } from '../client/net/socket.ts';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { clientSigner } from '../keys/client-key.ts';

@@ -3,8 +3,8 @@
 
 import t from 'tap';
 import { BundleReceipt, ClientError, connect, Receipt, verifyReceiptFile } from '../client/index.ts';
-import { Outbox } from '../client/outbox.ts';
-import { FileStorage } from '../client/outbox-file.ts';
+import { Outbox } from '../client/submit/outbox.ts';
+import { FileStorage } from '../client/submit/outbox-file.ts';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';

@@ -6,7 +6,7 @@ import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t from 'tap';
-import { freePortRange } from '../daemon/cli/ports.ts';
+import { freePortRange } from '../cli/shared/ports.ts';
 import { EpochNet } from './support/epoch-net.ts';
 import { Program } from './support/program.ts';
 import { testdir } from './support/testdir.ts';

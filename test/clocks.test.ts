@@ -7,9 +7,9 @@ import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import { asMillis, asReplicaId, asWallTime } from '../protocol/base/types.ts';
 import { blockClock, type Clocks, clockOffset, explainClock, timeProblem } from '../protocol/engine/wall-clock.ts';
 import { asVerified } from '../protocol/wire/replica-messages.ts';
-import type { SimClient } from '../sim/clients.ts';
-import type { Cluster } from '../sim/cluster.ts';
-import { Operators } from '../sim/operators.ts';
+import type { SimClient } from '../sim/users/clients.ts';
+import { Operators } from '../sim/users/operators.ts';
+import type { Cluster } from '../sim/world/cluster.ts';
 import { begin, between, boundsOf, clientOf, everywhere, orders, text } from './support/cluster-world.ts';
 import { parameters } from './support/wire-fixtures.ts';
 

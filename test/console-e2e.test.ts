@@ -2,7 +2,7 @@
 // Suite: long, 30 s.
 
 import t from 'tap';
-import type { Picture, Update } from '../daemon/console/feed.ts';
+import type { Picture, Update } from '../inspect/reports/feed.ts';
 import { EpochNet } from './support/epoch-net.ts';
 import { described } from './support/openapi.ts';
 import { Program } from './support/program.ts';

@@ -4,10 +4,10 @@ import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { mainsOf, membersMin, protocols } from '../protocol/base/modes.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster, type ClusterOptions } from '../sim/cluster.ts';
-import { Operators } from '../sim/operators.ts';
-import type { CrashPoint } from '../sim/replica.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Operators } from '../sim/users/operators.ts';
+import { Cluster, type ClusterOptions } from '../sim/world/cluster.ts';
+import type { CrashPoint } from '../sim/world/replica.ts';
 import { text } from './support/cluster-world.ts';
 
 t.setTimeout(0);

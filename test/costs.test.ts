@@ -18,7 +18,7 @@ import {
 } from '../protocol/verify/verify.ts';
 import { decodePayload, encodePayload } from '../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
-import { SimClient } from '../sim/clients.ts';
+import { SimClient } from '../sim/users/clients.ts';
 import { adding, controlFor, EpochWorld, opened, rekey, replicaKey } from './support/epoch-world.ts';
 
 /** The native implementation, with a count of the signatures and keys that it was asked about. */

@@ -3,7 +3,7 @@
 import { crc32 } from 'node:zlib';
 import t, { type Test } from 'tap';
 import { type Bytes, concat } from '../crypto/bytes.ts';
-import { checkpointsMax, type HeightMarks, type Marks } from '../keys/marks.ts';
+import { checkpointsMax, type HeightMarks, type Marks } from '../keys/guard/marks.ts';
 import {
   contentBytesMax,
   decodeSignState,
@@ -12,9 +12,9 @@ import {
   fits,
   type SignState,
   withoutLog,
-} from '../keys/sign-state.ts';
-import { SlotFile } from '../keys/slot-file.ts';
-import { decodeFile, encodeSlot, FILE_BYTES, offsetOf } from '../keys/slots.ts';
+} from '../keys/guard/sign-state.ts';
+import { SlotFile } from '../keys/guard/slot-file.ts';
+import { decodeFile, encodeSlot, FILE_BYTES, offsetOf } from '../keys/guard/slots.ts';
 import { asHeight, asView } from '../protocol/base/types.ts';
 import { A, B, chainId, epoch, freshGuard, prepare, promise, secret, sign } from './support/guard-kit.ts';
 

@@ -24,9 +24,9 @@ import {
   encodeStoredBlock,
 } from '../protocol/wire/codec.ts';
 import type { CheckpointPlace, CheckpointVote, PbftPledge, Vote } from '../protocol/wire/replica-messages.ts';
-import { SimClient } from '../sim/clients.ts';
-import { SimDisk } from '../sim/disk.ts';
-import { settingOf } from '../sim/setting.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { SimDisk } from '../sim/world/disk.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import { epoch, other, said, signatureOf, small, text, viewChange } from './support/solo.ts';
 
 const { sha256 } = native;

@@ -2,10 +2,10 @@
 
 import t from 'tap';
 import { GuardRefusal } from '../keys/errors.ts';
-import { heightsMax } from '../keys/marks.ts';
-import type { PledgeLayouts } from '../keys/pledges.ts';
-import { firstState, isSealed, lockBytesMax, sealed, withoutLog } from '../keys/sign-state.ts';
-import { type PledgeBatch, type PledgePayload, VoteGuard } from '../keys/vote-guard.ts';
+import { heightsMax } from '../keys/guard/marks.ts';
+import type { PledgeLayouts } from '../keys/guard/pledges.ts';
+import { type PledgeBatch, type PledgePayload, VoteGuard } from '../keys/guard/rules.ts';
+import { firstState, isSealed, lockBytesMax, sealed, withoutLog } from '../keys/guard/sign-state.ts';
 import { InvariantViolation } from '../protocol/base/assert.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';

@@ -5,7 +5,7 @@ import { asHeight, asMillis, asView } from '../protocol/base/types.ts';
 import { Pace } from '../protocol/pbft/pace.ts';
 import type { State } from '../protocol/pbft/state.ts';
 import { timeoutOf } from '../protocol/pbft/timeouts.ts';
-import { SimClient } from '../sim/clients.ts';
+import { SimClient } from '../sim/users/clients.ts';
 import {
   asking,
   bundle,

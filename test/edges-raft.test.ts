@@ -10,7 +10,7 @@ import { EntryLog } from '../protocol/raft/log.ts';
 import { Progress } from '../protocol/raft/progress.ts';
 import { genesisOf } from '../protocol/verify/verify.ts';
 import { asVerified } from '../protocol/wire/replica-messages.ts';
-import { SimClient } from '../sim/clients.ts';
+import { SimClient } from '../sim/users/clients.ts';
 import { CrashSolo, chainOf, connected, disconnected, heard, type Step, status } from './support/crash-solo.ts';
 import { controlFor, rekey, start } from './support/epoch-world.ts';
 import { altered, epoch, other, small, T, text } from './support/solo.ts';

@@ -7,23 +7,23 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { ChainFileWriter } from '../cli/audit/chain-file.ts';
+import { planInWords, planOf } from '../cli/change/epoch-plan.ts';
+import { combineControls, inOrder, writeControlFile } from '../cli/shared/control-file.ts';
 import { concat, toHex } from '../crypto/bytes.ts';
 import { inclusionProof } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
-import { ChainFileWriter } from '../daemon/cli/chain-file.ts';
-import { combineControls, inOrder, writeControlFile } from '../daemon/cli/control-file.ts';
-import { planInWords, planOf } from '../daemon/cli/epoch-plan.ts';
-import { keepEpochs } from '../daemon/epochs/epochs.ts';
-import { addressesOf } from '../daemon/epochs/observe.ts';
+import { keepEpochs } from '../daemon/node/epoch-files.ts';
+import { addressesOf } from '../daemon/node/observer.ts';
+import { modulePath } from '../daemon/own-files.ts';
+import { decodeEpochsFile, encodeEpochsFile } from '../inspect/proofs/epochs-file.ts';
 import {
   decodeWitness,
   encodeProvenWitness,
   encodeWitness,
   readWitness,
   type WitnessRecord,
-} from '../daemon/evidence/witness-file.ts';
-import { modulePath } from '../daemon/own-files.ts';
-import { decodeEpochsFile, encodeEpochsFile } from '../daemon/proofs/epochs-file.ts';
+} from '../inspect/proofs/witness-file.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { operatorSigner, signJoin } from '../keys/operator-key.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../protocol/base/types.ts';
@@ -46,7 +46,7 @@ import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } 
 import { testdir } from './support/testdir.ts';
 
 t.setTimeout(0);
-const program = modulePath('daemon/main.ts');
+const program = modulePath('cli/main.ts');
 
 interface Run {
   readonly code: number | null;

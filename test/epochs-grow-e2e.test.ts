@@ -5,8 +5,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { fetchStatus } from '../cli/shared/replica-http.ts';
 import { connect } from '../client/index.ts';
-import { fetchStatus } from '../daemon/cli/replica-http.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import { EpochNet, GENESIS } from './support/epoch-net.ts';

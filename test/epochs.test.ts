@@ -41,7 +41,7 @@ import {
   verifyMessage,
 } from '../protocol/verify/verify.ts';
 import { encodePayload, LINKS_MAX } from '../protocol/wire/codec.ts';
-import { SimDisk } from '../sim/disk.ts';
+import { SimDisk } from '../sim/world/disk.ts';
 import {
   adding,
   controlFor,

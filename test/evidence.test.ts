@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import t from 'tap';
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { CurrentReplica } from '../daemon/epochs/current-replica.ts';
-import { collectWitness, EVIDENCE_LIMITS, EvidenceBook } from '../daemon/evidence/evidence.ts';
-import { decodeWitness, encodeWitness, readWitness } from '../daemon/evidence/witness-file.ts';
+import { CurrentReplica } from '../daemon/node/current-replica.ts';
+import { collectWitness, EVIDENCE_LIMITS, EvidenceBook } from '../daemon/replica/evidence-book.ts';
 import type { Replica } from '../daemon/replica/replica.ts';
+import { decodeWitness, encodeWitness, readWitness } from '../inspect/proofs/witness-file.ts';
 import { type Certificate, voteSigningBytes } from '../protocol/base/certificate.ts';
 import { encodeMsgpack, type WireValue } from '../protocol/base/msgpack.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
@@ -39,10 +39,10 @@ import type {
   Vote,
 } from '../protocol/wire/replica-messages.ts';
 import { asVerified } from '../protocol/wire/replica-messages.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster, calm } from '../sim/cluster.ts';
-import { Rivals } from '../sim/rivals.ts';
-import { settingOf } from '../sim/setting.ts';
+import { Rivals } from '../sim/faults/rivals.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster, calm } from '../sim/world/cluster.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import { EverythingSaid } from './support/said.ts';
 import { testdir } from './support/testdir.ts';
 import { load, torment } from './support/torment.ts';

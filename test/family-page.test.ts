@@ -7,8 +7,8 @@ import t from 'tap';
 import { projectPath } from '../daemon/own-files.ts';
 import { mainsOf, membersMin, type Protocol, protocols, quorumsOf } from '../protocol/base/modes.ts';
 import { fastQuorum } from '../protocol/base/quorum.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster, calm } from '../sim/cluster.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster, calm } from '../sim/world/cluster.ts';
 
 t.setTimeout(0);
 

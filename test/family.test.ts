@@ -15,7 +15,7 @@ import { testdir } from './support/testdir.ts';
 // Real processes are slow on a busy machine.
 t.setTimeout(0);
 
-const program = modulePath('daemon/main.ts');
+const program = modulePath('cli/main.ts');
 const run = promisify(execFile);
 
 interface Ran {

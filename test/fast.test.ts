@@ -7,9 +7,9 @@ import { crashQuorums, fastQuorum } from '../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
 import { FastPaxos } from '../protocol/paxos/fast.ts';
 import type { Bound, Report } from '../protocol/paxos/proposer.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
-import { settingOf } from '../sim/setting.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster } from '../sim/world/cluster.ts';
+import { settingOf } from '../sim/world/setting.ts';
 
 t.setTimeout(0);
 

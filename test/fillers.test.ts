@@ -2,9 +2,9 @@
 
 import t from 'tap';
 import { isFiller } from '../protocol/engine/filler.ts';
-import { Cluster } from '../sim/cluster.ts';
-import { fillWhileQuiet } from '../sim/fillers.ts';
-import { keyPair } from '../sim/signatures.ts';
+import { fillWhileQuiet } from '../sim/users/fillers.ts';
+import { Cluster } from '../sim/world/cluster.ts';
+import { keyPair } from '../sim/world/signatures.ts';
 import { wipe, witness } from './support/readmission.ts';
 import { load } from './support/torment.ts';
 

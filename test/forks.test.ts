@@ -1,4 +1,4 @@
-// More than f replicas collude (sim/conspiracy.ts), and the chain forks. Checks that honest keys stay consistent, and which members are
+// More than f replicas collude (sim/faults/conspiracy.ts), and the chain forks. Checks that honest keys stay consistent, and which members are
 // accused. Whole clusters in virtual time. SEEDS=200 runs more seeds, and SEED=n runs one.
 // Suite: long, 20 s.
 
@@ -14,10 +14,10 @@ import { decodeHardState } from '../protocol/pbft/hard-state.ts';
 import { Audit, type Branch, encodeEvidence, evidenceOf, verifyEvidence } from '../protocol/verify/verify.ts';
 import { decodePayload, isRefusal } from '../protocol/wire/codec.ts';
 import { asVerified, type NewView, type Verified } from '../protocol/wire/replica-messages.ts';
-import { Cluster } from '../sim/cluster.ts';
-import { Conspiracy } from '../sim/conspiracy.ts';
-import { SimReplica } from '../sim/replica.ts';
-import { standInCrypto } from '../sim/signatures.ts';
+import { Conspiracy } from '../sim/faults/conspiracy.ts';
+import { Cluster } from '../sim/world/cluster.ts';
+import { SimReplica } from '../sim/world/replica.ts';
+import { standInCrypto } from '../sim/world/signatures.ts';
 import { faultsOf } from './support/cluster-world.ts';
 import { saidByHonest } from './support/said.ts';
 import { load, torment } from './support/torment.ts';
@@ -26,7 +26,7 @@ t.setTimeout(0);
 
 const LIFE_MS = 4_000;
 
-/** The data that honest replicas keep for an audit (daemon/evidence/evidence.ts), across restarts. */
+/** The data that honest replicas keep for an audit (daemon/replica/evidence-book.ts), across restarts. */
 class Kept {
   readonly newViews: Verified<NewView>[] = [];
   /** By replica: what it decided, by height. */

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t from 'tap';
-import { freePortRange } from '../daemon/cli/ports.ts';
+import { freePortRange } from '../cli/shared/ports.ts';
 import { projectPath } from '../daemon/own-files.ts';
 import { namespaces } from './support/namespaces.ts';
 import { Program } from './support/program.ts';

@@ -8,10 +8,10 @@ import { asHeight, asReplicaId, asWallTime } from '../protocol/base/types.ts';
 import { encodeGrant, NO_END } from '../protocol/chain/grant.ts';
 import { BUCKET_SESSIONS_MAX, SessionTable } from '../protocol/engine/client-sessions.ts';
 import { fillerAt, isMemberFiller } from '../protocol/engine/filler.ts';
-import { SimClient } from '../sim/clients.ts';
-import type { Cluster } from '../sim/cluster.ts';
-import { fillWhileQuiet } from '../sim/fillers.ts';
-import { standInKey } from '../sim/signatures.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { fillWhileQuiet } from '../sim/users/fillers.ts';
+import type { Cluster } from '../sim/world/cluster.ts';
+import { standInKey } from '../sim/world/signatures.ts';
 import { begin, type Options, text } from './support/cluster-world.ts';
 import { EpochWorld, start } from './support/epoch-world.ts';
 

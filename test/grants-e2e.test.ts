@@ -4,9 +4,9 @@
 import { appendFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { writeKeyFile } from '../cli/shared/key-files.ts';
 import { toHex } from '../crypto/bytes.ts';
 import { Tokens } from '../daemon/access/tokens.ts';
-import { writeKeyFile } from '../daemon/cli/key-files.ts';
 import { dataPaths } from '../daemon/config.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { ChaosStage } from './support/chaos/stage.ts';

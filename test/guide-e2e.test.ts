@@ -9,9 +9,9 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t from 'tap';
+import { findNetwork } from '../cli/shared/network.ts';
+import { freePortRange } from '../cli/shared/ports.ts';
 import { certifiedQuery, chainIdOf, connect, provenValue, proveValue, UserKey } from '../client/index.ts';
-import { findNetwork } from '../daemon/cli/network.ts';
-import { freePortRange } from '../daemon/cli/ports.ts';
 import { projectPath } from '../daemon/own-files.ts';
 import { Program, synod } from './support/program.ts';
 

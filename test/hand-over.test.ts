@@ -6,8 +6,8 @@ import { native } from '../crypto/native.ts';
 import { mainsOf, membersMin, type Protocol } from '../protocol/base/modes.ts';
 import { asMillis } from '../protocol/base/types.ts';
 import { decodeStep, encodeStep } from '../protocol/recording/recording.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster } from '../sim/world/cluster.ts';
 import { text } from './support/cluster-world.ts';
 import { goesOnLeading, waitsForNobody } from './support/planted-hand-over.ts';
 

@@ -6,7 +6,7 @@ import { request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import t from 'tap';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
-import { Account } from '../daemon/budget/budget.ts';
+import { Account } from '../daemon/access/budget.ts';
 import { receiptsFit } from '../daemon/http/forms.ts';
 import { IdempotencyKeys } from '../daemon/http/idempotency.ts';
 import { problemCodes } from '../daemon/http/problem.ts';

@@ -8,8 +8,8 @@ import { basename, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t from 'tap';
-import { inspectKeyFile } from '../daemon/cli/key-files.ts';
-import { freePortRange } from '../daemon/cli/ports.ts';
+import { inspectKeyFile } from '../cli/shared/key-files.ts';
+import { freePortRange } from '../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../daemon/own-files.ts';
 import { ownControlGroup, plainDebian, whyNoRoot } from './support/debian.ts';
 

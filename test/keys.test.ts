@@ -15,13 +15,13 @@ import { moduleUrl } from '../daemon/own-files.ts';
 import { clientSigner } from '../keys/client-key.ts';
 import { GuardError, GuardRefusal } from '../keys/errors.ts';
 import { nameFirst } from '../keys/first-file.ts';
-import { openGuard } from '../keys/guard.ts';
+import { openGuard } from '../keys/guard/guard.ts';
+import { checkpointsMax, heightsMax } from '../keys/guard/marks.ts';
+import type { GuardState, PledgePayload, ProposalPlace } from '../keys/guard/rules.ts';
+import { contentBytesMax, decodeSignState, encodeSignState, lockBytesMax } from '../keys/guard/sign-state.ts';
+import { decodeFile, encodeSlot, FILE_BYTES, offsetOf, SLOT_BYTES } from '../keys/guard/slots.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { loadKey, saveKey } from '../keys/keystore.ts';
-import { checkpointsMax, heightsMax } from '../keys/marks.ts';
-import { contentBytesMax, decodeSignState, encodeSignState, lockBytesMax } from '../keys/sign-state.ts';
-import { decodeFile, encodeSlot, FILE_BYTES, offsetOf, SLOT_BYTES } from '../keys/slots.ts';
-import type { GuardState, PledgePayload, ProposalPlace } from '../keys/vote-guard.ts';
 import { voteSigningBytes } from '../protocol/base/certificate.ts';
 import { asEpoch, asHeight, asView, type Hash } from '../protocol/base/types.ts';
 import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
@@ -1331,7 +1331,7 @@ function runChild(code: string): Child {
 /** A process that opens the guard of a path and does something with it, then stays until it is killed. */
 function guardChild(path: string, code: string): Child {
   return runChild(`
-    const { openGuard } = await import(${url('keys/guard.ts')});
+    const { openGuard } = await import(${url('keys/guard/guard.ts')});
     const { SecretKey } = await import(${url('keys/keypair.ts')});
     const hash = (byte) => new Uint8Array(32).fill(byte);
     const log = { sequence: 0, hash: hash(0) };
@@ -1353,7 +1353,7 @@ t.test('GRD-16: one process per file, and a killed one leaves no lock behind', a
   t.equal(await holder.line(), 'open');
   await t.rejects(openGuard(optionsFor(path)), { code: 'guard-locked' });
   const rival = runChild(`
-    const { openGuard } = await import(${url('keys/guard.ts')});
+    const { openGuard } = await import(${url('keys/guard/guard.ts')});
     const { SecretKey } = await import(${url('keys/keypair.ts')});
     const secret = SecretKey.fromSeed(Buffer.from('${toHex(seed)}', 'hex'));
     const chainId = new Uint8Array(32).fill(0xc1);
@@ -1372,7 +1372,7 @@ t.test('GRD-16: without a lock there is no guard', async (t) => {
   const path = newPath();
   await (await freshGuard(path)).close();
   const child = runChild(`
-    const { openGuard } = await import(${url('keys/guard.ts')});
+    const { openGuard } = await import(${url('keys/guard/guard.ts')});
     const { SecretKey } = await import(${url('keys/keypair.ts')});
     const secret = SecretKey.fromSeed(Buffer.from('${toHex(seed)}', 'hex'));
     const chainId = new Uint8Array(32).fill(0xc1);

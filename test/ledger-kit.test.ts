@@ -4,11 +4,11 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import t from 'tap';
-import { MerkleMap, verifyMapProof } from '../client/merkle-map.ts';
-import { openSqlite } from '../client/sqlite.ts';
-import { State } from '../client/state.ts';
-import { readSigned } from '../client/user-transaction.ts';
-import { seeded } from '../daemon/app-check/blocks.ts';
+import { seeded } from '../cli/app/blocks.ts';
+import { MerkleMap, verifyMapProof } from '../client/ledger/merkle-map.ts';
+import { openSqlite } from '../client/ledger/sqlite.ts';
+import { State } from '../client/ledger/state.ts';
+import { readSigned } from '../client/ledger/user-transaction.ts';
 import Accounts from '../examples/accounts/ledger.ts';
 import { users } from '../examples/accounts/users.ts';
 import AuditLog from '../examples/audit-log/ledger.ts';

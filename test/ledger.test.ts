@@ -16,8 +16,8 @@ import { bucketOf, type ClientSession, SESSION_BUCKETS, sessionKey } from '../pr
 import { type Extension, Ledger, STATE_CHUNKS } from '../protocol/engine/ledger.ts';
 import { Tally, VoteBox } from '../protocol/engine/votes.ts';
 import { decodeStoredBlock, encodeBody, encodeStoredBlock, isRefusal } from '../protocol/wire/codec.ts';
-import { SimClient } from '../sim/clients.ts';
-import { settingOf } from '../sim/setting.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import { fc } from './support/property.ts';
 
 // These tests take seconds on an idle machine, but much longer beside a whole suite.

@@ -2,9 +2,9 @@
 // Suite: long.
 
 import t from 'tap';
-import type { Cluster } from '../sim/cluster.ts';
-import { type Faults, fair } from '../sim/network.ts';
-import { shirk } from '../sim/progress.ts';
+import { shirk } from '../sim/checks/progress.ts';
+import type { Cluster } from '../sim/world/cluster.ts';
+import { type Faults, fair } from '../sim/world/network.ts';
 import { begin, boundsOf, everywhere, orders, others, started, text, views } from './support/cluster-world.ts';
 import { heard, Solo, T, viewChange, vote } from './support/solo.ts';
 

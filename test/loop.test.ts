@@ -5,18 +5,18 @@
 import t, { type Test } from 'tap';
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { CurrentReplica } from '../daemon/epochs/current-replica.ts';
+import { CurrentReplica } from '../daemon/node/current-replica.ts';
 import type { Logger, Meter, PeerTransport } from '../daemon/ports.ts';
 import { Clock } from '../daemon/replica/clock.ts';
 import { frameInbox } from '../daemon/replica/frames.ts';
 import { Speaker } from '../daemon/replica/persist-then-send.ts';
 import { Replica } from '../daemon/replica/replica.ts';
 import { lanes } from '../daemon/transport/options.ts';
-import { diagnose } from '../daemon/why/diagnosis.ts';
+import { diagnose } from '../inspect/why/diagnosis.ts';
 import { GuardRefusal } from '../keys/errors.ts';
-import type { Guard } from '../keys/guard.ts';
+import type { Guard } from '../keys/guard/guard.ts';
+import type { GuardState, PledgeBatch, ProposalPlace } from '../keys/guard/rules.ts';
 import { type SimulationKey, simulationKey } from '../keys/simulation-key.ts';
-import type { GuardState, PledgeBatch, ProposalPlace } from '../keys/vote-guard.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
 import { LAZY_WRITE_MS_MAX } from '../loop/pending.ts';
 import { SHARE_LIMITS, SHARE_PRICES } from '../loop/shares.ts';
@@ -45,7 +45,7 @@ import type {
   ReplicaPledge,
   Status,
 } from '../protocol/wire/replica-messages.ts';
-import { settingOf } from '../sim/setting.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import { type LogStore, openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk, type WriteFate } from '../storage/memory.ts';
 import { altered, epoch, other, proposal, Solo, said, viewChange, vote } from './support/solo.ts';

@@ -3,11 +3,11 @@
 import { copyFile, readFile, rename, rm } from 'node:fs/promises';
 import t from 'tap';
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
-import { type Guard, openGuard } from '../keys/guard.ts';
-import { assertAtHome, homeFileOf } from '../keys/home.ts';
-import { contentBytesMax } from '../keys/sign-state.ts';
-import { createQuarantined, giveUpLog, inspectSignState, undoQuarantine } from '../keys/sign-state-file.ts';
-import { decodeFile } from '../keys/slots.ts';
+import { type Guard, openGuard } from '../keys/guard/guard.ts';
+import { assertAtHome, homeFileOf } from '../keys/guard/home.ts';
+import { contentBytesMax } from '../keys/guard/sign-state.ts';
+import { createQuarantined, giveUpLog, inspectSignState, undoQuarantine } from '../keys/guard/sign-state-file.ts';
+import { decodeFile } from '../keys/guard/slots.ts';
 import { asEpoch, asHeight, asView, type Hash } from '../protocol/base/types.ts';
 import { frameSigningBytes } from '../protocol/wire/frame.ts';
 import {

@@ -1,4 +1,4 @@
-// Each condition of sim/model-checks.ts refuses a history that breaks it, and accepts the nearest one that does not.
+// Each condition of sim/checks/model-checks.ts refuses a history that breaks it, and accepts the nearest one that does not.
 // The same check catches bugs in the real core, here and in support/planted.ts.
 
 import t from 'tap';
@@ -10,10 +10,10 @@ import type { EpochEnd } from '../protocol/core.ts';
 import { Ledger } from '../protocol/engine/ledger.ts';
 import { genesisEpoch } from '../protocol/epoch/document.ts';
 import type { State } from '../protocol/pbft/state.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
-import { ModelChecks } from '../sim/model-checks.ts';
-import { SimReplica } from '../sim/replica.ts';
+import { ModelChecks } from '../sim/checks/model-checks.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster } from '../sim/world/cluster.ts';
+import { SimReplica } from '../sim/world/replica.ts';
 import { Wrong } from './support/planted.ts';
 
 const document = genesisEpoch(native.sha256, new Cluster({ parameters: { window: 1 } }).genesis);

@@ -2,8 +2,8 @@
 
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
-import { checkSync } from '../daemon/cli/doctor/host.ts';
-import { checkClock, checkVersions } from '../daemon/cli/doctor/peers.ts';
+import { checkSync } from '../cli/node/doctor/host.ts';
+import { checkClock, checkVersions } from '../cli/node/doctor/peers.ts';
 import { FORGET_MS, markOf, Processes } from '../daemon/transport/processes.ts';
 import { ownBuild } from '../daemon/version.ts';
 import { Node, one, zero } from './support/transport-world.ts';

@@ -18,7 +18,7 @@ import {
   kindNumbers,
 } from '../protocol/wire/codec.ts';
 import { isKindOf } from '../protocol/wire/kinds.ts';
-import { calm } from '../sim/cluster.ts';
+import { calm } from '../sim/world/cluster.ts';
 import { begin, culprits, everywhere, orders, retained, text } from './support/cluster-world.ts';
 import { fieldsOf, mutantsOf } from './support/mutants.ts';
 import { wipe } from './support/readmission.ts';

@@ -4,10 +4,10 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { serialize } from 'node:v8';
 import t from 'tap';
-import { FileStorage } from '../client/outbox-file.ts';
+import { FileStorage } from '../client/submit/outbox-file.ts';
+import { modulePath } from '../daemon/own-files.ts';
 import { cluster, codeOf, genesis, mine, range, seed } from './support/fake-replicas.ts';
 import { testdir } from './support/testdir.ts';
 import { members, sha256 } from './support/wire-fixtures.ts';
@@ -19,7 +19,7 @@ t.test('[SES-9] outbox: kills, torn records, expiry and rival processes', async 
   const path = `${testdir(t)}/outbox`;
   const addresses = replicas.map(({ url }, i) => ({ name: members[i]!.name, url }));
   const request = { genesis, key: seed, replicas: addresses, options: { validBlocks: 5 } };
-  const program = fileURLToPath(new URL('./support/outbox-process.js', import.meta.url));
+  const program = modulePath('test/support/outbox-process.ts');
   const run = (round: number, killAt = -1) =>
     once(
       spawn(process.execPath, [program, serialize({ request, path, round, killAt }).toString('hex')], {

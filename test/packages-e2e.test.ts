@@ -11,8 +11,8 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { buildSync } from 'esbuild';
 import t from 'tap';
+import { findNetwork } from '../cli/shared/network.ts';
 import { type ConnectRequest, connect } from '../client/index.ts';
-import { findNetwork } from '../daemon/cli/network.ts';
 import { modulePath, projectPath } from '../daemon/own-files.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { saveKey } from '../keys/keystore.ts';
@@ -83,7 +83,7 @@ const options = { connectTimeoutMs: 120_000 };
 t.test('synod-client needs no native module, no daemon and no types of Node', async (t) => {
   const files = readdirSync(join(root, 'synod-client'), { recursive: true, encoding: 'utf8' });
   t.strictSame(
-    files.filter((file) => /\.node$|synod-client\/dist\/(daemon|storage|sim|test)/.test(file)),
+    files.filter((file) => /\.node$|synod-client\/dist\/(cli|daemon|storage|sim|test)\//.test(file)),
     [],
   );
   writeFileSync(
@@ -175,6 +175,6 @@ t.test('in Chromium the client submits, follows and verifies, and the simulator 
     return seen;
   })()`);
   t.strictSame(seen, [42, 42, 'receipt-invalid']);
-  await page.addScriptTag({ content: bundle('./sim/cluster.ts', projectPath('.')) });
+  await page.addScriptTag({ content: bundle('./sim/world/cluster.ts', projectPath('.')) });
   t.equal(await page.evaluate('typeof synod.Cluster'), 'function');
 });

@@ -7,7 +7,7 @@ import { gzipSync } from 'node:zlib';
 import axe from 'axe-core';
 import type { Response as Download } from 'playwright-core';
 import t from 'tap';
-import type { Picture, Update } from '../daemon/console/feed.ts';
+import type { Picture, Update } from '../inspect/reports/feed.ts';
 import { launchBrowser } from './support/browser.ts';
 import { EpochNet } from './support/epoch-net.ts';
 import { testdir } from './support/testdir.ts';

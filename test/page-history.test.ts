@@ -1,7 +1,7 @@
 // The console's memory of a live network.
 
 import t from 'tap';
-import type { Entry, Picture } from '../daemon/console/feed.ts';
+import type { Entry, Picture } from '../inspect/reports/feed.ts';
 import { advance, type History, MARKS_MAX, TURNS_MAX, timelineOf } from '../page/console/history.ts';
 
 const picture = {

@@ -2,11 +2,11 @@
 
 import t from 'tap';
 import { native } from '../crypto/native.ts';
-import { Passage } from '../daemon/epochs/passage.ts';
+import { Passage } from '../daemon/node/passage.ts';
 import { LOOP_LIMITS } from '../loop/limits.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
-import { SimClient } from '../sim/clients.ts';
-import { keyPair } from '../sim/signatures.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { keyPair } from '../sim/world/signatures.ts';
 import { text } from './support/cluster-world.ts';
 import { EpochWorld } from './support/epoch-world.ts';
 

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import t from 'tap';
 import { equalBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { openGuard } from '../keys/guard.ts';
+import { openGuard } from '../keys/guard/guard.ts';
+import { floorLagMax } from '../keys/guard/rules.ts';
 import { SecretKey } from '../keys/keypair.ts';
-import { floorLagMax } from '../keys/vote-guard.ts';
 import { decidedSigningBytes } from '../protocol/base/certificate.ts';
 import { crashQuorums } from '../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime, type ReplicaId } from '../protocol/base/types.ts';
@@ -22,10 +22,10 @@ import { boundsOf, Proposer } from '../protocol/paxos/proposer.ts';
 import { firstSpan, openFrame, verifyCertificate } from '../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload, isRefusal } from '../protocol/wire/codec.ts';
 import type { PaxosPledge, PaxosPromise, ReplicaMessage } from '../protocol/wire/replica-messages.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster, calm } from '../sim/cluster.ts';
 import { simulate } from '../sim/run.ts';
-import { settingOf } from '../sim/setting.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster, calm } from '../sim/world/cluster.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import { testdir } from './support/testdir.ts';
 
 // These tests take seconds on an idle machine, but much longer beside a whole suite.

@@ -8,9 +8,10 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import axe from 'axe-core';
 import t from 'tap';
-import { play } from '../sim/play.ts';
-import { sceneOf } from '../sim/scenes.ts';
-import { scriptText } from '../sim/script.ts';
+import { projectPath } from '../daemon/own-files.ts';
+import { play } from '../sim/play/play.ts';
+import { sceneOf } from '../sim/play/scenes.ts';
+import { scriptText } from '../sim/play/script.ts';
 import { launchBrowser } from './support/browser.ts';
 import { synod } from './support/program.ts';
 import { testdir } from './support/testdir.ts';
@@ -28,7 +29,7 @@ t.setTimeout(600_000);
 t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
   const server = createServer(async ({ url = '' }, response) => {
     const [, name, type = ''] = /^\/any\/path\/([\w-]+\.(\w+))$/.exec(url) ?? [];
-    const body = await readFile(new URL(`../www/${name}`, import.meta.url)).catch(() => null);
+    const body = await readFile(projectPath(`dist/www/${name}`)).catch(() => null);
     response.setHeader('content-security-policy', "default-src 'self'; require-trusted-types-for 'script'");
     response.writeHead(body ? 200 : 404, { 'content-type': TYPES[type] ?? 'text/plain' }).end(body);
   }).listen(0, '127.0.0.1');

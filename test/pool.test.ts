@@ -9,7 +9,7 @@ import { type Extension, Ledger } from '../protocol/engine/ledger.ts';
 import { Pool } from '../protocol/engine/pool.ts';
 import { POOL_LIMITS } from '../protocol/engine/pool-limits.ts';
 import { encodeBundlePayload } from '../protocol/wire/codec.ts';
-import { settingOf } from '../sim/setting.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import { fc } from './support/property.ts';
 
 // These tests take seconds on an idle machine, but much longer beside a whole suite.

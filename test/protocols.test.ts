@@ -8,9 +8,9 @@ import { asEpoch } from '../protocol/base/types.ts';
 import { signersOf } from '../protocol/verify/epoch-chain.ts';
 import { ChainVerifier, EpochChain } from '../protocol/verify/verify.ts';
 import { decodeCertificate, decodeStoredBlock, isRefusal } from '../protocol/wire/codec.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
-import { Operators } from '../sim/operators.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Operators } from '../sim/users/operators.ts';
+import { Cluster } from '../sim/world/cluster.ts';
 
 t.setTimeout(0);
 

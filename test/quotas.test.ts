@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import t from 'tap';
 import { compareBytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { BlockBudget, DiskWatch } from '../daemon/services/disk.ts';
-import { actionWords, headline, speechOf } from '../daemon/why/words.ts';
+import { BlockBudget, DiskWatch } from '../daemon/node/disk.ts';
+import { actionWords, headline, speechOf } from '../inspect/why/words.ts';
 import { LayoutReader } from '../protocol/base/layout.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import { asHeight, asReplicaId, asWallTime } from '../protocol/base/types.ts';
@@ -22,11 +22,11 @@ import {
   validBlocksMax,
 } from '../protocol/engine/client-sessions.ts';
 import { Ledger } from '../protocol/engine/ledger.ts';
-import { SimClient } from '../sim/clients.ts';
-import type { Cluster } from '../sim/cluster.ts';
-import { Operators } from '../sim/operators.ts';
 import { Dice } from '../sim/random.ts';
-import { standInKey } from '../sim/signatures.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Operators } from '../sim/users/operators.ts';
+import type { Cluster } from '../sim/world/cluster.ts';
+import { standInKey } from '../sim/world/signatures.ts';
 import { keys, seal, unseal } from '../storage/layout.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { MemoryDisk } from '../storage/memory.ts';

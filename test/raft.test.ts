@@ -15,11 +15,11 @@ import { EntryLog, isUpToDate } from '../protocol/raft/log.ts';
 import { Raft } from '../protocol/raft/raft.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';
 import { asVerified, type ReplicaMessage, type ReplicaPledge } from '../protocol/wire/replica-messages.ts';
-import { CheckFailure } from '../sim/checks.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
+import { CheckFailure } from '../sim/checks/checks.ts';
 import { simulate } from '../sim/run.ts';
-import { settingOf } from '../sim/setting.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster } from '../sim/world/cluster.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import { anyLogIsUpToDate, everythingMatches } from './support/planted-raft.ts';
 
 // These tests take seconds on an idle machine, but much longer beside a whole suite.

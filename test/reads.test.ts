@@ -10,11 +10,11 @@ import { countedMs, Lease } from '../protocol/crash/lease.ts';
 import { READS_PENDING_MAX } from '../protocol/crash/reads.ts';
 import { decodeEpoch, encodeEpoch, epochDocument, genesisEpoch } from '../protocol/epoch/document.ts';
 import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
-import { CheckFailure } from '../sim/checks.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
-import { Linearizability } from '../sim/linearizability.ts';
-import { settingOf } from '../sim/setting.ts';
+import { CheckFailure } from '../sim/checks/checks.ts';
+import { Linearizability } from '../sim/checks/linearizability.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster } from '../sim/world/cluster.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import { world } from './support/gateway-world.ts';
 import { PLANTED_LEASES } from './support/planted-reads.ts';
 

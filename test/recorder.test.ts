@@ -1,4 +1,4 @@
-// The flight recorder (daemon/recorder/) and `synod replay`: the ring and its bounds, disks that fill and fail, files that are torn, damaged or
+// The flight recorder (daemon/replica/recorder.ts) and `synod replay`: the ring and its bounds, disks that fill and fail, files that are torn, damaged or
 // changed, and a real replica under load that is killed.
 // Suite: long, 60 s.
 
@@ -6,8 +6,17 @@ import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { concat, equalBytes, toHex } from '../crypto/bytes.ts';
+import { crc32 } from '../crypto/crc32.ts';
 import { native } from '../crypto/native.ts';
 import { loadConfig } from '../daemon/config.ts';
+import {
+  filesMaxOf,
+  RECORDER_LIMITS,
+  Recorder,
+  type RecorderOptions,
+  segmentBytesOf,
+} from '../daemon/replica/recorder.ts';
+import { folderAt, type SegmentFolder, segmentName } from '../daemon/replica/segment-files.ts';
 import {
   encodeEnd,
   encodeHead,
@@ -20,15 +29,7 @@ import {
   type SegmentHead,
   STEPS_MAX,
   type StepRecord,
-} from '../daemon/recorder/format.ts';
-import {
-  filesMaxOf,
-  RECORDER_LIMITS,
-  Recorder,
-  type RecorderOptions,
-  segmentBytesOf,
-} from '../daemon/recorder/recorder.ts';
-import { folderAt, type SegmentFolder, segmentName } from '../daemon/recorder/segment-files.ts';
+} from '../inspect/replay/format.ts';
 import { LayoutWriter } from '../protocol/base/layout.ts';
 import { encodeMsgpack } from '../protocol/base/msgpack.ts';
 import { asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
@@ -37,8 +38,7 @@ import { decodeStep, encodeStep } from '../protocol/recording/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../protocol/recording/snapshot.ts';
 import { SNAPSHOT_VERSION } from '../protocol/recording/snapshot-writer.ts';
 import { randomFrom } from '../sim/random.ts';
-import { settingOf } from '../sim/setting.ts';
-import { crc32 } from '../storage/checksum.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import { Submitter } from './support/chaos/load.ts';
 import { ChaosStage, pause } from './support/chaos/stage.ts';
 import { type Run, synod } from './support/program.ts';

@@ -2,16 +2,16 @@
 
 import { join } from 'node:path';
 import t from 'tap';
+import { certifiedIn } from '../cli/change/memory-file.ts';
+import { planRecovery } from '../cli/change/recovery-plan.ts';
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { certifiedIn } from '../daemon/cli/memory-file.ts';
-import { planRecovery } from '../daemon/cli/recovery-plan.ts';
-import { writeEpochs } from '../daemon/epochs/epochs.ts';
-import { openOwnLog } from '../daemon/epochs/own-log.ts';
 import { ReceiptMaker } from '../daemon/gateway/block-source.ts';
 import { transactionReceipts } from '../daemon/http/forms.ts';
-import { openGuard } from '../keys/guard.ts';
-import { sealEpoch } from '../keys/sign-state-file.ts';
+import { writeEpochs } from '../daemon/node/epoch-files.ts';
+import { openOwnLog } from '../daemon/node/own-log.ts';
+import { openGuard } from '../keys/guard/guard.ts';
+import { sealEpoch } from '../keys/guard/sign-state-file.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
 import { asEpoch, asHeight, asView, type Hash, type Height } from '../protocol/base/types.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
@@ -30,8 +30,8 @@ import {
 } from '../protocol/verify/verify.ts';
 import type { BundleReceipt } from '../protocol/wire/client-messages.ts';
 import { bodyOf, encodeCertificate } from '../protocol/wire/codec.ts';
-import { Cluster } from '../sim/cluster.ts';
-import { standInCrypto } from '../sim/signatures.ts';
+import { Cluster } from '../sim/world/cluster.ts';
+import { standInCrypto } from '../sim/world/signatures.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { openStore } from '../storage/open.ts';
 import { controlFor, type Draft, EpochWorld, opened, rekey, sha256 } from './support/epoch-world.ts';

@@ -5,14 +5,14 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { learnEpochs } from '../client/epochs.ts';
 import { connect } from '../client/index.ts';
-import { openWebSocket } from '../client/socket.ts';
+import { learnEpochs } from '../client/net/epochs.ts';
+import { openWebSocket } from '../client/net/socket.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { loadConfig } from '../daemon/config.ts';
-import { EpochScout } from '../daemon/epochs/epoch-scout.ts';
-import { observe } from '../daemon/epochs/observe.ts';
+import { EpochScout } from '../daemon/node/epoch-scout.ts';
+import { observe } from '../daemon/node/observer.ts';
 import { clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { saveKey } from '../keys/keystore.ts';

@@ -3,14 +3,14 @@
 
 import t from 'tap';
 import { equalBytes } from '../crypto/bytes.ts';
-import { certificateIn } from '../keys/recovery.ts';
+import { certificateIn } from '../keys/guard/recovery.ts';
 import { isLater } from '../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import { asMillis, asReplicaId } from '../protocol/base/types.ts';
 import type { Input } from '../protocol/core.ts';
 import { Outbox } from '../protocol/engine/outbox.ts';
-import { SimClient } from '../sim/clients.ts';
-import { type Cluster, calm } from '../sim/cluster.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { type Cluster, calm } from '../sim/world/cluster.ts';
 import { begin, between, everywhere, orders, started, text, views } from './support/cluster-world.ts';
 
 // These tests take seconds on an idle machine, but much longer beside a whole suite.

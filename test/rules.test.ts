@@ -13,8 +13,8 @@ import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { type Extension, Ledger } from '../protocol/engine/ledger.ts';
 import { encodePayload, LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { CheckpointVote, PbftMessage, PrePrepare, Status, ViewChange } from '../protocol/wire/replica-messages.ts';
-import { SimClient } from '../sim/clients.ts';
-import { SimDisk } from '../sim/disk.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { SimDisk } from '../sim/world/disk.ts';
 import {
   altered,
   codes,

@@ -8,7 +8,7 @@ import { availableParallelism } from 'node:os';
 import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Parser, type Result } from 'tap-parser';
-import { PORTS } from '../daemon/cli/ports.ts';
+import { PORTS } from '../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../daemon/own-files.ts';
 import { readMarks, type TestFile } from './support/suite.ts';
 

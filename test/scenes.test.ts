@@ -4,10 +4,10 @@
 import t, { type Test } from 'tap';
 import { frameAt, safetyOf, verdictOf } from '../page/playground/reading.ts';
 import { protocols } from '../protocol/base/modes.ts';
-import { play, type Run } from '../sim/play.ts';
+import { play, type Run } from '../sim/play/play.ts';
+import { canRun, SCENE_NAMES, type SceneName, sceneOf } from '../sim/play/scenes.ts';
+import { type Act, act } from '../sim/play/script.ts';
 import { Dice } from '../sim/random.ts';
-import { canRun, SCENE_NAMES, type SceneName, sceneOf } from '../sim/scenes.ts';
-import { type Act, act } from '../sim/script.ts';
 
 t.setTimeout(600_000);
 

@@ -4,9 +4,9 @@ import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { GUIDE, type Step } from '../page/playground/guide.ts';
 import { frameAt } from '../page/playground/reading.ts';
-import { play } from '../sim/play.ts';
-import { sceneOf } from '../sim/scenes.ts';
-import { act, parseScript, scriptText } from '../sim/script.ts';
+import { play } from '../sim/play/play.ts';
+import { sceneOf } from '../sim/play/scenes.ts';
+import { act, parseScript, scriptText } from '../sim/play/script.ts';
 
 const { script } = sceneOf('dies', 'raft');
 

@@ -3,9 +3,9 @@
 
 import t from 'tap';
 import { protocols } from '../protocol/base/modes.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
 import { simulate } from '../sim/run.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster } from '../sim/world/cluster.ts';
 
 t.setTimeout(0);
 

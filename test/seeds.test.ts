@@ -4,8 +4,8 @@
 
 import { availableParallelism } from 'node:os';
 import t from 'tap';
+import { askAll, simulateAll } from '../cli/sim/workers.ts';
 import { moduleUrl } from '../daemon/own-files.ts';
-import { askAll, simulateAll } from '../daemon/sim/workers.ts';
 import { protocols } from '../protocol/base/modes.ts';
 import type { Outcome, SimulationOptions } from '../sim/run.ts';
 import { Tally } from '../sim/tally.ts';

@@ -19,8 +19,8 @@ import type { Input } from '../protocol/core.ts';
 import { firstSpan, genesisEpoch, openFrame, signingBytes } from '../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload } from '../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
-import { SimClient } from '../sim/clients.ts';
-import { settingOf } from '../sim/setting.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import { altered, epoch, other, proposal, Solo, said, text, viewChange, vote } from './support/solo.ts';
 
 t.setTimeout(0);

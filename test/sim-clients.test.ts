@@ -3,10 +3,10 @@
 import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
-import { PatientClient, type Service } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
 import { Dice } from '../sim/random.ts';
-import { standInKey } from '../sim/signatures.ts';
+import { PatientClient, type Service } from '../sim/users/clients.ts';
+import { Cluster } from '../sim/world/cluster.ts';
+import { standInKey } from '../sim/world/signatures.ts';
 
 t.test('SES-3: a client whose session the chain has forgotten begins another one', async (t) => {
   let height = 0;

@@ -15,19 +15,19 @@ import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../protocol/base/types.ts';
 import type { Decided } from '../protocol/core.ts';
 import { EpochChain, firstSpan } from '../protocol/verify/verify.ts';
-import { CHECKS, CheckFailure, type CheckName } from '../sim/checks.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster, type ClusterOptions, calm } from '../sim/cluster.ts';
-import { brokenForEver } from '../sim/faults.ts';
-import { fair } from '../sim/network.ts';
-import { tryOldKeys } from '../sim/old-keys.ts';
-import { Operators } from '../sim/operators.ts';
+import { CHECKS, CheckFailure, type CheckName } from '../sim/checks/checks.ts';
+import { holdProgress } from '../sim/checks/progress.ts';
+import { simulateWithLog } from '../sim/checks/real-log.ts';
+import { brokenForEver } from '../sim/faults/faults.ts';
+import { tryOldKeys } from '../sim/faults/old-keys.ts';
 import { drawPlan } from '../sim/plan.ts';
-import { holdProgress } from '../sim/progress.ts';
-import { simulateWithLog } from '../sim/real-log.ts';
 import { type SimulationOptions, simulate } from '../sim/run.ts';
 import { shrink } from '../sim/shrink.ts';
-import { keyPair, standInCrypto, standInKey } from '../sim/signatures.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Operators } from '../sim/users/operators.ts';
+import { Cluster, type ClusterOptions, calm } from '../sim/world/cluster.ts';
+import { fair } from '../sim/world/network.ts';
+import { keyPair, standInCrypto, standInKey } from '../sim/world/signatures.ts';
 import { openLogStore } from '../storage/log-store.ts';
 import { BoundFromNothing, caughtAt, PLANTED, patched, simulateWith } from './support/planted.ts';
 import { program, type Run, synod } from './support/program.ts';
@@ -63,7 +63,9 @@ t.test('nothing in sim/ depends on the machine', async (t) => {
   const folder = projectPath('sim/');
   const asks =
     /\bDate\b|Math\.random\(|\bperformance\b|\bprocess\.\w|\bset(Timeout|Immediate|Interval)\b|randomBytes|node:(os|fs|net|child_process)/;
-  for (const file of readdirSync(folder)) {
+  for (const file of readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((path) =>
+    path.endsWith('.ts'),
+  )) {
     const lines = readFileSync(join(folder, file), 'utf8')
       .split('\n')
       .filter((line) => !line.trimStart().startsWith('//') && !line.trimStart().startsWith('*'));

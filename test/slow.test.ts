@@ -11,11 +11,11 @@ import { asMillis, asReplicaId } from '../protocol/base/types.ts';
 import type { GenesisDocument } from '../protocol/chain/genesis.ts';
 import { Stalls } from '../protocol/engine/stalls.ts';
 import { Pace } from '../protocol/pbft/pace.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
-import { Dawdler, type Dawdling } from '../sim/dawdler.ts';
-import { fair } from '../sim/network.ts';
+import { Dawdler, type Dawdling } from '../sim/faults/dawdler.ts';
 import { Dice } from '../sim/random.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster } from '../sim/world/cluster.ts';
+import { fair } from '../sim/world/network.ts';
 import { heard, Solo, T, viewChange } from './support/solo.ts';
 
 // Takes much longer when the whole suite runs in parallel.

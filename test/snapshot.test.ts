@@ -20,12 +20,12 @@ import { Pbft } from '../protocol/pbft/pbft.ts';
 import { decodeStep, digestOf, encodeStep } from '../protocol/recording/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../protocol/recording/snapshot.ts';
 import { SNAPSHOT_VERSION } from '../protocol/recording/snapshot-writer.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
-import { Dawdler } from '../sim/dawdler.ts';
-import { Operators } from '../sim/operators.ts';
+import { Dawdler } from '../sim/faults/dawdler.ts';
 import { randomFrom } from '../sim/random.ts';
 import { simulate } from '../sim/run.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Operators } from '../sim/users/operators.ts';
+import { Cluster } from '../sim/world/cluster.ts';
 import { epoch, heard, Solo, said, text } from './support/solo.ts';
 import { newTally, twinned } from './support/twin.ts';
 

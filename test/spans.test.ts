@@ -8,19 +8,19 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { fetchCheckpoint } from '../client/checkpoint.ts';
-import { FollowChain } from '../client/follow-chain.ts';
+import { ChainFileWriter, type OpenVerifier, readChainFile } from '../cli/audit/chain-file.ts';
+import { FollowChain } from '../client/follow/follow-chain.ts';
 import { type Client, ClientError, connect } from '../client/index.ts';
-import { openWebSocket } from '../client/socket.ts';
+import { fetchCheckpoint } from '../client/net/checkpoint.ts';
+import { openWebSocket } from '../client/net/socket.ts';
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { ChainFileWriter, type OpenVerifier, readChainFile } from '../daemon/cli/chain-file.ts';
-import { Testimony } from '../daemon/cli/testimony.ts';
 import { loadConfig } from '../daemon/config.ts';
-import { keepEpochs } from '../daemon/epochs/epochs.ts';
-import { observe } from '../daemon/epochs/observe.ts';
+import { keepEpochs } from '../daemon/node/epoch-files.ts';
+import { observe } from '../daemon/node/observer.ts';
 import { modulePath } from '../daemon/own-files.ts';
-import { encodeEpochsFile } from '../daemon/proofs/epochs-file.ts';
+import { encodeEpochsFile } from '../inspect/proofs/epochs-file.ts';
+import { Testimony } from '../inspect/proofs/testimony.ts';
 import { clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import { saveKey } from '../keys/keystore.ts';
@@ -645,7 +645,7 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
   t.equal(connections, 1, '[DNS-1] an observer that is stopped while it waits for a node dials no other');
 });
 
-const program = modulePath('daemon/main.ts');
+const program = modulePath('cli/main.ts');
 
 function synod(...args: readonly string[]) {
   return new Promise<{ readonly code: number | null; readonly said: string }>((resolve) => {

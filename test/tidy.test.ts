@@ -31,10 +31,12 @@ interface Import {
 
 const production = [
   'bench',
+  'cli',
   'client',
   'crypto',
   'daemon',
   'examples',
+  'inspect',
   'keys',
   'loop',
   'page',
@@ -103,7 +105,7 @@ const arrows: Readonly<Record<string, { readonly own: readonly string[]; readonl
   client: { own: ['protocol', 'crypto', 'keys'], packages: ['ws', 'zod', 'msgpackr'] },
   loop: { own: ['protocol', 'crypto', 'keys'], packages: [] },
   sim: { own: ['loop', 'protocol', 'crypto', 'keys', 'storage'], packages: [] },
-  page: { own: ['daemon', 'sim', 'loop', 'protocol', 'crypto'], packages: ['preact', 'zod'] },
+  page: { own: ['inspect', 'sim', 'protocol', 'crypto'], packages: ['preact', 'zod'] },
 };
 
 t.test('imports follow the arrows', async (t) => {
@@ -115,7 +117,7 @@ t.test('imports follow the arrows', async (t) => {
       if (own && to !== folder && !(arrow?.own ?? production).includes(to)) broken.push(`${path} imports ${target}`);
       if (own && folder !== to && ['bench', 'page'].includes(to)) broken.push(`${path} imports ${target}`);
       // The product runs on real clocks and real keys: only `synod sim` and the playground know the simulator.
-      if (own && to === 'sim' && folder !== 'sim' && !/^(daemon\/(sim\/|cli\/sim\.ts)|page\/playground\/)/.test(path))
+      if (own && to === 'sim' && folder !== 'sim' && !/^(cli\/sim\/|page\/playground\/)/.test(path))
         broken.push(`${path} imports ${target}`);
       if (own && target === 'keys/simulation-key.ts' && folder !== 'sim') broken.push(`${path} imports ${target}`);
       if (arrow !== undefined && !own && !isNodeModule(target) && !arrow.packages.includes(packageOf(target)))

@@ -5,7 +5,7 @@ import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { Frontier, leafHash, merkleRoot } from '../crypto/merkle.ts';
 import { native } from '../crypto/native.ts';
 import { isFrontierKept } from '../crypto/sparse-tree.ts';
-import { Account } from '../daemon/budget/budget.ts';
+import { Account } from '../daemon/access/budget.ts';
 import { parseTilePath } from '../daemon/http/tiled-log.ts';
 import { asHash } from '../protocol/base/types.ts';
 import { decodeHeader, logLeafData } from '../protocol/chain/block.ts';

@@ -3,10 +3,10 @@
 
 import t from 'tap';
 import { GuardRefusal } from '../keys/errors.ts';
-import { openGuard } from '../keys/guard.ts';
-import type { PledgeLayouts } from '../keys/pledges.ts';
-import { firstState, NO_CHAIN, type SignState } from '../keys/sign-state.ts';
-import { type PledgePayload, VoteGuard } from '../keys/vote-guard.ts';
+import { openGuard } from '../keys/guard/guard.ts';
+import type { PledgeLayouts } from '../keys/guard/pledges.ts';
+import { type PledgePayload, VoteGuard } from '../keys/guard/rules.ts';
+import { firstState, NO_CHAIN, type SignState } from '../keys/guard/sign-state.ts';
 import { GUARDED_HEIGHTS_MAX } from '../protocol/base/bounds.ts';
 import { asEpoch, asHeight, asView } from '../protocol/base/types.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';

@@ -4,8 +4,8 @@
 
 import t from 'tap';
 import { hasLeader, isByzantine, mainsOf, type Protocol, protocols } from '../protocol/base/modes.ts';
-import type { Cluster } from '../sim/cluster.ts';
-import { settingOf } from '../sim/setting.ts';
+import type { Cluster } from '../sim/world/cluster.ts';
+import { settingOf } from '../sim/world/setting.ts';
 import * as why from './support/why-cluster.ts';
 import { codesOf, give, network, order, own, T } from './support/why-cluster.ts';
 

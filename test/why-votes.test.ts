@@ -4,9 +4,9 @@
 import t from 'tap';
 import { asReplicaId } from '../protocol/base/types.ts';
 import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
-import { SimClient } from '../sim/clients.ts';
-import { Cluster } from '../sim/cluster.ts';
-import { fair } from '../sim/network.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import { Cluster } from '../sim/world/cluster.ts';
+import { fair } from '../sim/world/network.ts';
 import { LIES, lieIn } from './support/liars.ts';
 import { wipe } from './support/readmission.ts';
 import { heard, Solo, vote } from './support/solo.ts';

@@ -4,18 +4,18 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import t from 'tap';
+import { orComplain } from '../cli/shared/errors.ts';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
-import { orComplain } from '../daemon/cli/errors.ts';
 import { loadGenesis } from '../daemon/config.ts';
+import { RecentRefusals } from '../daemon/gateway/refused.ts';
 import { Why, type WhyParts } from '../daemon/http/why.ts';
 import openapi from '../daemon/openapi.json' with { type: 'json' };
 import { projectPath } from '../daemon/own-files.ts';
 import type { ReplicaPort } from '../daemon/ports.ts';
-import { type Action, actionFor, type Cause, type CauseCode, diagnose, type Report } from '../daemon/why/diagnosis.ts';
-import { diagnoseNetwork } from '../daemon/why/network.ts';
-import { bundleWords, heightWords, refusals } from '../daemon/why/place.ts';
-import { RecentRefusals } from '../daemon/why/refused.ts';
+import { type Action, actionFor, type Cause, type CauseCode, diagnose, type Report } from '../inspect/why/diagnosis.ts';
+import { diagnoseNetwork } from '../inspect/why/network.ts';
+import { bundleWords, heightWords, refusals } from '../inspect/why/place.ts';
 import {
   actionWords,
   age,
@@ -29,7 +29,7 @@ import {
   standingWords,
   stateWords,
   waitWords,
-} from '../daemon/why/words.ts';
+} from '../inspect/why/words.ts';
 import type { Hash, Height, ReplicaId } from '../protocol/base/types.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asView } from '../protocol/base/types.ts';
 import type { AdmissionCode } from '../protocol/chain/bundle.ts';

@@ -5,8 +5,8 @@ import t from 'tap';
 import { toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import { asHash, asHeight, asMillis, asReplicaId } from '../protocol/base/types.ts';
-import { SimClient } from '../sim/clients.ts';
-import type { Tamper } from '../sim/cluster.ts';
+import { SimClient } from '../sim/users/clients.ts';
+import type { Tamper } from '../sim/world/cluster.ts';
 import { wipe } from './support/readmission.ts';
 import { begin, codesOf, give, network, order, own, T } from './support/why-cluster.ts';
 

@@ -3,11 +3,12 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { native } from '../crypto/native.ts';
+import { projectPath } from '../daemon/own-files.ts';
 import { parseGenesis } from '../protocol/chain/genesis.ts';
 import { verifyTransactionReceipt } from '../protocol/verify/verify.ts';
 
 t.test('[WIRE-26] the worked receipt proves its transaction', async (t) => {
-  const page = readFileSync(new URL('../../docs/wire.md', import.meta.url), 'utf8');
+  const page = readFileSync(projectPath('docs/wire.md'), 'utf8');
   const document = /blanks in front\)(.*?)its chain id/s.exec(page)![1]!.replace(/\s/g, '');
   const genesis = parseGenesis(native, Buffer.from(document), document);
   if ('refused' in genesis) throw new Error(genesis.problem);

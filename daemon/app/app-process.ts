@@ -11,7 +11,7 @@ import type {
   Refusal,
   Result,
   Snapshot,
-} from '../../client/application.ts';
+} from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { deferred } from '../deferred.ts';
 import { modulePath } from '../own-files.ts';

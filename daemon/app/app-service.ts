@@ -2,16 +2,16 @@
 
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { State, Statement } from '../../client/state-statement.ts';
+import type { State, Statement } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { AppTrouble } from '../../inspect/why/application.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
-import type { Account } from '../budget/budget.ts';
+import type { Account } from '../access/budget.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
-import type { AppTrouble } from '../ports.ts';
 import type { AppProcess } from './app-process.ts';
 import { Executor, type ExecutorParts, isForApp } from './executor.ts';
 import { Peers } from './peers.ts';

@@ -1,6 +1,6 @@
 // The calls from the daemon to the process of an application. The process answers them one at a time, in order.
 
-import type { ChainFacts, OrderedBlock, Snapshot } from '../../client/application.ts';
+import type { ChainFacts, OrderedBlock, Snapshot } from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 
 export const CHUNK_BYTES_MAX = 1 << 20;

@@ -3,7 +3,7 @@
 import { PassThrough } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
-import type { Application, Position, Refusal, Snapshots } from '../../client/application.ts';
+import type { Application, Position, Refusal, Snapshots } from '../../client/ledger/application.ts';
 import { takeSignals } from '../signals.ts';
 import { type Call, CHUNK_BYTES_MAX, type Return, unpack } from './calls.ts';
 

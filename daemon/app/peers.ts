@@ -2,9 +2,9 @@
 
 import type { z } from 'zod';
 import type { ReplicaAddress } from '../../client/connect.ts';
-import { Conversation } from '../../client/conversation.ts';
-import { openWebSocket } from '../../client/socket.ts';
-import { confirming, parseAs, type State, statementSchema } from '../../client/state-statement.ts';
+import { confirming, parseAs, type State, statementSchema } from '../../client/ledger/state-statement.ts';
+import { Conversation } from '../../client/net/conversation.ts';
+import { openWebSocket } from '../../client/net/socket.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';

@@ -3,8 +3,8 @@
 import { randomInt } from 'node:crypto';
 import { mkdir, rename, rm, statfs } from 'node:fs/promises';
 import { z } from 'zod';
-import type { Snapshot } from '../../client/application.ts';
-import { bytesOf } from '../../client/state-statement.ts';
+import type { Snapshot } from '../../client/ledger/application.ts';
+import { bytesOf } from '../../client/ledger/state-statement.ts';
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';

@@ -1,6 +1,6 @@
 // [APP-6] This member's statements of the application hash: signed at each checkpoint, and on request for other heights.
 
-import { type State, type Statement, statementPayload } from '../../client/state-statement.ts';
+import { type State, type Statement, statementPayload } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';

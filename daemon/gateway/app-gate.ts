@@ -1,9 +1,9 @@
 // The application, as far as submissions and the client API need it.
 
-import type { Refusal } from '../../client/application.ts';
+import type { Refusal } from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';
-import type { Account } from '../budget/budget.ts';
+import type { Account } from '../access/budget.ts';
 
 export type AppVerdict = 'sound' | 'busy' | Refusal;
 

@@ -25,7 +25,7 @@ import {
   type WireContext,
 } from '../../protocol/wire/codec.ts';
 import { needsReader, type Reader } from '../access/access.ts';
-import { type Account, type Budget, ownTurn } from '../budget/budget.ts';
+import { type Account, type Budget, ownTurn } from '../access/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
 import type { AppGate, AppVerdict } from './app-gate.ts';

@@ -4,7 +4,7 @@ import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { nextHeld } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
 import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
-import { type Account, ownTurn } from '../budget/budget.ts';
+import { type Account, ownTurn } from '../access/budget.ts';
 import { SpentBytes } from '../transport/minor-gc.ts';
 import type { LogReader } from './log-reader.ts';
 import { RecentBlocks } from './recent-blocks.ts';

@@ -4,7 +4,7 @@
 
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Follow, FollowEnd } from '../../protocol/wire/client-messages.ts';
-import type { Account } from '../budget/budget.ts';
+import type { Account } from '../access/budget.ts';
 import type { FollowSource } from './follow-source.ts';
 
 /** The most credit that a stream may hold. Grants beyond it are ignored. */

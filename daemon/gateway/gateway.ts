@@ -14,7 +14,7 @@ import type {
 } from '../../protocol/wire/client-messages.ts';
 import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
 import type { Reader } from '../access/access.ts';
-import { Budget } from '../budget/budget.ts';
+import { Budget } from '../access/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientEvents, ClientSocket } from '../transport/client.ts';
 import type { AppGate } from './app-gate.ts';

@@ -22,7 +22,7 @@ import {
 } from '../../protocol/wire/codec.ts';
 import { splitBody } from '../../protocol/wire/encode-block.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import { ownTurn } from '../budget/budget.ts';
+import { ownTurn } from '../access/budget.ts';
 import type { CertifiedChain } from './block-source.ts';
 import { Places } from './places.ts';
 import type { RangeWanted } from './recent-blocks.ts';

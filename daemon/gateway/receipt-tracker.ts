@@ -7,7 +7,7 @@ import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
-import type { Account } from '../budget/budget.ts';
+import type { Account } from '../access/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { type CertifiedChain, type Delivered, ReceiptMaker } from './block-source.ts';
 import type { LogReader } from './log-reader.ts';

@@ -1,8 +1,8 @@
 // GET /v1/events: server-sent updates for the console. No timer runs while there is no reader.
 
 import type { ServerResponse } from 'node:http';
-import { type Picture, UPDATE_MS } from '../console/feed.ts';
-import type { Ring } from '../console/ring.ts';
+import { type Picture, UPDATE_MS } from '../../inspect/reports/feed.ts';
+import type { Ring } from '../../inspect/reports/ring.ts';
 import type { Exchange, Reply } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 

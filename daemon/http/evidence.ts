@@ -1,7 +1,7 @@
 // The GET routes for evidence: the list, and each piece as a file for `synod verify`.
 
-import type { EvidenceSource } from '../evidence/evidence.ts';
-import { offenceInWords } from '../evidence/offences.ts';
+import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import type { EvidenceSource } from '../replica/evidence-book.ts';
 import { type Exchange, json, type Reply } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 

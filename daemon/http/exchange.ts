@@ -2,9 +2,9 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Account } from '../access/budget.ts';
 import type { Role } from '../access/roles.ts';
 import type { Bearer } from '../access/tokens.ts';
-import type { Account } from '../budget/budget.ts';
 import { type Problem, problem } from './problem.ts';
 
 export interface Reply {

@@ -6,18 +6,19 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Access } from '../access/access.ts';
+import type { Account } from '../access/budget.ts';
 import { type Listener, listenersOf, type RoleSettings } from '../access/roles.ts';
 import type { AppService } from '../app/app-service.ts';
-import type { Account } from '../budget/budget.ts';
-import type { EvidenceSource } from '../evidence/evidence.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
-import type { Duplicate, Meter, ReplicaPort } from '../ports.ts';
+import { RecentRefusals } from '../gateway/refused.ts';
+import type { Meter, ReplicaPort } from '../ports.ts';
+import type { EvidenceSource } from '../replica/evidence-book.ts';
 import { addressGroup } from '../transport/admission.ts';
-import { RecentRefusals } from '../why/refused.ts';
 import { Events, type Feed } from './events.ts';
 import { noEvidence } from './evidence.ts';
 import {

@@ -1,12 +1,12 @@
 // All routes of the HTTP API. A test checks that openapi.json describes exactly these.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import { encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { AppService } from '../app/app-service.ts';
-import type { EvidenceSource } from '../evidence/evidence.ts';
 import openapi from '../openapi.json' with { type: 'json' };
 import type { ReplicaPort } from '../ports.ts';
-import { encodeEpochsFile } from '../proofs/epochs-file.ts';
+import type { EvidenceSource } from '../replica/evidence-book.ts';
 import { appRoutes } from './app-routes.ts';
 import type { Events } from './events.ts';
 import { evidenceFile, evidenceList } from './evidence.ts';

@@ -1,15 +1,15 @@
 // This replica's status, for people and probes: explain() with the members' names, and whether the replica is ready, or why not.
 
 import { toHex } from '../../crypto/bytes.ts';
+import { diagnose } from '../../inspect/why/diagnosis.ts';
+import { marginForm } from '../../inspect/why/margin.ts';
+import { causeWords, speechOf, waitWords } from '../../inspect/why/words.ts';
 import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { Mismatch } from '../transport/builds.ts';
 import { formats } from '../version.ts';
-import { diagnose } from '../why/diagnosis.ts';
-import { marginForm } from '../why/margin.ts';
-import { causeWords, speechOf, waitWords } from '../why/words.ts';
 
 export interface NotReady {
   readonly code:

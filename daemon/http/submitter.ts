@@ -6,7 +6,7 @@
 // never will be.
 
 import { randomSession } from '../../client/runtime.ts';
-import { isSoonForgotten, lacksRoom, type NoRoom, validBlocksOf } from '../../client/session-rules.ts';
+import { isSoonForgotten, lacksRoom, type NoRoom, validBlocksOf } from '../../client/submit/session-rules.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { Account } from '../budget/budget.ts';
+import type { Account } from '../access/budget.ts';
 import type { AppGate } from '../gateway/app-gate.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import { withBody } from './body.ts';

@@ -1,23 +1,24 @@
 // GET /v1/why and /v1/explain/{place}: what this replica waits for, and how far a height, a bundle or a transaction has come; in data
-// with stable codes, and in words (daemon/why/).
+// with stable codes, and in words (inspect/why/).
 
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../inspect/why/diagnosis.ts';
+import type { Duplicate } from '../../inspect/why/duplicates.ts';
+import { marginForm } from '../../inspect/why/margin.ts';
+import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../../inspect/why/place.ts';
+import { bundleWords, heightWords } from '../../inspect/why/place.ts';
+import { actionWords, causeWords, headline, peerWords, speechOf, waitWords } from '../../inspect/why/words.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
 import { costOf } from '../../protocol/engine/pool-limits.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/engine/search.ts';
 import type { Candidate } from '../../protocol/explanation.ts';
+import type { Account } from '../access/budget.ts';
 import type { AppService } from '../app/app-service.ts';
-import type { Account } from '../budget/budget.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
-import type { Duplicate, ReplicaPort } from '../ports.ts';
-import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../why/diagnosis.ts';
-import { marginForm } from '../why/margin.ts';
-import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../why/place.ts';
-import { bundleWords, heightWords } from '../why/place.ts';
-import type { RecentRefusals } from '../why/refused.ts';
-import { actionWords, causeWords, headline, peerWords, speechOf, waitWords } from '../why/words.ts';
+import type { RecentRefusals } from '../gateway/refused.ts';
+import type { ReplicaPort } from '../ports.ts';
 import { type Exchange, json, type Reply } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 
@@ -43,7 +44,7 @@ export class Why {
     this.#parts = parts;
   }
 
-  /** Returns the diagnosis and its input, so that a caller can combine the explanations of several replicas (daemon/why/network.ts). */
+  /** Returns the diagnosis and its input, so that a caller can combine the explanations of several replicas (inspect/why/network.ts). */
   why() {
     const { replica, draining } = this.#parts;
     const { genesis, self } = replica;
@@ -297,7 +298,7 @@ function decidedFacts({
   };
 }
 
-/** Returns a replica's report about itself (daemon/why/diagnosis.ts). */
+/** Returns a replica's report about itself (inspect/why/diagnosis.ts). */
 const reportOf = (replica: ReplicaPort, draining: boolean): Report => ({
   explanation: replica.explain(),
   draining,

@@ -1,6 +1,6 @@
 // Submits fillers (protocol/engine/filler.ts) as a client does, to end a quarantine on a quiet chain, or to let sessions expire.
 
-import type { Guard } from '../../keys/guard.ts';
+import type { Guard } from '../../keys/guard/guard.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import type { Height } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';

@@ -2,7 +2,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { GuardRefusal } from '../../keys/errors.ts';
-import type { Guard } from '../../keys/guard.ts';
+import type { Guard } from '../../keys/guard/guard.ts';
 import { laneOf } from '../../loop/kinds.ts';
 import { LAZY_WRITE_MS_MAX } from '../../loop/pending.ts';
 import { type EncodedPledge, Persister, type StoredIn, sizeOf, type Voice } from '../../loop/persister.ts';

@@ -3,7 +3,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
-import type { Guard } from '../../keys/guard.ts';
+import type { Guard } from '../../keys/guard/guard.ts';
 import { type Lane, proposedIn, type Request } from '../../loop/kinds.ts';
 import { LOOP_LIMITS } from '../../loop/limits.ts';
 import { type Left, Loop } from '../../loop/loop.ts';
@@ -24,15 +24,15 @@ import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import type { EvidenceBook } from '../evidence/evidence.ts';
 import type { Logger, Meter, PeerEvents, PeerTransport, ReadPoint, ReplicaEvents, ReplicaPort } from '../ports.ts';
-import type { StepRecorder } from '../recorder/recorder.ts';
 import type { Clock } from './clock.ts';
+import type { EvidenceBook } from './evidence-book.ts';
 import { type FrameInbox, frameInbox } from './frames.ts';
 import { LoopLag } from './loop-lag.ts';
 import { Speaker } from './persist-then-send.ts';
 import { PhaseMeter } from './phases.ts';
 import { ReadTracker } from './read-tracker.ts';
+import type { StepRecorder } from './recorder.ts';
 import { stopwatch } from './stopwatch.ts';
 
 export interface ReplicaParts {

@@ -3,11 +3,11 @@
 
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
+import { answers, diagnose } from '../../inspect/why/diagnosis.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { type Explanation, phases, waitKinds } from '../../protocol/explanation.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { type SeriesShape, seriesTable, slowSeconds } from '../series.ts';
-import { answers, diagnose } from '../why/diagnosis.ts';
 import { Cells, Distribution, type Labels } from './fast-histogram.ts';
 
 const eventLoopResolutionMs = 10;

@@ -3,12 +3,12 @@
 
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
-import { bindingOf } from '../../client/tls.ts';
+import { bindingOf } from '../../client/net/tls.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { printable } from '../../protocol/base/printable.ts';
 import { addressGroup } from './admission.ts';
 import type { Flusher } from './flusher.ts';
 import { FrameMeter } from './frame-meter.ts';
-import { printable } from './log.ts';
 import type { ConnectionLimits, TransportOptions } from './options.ts';
 import type { Flow } from './tally.ts';
 

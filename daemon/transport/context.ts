@@ -2,10 +2,11 @@
 
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
+import { printable } from '../../protocol/base/printable.ts';
 import type { Meter } from '../ports.ts';
 import { Connection } from './connection.ts';
 import { Flusher } from './flusher.ts';
-import { LimitedLog, type Log, printable } from './log.ts';
+import { LimitedLog, type Log } from './log.ts';
 import type { TransportOptions } from './options.ts';
 import { type Channel, Tally } from './tally.ts';
 

@@ -2,9 +2,9 @@
 
 import type { IncomingMessage } from 'node:http';
 import { WebSocket } from 'ws';
-import { lookupUntil } from '../../client/lookup.ts';
-import { directTls, isProxied, tlsUrl } from '../../client/tls.ts';
-import { printable } from './log.ts';
+import { lookupUntil } from '../../client/net/lookup.ts';
+import { directTls, isProxied, tlsUrl } from '../../client/net/tls.ts';
+import { printable } from '../../protocol/base/printable.ts';
 import type { TransportOptions } from './options.ts';
 
 /** How peers are reached over wss://. */

@@ -1,6 +1,6 @@
-// Checks the knock in the first bytes of a connection (client/knock.ts).
+// Checks the knock in the first bytes of a connection (client/net/knock.ts).
 
-import { KNOCK_MARK, knockPayload } from '../../client/knock.ts';
+import { KNOCK_MARK, knockPayload } from '../../client/net/knock.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { frameSigningBytes } from '../../protocol/wire/frame.ts';

@@ -1,17 +1,10 @@
-// The transport's logging. External text is escaped and truncated, and messages that strangers cause are rate-limited.
+// The transport's logging. Messages that strangers cause are rate-limited.
 
 export interface Log {
   debug(fields: Readonly<Record<string, unknown>>, message: string): void;
   info(fields: Readonly<Record<string, unknown>>, message: string): void;
   warn(fields: Readonly<Record<string, unknown>>, message: string): void;
   error(fields: Readonly<Record<string, unknown>>, message: string): void;
-}
-
-const textCharsMax = 120;
-
-/** Returns truncated, printable ASCII, without line breaks or terminal escapes. */
-export function printable(text: string): string {
-  return text.slice(0, textCharsMax).replace(/[^\x20-\x7e]/g, '?');
 }
 
 /** Limits the lines per second. The next line reports how many were dropped. */

@@ -8,8 +8,8 @@
 // [EPO-23] A connection survives a change of either key. After its own switch, this side first announces its new key. If the peer must
 // prove a new key, incoming frames are ignored and outgoing frames wait until it has done so.
 
-import { knockFor } from '../../client/knock.ts';
-import { isProxied } from '../../client/tls.ts';
+import { knockFor } from '../../client/net/knock.ts';
+import { isProxied } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { decodeFrame, kindInFrame } from '../../protocol/wire/frame.ts';

@@ -2,18 +2,20 @@
 // or in the kernel's.
 
 import { randomBytes } from 'node:crypto';
-import { isProxied } from '../../client/tls.ts';
+import { isProxied } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Duplicate } from '../../inspect/why/duplicates.ts';
+import { printable } from '../../protocol/base/printable.ts';
 import type { Member, ReplicaId } from '../../protocol/base/types.ts';
-import { Budget } from '../budget/budget.ts';
-import type { Duplicate, Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
+import { Budget } from '../access/budget.ts';
+import type { Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
 import { type Mismatch, RefusedBuilds } from './builds.ts';
 import type { ClientEvents, ClientSocket } from './client.ts';
 import { type Connection, closeCode } from './connection.ts';
 import { Context } from './context.ts';
 import type { DialTls } from './dial.ts';
-import { type Log, printable } from './log.ts';
+import type { Log } from './log.ts';
 import { defaultOptions, lanes, type TransportOptions } from './options.ts';
 import { type LinkEnds, PeerConnection } from './peer-connection.ts';
 import { Penalty } from './penalties.ts';

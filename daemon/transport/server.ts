@@ -9,7 +9,7 @@ import { type WebSocket, WebSocketServer } from 'ws';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
 import type { Peer } from '../../protocol/wire/handshake.ts';
 import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
-import type { Account, Budget } from '../budget/budget.ts';
+import type { Account, Budget } from '../access/budget.ts';
 import type { Lane } from '../ports.ts';
 import { Admission, addressGroup } from './admission.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';

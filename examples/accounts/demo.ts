@@ -9,15 +9,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buildSync } from 'esbuild';
 import { chainIdOf, connect, provenValue, proveValue } from 'synod';
-import { findNetwork } from '../../daemon/cli/network.ts';
-import { freePortRange } from '../../daemon/cli/ports.ts';
+import { findNetwork } from '../../cli/shared/network.ts';
+import { freePortRange } from '../../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../../daemon/own-files.ts';
 import { NO_DEBUGGER, takeSignals } from '../../daemon/signals.ts';
 import type { Account } from './ledger.ts';
 import { users } from './users.ts';
 
 takeSignals({ hold: false });
-const synod = modulePath('daemon/main.ts');
+const synod = modulePath('cli/main.ts');
 const directory = mkdtempSync(join(tmpdir(), 'synod-accounts-'));
 const network = join(directory, 'net');
 const init = ['init', network, '--unsealed', '--base-port', String(await freePortRange('127.0.0.1', 8))];
@@ -61,7 +61,7 @@ console.log(
 
 const accounts = { Alice: users.alice.id, Bob: users.bob.id, Bank: users.bank.id };
 const sdk = buildSync({
-  entryPoints: [modulePath('client/proven-value.ts')],
+  entryPoints: [modulePath('client/ledger/proven-value.ts')],
   bundle: true,
   format: 'esm',
   write: false,

@@ -1,7 +1,7 @@
 // The small cards of the console: the figures that a user feels, findings, and the epoch.
 
 import type { ComponentChildren } from 'preact';
-import type { Finding, Picture } from '../../daemon/console/feed.ts';
+import type { Finding, Picture } from '../../inspect/reports/feed.ts';
 import { count, duration, list, sentence } from '../format.ts';
 import type { Tone } from '../model.ts';
 import type { History } from './history.ts';

@@ -1,6 +1,6 @@
 // The recent past of a live network. Its size is bounded, however many events arrive and whatever their times are.
 
-import type { Entry, Picture, Update } from '../../daemon/console/feed.ts';
+import type { Entry, Picture, Update } from '../../inspect/reports/feed.ts';
 import type { Timeline, ViewSpan } from '../model.ts';
 
 export const HISTORY_MS = 600_000;

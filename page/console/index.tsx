@@ -2,7 +2,7 @@
 
 import './console.css';
 import { useEffect, useState } from 'preact/hooks';
-import type { Picture } from '../../daemon/console/feed.ts';
+import type { Picture } from '../../inspect/reports/feed.ts';
 import { duration } from '../format.ts';
 import type { Verdict } from '../model.ts';
 import { Headline } from '../views/headline.tsx';

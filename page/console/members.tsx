@@ -1,6 +1,6 @@
 // A column for each member. The columns wrap on a phone and in a large network.
 
-import type { Picture, Seat } from '../../daemon/console/feed.ts';
+import type { Picture, Seat } from '../../inspect/reports/feed.ts';
 import { duration, hue, sentence } from '../format.ts';
 import { Who } from '../views/seats.tsx';
 

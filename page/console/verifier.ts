@@ -2,7 +2,7 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native as crypto } from '../../crypto/native.ts';
-import { decodeEpochsFile } from '../../daemon/proofs/epochs-file.ts';
+import { decodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
 import { parseGenesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain, verifyTransactionReceipt } from '../../protocol/verify/verify.ts';
 import { count } from '../format.ts';

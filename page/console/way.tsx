@@ -1,8 +1,8 @@
 // Follows one transaction by its digest until it is decided, and says why it gets no further.
 
 import { useEffect, useState } from 'preact/hooks';
-import type { Picture } from '../../daemon/console/feed.ts';
-import type { BundleStage } from '../../daemon/why/place.ts';
+import type { Picture } from '../../inspect/reports/feed.ts';
+import type { BundleStage } from '../../inspect/why/place.ts';
 import { capital, list, sentence } from '../format.ts';
 import { Card } from './cards.tsx';
 import { ask } from './source.ts';

@@ -1,6 +1,6 @@
 // Gets files from the user, and shares the thread with the browser.
 
-import type { FlightFile } from '../../daemon/replay/cursor.ts';
+import type { FlightFile } from '../../inspect/replay/cursor.ts';
 import type { Pace } from './load.ts';
 
 /** The replay lets the browser draw after this much work. */

@@ -2,7 +2,7 @@
 
 import './incident.css';
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
-import type { FlightFile } from '../../daemon/replay/cursor.ts';
+import type { FlightFile } from '../../inspect/replay/cursor.ts';
 import { count, sentence } from '../format.ts';
 import { chosenFiles, droppedFiles, paced } from './browser.ts';
 import { load, type Problem, type Track } from './load.ts';

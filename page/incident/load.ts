@@ -8,8 +8,8 @@ import {
   openSegment,
   type ProblemCode,
   Unplayable,
-} from '../../daemon/replay/cursor.ts';
-import { advice, type Origin } from '../../daemon/replay/origin.ts';
+} from '../../inspect/replay/cursor.ts';
+import { advice, type Origin } from '../../inspect/replay/origin.ts';
 import { short } from '../../protocol/wire/describe.ts';
 import { Survey } from './survey.ts';
 

@@ -1,6 +1,6 @@
 // The replicas with the votes that each has counted, and the messages of the current step.
 
-import { isBetweenViews } from '../../daemon/why/diagnosis.ts';
+import { isBetweenViews } from '../../inspect/why/diagnosis.ts';
 import { hue } from '../format.ts';
 import { along, HEIGHT, placesOf, Ring } from '../playground/stage.tsx';
 import { useWidth } from '../views/time-axis.tsx';

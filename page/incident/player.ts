@@ -1,11 +1,11 @@
 // Moves through the steps of all tracks, which are ordered by time, then by track. Holds one core for each member.
 
-import { Cursor, openSegment, Unplayable } from '../../daemon/replay/cursor.ts';
-import { type ReplayedStep, stepText } from '../../daemon/replay/replay.ts';
-import { effectsTold, inputTold, type Told } from '../../daemon/replay/words.ts';
-import { diagnose } from '../../daemon/why/diagnosis.ts';
-import { diagnoseNetwork, networkSpeech } from '../../daemon/why/network.ts';
-import { actionWords, headline, networkHeadline, speechOf } from '../../daemon/why/words.ts';
+import { Cursor, openSegment, Unplayable } from '../../inspect/replay/cursor.ts';
+import { type ReplayedStep, stepText } from '../../inspect/replay/replay.ts';
+import { effectsTold, inputTold, type Told } from '../../inspect/replay/words.ts';
+import { diagnose } from '../../inspect/why/diagnosis.ts';
+import { diagnoseNetwork, networkSpeech } from '../../inspect/why/network.ts';
+import { actionWords, headline, networkHeadline, speechOf } from '../../inspect/why/words.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import type { Seat, Verdict } from '../model.ts';

@@ -1,11 +1,11 @@
 // What the first replay of a segment keeps: the time of each step, and bounded samples for the time axis.
 
 import { toHex } from '../../crypto/bytes.ts';
-import { type Cursor, Unplayable } from '../../daemon/replay/cursor.ts';
-import type { Origin } from '../../daemon/replay/origin.ts';
-import type { ReplayedStep } from '../../daemon/replay/replay.ts';
-import { type CauseCode, diagnose, isDiskStop, waitBetweenViews } from '../../daemon/why/diagnosis.ts';
-import { causeWords, speechOf } from '../../daemon/why/words.ts';
+import { type Cursor, Unplayable } from '../../inspect/replay/cursor.ts';
+import type { Origin } from '../../inspect/replay/origin.ts';
+import type { ReplayedStep } from '../../inspect/replay/replay.ts';
+import { type CauseCode, diagnose, isDiskStop, waitBetweenViews } from '../../inspect/why/diagnosis.ts';
+import { causeWords, speechOf } from '../../inspect/why/words.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import type { BlockMark, TransactionMark, ViewSpan } from '../model.ts';
 

@@ -1,7 +1,7 @@
 // The five-minute guide. Each step plays a part of a scene. test/script.test.ts checks that the part shows what the step says.
 
-import { sceneOf } from '../../sim/scenes.ts';
-import type { Script } from '../../sim/script.ts';
+import { sceneOf } from '../../sim/play/scenes.ts';
+import type { Script } from '../../sim/play/script.ts';
 
 export interface Step {
   readonly title: string;

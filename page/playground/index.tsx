@@ -2,9 +2,9 @@
 
 import './playground.css';
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { FRAME_MS, linkName, play, type Run } from '../../sim/play.ts';
-import { sceneOf } from '../../sim/scenes.ts';
-import { act, parseScript, SCRIPT_LIMITS, type Script, ScriptError, scriptText } from '../../sim/script.ts';
+import { FRAME_MS, linkName, play, type Run } from '../../sim/play/play.ts';
+import { sceneOf } from '../../sim/play/scenes.ts';
+import { act, parseScript, SCRIPT_LIMITS, type Script, ScriptError, scriptText } from '../../sim/play/script.ts';
 import { duration } from '../format.ts';
 import { Headline } from '../views/headline.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';

@@ -1,9 +1,9 @@
 // The panels beside the picture.
 
 import { isByzantine, type Protocol, protocols } from '../../protocol/base/modes.ts';
-import { type Frame, outcomeWords, type Run } from '../../sim/play.ts';
-import { canRun, SCENE_NAMES, sceneOf } from '../../sim/scenes.ts';
-import { type Act, act, applies, type Script, scriptText, type Verb } from '../../sim/script.ts';
+import { type Frame, outcomeWords, type Run } from '../../sim/play/play.ts';
+import { canRun, SCENE_NAMES, sceneOf } from '../../sim/play/scenes.ts';
+import { type Act, act, applies, type Script, scriptText, type Verb } from '../../sim/play/script.ts';
 import { hue } from '../format.ts';
 import { Who } from '../views/seats.tsx';
 import { STEPS } from './guide.ts';

@@ -1,12 +1,12 @@
 // Turns a run into the page's data model, and into words.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { diagnoseNetwork, networkSpeech } from '../../daemon/why/network.ts';
-import { actionWords, networkHeadline } from '../../daemon/why/words.ts';
+import { diagnoseNetwork, networkSpeech } from '../../inspect/why/network.ts';
+import { actionWords, networkHeadline } from '../../inspect/why/words.ts';
 import { hasLeader, isByzantine, quorumsAmong } from '../../protocol/base/modes.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
-import { FRAME_MS, type Frame, outcomeWords, type Run } from '../../sim/play.ts';
-import type { Act } from '../../sim/script.ts';
+import { FRAME_MS, type Frame, outcomeWords, type Run } from '../../sim/play/play.ts';
+import type { Act } from '../../sim/play/script.ts';
 import type { BlockMark, Timeline, Verdict, ViewSpan } from '../model.ts';
 
 export const nameOf = (id: number): string => `node-${id}`;

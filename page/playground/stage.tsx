@@ -3,7 +3,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { hasLeader, isByzantine } from '../../protocol/base/modes.ts';
 import { describeMessage, valueIn } from '../../protocol/wire/describe.ts';
-import { type Flight, type Frame, linkName, type Run } from '../../sim/play.ts';
+import { type Flight, type Frame, linkName, type Run } from '../../sim/play/play.ts';
 import { hue } from '../format.ts';
 import { useWidth } from '../views/time-axis.tsx';
 import { fingerprint, frameAt, nameOf } from './reading.ts';

@@ -41,7 +41,7 @@ const targets = [
   /^protocol\/(shell|chain\/gaps|chain\/grant|engine\/start)\.js$/,
   /^protocol\/engine\/(begin-epoch|catch-up|checkpoints|client-sessions|crash-proof|grants|ledger|observer|recover|votes|wall-clock)\.js$/,
   /^protocol\/verify\/(conflict|epoch-chain|evidence|place|verify.*)\.js$/,
-  /^keys\/(.*guard|marks|pledges|sign-state|slots)\.js$/,
+  /^keys\/guard\/(guard|rules|marks|pledges|sign-state|slots)\.js$/,
   // Not the disk in memory, which only tests and the simulator use, and not the words of errors.
   /^storage\/(?!memory|errors)/,
 ];

@@ -10,6 +10,7 @@ import { EpochNet } from './epoch-net.ts';
 import { Program, synod } from './program.ts';
 
 const root = projectPath('.');
+/** Every release has this path. */
 const MAIN = 'dist/daemon/main.js';
 const git = (...args: string[]): string =>
   execFileSync('git', args, { cwd: root, encoding: 'utf8', maxBuffer: 1 << 28 }).trim();

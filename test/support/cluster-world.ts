@@ -4,9 +4,9 @@ import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asHeight, type Millis } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Input, Ready } from '../../protocol/core.ts';
-import { SimClient } from '../../sim/clients.ts';
-import { Cluster, type Tamper } from '../../sim/cluster.ts';
-import { keyPair, standInKey } from '../../sim/signatures.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import { Cluster, type Tamper } from '../../sim/world/cluster.ts';
+import { keyPair, standInKey } from '../../sim/world/signatures.ts';
 
 export const text = (value: string) => Buffer.from(value);
 

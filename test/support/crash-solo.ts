@@ -15,7 +15,7 @@ import { Ledger, STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
 import type { CoreOptions, Recovery } from '../../protocol/engine/start.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import { asVerified, type ReplicaMessage, type Status } from '../../protocol/wire/replica-messages.ts';
-import { SimDisk } from '../../sim/disk.ts';
+import { SimDisk } from '../../sim/world/disk.ts';
 import { genesisWith, sha256, start } from './epoch-world.ts';
 import { epoch, other, T } from './solo.ts';
 

@@ -27,7 +27,7 @@ import {
 } from '../../protocol/verify/verify.ts';
 import type { StateHere } from '../../protocol/wire/client-messages.ts';
 import { decodeBundle, encodeBundlePayload } from '../../protocol/wire/codec.ts';
-import { placeIn } from '../../sim/old-keys.ts';
+import { placeIn } from '../../sim/faults/old-keys.ts';
 
 export const { sha256 } = native;
 export const start = 1_700_000_000_000;

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import type { WebSocket, WebSocketServer } from 'ws';
 import { type Client, ClientError, type ClientOptions, connect, type FollowedBlock } from '../../client/index.ts';
-import { bindingOf } from '../../client/tls.ts';
+import { bindingOf } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView, type ReplicaId } from '../../protocol/base/types.ts';

@@ -1,6 +1,6 @@
 // Byzantine replicas. A liar is an honest core whose input, output or clock is changed from outside. A liar has only its own key. The same
 // lies run in the simulator and around the real daemon (test/real-adversaries.test.ts). For f colluding liars that see everything, see
-// sim/conspiracy.ts.
+// sim/faults/conspiracy.ts.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
@@ -9,9 +9,9 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Core, Input } from '../../protocol/core.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import type { NewView, ReplicaMessage, Signed, ViewChange } from '../../protocol/wire/replica-messages.ts';
-import type { Cluster } from '../../sim/cluster.ts';
-import { forged, Rivals, spoilt } from '../../sim/rivals.ts';
-import { heardInstead } from '../../sim/sealed.ts';
+import { forged, Rivals, spoilt } from '../../sim/faults/rivals.ts';
+import type { Cluster } from '../../sim/world/cluster.ts';
+import { heardInstead } from '../../sim/world/sealed.ts';
 import { nudged } from './mutants.ts';
 
 /** The actions that a liar has in addition to those of its core. */

@@ -1,12 +1,12 @@
-// A lying replica as a process: the real daemon (daemon/node.ts) with one rule overridden (test/support/liars.ts). This file reads the
+// A lying replica as a process: the real daemon (daemon/node/member.ts) with one rule overridden (test/support/liars.ts). This file reads the
 // replica's key as a thief would, and signs the lies without the vote guard.
 //
 // node lying-replica.js LIE config.json --with-parent
 
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis, passphraseSource } from '../../daemon/config.ts';
-import { loadKeys } from '../../daemon/epochs/node-keys.ts';
-import { MemberNode } from '../../daemon/node.ts';
+import { MemberNode } from '../../daemon/node/member.ts';
+import { loadKeys } from '../../daemon/node/node-keys.ts';
 import type { Lane, PeerTransport } from '../../daemon/ports.ts';
 import { createLogs } from '../../daemon/telemetry/logging.ts';
 import { signBytes } from '../../keys/keypair.ts';

@@ -2,7 +2,7 @@
 
 import { deserialize } from 'node:v8';
 import { connect, Outbox } from '../../client/index.ts';
-import { FileStorage } from '../../client/outbox-file.ts';
+import { FileStorage } from '../../client/submit/outbox-file.ts';
 
 const { request, path, round, killAt } = deserialize(Buffer.from(process.argv[2]!, 'hex'));
 const client = await connect(request);

@@ -17,9 +17,9 @@ import { makeCore } from '../../protocol/cores.ts';
 import { makeValue } from '../../protocol/crash/value.ts';
 import { Ledger } from '../../protocol/engine/ledger.ts';
 import { asVerified, type ReplicaMessage, type Status, type WorkingSet } from '../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../sim/clients.ts';
-import { SimDisk } from '../../sim/disk.ts';
-import { standInKey } from '../../sim/signatures.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import { SimDisk } from '../../sim/world/disk.ts';
+import { standInKey } from '../../sim/world/signatures.ts';
 import { adding, controlFor, genesisWith, sha256, start } from './epoch-world.ts';
 import { epoch, signatureOf, T, text } from './solo.ts';
 

@@ -10,7 +10,7 @@ import { placeOf } from '../../protocol/engine/checkpoints.ts';
 import { Ledger, STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
 import type { QuarantineStart, Recovery } from '../../protocol/engine/start.ts';
 import type { PbftPledge, Standing, Status, ViewChange } from '../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../sim/clients.ts';
+import { SimClient } from '../../sim/users/clients.ts';
 import {
   epoch,
   heard,

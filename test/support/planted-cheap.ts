@@ -5,7 +5,7 @@ import { Acceptor } from '../../protocol/paxos/acceptor.ts';
 import { CheapPaxos } from '../../protocol/paxos/cheap.ts';
 import type { Cast } from '../../protocol/paxos/learner.ts';
 import { MultiPaxos } from '../../protocol/paxos/multi.ts';
-import { SimReplica } from '../../sim/replica.ts';
+import { SimReplica } from '../../sim/world/replica.ts';
 import { type PlantedBug, patched } from './planted.ts';
 
 const { configure } = Acceptor.prototype;

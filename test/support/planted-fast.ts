@@ -5,7 +5,7 @@ import type { ReplicaId } from '../../protocol/base/types.ts';
 import { Acceptor } from '../../protocol/paxos/acceptor.ts';
 import { FastPaxos } from '../../protocol/paxos/fast.ts';
 import { highest } from '../../protocol/paxos/proposer.ts';
-import { SimReplica } from '../../sim/replica.ts';
+import { SimReplica } from '../../sim/world/replica.ts';
 import { type PlantedBug, patched } from './planted.ts';
 
 // The cast exposes protected methods.

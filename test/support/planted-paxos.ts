@@ -5,7 +5,7 @@ import { asEpoch, asView } from '../../protocol/base/types.ts';
 import { Acceptor } from '../../protocol/paxos/acceptor.ts';
 import { Learner } from '../../protocol/paxos/learner.ts';
 import { Proposer } from '../../protocol/paxos/proposer.ts';
-import { SimReplica } from '../../sim/replica.ts';
+import { SimReplica } from '../../sim/world/replica.ts';
 import { type PlantedBug, patched, SpeaksTooSoon } from './planted.ts';
 
 const { prepare, accept, restore } = Acceptor.prototype;

@@ -3,7 +3,7 @@
 import { asHeight } from '../../protocol/base/types.ts';
 import { EntryLog } from '../../protocol/raft/log.ts';
 import { Progress } from '../../protocol/raft/progress.ts';
-import { SimReplica } from '../../sim/replica.ts';
+import { SimReplica } from '../../sim/world/replica.ts';
 import { type PlantedBug, patched, SpeaksTooSoon } from './planted.ts';
 
 const { heldBy } = Progress.prototype;

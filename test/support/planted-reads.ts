@@ -3,7 +3,7 @@
 import type { Core, ReadAnswer, Ready } from '../../protocol/core.ts';
 import { Lease } from '../../protocol/crash/lease.ts';
 import type { Recovery } from '../../protocol/engine/start.ts';
-import { SimReplica } from '../../sim/replica.ts';
+import { SimReplica } from '../../sim/world/replica.ts';
 import { patched } from './planted.ts';
 import type { PlantedPaxosBug } from './planted-paxos.ts';
 

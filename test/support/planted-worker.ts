@@ -1,6 +1,6 @@
 // A process that looks for planted bugs, one after the other, as seeds.test.ts asks. It ends with its parent.
 
-import type { CheckName } from '../../sim/checks.ts';
+import type { CheckName } from '../../sim/checks/checks.ts';
 import { caughtAt } from './planted.ts';
 import { ALL_PLANTED } from './planted-all.ts';
 

@@ -2,8 +2,8 @@
 // changed input or Ready, or a replaced collaborator. Production code has no hooks for these bugs.
 
 import { native } from '../../crypto/native.ts';
-import { decodeSignState, encodeSignState, firstState } from '../../keys/sign-state.ts';
-import { VoteGuard } from '../../keys/vote-guard.ts';
+import { VoteGuard } from '../../keys/guard/rules.ts';
+import { decodeSignState, encodeSignState, firstState } from '../../keys/guard/sign-state.ts';
 import { type EncodedPledge, Persister, type PersisterParts, type StoredIn, type Write } from '../../loop/persister.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
@@ -21,9 +21,9 @@ import type { State } from '../../protocol/pbft/state.ts';
 import { firstSpan, openFrame } from '../../protocol/verify/verify.ts';
 import { decodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import { asVerified, type ReplicaMessage, type Signed, type Verified } from '../../protocol/wire/replica-messages.ts';
-import type { CheckName } from '../../sim/checks.ts';
-import { SimReplica } from '../../sim/replica.ts';
+import type { CheckName } from '../../sim/checks/checks.ts';
 import { type Outcome, type SimulationOptions, simulate } from '../../sim/run.ts';
+import { SimReplica } from '../../sim/world/replica.ts';
 
 export interface PlantedBug {
   readonly name: string;

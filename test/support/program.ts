@@ -3,7 +3,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { modulePath } from '../../daemon/own-files.ts';
 
-export const program = modulePath('daemon/main.ts');
+export const program = modulePath('cli/main.ts');
 
 export interface Run {
   /** Null when a signal ended it. */

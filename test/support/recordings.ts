@@ -2,11 +2,11 @@
 
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { recordTo } from '../../daemon/sim/record.ts';
-import { SimClient } from '../../sim/clients.ts';
-import { Cluster } from '../../sim/cluster.ts';
+import { recordTo } from '../../cli/sim/record.ts';
 import { drawPlan } from '../../sim/plan.ts';
-import { standInKey } from '../../sim/signatures.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import { Cluster } from '../../sim/world/cluster.ts';
+import { standInKey } from '../../sim/world/signatures.ts';
 
 /** How far the clock of node-3 is ahead. */
 export const SKEW_MS = 600;

@@ -6,7 +6,7 @@ import { conflictOf, denies, placeName } from '../../protocol/verify/conflict.ts
 import { controlIn } from '../../protocol/verify/epoch-chain.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, ReplicaPledge, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
-import type { Cluster } from '../../sim/cluster.ts';
+import type { Cluster } from '../../sim/world/cluster.ts';
 
 /** Checks that no two pledges of a replica conflict, across all receivers and restarts. */
 export class EverythingSaid {

@@ -5,9 +5,9 @@ import { toHex } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Candidate } from '../../protocol/explanation.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../sim/clients.ts';
-import { Cluster } from '../../sim/cluster.ts';
-import { standInKey } from '../../sim/signatures.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import { Cluster } from '../../sim/world/cluster.ts';
+import { standInKey } from '../../sim/world/signatures.ts';
 import { faultsOf } from './cluster-world.ts';
 import { LIES, type LieName, lieIn } from './liars.ts';
 

@@ -23,9 +23,9 @@ import type {
   Vote,
 } from '../../protocol/wire/replica-messages.ts';
 import { asVerified } from '../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../sim/clients.ts';
-import { SimDisk } from '../../sim/disk.ts';
-import { settingOf } from '../../sim/setting.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import { SimDisk } from '../../sim/world/disk.ts';
+import { settingOf } from '../../sim/world/setting.ts';
 
 export const text = (value: string) => Buffer.from(value);
 export const epoch = asEpoch(0);

@@ -1,8 +1,8 @@
 // Seeded transient faults and retrying clients, for tests that drive a cluster themselves. For whole runs, see sim/run.ts.
 
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { SimClient } from '../../sim/clients.ts';
-import type { Cluster } from '../../sim/cluster.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import type { Cluster } from '../../sim/world/cluster.ts';
 
 const text = (value: string) => Buffer.from(value);
 

@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import { WebSocket } from 'ws';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import type { Budget } from '../../daemon/budget/budget.ts';
+import type { Budget } from '../../daemon/access/budget.ts';
 import type { ClientEvents, ClientSocket } from '../../daemon/transport/client.ts';
 import type { TransportOptions } from '../../daemon/transport/options.ts';
 import { Transport, type TransportEpoch } from '../../daemon/transport/peers.ts';

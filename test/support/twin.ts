@@ -10,9 +10,9 @@ import { genesisOf } from '../../protocol/epoch/document.ts';
 import { decodeStep, digestOf, encodeStep } from '../../protocol/recording/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../../protocol/recording/snapshot.ts';
 import type { WireContext } from '../../protocol/wire/codec.ts';
-import { CheckFailure } from '../../sim/checks.ts';
+import { CheckFailure } from '../../sim/checks/checks.ts';
 import { Dice } from '../../sim/random.ts';
-import { SimReplica } from '../../sim/replica.ts';
+import { SimReplica } from '../../sim/world/replica.ts';
 
 /** The coverage of a run with twins. */
 export interface TwinTally {

@@ -1,11 +1,11 @@
 // Runs `synod why` on a simulated cluster, so that tests can compare the diagnosis with the injected faults.
 
-import { type Cause, diagnose } from '../../daemon/why/diagnosis.ts';
-import { type Asked, diagnoseNetwork, networkSpeech } from '../../daemon/why/network.ts';
-import { causeWords, speechOf } from '../../daemon/why/words.ts';
+import { type Cause, diagnose } from '../../inspect/why/diagnosis.ts';
+import { type Asked, diagnoseNetwork, networkSpeech } from '../../inspect/why/network.ts';
+import { causeWords, speechOf } from '../../inspect/why/words.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { SimClient } from '../../sim/clients.ts';
-import { Cluster } from '../../sim/cluster.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import { Cluster } from '../../sim/world/cluster.ts';
 
 export const T = 500;
 

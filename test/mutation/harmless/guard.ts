@@ -2,63 +2,63 @@
 
 export const guard: Readonly<Record<string, readonly string[]>> = {
   'The condition only saves work: the longer way gives the same result.': [
-    'keys/guard.ts settle: !this.#rules.isWriteDue => false',
+    'keys/guard/guard.ts settle: !this.#rules.isWriteDue => false',
     'protocol/chain/grant.ts isGrant: transaction[0] === tag[0] => true',
     'protocol/engine/client-sessions.ts sizesAt: span < height => true',
     'protocol/engine/grants.ts grantAt: lists.length === 0 => false',
     'protocol/engine/ledger.ts build: isWhole => false',
   ],
   'If the two numbers are equal, both branches give the same value.': [
-    'keys/marks.ts abstain: height > abstainedHeight => height >= abstainedHeight',
-    'keys/marks.ts abstain: view > abstainedView => view >= abstainedView',
+    'keys/guard/marks.ts abstain: height > abstainedHeight => height >= abstainedHeight',
+    'keys/guard/marks.ts abstain: view > abstainedView => view >= abstainedView',
     'protocol/engine/ledger.ts build: time < parent.header.time => time <= parent.header.time',
     'protocol/engine/wall-clock.ts clockOffset: wallAheadMs < low => wallAheadMs <= low',
   ],
   'The highest height is always held, and this comparison is made only for a height that is not.': [
-    'keys/marks.ts assertAgrees: height <= this.#highest => height < this.#highest',
-    'keys/marks.ts assertRises: height <= this.#highest => height < this.#highest',
-    'keys/marks.ts checkpoint: height <= highest => height < highest',
+    'keys/guard/marks.ts assertAgrees: height <= this.#highest => height < this.#highest',
+    'keys/guard/marks.ts assertRises: height <= this.#highest => height < this.#highest',
+    'keys/guard/marks.ts checkpoint: height <= highest => height < highest',
   ],
   'The only caller, in VoteGuard, has just compared the two views.': [
-    'keys/marks.ts assertRises: view === this.#view => true',
-    'keys/marks.ts start: this.#view === view => false',
+    'keys/guard/marks.ts assertRises: view === this.#view => true',
+    'keys/guard/marks.ts start: this.#view === view => false',
   ],
   'Only saves work: the draft copies its own votes once more.': [
-    'keys/marks.ts copyVotes: this.#votesCopied => false',
-    'keys/marks.ts raiseView: this.#votesCopied = true; => nothing',
+    'keys/guard/marks.ts copyVotes: this.#votesCopied => false',
+    'keys/guard/marks.ts raiseView: this.#votesCopied = true; => nothing',
   ],
   'The heights are the keys of a map, so no two are equal.': [
-    'keys/marks.ts dropLowestHeights: height < lowest => height <= lowest',
+    'keys/guard/marks.ts dropLowestHeights: height < lowest => height <= lowest',
   ],
-  'The switch has an arm for every kind of place.': ['keys/marks.ts mark: unreachable(place); => nothing'],
+  'The switch has an arm for every kind of place.': ['keys/guard/marks.ts mark: unreachable(place); => nothing'],
   'Only saves bytes: the same hash is written twice, and the slot has room for two hashes at each height.': [
-    'keys/marks.ts vote: other !== null && equalBytes(other, digest) => false',
-    "keys/marks.ts vote: phase === 'prepare' => false #2",
-    "keys/marks.ts vote: phase === 'prepare' => true",
+    'keys/guard/marks.ts vote: other !== null && equalBytes(other, digest) => false',
+    "keys/guard/marks.ts vote: phase === 'prepare' => false #2",
+    "keys/guard/marks.ts vote: phase === 'prepare' => true",
   ],
   'Without a state the encoder throws, and the catch returns undefined as well.': [
-    'keys/sign-state.ts decodeSignState: state !== undefined => true',
+    'keys/guard/sign-state.ts decodeSignState: state !== undefined => true',
   ],
   'A height in the marks has a prepare or a commit, so the two are never both null.': [
-    'keys/sign-state.ts encodeVotes: prepare !== null => true',
+    'keys/guard/sign-state.ts encodeVotes: prepare !== null => true',
   ],
   'One slot holds even generations and the other one odd generations.': [
-    'keys/slots.ts decodeFile: first.generation.number > second.generation.number => first.generation.number >= second.generation.number',
+    'keys/guard/slots.ts decodeFile: first.generation.number > second.generation.number => first.generation.number >= second.generation.number',
   ],
   'A damaged slot is refused twice: at first, and later because it is not whole, torn or empty.': [
-    "keys/slots.ts decodeFile: first.is === 'damaged' => false",
-    "keys/slots.ts decodeFile: first.is === 'damaged' || second.is === 'damaged' => false",
-    "keys/slots.ts decodeFile: second.is === 'damaged' => false",
-    "keys/slots.ts decodeFile: other.is === 'empty' => true",
+    "keys/guard/slots.ts decodeFile: first.is === 'damaged' => false",
+    "keys/guard/slots.ts decodeFile: first.is === 'damaged' || second.is === 'damaged' => false",
+    "keys/guard/slots.ts decodeFile: second.is === 'damaged' => false",
+    "keys/guard/slots.ts decodeFile: other.is === 'empty' => true",
   ],
   'No other error has the code guard-conflict.': [
-    'keys/vote-guard.ts burnOnConflict: error instanceof GuardRefusal => true',
+    'keys/guard/rules.ts burnOnConflict: error instanceof GuardRefusal => true',
   ],
   '`beginWrite` sets the field before `written` reads it.': [
-    'keys/vote-guard.ts constructor: this.#carriedFloor = state.floor; => nothing',
+    'keys/guard/rules.ts constructor: this.#carriedFloor = state.floor; => nothing',
   ],
   'The batch has only a lock. The second attempt with that lock throws the same refusal.': [
-    'keys/vote-guard.ts rememberAllowed: pledges.length === 0 => false',
+    'keys/guard/rules.ts rememberAllowed: pledges.length === 0 => false',
   ],
   'An epoch ends with a delivered block, so `own` is undefined exactly if `ended` is null.': [
     'protocol/engine/crash-proof.ts attested: ended === null => false #2',

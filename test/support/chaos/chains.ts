@@ -1,9 +1,9 @@
 // Reads each replica's chain through its own gateway, and checks it. The SDK verifies every certificate.
 
+import type { Network } from '../../../cli/shared/network.ts';
 import { type Client, connect, type FollowedBlock, openWebSocket, verifyReceiptFile } from '../../../client/index.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import type { Network } from '../../../daemon/cli/network.ts';
 import { isOfFlood } from './flood.ts';
 import { type Acknowledged, readText, type Submitter, textOf } from './load.ts';
 import { settleMsMax, within } from './stage.ts';

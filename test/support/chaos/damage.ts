@@ -2,8 +2,8 @@
 
 import { cpSync, readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { decodeSignState } from '../../../keys/sign-state.ts';
-import { decodeFile } from '../../../keys/slots.ts';
+import { decodeSignState } from '../../../keys/guard/sign-state.ts';
+import { decodeFile } from '../../../keys/guard/slots.ts';
 
 export interface Damage {
   readonly name: string;

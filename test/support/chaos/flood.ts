@@ -3,9 +3,9 @@
 
 import { randomBytes } from 'node:crypto';
 import WebSocket from 'ws';
+import type { KnownReplica, Network } from '../../../cli/shared/network.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import type { KnownReplica, Network } from '../../../daemon/cli/network.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import {
   decodeFrame,
@@ -15,7 +15,7 @@ import {
   type Message,
 } from '../../../protocol/wire/codec.ts';
 import { Handshake } from '../../../protocol/wire/handshake.ts';
-import { SimClient } from '../../../sim/clients.ts';
+import { SimClient } from '../../../sim/users/clients.ts';
 import { pause, settleMsMax, within } from './stage.ts';
 
 const bufferedBytesMax = 256 << 10;

@@ -1,8 +1,8 @@
 // Clients that submit continuously. Each transaction is `client.session.number` plus padding, so tests can find it in the chain and check
 // the order of its session.
 
+import type { Network } from '../../../cli/shared/network.ts';
 import { type Client, ClientError, type ClientOptions, connect, type Receipt } from '../../../client/index.ts';
-import type { Network } from '../../../daemon/cli/network.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { pause, settleMsMax, within } from './stage.ts';
 

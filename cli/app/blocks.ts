@@ -1,0 +1,75 @@
+// Makes the blocks of `synod app check` from a seed: samples, repeats, mutations and garbage.
+
+import type { OrderedBlock } from '../../client/ledger/application.ts';
+import { type Bytes, concat } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+
+export type Random = (below: number) => number;
+
+export function seeded(seed: string): Random {
+  let count = 0;
+  return (below) => Buffer.from(native.sha256(Buffer.from(`${seed}/${count++}`))).readUIntBE(0, 6) % below;
+}
+
+const SEEN_MAX = 256;
+const ODD_VALUES = ['null', '{}', '[]', '""', '-1', '0.5', '1e999', 'true', '"__proto__"', '"\\ud800"', '"\\u0000"'];
+
+/** Yields the recorded blocks unchanged, then `count` generated ones. */
+export async function* blocksOf(source: {
+  readonly recorded: AsyncIterable<OrderedBlock> | Iterable<OrderedBlock>;
+  readonly samples: Iterator<Bytes> | AsyncIterator<Bytes> | undefined;
+  readonly count: number;
+  readonly random: Random;
+}): AsyncGenerator<OrderedBlock> {
+  const { recorded, samples, count, random } = source;
+  const seen: Bytes[] = [];
+  const remember = (transaction: Bytes) => {
+    seen[seen.length < SEEN_MAX ? seen.length : random(SEEN_MAX)] = transaction;
+    return transaction;
+  };
+  const next = async (): Promise<Bytes> => {
+    const sample = random(2) === 0 ? await samples?.next() : undefined;
+    if (sample !== undefined && !sample.done) return remember(sample.value);
+    if (seen.length === 0 || random(3) === 0) return garbage(random);
+    const earlier = seen[random(seen.length)]!;
+    return random(3) === 0 ? earlier : mutated(earlier, random);
+  };
+  let height = 0;
+  let time = Date.UTC(2030, 0);
+  for await (const block of recorded) {
+    ({ height, time } = block);
+    block.transactions.forEach(remember);
+    yield block;
+  }
+  for (let i = 0; i < count; i++) {
+    const transactions: Bytes[] = [];
+    for (let left = random(12); left > 0; left--) transactions.push(await next());
+    time += random(10 ** random(10));
+    yield { height: ++height, hash: noise(32, random), time, transactions };
+  }
+}
+
+const noise = (length: number, random: Random): Bytes => Uint8Array.from({ length }, () => random(256));
+const oddValue = (random: Random): string => ODD_VALUES[random(ODD_VALUES.length)]!;
+const garbage = (random: Random): Bytes =>
+  random(2) === 0 ? Buffer.from(oddValue(random)) : noise(1 + random(200), random);
+
+function mutated(bytes: Bytes, random: Random): Bytes {
+  const at = random(bytes.length);
+  switch (random(4)) {
+    case 0:
+      return bytes.subarray(0, at + 1);
+    case 1:
+      return concat(bytes, garbage(random));
+    case 2:
+      return bytes.map((byte, index) => (index === at ? byte ^ (1 << random(8)) : byte));
+    default: {
+      // Replaces values of JSON fields, and keeps the syntax.
+      const text = Buffer.from(bytes).toString('latin1');
+      return Buffer.from(
+        text.replace(/(?<=":)("[^"]*"|\d+)/g, (value) => (random(2) ? value : oddValue(random))),
+        'latin1',
+      );
+    }
+  }
+}

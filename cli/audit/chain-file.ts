@@ -1,0 +1,194 @@
+// The chain file that `synod export` writes and `synod verify` reads, for audits and archives. It holds a 16-byte tag, the chain id, the
+// epoch proofs up to the first block's epoch, and one record for each block. That record is the payload of a `follow-blocks` message with
+// the block and its certificate (docs/wire.md). Blocks are streamed, so memory does not grow with the chain.
+
+import { createReadStream } from 'node:fs';
+import { type FileHandle, open, rename, rm } from 'node:fs/promises';
+import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { LeadingProofs } from '../../inspect/proofs/file-proofs.ts';
+import { domainTag } from '../../protocol/base/layout.ts';
+import { asEpoch, asHeight } from '../../protocol/base/types.ts';
+import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
+import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import { ChainVerifier, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
+import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import { decodePayload, encodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
+import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
+
+const tag = domainTag('synod-v1:chain');
+const PREFIX_BYTES = 16 + 32;
+/** Each record has a prefix: one byte for its type, and three for its length. */
+const SORTS = { block: 0, link: 1 } as const;
+const RECORD_BYTES_MAX = { block: FRAME_BYTES_MAX, link: EPOCH_PROOF_BYTES_MAX } as const;
+
+/** Does a file with these first bytes claim to be a chain? */
+export const isChainFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
+
+/** Writes a temporary file and renames it, so a chain file is complete or absent. */
+export class ChainFileWriter {
+  readonly #file: FileHandle;
+  readonly #path: string;
+  readonly #draft: string;
+  bytes = 0;
+
+  private constructor(file: FileHandle, path: string, draft: string) {
+    this.#file = file;
+    this.#path = path;
+    this.#draft = draft;
+  }
+
+  static async create(path: string, genesis: Genesis): Promise<ChainFileWriter> {
+    const draft = `${path}.${process.pid}.partial`;
+    const writer = new ChainFileWriter(await open(draft, 'wx', 0o644), path, draft);
+    await writer.#write(concat(tag, genesis.chainId));
+    return writer;
+  }
+
+  /** [WIRE-37] Writes an epoch proof. The proofs precede the first block, in order. */
+  async link(link: Bytes): Promise<void> {
+    await this.#record('link', link);
+  }
+
+  async append({ headerBytes, bundles, certificate, place }: FollowedBlock): Promise<void> {
+    if (bundles === null) throw new Error('export: a block without its body');
+    const payload = encodePayload({ kind: 'follow-blocks', blocks: [{ headerBytes, bundles, certificate, place }] });
+    await this.#record('block', payload);
+  }
+
+  async commit(): Promise<void> {
+    await this.#file.sync();
+    await this.#file.close();
+    await rename(this.#draft, this.#path);
+  }
+
+  async abandon(): Promise<void> {
+    await this.#file.close();
+    await rm(this.#draft, { force: true });
+  }
+
+  async #record(sort: keyof typeof SORTS, bytes: Bytes): Promise<void> {
+    const head = Buffer.alloc(4);
+    head.writeUInt32BE(SORTS[sort] * 2 ** 24 + bytes.length);
+    await this.#write(concat(head, bytes));
+  }
+
+  async #write(bytes: Bytes): Promise<void> {
+    await this.#file.writeFile(bytes);
+    this.bytes += bytes.length;
+  }
+}
+
+/** Codes: `chain-file-malformed`, `chain-file-other-chain`, and those of epoch proofs and of following. */
+export interface ChainFileProblem {
+  readonly refused: string;
+  readonly problem: string;
+}
+
+/** Creates the verifier for a file when its first block is read. */
+export type OpenVerifier = (
+  epochs: EpochChain,
+  first: BlockHeader,
+) => Pick<ChainVerifier, 'feed' | 'pending' | 'unplaced'>;
+
+/**
+ * Yields the blocks in order, and a final problem if it stops early. [WIRE-41] Nothing is proven until the file ends without a problem. In
+ * an ended epoch, the last blocks may show that the first ones are forged.
+ * @param epochs receives the epochs that the file proves
+ */
+export async function* readChainFile(
+  path: string,
+  genesis: Genesis,
+  epochs: EpochChain = new EpochChain({ genesis, crypto: native }),
+  open: OpenVerifier = verifierFrom,
+): AsyncGenerator<ProvenBlock | ChainFileProblem> {
+  const malformed = (problem: string): ChainFileProblem => ({ refused: 'chain-file-malformed', problem });
+  // The epoch is not known yet. The verifier enforces its limits.
+  const parameters = storedParameters(genesis.parameters);
+  const context = { sha256: native.sha256, parameters };
+  const links = new LeadingProofs(epochs);
+  let verifier: ReturnType<OpenVerifier> | undefined;
+  let height = 0;
+  for await (const record of records(path)) {
+    if ('problem' in record) return yield malformed(`${record.problem} after block ${height}`);
+    if (record.first) {
+      if (!isChainFile(record.bytes)) return yield malformed('not a chain file');
+      if (equalBytes(record.bytes.subarray(16), genesis.chainId)) continue;
+      return yield {
+        refused: 'chain-file-other-chain',
+        problem: 'the file and the genesis document belong to different chains',
+      };
+    }
+    if (record.sort === 'link') {
+      if (verifier !== undefined) return yield malformed(`an epoch proof after block ${height}`);
+      const problem = links.take(record.bytes);
+      if (problem !== null) return yield problem;
+      continue;
+    }
+    const message = decodePayload('follow-blocks', record.bytes, context);
+    if (isRefusal(message)) return yield malformed(`${message.refused} ${message.field} after block ${height}`);
+    const block = message.kind === 'follow-blocks' && message.blocks.length === 1 ? message.blocks[0] : undefined;
+    const header = block === undefined ? undefined : decodeHeader(block.headerBytes);
+    if (block === undefined || header === undefined) return yield malformed(`not one block after block ${height}`);
+    // Headers alone would verify, so an archive without its transactions would pass.
+    if (block.bundles === null) return yield malformed(`a block without its body after block ${height}`);
+    // An audit also reads forged files that begin with genuine epoch proofs.
+    const isNeeded =
+      links.count === 0 || links.count === header.epoch || (links.count > header.epoch && isRecovered(epochs, links));
+    if (verifier === undefined && open === verifierFrom && !isNeeded)
+      return yield malformed(`${links.count} epoch proofs before a block of epoch ${header.epoch}`);
+    verifier ??= open(epochs, header);
+    const proven = verifier.feed(block);
+    if ('refused' in proven) return yield { ...proven, problem: `${proven.field} at block ${header.height}` };
+    height = header.height;
+    yield* proven;
+  }
+  if (verifier === undefined) yield malformed('no block in it');
+  else if (verifier.pending > 0) yield malformed(`the last ${verifier.pending} blocks have no certificate`);
+  else if (verifier.unplaced)
+    yield { refused: 'place-unproven', problem: `block ${height} is of an epoch that has ended since` };
+}
+
+/** [WIRE-37] True if the last epoch proof is a recovery, which no block proves. */
+const isRecovered = (epochs: EpochChain, { count }: LeadingProofs): boolean =>
+  epochs.endOf(asEpoch(count - 1))?.recovery !== undefined;
+
+/** From height 1 on the genesis block is the anchor; a file that begins later is anchored by its first certificate, of an epoch that is known. */
+function verifierFrom(epochs: EpochChain, header: BlockHeader): ChainVerifier {
+  const first = epochs.at(asEpoch(0))!; // always known
+  const { parameters } = epochs.at(header.epoch) ?? first;
+  const trusted = header.height <= 1 ? first.start : { height: asHeight(header.height - 1), hash: header.parent };
+  const signers = epochs.signersOf(header.epoch) ?? epochs.signersOf(asEpoch(0))!; // as above
+  return new ChainVerifier({ ...signers, parameters, trusted, pendingMax: LINKS_MAX, epochs, placesLater: true });
+}
+
+type Record =
+  | { readonly first: boolean; readonly sort: keyof typeof SORTS; readonly bytes: Bytes }
+  | { readonly problem: string };
+
+const sortOf = (number: number): keyof typeof SORTS | undefined =>
+  number === SORTS.block ? 'block' : number === SORTS.link ? 'link' : undefined;
+
+async function* records(path: string): AsyncGenerator<Record> {
+  let held: Buffer = Buffer.alloc(0);
+  let first = true;
+  for await (const chunk of createReadStream(path, { highWaterMark: 1 << 18 })) {
+    // A stream without an encoding yields Buffers.
+    held = Buffer.concat([held, chunk as Buffer]);
+    for (;;) {
+      if (first && held.length < PREFIX_BYTES) break;
+      if (!first && held.length < 4) break;
+      const start = first ? 0 : 4;
+      const sort = first ? 'block' : sortOf(held[0]!); // four bytes are here
+      const length = first ? PREFIX_BYTES : held.readUIntBE(1, 3);
+      if (sort === undefined) return yield { problem: 'a record of an unknown type' };
+      if (length > RECORD_BYTES_MAX[sort]) return yield { problem: `a record of ${length} bytes` };
+      if (held.length < start + length) break;
+      // A copy: proven blocks must not pin the chunk.
+      yield { first, sort, bytes: Uint8Array.from(held.subarray(start, start + length)) };
+      held = held.subarray(start + length);
+      first = false;
+    }
+  }
+  if (held.length > 0) yield { problem: 'it ends in the middle of a record' };
+}

@@ -1,0 +1,203 @@
+// `synod export`: decided blocks with their certificates into a file that proves itself (`synod verify`).
+
+import { existsSync } from 'node:fs';
+import { Command, Option } from 'commander';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { loadConfig, loadGenesis } from '../../daemon/config.ts';
+import { LogReader } from '../../daemon/gateway/log-reader.ts';
+import { linksTo } from '../../inspect/proofs/file-proofs.ts';
+import { asEpoch, asHeight } from '../../protocol/base/types.ts';
+import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
+import { lackInWords, lacks } from '../../protocol/chain/gaps.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import { LINKS_MAX } from '../../protocol/wire/codec.ts';
+import { withClient } from '../shared/clients.ts';
+import { loadEpochs } from '../shared/epochs-file.ts';
+import { Complaint, orComplain, usageError } from '../shared/errors.ts';
+import { findNetwork } from '../shared/network.ts';
+import { wholeNumber } from '../shared/options.ts';
+import { note, writeLine } from '../shared/output.ts';
+import { addReaderOptions, type ReaderOptions, readerKey } from '../shared/reader-key.ts';
+import { ChainFileWriter } from './chain-file.ts';
+
+interface Options extends ReaderOptions {
+  readonly from?: number;
+  readonly to?: number;
+  readonly out: string;
+  readonly config?: string;
+}
+
+const progressMs = 1_000;
+/** The limit for one read from the log. */
+const readBytesMax = 4 << 20;
+
+export function exportCommand(): Command {
+  const command = new Command('export')
+    .description('write decided blocks with their proofs to a chain file')
+    .requiredOption('--out <file>', 'the chain file; it appears when it is complete')
+    .addOption(
+      new Option('--config <file>', "a stopped replica's config.json: export from its log").conflicts([
+        'network',
+        'genesis',
+        'replica',
+      ]),
+    )
+    .option('--from <height>', 'first block (default: the oldest that is kept)', wholeNumber(1))
+    .option('--to <height>', 'last block (default: the last one decided now)', wholeNumber(1))
+    .addHelpText(
+      'after',
+      `
+If a block between the first and the last is missing, no file is written.
+The file may hold a few blocks above --to: up to the first one whose own certificate covers it. If it begins in a later epoch,
+it includes the epoch proofs, so that the genesis document is enough to verify it.
+
+Examples:
+  $ synod export --network net --out net.chain
+  $ synod export --network net --from 1000 --to 2000 --out part.chain
+  $ synod export --config /etc/synod/config.json --out north.chain
+  $ synod verify net.chain --genesis net/genesis.json`,
+    );
+  return addReaderOptions(command).action(exportChain);
+}
+
+async function exportChain(options: Options): Promise<void> {
+  if (options.config !== undefined) return exportLog(options.config, options);
+  const network = findNetwork(options);
+  await withClient({ network, key: await readerKey(options, network) }, async (client) => {
+    const to = lastBlock(options, client.head().height);
+    const blocks = client.follow({ from: options.from ?? 'oldest' });
+    await writeChain(options.out, { genesis: network.genesis, epochs: () => client.epochs, to, blocks });
+  });
+}
+
+/** Exports the log of a stopped replica. Its chain may differ from that of the others. */
+async function exportLog(config: string, options: Options): Promise<void> {
+  const { genesis: genesisFile, logDir, epochsFile, member } = orComplain(loadConfig(config));
+  const { genesis } = orComplain(loadGenesis(native, genesisFile));
+  const epochs = loadEpochs(genesis, options.epochs ?? (existsSync(epochsFile) ? epochsFile : undefined));
+  if (!existsSync(logDir)) throw new Complaint({ code: 'chain-empty', sentence: `${member} has no log at ${logDir}` });
+  // Loaded only here: the other commands need no database.
+  const [{ openStore }, { openLogStore }] = await Promise.all([
+    import('../../storage/open.ts'),
+    import('../../storage/log-store.ts'),
+  ]);
+  const { sha256 } = native;
+  const kv = await openStore(logDir);
+  try {
+    // An export does not vote, so it needs no sign-state.
+    const { log } = await openLogStore(kv, { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' });
+    const reader = new LogReader({ log, wire: { sha256, parameters: genesis.parameters }, epochs });
+    const to = lastBlock(options, log.head);
+    const from = options.from ?? Math.min(log.lowest, to);
+    const missing = lacks(log, from) ? from : log.gaps.find((gap) => gap.from > from)?.from;
+    if (missing !== undefined && missing <= to)
+      throw notKept(`${member} lacks block ${missing}: ${lackInWords(log, missing)}`);
+    if (to > log.head) throw notKept(`${member} has blocks up to ${log.head} only`);
+    await writeChain(options.out, { genesis, epochs: () => epochs, to, blocks: certifiedBlocks(reader, from) });
+    await log.close();
+  } finally {
+    await kv.close();
+  }
+}
+
+/** Yields the blocks from a height up to the last one that has a certificate. */
+async function* certifiedBlocks(reader: LogReader, from: number): AsyncGenerator<FollowedBlock> {
+  let waiting: FollowedBlock[] = [];
+  for (let next = from; ; ) {
+    const range = {
+      from: asHeight(next),
+      to: reader.head(),
+      bytesMax: readBytesMax,
+      blocksMax: 256,
+      headersOnly: false,
+    };
+    const blocks = await reader.followed(range);
+    if (blocks.length === 0) return;
+    next += blocks.length;
+    for (const block of await reader.places.put(blocks)) {
+      waiting.push(block);
+      if (block.certificate === null) continue;
+      yield* waiting;
+      waiting = [];
+    }
+  }
+}
+
+const notKept = (sentence: string): Complaint =>
+  new Complaint({
+    code: 'blocks-missing',
+    sentence,
+    remedy: 'Choose other heights with --from and --to, or export from a node that has kept these blocks.',
+  });
+
+function lastBlock(options: Options, head: number): number {
+  const to = options.to ?? head;
+  if (to === 0) throw new Complaint({ code: 'chain-empty', sentence: 'no block has been decided yet' });
+  if (options.from !== undefined && options.from > to)
+    throw usageError(`--from ${options.from} lies above ${options.to === undefined ? 'the head,' : '--to'} ${to}`);
+  return to;
+}
+
+interface ExportedChain {
+  readonly genesis: Genesis;
+  /** Returns the epochs that are known when the first block arrives. */
+  readonly epochs: () => EpochChain;
+  readonly to: number;
+  readonly blocks: AsyncIterable<FollowedBlock>;
+}
+
+/** Writes blocks up to the first certificate at or above `to`, or until they end. */
+async function writeChain(out: string, { genesis, epochs, to, blocks }: ExportedChain): Promise<void> {
+  const file = await ChainFileWriter.create(out, genesis);
+  try {
+    let noted = performance.now();
+    let first: number | undefined;
+    let last = 0;
+    let transactions = 0;
+    for await (const block of blocks) {
+      const header = decodeHeader(block.headerBytes);
+      if (header === undefined) throw new Error('export: a block whose header does not decode');
+      if (first === undefined && header.height > to)
+        throw notKept(`the oldest block that is kept is ${header.height}, which lies above ${to}`);
+      if (first === undefined) for (const link of linksFor(header, epochs())) await file.link(link);
+      await file.append(block);
+      first ??= header.height;
+      last = header.height;
+      transactions += header.transactionCount;
+      if (performance.now() - noted > progressMs) {
+        noted = performance.now();
+        note(`block ${last} of ${to}`);
+      }
+      // A log without the end of the epoch cannot prove a block's place in it.
+      if (last >= to && (endsWell(block, header, epochs()) || (block.certificate !== null && last > to + LINKS_MAX)))
+        break;
+    }
+    if (first === undefined)
+      throw new Complaint({ code: 'chain-empty', sentence: 'no block with a certificate is kept' });
+    await file.commit();
+    await writeLine(`${out}: blocks ${first} to ${last}, ${transactions} transactions, ${file.bytes} bytes`);
+  } catch (error) {
+    await file.abandon();
+    throw error;
+  }
+}
+
+/** [WIRE-41] Whether a file may end with this block: it has a certificate, and its place if its epoch has ended. */
+function endsWell({ certificate, place }: FollowedBlock, { epoch, height }: BlockHeader, epochs: EpochChain): boolean {
+  const end = epochs.endOf(epoch);
+  return certificate !== null && (end === undefined || end.height === height || place != null);
+}
+
+/** [WIRE-37] Returns the proofs up to the first block's epoch. The blocks prove later epochs, except those that a recovery started. */
+function linksFor({ height, epoch }: BlockHeader, epochs: EpochChain): readonly Bytes[] {
+  const links = linksTo(epochs, asEpoch(Math.max(epoch, epochs.lastRecovered)));
+  if (links !== null) return links;
+  throw new Complaint({
+    code: 'epochs-unknown',
+    sentence: `block ${height} is of epoch ${epoch}, and epoch proofs are known up to epoch ${epochs.last.epoch} only`,
+    remedy: 'Give --epochs FILE: GET /v1/epochs at the HTTP API of a replica that runs.',
+  });
+}

@@ -1,0 +1,336 @@
+// Reads several chain files side by side until they fork. Memory does not grow with the chains: only epoch proofs, and blocks just above a
+// fork or an epoch's end, are kept. Each file proves its own epochs, so files of two histories may both be valid.
+
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { Runs, Testimony } from '../../inspect/proofs/testimony.ts';
+import type { WitnessProblem } from '../../inspect/proofs/witness-file.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import { asHash, asHeight } from '../../protocol/base/types.ts';
+import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import {
+  type Branch,
+  type Continuation,
+  decodeEpochProof,
+  EpochChain,
+  type Fork,
+  type Need,
+  type ProvenBlock,
+} from '../../protocol/verify/verify.ts';
+import { readChainFile } from './chain-file.ts';
+
+/** Blocks above a fork whose certificates are looked at. */
+const ABOVE_FORK_MAX = 256;
+
+export interface ReadChains {
+  /** The range read from each file: to its end, or to just above the fork. */
+  readonly files: readonly { readonly file: string; readonly from: number; readonly to: number }[];
+  readonly fork: Fork | null;
+  /** Certificates close above the fork in files that begin higher up. */
+  readonly certificates: readonly { readonly certificate: Certificate; readonly epochs: EpochChain }[];
+  /** For each file the epochs that it proves and the blocks around their ends, as far as the file was read. */
+  readonly epochs: readonly ChainSource[];
+}
+
+export interface Source {
+  readonly file: string;
+  readonly epochs: EpochChain;
+}
+
+export interface ChainSource extends Source {
+  readonly runs: Runs;
+  /** Heights of its first and its last block, as far as it was read. */
+  readonly from: number;
+  readonly to: number;
+}
+
+const testimony = (...of: ConstructorParameters<typeof Testimony>) => new Testimony(...of);
+
+/** One chain file, block by block. */
+class Cursor {
+  readonly file: string;
+  readonly #genesis: Genesis;
+  readonly #known: (() => EpochChain) | null;
+  #blocks: ReturnType<typeof readChainFile>;
+  epochs: EpochChain;
+  current: ProvenBlock | null = null;
+  problem: WitnessProblem | null = null;
+  from = 0;
+  to = 0;
+  readonly runs = new Runs();
+
+  constructor(file: string, { genesis, known }: ChainContext) {
+    this.file = file;
+    this.#genesis = genesis;
+    this.#known = known;
+    this.epochs = new EpochChain({ genesis, crypto: native });
+    this.#blocks = readChainFile(file, genesis, this.epochs, testimony);
+  }
+
+  async begin(): Promise<void> {
+    await this.advance();
+    // Older versions wrote files that begin in a later epoch without epoch proofs.
+    if (this.problem?.refused !== 'certificate-epoch' || this.epochs.links.length > 0 || this.#known === null) return;
+    this.problem = null;
+    this.epochs = this.#known();
+    this.#blocks = readChainFile(this.file, this.#genesis, this.epochs, testimony);
+    await this.advance();
+  }
+
+  async advance(): Promise<void> {
+    const { value, done } = await this.#blocks.next();
+    this.current = null;
+    if (done === true || value === undefined) return;
+    if ('refused' in value) {
+      // A file that continues after an epoch's end may lead to unknown members. The blocks proven so far are enough.
+      if (!this.runs.goesOn) this.problem = value;
+      return;
+    }
+    this.runs.add(value);
+    this.current = value;
+    this.to = value.header.height;
+    if (this.from === 0) this.from = this.to;
+  }
+
+  get height(): number {
+    return this.current?.header.height ?? Number.POSITIVE_INFINITY;
+  }
+
+  async close(): Promise<void> {
+    await this.#blocks.return(undefined);
+  }
+}
+
+export interface ChainContext {
+  readonly genesis: Genesis;
+  /** Returns a fresh copy of the known epochs, for files without epoch proofs. Null if none are known. */
+  readonly known: (() => EpochChain) | null;
+  /** Other proofs of epochs, beside the chain files. */
+  readonly others: readonly Source[];
+}
+
+/** If a chain is invalid, the returned problem names its file. */
+export async function readChains(
+  files: readonly string[],
+  context: ChainContext,
+): Promise<ReadChains | (WitnessProblem & { readonly file: string })> {
+  const cursors = files.map((file) => new Cursor(file, context));
+  try {
+    for (const cursor of cursors) await cursor.begin();
+    const ends = endsOf([...cursors, ...context.others]);
+    for (;;) {
+      const bad = cursors.find(({ problem }) => problem !== null);
+      if (bad?.problem != null) return { file: bad.file, ...bad.problem };
+      const height = Math.min(...cursors.map((cursor) => cursor.height));
+      const here = cursors.filter((cursor) => cursor.height === height);
+      if (!Number.isFinite(height))
+        return { files: cursors.map(spanOf), fork: forkOfEpochs(cursors), certificates: [], epochs: cursors };
+      const hashes = new Set(here.map(({ current }) => toHex(current!.hash))); // it is at this height
+      for (const end of ends.get(height) ?? []) hashes.add(toHex(end.hash));
+      if (hashes.size > 1) return await aboveFork(height, cursors, ends.get(height) ?? []);
+      for (const cursor of here) await cursor.advance();
+    }
+  } finally {
+    for (const cursor of cursors) await cursor.close();
+  }
+}
+
+/** The last blocks of the epochs whose ends are known before any block is read, by height. They are blocks of the chain like any other. */
+function endsOf(sources: readonly Source[]): ReadonlyMap<number, readonly Branch[]> {
+  const ends = new Map<number, Branch[]>();
+  for (const source of sources)
+    for (let epoch = 0; epoch < source.epochs.links.length; epoch++) {
+      const end = endOf(source, epoch);
+      const height = end?.certificates[0]?.height;
+      if (end !== null && height !== undefined) ends.set(height, [...(ends.get(height) ?? []), end]);
+    }
+  return ends;
+}
+
+async function aboveFork(
+  height: number,
+  cursors: readonly Cursor[],
+  ends: readonly Branch[],
+): ReturnType<typeof readChains> {
+  const isMetBelow = cursors.filter((cursor) => cursor.height === height && cursor.from < height).length > 1;
+  const branches = new Map<
+    string,
+    { sources: string[]; hash: Bytes; certificates: Certificate[]; headers: Bytes[]; epochs: EpochChain }
+  >();
+  const others: ReadChains['certificates'][number][] = [];
+  for (const cursor of cursors) {
+    const start = cursor.height === height ? cursor.current : null;
+    const certificates: Certificate[] = [];
+    const headers: Bytes[] = [];
+    while (cursor.current !== null && cursor.height <= height + ABOVE_FORK_MAX) {
+      headers.push(cursor.current.headerBytes);
+      if (cursor.current.certificate !== null) certificates.push(cursor.current.certificate);
+      await cursor.advance();
+    }
+    // The earlier blocks are still proven, but an invalid file is not used as evidence.
+    if (cursor.problem !== null) return { file: cursor.file, ...cursor.problem };
+    if (start === null) {
+      others.push(...certificates.map((certificate) => ({ certificate, epochs: cursor.epochs })));
+      continue;
+    }
+    const branch = branches.get(toHex(start.hash)) ?? {
+      sources: [],
+      hash: start.hash,
+      certificates: [],
+      headers: [],
+      epochs: cursor.epochs,
+    };
+    branch.sources.push(cursor.file);
+    for (const certificate of certificates)
+      if (!branch.certificates.some((known) => isSame(known, certificate))) branch.certificates.push(certificate);
+    // Files of one branch may diverge later. Keep the headers of the longest.
+    if (headers.length > branch.headers.length) branch.headers = headers;
+    branches.set(toHex(start.hash), branch);
+  }
+  for (const { hash, sources, headers, certificates, epochs } of ends)
+    if (!branches.has(toHex(hash)) && epochs !== undefined)
+      branches.set(toHex(hash), {
+        sources: [...sources],
+        hash,
+        certificates: [...certificates],
+        headers: [...headers],
+        epochs,
+      });
+  const sorted = [...branches.values()].map(
+    ({ sources, hash, certificates, headers, epochs }): Branch => ({
+      sources,
+      headers,
+      hash: asHash(hash),
+      certificates: certificates.sort((a, b) => a.height - b.height || a.view - b.view),
+      epochs,
+    }),
+  );
+  // If the files overlap only above the fork, their epoch proofs may locate it.
+  const below = isMetBelow ? null : forkOfEpochs(cursors);
+  const fork = { height: asHeight(height), branches: inOneEpoch(sorted) };
+  return {
+    files: cursors.map(spanOf),
+    fork: below !== null && below.height < height ? below : fork,
+    certificates: others,
+    epochs: cursors,
+  };
+}
+
+/** If a branch is already in a later epoch, represents it by its proof of the earlier epoch's end. */
+function inOneEpoch(branches: readonly Branch[]): readonly Branch[] {
+  const epoch = Math.min(...branches.map(({ certificates }) => certificates[0]?.epoch ?? 0)); // never empty
+  return branches.map((branch) => {
+    if (branch.certificates[0]?.epoch === epoch) return branch;
+    const { sources, epochs } = branch;
+    const end = epochs === undefined ? null : endOf({ file: sources[0] ?? '', epochs }, epoch);
+    return end === null
+      ? branch
+      : { ...branch, headers: [], certificates: [...end.certificates, ...branch.certificates] };
+  });
+}
+
+/** [EPO-11] Returns a fork if two valid proofs end one epoch differently, even if no two files share a height. */
+export function forkOfEpochs(sources: readonly Source[]): Fork | null {
+  const last = Math.max(0, ...sources.map(({ epochs }) => epochs.last.epoch));
+  for (let epoch = 0; epoch < last; epoch++) {
+    const ends = new Map<string, Branch>();
+    for (const source of sources) {
+      const end = endOf(source, epoch);
+      if (end === null) continue;
+      const known = ends.get(toHex(end.hash));
+      ends.set(toHex(end.hash), known === undefined ? end : { ...known, sources: [...known.sources, source.file] });
+    }
+    if (ends.size < 2) continue;
+    const branches = [...ends.values()];
+    const heights = branches.map(({ certificates }) => certificates[0]!.height); // one of each
+    const height = Math.min(...heights);
+    return {
+      height: asHeight(height),
+      branches: branches.map((branch, i) => (heights[i] === height ? branch : { ...branch, headers: [] })),
+    };
+  }
+  return null;
+}
+
+/**
+ * Returns the fork made by a certified block above the certified end of its epoch. The files need not share a height. The audit checks
+ * whether the block builds on that end.
+ */
+export function forkAfterEnd(sources: readonly Source[], files: readonly ChainSource[]): Fork | null {
+  for (const end of [...endsOf(sources).values()].flat())
+    for (const { file, epochs, runs } of files)
+      for (const { headers, certificates } of runs.all) {
+        const { epoch, height: ended } = end.certificates[0]!; // one of each end
+        const first = headers[0] === undefined ? undefined : decodeHeader(headers[0]);
+        if (first === undefined || first.epoch !== epoch || first.height <= ended || certificates.length === 0)
+          continue;
+        const hash = blockHash(native.sha256, headers[0]!);
+        const beyond = { sources: [file], hash, certificates, headers, epochs };
+        return { height: first.height, branches: [{ ...end, headers: [] }, beyond] };
+      }
+  return null;
+}
+
+/** Returns the missing ranges between a file's last block and the end of its epoch. Without them, the two cannot be compared. */
+export function gapsBelowEnds(sources: readonly Source[], files: readonly ChainSource[]): Gap[] {
+  const ends = [...endsOf(sources).values()].flat().map(({ certificates }) => certificates[0]!); // one of each end
+  return files.flatMap(({ file, runs, to: last }) => {
+    const reached = reachedFrom(last, files);
+    const end = ends.find(({ epoch, height }) => epoch === runs.epoch && height > reached);
+    if (end === undefined) return [];
+    return [{ file, what: 'blocks', epoch: end.epoch, from: asHeight(reached), to: end.height } as const];
+  });
+}
+
+/** Returns the highest block reachable from this height through overlapping files. */
+function reachedFrom(height: number, files: readonly ChainSource[]): number {
+  const farther = files.find(({ from, to }) => from <= height && to > height);
+  return farther === undefined ? height : reachedFrom(farther.to, files);
+}
+
+export type Gap = Extract<Need, { readonly what: 'blocks' }> & { readonly file: string };
+
+/** Yields the runs that build on a block with a control transaction but stay in its epoch. The end may come from another file. */
+export function* continuationsIn(sources: readonly Source[], files: readonly ChainSource[]) {
+  const ends = new Map<string, Continuation['end'] & Pick<Source, 'epochs'>>();
+  for (const { epochs } of sources)
+    for (const bytes of epochs.links) {
+      const link = decodeEpochProof(bytes);
+      if (!('refused' in link)) ends.set(toHex(link.certificate.hash), { ...link, epochs });
+    }
+  for (const { epochs, runs } of files)
+    for (const end of runs.ends) ends.set(toHex(native.sha256(end.headerBytes)), { ...end, epochs });
+  for (const { runs } of files)
+    for (const { headers } of runs.all) {
+      const first = headers[0] === undefined ? undefined : decodeHeader(headers[0]);
+      const end = first === undefined ? undefined : ends.get(toHex(first.parent));
+      if (end === undefined || decodeHeader(end.headerBytes)?.epoch !== first?.epoch) continue;
+      const { headerBytes, control, epochs } = end;
+      yield { continuation: { end: { headerBytes, control }, headers }, epochs };
+    }
+}
+
+/** Returns an epoch's last block, from the epoch proof. Null if the end is unknown. */
+function endOf({ file, epochs }: Pick<Source, 'file' | 'epochs'>, epoch: number): Branch | null {
+  const bytes = epochs.links[epoch];
+  const link = bytes === undefined ? null : decodeEpochProof(bytes);
+  if (link === null || 'refused' in link) return null; // verified proofs always decode
+  const { certificate, headerBytes } = link;
+  return { sources: [file], hash: certificate.hash, certificates: [certificate], headers: [headerBytes], epochs };
+}
+
+const spanOf = ({ file, from, to }: Cursor) => ({ file, from, to });
+
+/** True if both certificates hold the same votes. Signers differ between files, and each signer matters. */
+function isSame(a: Certificate, b: Certificate): boolean {
+  return (
+    a.view === b.view &&
+    a.height === b.height &&
+    a.signatures.length === b.signatures.length &&
+    a.signatures.every(({ replica, signature }, i) => {
+      const other = b.signatures[i]!; // of the same length
+      return replica === other.replica && equalBytes(signature, other.signature);
+    })
+  );
+}

@@ -1,0 +1,277 @@
+// `synod verify`: checks a receipt, chain file or witness file against the genesis document. Works offline, except to complete a receipt.
+
+import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
+import { Command } from 'commander';
+import { accepting } from '../../client/connect.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { loadGenesis } from '../../daemon/config.ts';
+import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import { isWitnessFile, readWitness, WITNESS_BYTES_MAX } from '../../inspect/proofs/witness-file.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import { asEpoch, type Hash, type Member } from '../../protocol/base/types.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import {
+  type EpochChain,
+  type EpochDocument,
+  parseReceipt,
+  type Trust,
+  verifyTransactionReceipt,
+} from '../../protocol/verify/verify.ts';
+import { withClient } from '../shared/clients.ts';
+import { loadEpochs } from '../shared/epochs-file.ts';
+import { Complaint, EXIT, orComplain, usageError } from '../shared/errors.ts';
+import { firstBytes } from '../shared/input-files.ts';
+import { findNetwork, genesisPath } from '../shared/network.ts';
+import { collected } from '../shared/options.ts';
+import { writeLine } from '../shared/output.ts';
+import { addReaderOptions, type ReaderOptions, readerKey } from '../shared/reader-key.ts';
+import { isChainFile, readChainFile } from './chain-file.ts';
+
+/** More than the largest receipt. */
+const receiptBytesMax = 2 << 20;
+
+interface Options extends ReaderOptions {
+  readonly complete?: true;
+  readonly recovery?: readonly string[];
+  readonly json?: true;
+}
+
+export function verifyCommand(): Command {
+  const command = new Command('verify')
+    .description('check a receipt, a chain file or evidence offline; exit code 3 if it is invalid')
+    .argument('<file>', 'a receipt (`submit --receipt`), a chain file (`export`) or a witness file (`evidence`)')
+    .option('--complete', 'if the epoch of a receipt has ended, first fetch the missing proof from the network')
+    .option(
+      '--recovery <hash>',
+      'a recovery that you accept, by the hash that its operators gave you; may be repeated',
+      collected,
+    )
+    .option('--json', 'for programs')
+    .addHelpText(
+      'after',
+      `
+Take the genesis document from a source that you trust. With --epochs (GET /v1/epochs of a replica) old keys prove nothing: a block
+of an epoch that has ended must be shown to belong to it.
+
+Examples:
+  $ synod verify hello.receipt --genesis net/genesis.json
+  $ synod verify hello.receipt --genesis net/genesis.json --epochs net.epochs
+  $ synod verify hello.receipt --network net --complete
+  $ synod verify net.chain --genesis net/genesis.json --json
+  $ synod verify net.witness --genesis net/genesis.json`,
+    );
+  return addReaderOptions(command).action(verify);
+}
+
+async function verify(file: string, options: Options): Promise<void> {
+  const genesis = accepting(orComplain(loadGenesis(native, genesisPath(options))).genesis, options.recovery);
+  const start = firstBytes(file);
+  if (options.complete === true && (isChainFile(start) || isWitnessFile(start)))
+    throw usageError('--complete is for receipts', 'A chain file is written again by `synod export`.');
+  const epochs = options.complete === true ? await complete(file, options) : loadEpochs(genesis, options.epochs);
+  const facts = isChainFile(start)
+    ? await verifyChain(file, genesis, epochs)
+    : isWitnessFile(start)
+      ? verifyWitness(file, genesis, epochs)
+      : verifyReceiptFile(file, genesis, epochs);
+  await writeLine(options.json === true ? JSON.stringify({ valid: true, ...facts.fields }) : facts.text);
+}
+
+/** [WIRE-42] Replaces the file with the completed receipt. Returns the epochs against which it is now valid. */
+async function complete(file: string, options: Options): Promise<EpochChain> {
+  const receipt = parseReceipt(readReceipt(file));
+  if ('refused' in receipt) throw notProved(file, receipt.refused, receipt.field);
+  const network = findNetwork(options);
+  return withClient({ network, key: await readerKey(options, network) }, async (client) => {
+    const completed = await client.complete(receipt);
+    const draft = `${file}.${process.pid}.partial`;
+    writeFileSync(draft, `${JSON.stringify(completed)}\n`, { flag: 'wx' });
+    renameSync(draft, file);
+    return client.epochs;
+  });
+}
+
+function readReceipt(file: string): string {
+  if (statSync(file).size > receiptBytesMax) throw notProved(file, 'receipt-malformed', 'larger than any receipt');
+  return readFileSync(file, 'utf8');
+}
+
+interface Facts {
+  readonly text: string;
+  readonly fields: Readonly<Record<string, unknown>>;
+}
+
+function verifyReceiptFile(file: string, genesis: Genesis, epochs: EpochChain): Facts {
+  const text = readReceipt(file);
+  const proven = verifyTransactionReceipt(text, { genesis, crypto: native, epochs });
+  if ('refused' in proven) throw notProved(file, proven.refused, proven.field);
+  const receipt = parseReceipt(text);
+  if ('refused' in receipt) throw notProved(file, receipt.refused, receipt.field);
+  const { height, index, time, transaction, blockHash } = proven;
+  const { view, signatures, epoch } = receipt.certificate;
+  const document = epochs.at(asEpoch(epoch))!; // the receipt has been checked by its members
+  const signers = namesOf(document.members, signatures);
+  const sha256 = toHex(native.sha256(transaction));
+  return {
+    text: [
+      `proved: this transaction of ${transaction.length} bytes, SHA-256 ${sha256},`,
+      `  is number ${index} in block ${height} of chain "${genesis.name}" ${toHex(genesis.chainId)},`,
+      `  block ${toHex(blockHash)} of ${new Date(time).toISOString()} (its proposer's clock),`,
+      proven.trust === 'byzantine'
+        ? `  decided in ${epochText(document)}view ${view} by ${quorumText(document, signers)}`
+        : `  decided by a majority${epoch === 0 ? '' : ` of epoch ${epoch}`}, says ${signers.join(', ')}: ${TRUSTED}`,
+      ...recoveriesInWords(epochs, proven.recoveries),
+    ].join('\n'),
+    fields: {
+      kind: 'receipt',
+      chainId: toHex(genesis.chainId),
+      height,
+      index,
+      time,
+      blockHash: toHex(blockHash),
+      transactionSha256: sha256,
+      transactionBytes: transaction.length,
+      epoch,
+      view,
+      trust: proven.trust,
+      recoveries: proven.recoveries.map(toHex),
+      signers,
+    },
+  };
+}
+
+/** [EPO-11] The members of later epochs come out of the blocks themselves, or of the file of epochs. */
+async function verifyChain(file: string, genesis: Genesis, epochs: EpochChain): Promise<Facts> {
+  let first: number | undefined;
+  let height = 0;
+  let hash = '';
+  let transactions = 0;
+  let certificates = 0;
+  const everySigner = new Set<string>();
+  let last = asEpoch(0);
+  for await (const block of readChainFile(file, genesis, epochs)) {
+    if ('refused' in block) throw notProved(file, block.refused, block.problem);
+    first ??= block.header.height;
+    height = block.header.height;
+    hash = toHex(block.hash);
+    transactions += block.header.transactionCount;
+    if (block.certificate === null) continue;
+    certificates += 1;
+    last = block.header.epoch;
+    const members = epochs.at(last)?.members ?? genesis.members;
+    for (const name of namesOf(members, block.certificate.signatures)) everySigner.add(name);
+  }
+  const signers = [...everySigner].sort();
+  const trust: Trust = epochs.trustUpTo(last);
+  const recoveries = epochs.recoveriesUpTo(last);
+  const anchor =
+    first === 1 ? 'from the genesis block on' : 'anchored by its own certificates, earlier blocks are not included';
+  return {
+    text: [
+      `proved: blocks ${first} to ${height} of chain "${genesis.name}" ${toHex(genesis.chainId)},`,
+      `  ${anchor}; ${transactions} transactions, last block ${hash},`,
+      trust === 'crash-fault'
+        ? `  decided by a majority, say ${signers.join(', ')}: ${TRUSTED}`
+        : last === 0
+          ? `  ${certificates} certificates, each by a quorum of ${quorumsOf(genesis).quorum} of ${genesis.members.length}: ${signers.join(', ')}`
+          : `  ${certificates} certificates, each by a quorum of its epoch's members, the last of epoch ${last}: ${signers.join(', ')}`,
+      ...recoveriesInWords(epochs, recoveries),
+    ].join('\n'),
+    fields: {
+      kind: 'chain',
+      chainId: toHex(genesis.chainId),
+      from: first,
+      to: height,
+      hash,
+      transactions,
+      certificates,
+      epoch: last,
+      trust,
+      recoveries: recoveries.map(toHex),
+      signers,
+    },
+  };
+}
+
+/** [EVD-4] Returns the culprits and their offences, or reports that the file holds only harmless statements. */
+function verifyWitness(file: string, genesis: Genesis, epochs: EpochChain): Facts {
+  if (statSync(file).size > WITNESS_BYTES_MAX) throw notProved(file, 'witness-file-malformed', 'larger than any');
+  const witness = readWitness(readFileSync(file), genesis, native, epochs);
+  if ('refused' in witness) throw notProved(file, witness.refused, witness.problem);
+  const { pieces, statements } = witness;
+  const lines = pieces.map(({ proven: { culprit, conflict } }) => `  ${culprit.name} ${offenceInWords(conflict)}`);
+  const kinds = [...new Set(statements.map(({ signed }) => signed.message.kind))].join(', ');
+  const beside = statements.length === 0 ? [] : [`beside it: ${statements.length} signed statements (${kinds})`];
+  return {
+    text: [
+      pieces.length === 0
+        ? `no evidence against anybody in it, of chain "${genesis.name}" ${toHex(genesis.chainId)}`
+        : `proved, of chain "${genesis.name}" ${toHex(genesis.chainId)}, each by signatures of one key:`,
+      ...lines,
+      ...beside,
+    ].join('\n'),
+    fields: {
+      kind: 'witness',
+      chainId: toHex(genesis.chainId),
+      evidence: pieces.map(({ proven: { culprit, conflict } }) => ({
+        culprit: { replica: culprit.id, name: culprit.name, publicKey: toHex(culprit.publicKey) },
+        ...conflict,
+        words: offenceInWords(conflict),
+      })),
+      statements: statements.length,
+    },
+  };
+}
+
+const unknownEpoch =
+  'It is of an epoch that it does not prove: give --epochs (GET /v1/epochs at the HTTP API of a replica).';
+const otherHistory =
+  'Do not trust it. It was signed with keys of an epoch that has ended, and is not in the history that ended it.';
+
+const remedies: Readonly<Record<string, string>> = {
+  'certificate-epoch': unknownEpoch,
+  'evidence-epoch': unknownEpoch,
+  'certificate-span': otherHistory,
+  'epoch-fork': otherHistory,
+  'rules-unknown': 'The chain has switched to rules that this version does not know. Verify with a later version.',
+  'recovery-unknown':
+    'A quorum of this network had lost its memory, and its operators have recovered it. Ask them for the hash of the recovery, and give it with --recovery.',
+  'place-unproven':
+    'Its epoch has ended since it was made, and old signatures alone prove nothing. Complete a receipt with --complete --network DIR; export a chain file again.',
+};
+
+function notProved(file: string, code: string, detail: string): Complaint {
+  return new Complaint({
+    code,
+    sentence: `not proved: ${file}${detail === '' ? '' : `: ${detail}`}`,
+    remedy: remedies[code] ?? 'Do not trust it. Is this the genesis document of the right network?',
+    exit: EXIT.notProved,
+  });
+}
+
+/** [REC-23] Returns the warnings for a proof that depends on a recovery. */
+function recoveriesInWords(epochs: EpochChain, recoveries: readonly Hash[]): string[] {
+  return epochs.documents.flatMap(({ epoch }) => {
+    const end = epochs.endOf(epoch);
+    const isMeant = end?.recovery !== undefined && recoveries.includes(end.recovery);
+    return isMeant
+      ? [
+          `  beware: after epoch ${epoch} a quorum had lost its memory. That the history goes on from block ${end.height} is the word of operators: recovery ${toHex(end.recovery)}`,
+        ]
+      : [];
+  });
+}
+
+/** [CFT-PR-1] Printed with every proof in crash-fault mode. */
+const TRUSTED = 'no proof against a member that lies, because this chain trusts its members';
+
+const namesOf = (members: readonly Member[], signatures: readonly { readonly replica: number }[]): string[] =>
+  signatures.map(({ replica }) => members[replica]?.name ?? `#${replica}`);
+
+const epochText = ({ epoch }: EpochDocument): string => (epoch === 0 ? '' : `epoch ${epoch}, `);
+
+function quorumText(document: EpochDocument, signers: readonly string[]): string {
+  const { quorum, n } = quorumsOf(document);
+  return `${signers.join(', ')} (${signers.length} of ${n} members, a quorum is ${quorum})`;
+}

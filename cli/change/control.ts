@@ -1,0 +1,295 @@
+// `synod control`: shows, signs, combines and submits an epoch change that operators pass to each other.
+
+import { Command } from 'commander';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { loadGenesis } from '../../daemon/config.ts';
+import { changeInWords } from '../../inspect/why/change.ts';
+import { operatorSigner } from '../../keys/operator-key.ts';
+import { assert } from '../../protocol/base/assert.ts';
+import { asHeight } from '../../protocol/base/types.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { outOfPlace } from '../../protocol/epoch/successor.ts';
+import {
+  type Change,
+  type Control,
+  decodeControl,
+  decodeEpochProof,
+  type EpochChain,
+  type EpochDocument,
+  encodeControl,
+} from '../../protocol/verify/verify.ts';
+import { combineControls, inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
+import { type Endpoint, httpOption } from '../shared/endpoints.ts';
+import { loadEpochs } from '../shared/epochs-file.ts';
+import { Complaint, EXIT, orComplain, usageError } from '../shared/errors.ts';
+import { openKeyFile } from '../shared/key-files.ts';
+import { addNetworkOptions, epochsPath, findNetwork, type NetworkOptions } from '../shared/network.ts';
+import { duration, wholeNumber } from '../shared/options.ts';
+import { note, writeLine } from '../shared/output.ts';
+import { accessWords, fetchEpochs, longestOf, postTransaction } from '../shared/replica-http.ts';
+import { type Later, nextHeight, planInWords, planOf, type Standing } from './epoch-plan.ts';
+import { askEpochs, askTwice } from './standings.ts';
+
+/** The sources for the current epoch, and the replicas to ask. */
+export interface EpochOptions extends NetworkOptions {
+  readonly epochs?: string;
+  readonly http?: readonly string[];
+  readonly height?: number;
+  readonly json?: true;
+}
+
+export interface EpochAtHand {
+  readonly genesis: Genesis;
+  readonly epoch: EpochDocument;
+  /** Null: nobody was asked. */
+  readonly standings: readonly Standing[] | null;
+  /** A second sample, if a replica must catch up. */
+  readonly later: Later | null;
+}
+
+const askMs = 2_000;
+
+export function addEpochOptions(command: Command): Command {
+  return command
+    .option('--genesis <file>', 'genesis.json of the network')
+    .option('--network <dir>', 'directory that `synod init` wrote: its genesis.json, and its replicas are asked')
+    .addOption(httpOption())
+    .option('--epochs <file>', 'a file of epoch proofs, if the first epoch has ended and no replica can be asked')
+    .option(
+      '--height <height>',
+      'the height at which to check the change (default: above the reported heights, or 1)',
+      wholeNumber(1),
+    );
+}
+
+/** Returns the current epoch. Asks no replica without --network or --http, because an operator's machine may be offline. */
+export async function epochAtHand(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochAtHand> {
+  const { genesis: file, network, http = [], height } = options;
+  if ((file === undefined) === (network === undefined))
+    throw usageError(
+      'which network?',
+      'Give --genesis FILE, and --http URL for each replica that is to be asked, or --network DIR.',
+    );
+  const asked: Endpoint[] = http.map((url) => ({ name: null, http: url }));
+  const found = network === undefined ? null : findNetwork({ network });
+  const { genesis } = found ?? orComplain(loadGenesis(native, file ?? ''));
+  const endpoints = [...(found?.replicas ?? []), ...asked];
+  const epochs = epochsPath(options);
+  const known = loadEpochs(genesis, epochs);
+  if (endpoints.length === 0) return { genesis, epoch: known.last, standings: null, later: null };
+  const [told, { standings, later }] = await Promise.all([
+    askEpochs(endpoints, genesis),
+    askTwice(endpoints, genesis, changes),
+  ]);
+  const { last: epoch } = longestOf(known, told);
+  if (told.every((each) => each === null))
+    note(
+      `no replica says which epoch it is: judged for epoch ${epoch.epoch}, ${epochs === undefined ? 'that of the genesis document' : `the last in ${epochs}`}`,
+    );
+  if (height === undefined && standings.every((each) => each.height === null))
+    note('no replica says how far it is: judged as if for the first block (--height says otherwise)');
+  return { genesis, epoch, standings, later };
+}
+
+export const heightOf = ({ standings }: EpochAtHand, { height }: Pick<EpochOptions, 'height'>) =>
+  height === undefined ? nextHeight(standings) : asHeight(height);
+
+export function controlCommand(): Command {
+  const control = new Command('control').description('show, sign, combine or submit an epoch change').addHelpText(
+    'after',
+    `
+\`synod member\` and \`synod param\` write such a file. It travels from operator to operator; each reviews it, signs it and passes it on, or
+sends back a copy, and copies are combined. Operator keys stay where they are.
+
+Examples:
+  $ synod control show add-east.json --genesis net/genesis.json
+  $ synod control sign add-east.json --key operators/north.key --genesis net/genesis.json
+  $ synod control combine add-east.json copy-of-south.json --out add-east-signed.json`,
+  );
+  addEpochOptions(
+    control
+      .command('show')
+      .description('show the change, who has signed, and whether it would be refused; exit code 3 if it would')
+      .argument('<file>')
+      .option('--json', 'for programs'),
+  ).action(show);
+  addEpochOptions(
+    control
+      .command('sign')
+      .description("add an operator's signature, after showing the change")
+      .argument('<file>', 'changed in place, unless --out is given')
+      .requiredOption('--key <file>', "the operator's key")
+      .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
+      .option('--out <file>', 'a new file'),
+  ).action(sign);
+  addNetworkOptions(
+    control
+      .command('submit')
+      .description('send the change to the replicas, and wait for the end of the epoch')
+      .argument('<file>')
+      .option('--http <url>', "a replica's HTTP API, such as http://127.0.0.1:8000 (default: those of --network)")
+      .option('--timeout <time>', 'how long to wait', duration, 30_000),
+  ).action(submit);
+  control
+    .command('combine')
+    .description('merge the signatures from several copies of one change into one file')
+    .argument('<files...>')
+    .requiredOption('--out <file>', 'a new file')
+    .action(combine);
+  return control;
+}
+
+async function show(file: string, options: EpochOptions): Promise<void> {
+  const control = readControlFile(file);
+  const atHand = await epochAtHand(options, control.body.changes);
+  await showPlan(control, atHand, options);
+}
+
+/** Prints the plan. Sets exit code 3 if the change would be refused as it is. */
+export async function showPlan(control: Control, atHand: EpochAtHand, options: EpochOptions): Promise<void> {
+  const plan = planOf(atHand.epoch, control, heightOf(atHand, options), atHand.standings, atHand.later);
+  if (options.json === true) await writeLine(JSON.stringify(plan));
+  else for (const line of planInWords(plan)) await writeLine(line);
+  if (plan.refusals.length > 0) process.exitCode = EXIT.notProved;
+}
+
+interface SignOptions extends EpochOptions {
+  readonly key: string;
+  readonly passphraseFile?: string;
+  readonly out?: string;
+}
+
+async function sign(file: string, options: SignOptions): Promise<void> {
+  const control = readControlFile(file);
+  const atHand = await epochAtHand(options, control.body.changes);
+  const { epoch } = atHand;
+  const plan = planOf(epoch, control, heightOf(atHand, options), atHand.standings, atHand.later);
+  for (const line of planInWords(plan)) note(line);
+  // The change would be refused even with all signatures.
+  if (plan.after === null) throw refused(plan.refusals[0]);
+  const signer = operatorSigner(await openKeyFile(options.key, options.passphraseFile), epoch.chainId);
+  const { publicKey } = signer;
+  const member = epoch.members.find(
+    ({ operatorKey }) => operatorKey !== undefined && equalBytes(operatorKey, publicKey),
+  );
+  if (member === undefined)
+    throw new Complaint({
+      code: 'operator-unknown',
+      sentence: `${toHex(publicKey)} is no operator's key in epoch ${epoch.epoch}`,
+      remedy: `The operators are those of ${
+        epoch.members
+          .filter((m) => m.operatorKey !== undefined)
+          .map((m) => m.name)
+          .join(', ') || 'nobody'
+      }.`,
+      exit: EXIT.usage,
+    });
+  const others = control.signatures.filter(({ operatorKey }) => !equalBytes(operatorKey, publicKey));
+  const signatures = [...others, { operatorKey: publicKey, signature: signer.signControl(control.digest) }];
+  const signed = inOrder({ ...control, signatures });
+  await writeControlFile(
+    options.out ?? file,
+    signed,
+    signed.body.changes.map(changeInWords),
+    options.out === undefined,
+  );
+  await writeLine(
+    `signed for ${member.name}: ${signatures.length} of ${plan.signatures.need} signatures in ${options.out ?? file}`,
+  );
+}
+
+export function refused(
+  first: { readonly code: string; readonly field: string; readonly problem: string } | undefined,
+): Complaint {
+  return new Complaint({
+    code: first?.code ?? 'control-refused',
+    sentence: `the replicas would refuse it: ${first?.field ?? ''}: ${first?.problem ?? ''}`,
+    remedy: 'Nothing was signed or written. docs/operations.md, "Changing a network", says what each refusal means.',
+    exit: EXIT.notProved,
+  });
+}
+
+async function combine(files: readonly string[], { out }: { readonly out: string }): Promise<void> {
+  const controls = files.map(readControlFile);
+  const combined = combineControls(controls);
+  if ('differs' in combined)
+    throw usageError(`${files[combined.differs]} is not the same change as ${files[0]}`, 'Combine copies of one file.');
+  await writeControlFile(out, combined, combined.body.changes.map(changeInWords), false);
+  await writeLine(`${combined.signatures.length} signatures and ${combined.joins.length} joins in ${out}`);
+}
+
+interface SubmitOptions extends NetworkOptions {
+  readonly http?: string;
+  readonly timeout: number;
+}
+
+/** Needs no client key: a replica signs the bundle, and the change carries the operators' signatures. */
+async function submit(file: string, options: SubmitOptions): Promise<void> {
+  const control = readControlFile(file);
+  const { genesis, endpoints } = endpointsOf(options);
+  const deadline = performance.now() + options.timeout;
+  let last = 'no replica answers';
+  const refusing = new Set<string>();
+  for (;;) {
+    for (const endpoint of endpoints) {
+      const epochs = await fetchEpochs(endpoint, genesis, askMs);
+      const began = epochs === null ? undefined : outcomeOf(epochs, control);
+      if (began !== undefined) return writeLine(beganInWords(began));
+      const answer = await postTransaction(endpoint, encodeControl(control), askMs);
+      if (answer === null) continue;
+      const refusal = accessWords.get(answer.code ?? '');
+      if (refusal !== undefined && refusing.add(endpoint).size === endpoints.length)
+        throw usageError(`${endpoint}: ${refusal}`, 'A change needs the role submit at one member.');
+      last = answer.code === null ? 'accepted, but not decided yet' : `${answer.message} [${answer.code}]`;
+      if (answer.code !== 'control-refused') continue;
+      // Trust a refusal only if the replica was in one epoch both before and after the request.
+      const after = await fetchEpochs(endpoint, genesis, askMs);
+      const epoch = epochs?.last.epoch ?? -1;
+      if (epoch >= control.body.epoch && after?.last.epoch === epoch) throw notTaken(last);
+    }
+    if (performance.now() > deadline) throw notTaken(last);
+    await new Promise((resolve) => setTimeout(resolve, 200));
+  }
+}
+
+function endpointsOf({ http, ...options }: SubmitOptions) {
+  if (http !== undefined && options.genesis !== undefined) {
+    const { genesis } = orComplain(loadGenesis(native, options.genesis));
+    return { genesis, endpoints: [http.replace(/\/$/, '')] };
+  }
+  const { genesis, replicas } = findNetwork(options);
+  const endpoints = replicas.flatMap((replica) => (replica.http === null ? [] : [replica.http]));
+  if (endpoints.length === 0)
+    throw usageError('no HTTP API is known', 'Give --network DIR, or --genesis FILE and --http URL.');
+  return { genesis, endpoints: http === undefined ? endpoints : [http.replace(/\/$/, '')] };
+}
+
+/** Returns the epoch that this change began, or undefined if the change is still open. Throws if another change has voided it. */
+function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefined {
+  for (const next of epochs.documents.slice(control.body.epoch + 1)) {
+    const link = decodeEpochProof(epochs.links[next.epoch - 1]!); // every later epoch has its proof
+    const end = 'refused' in link ? link : decodeControl(native.sha256, link.control);
+    assert(!('refused' in end), 'a link that was checked holds');
+    if (equalBytes(end.digest, control.digest)) return next;
+    if (outOfPlace(next, control, null) === null) continue; // EPO-34
+    throw new Complaint({
+      code: 'control-overtaken',
+      sentence: `another change ended epoch ${next.epoch - 1}, at height ${next.start.height}: ${end.body.changes.map(changeInWords).join('; ')}`,
+      remedy: `This change is obsolete: create it again for epoch ${epochs.last.epoch}, the present one, and have it signed again.`,
+      exit: EXIT.failure,
+    });
+  }
+  return undefined;
+}
+
+const beganInWords = ({ epoch, start, members }: EpochDocument): string =>
+  `epoch ${epoch} began at height ${start.height}: ${members.map(({ name }) => name).join(', ')}`;
+
+const notTaken = (last: string): Complaint =>
+  new Complaint({
+    code: 'control-not-decided',
+    sentence: `the epoch has not ended: ${last}`,
+    remedy: '`synod control show` says what would be refused; it may still be decided until its last height.',
+    exit: EXIT.failure,
+  });

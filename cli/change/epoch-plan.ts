@@ -1,0 +1,382 @@
+// Predicts the effect of an epoch change before it is signed: sizes, tolerated failures, required members and refusals. Pure: uses only the
+// epoch, the change and the replicas' reports.
+
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { changeInWords } from '../../inspect/why/change.ts';
+import { isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
+import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
+import {
+  type Change,
+  type Control,
+  controlFlaw,
+  type EpochDocument,
+  JOIN_INTERVALS_MAX,
+  judgeControl,
+  judgeRecovery,
+  recoveryIn,
+  type Successor,
+  signaturesNeeded,
+} from '../../protocol/verify/verify.ts';
+import { settingWarnings } from '../shared/setting-warnings.ts';
+
+/** A replica's reported height. */
+export interface Standing {
+  readonly name: string;
+  /** Null: it did not answer. */
+  readonly height: number | null;
+}
+
+/** The same replicas, asked once more. */
+export interface Later {
+  /** Since they were asked first. */
+  readonly seconds: number;
+  readonly standings: readonly Standing[];
+}
+
+/** The catch-up progress of a replica with a new key, from two samples. */
+export interface CatchUp {
+  readonly name: string;
+  /** In blocks; null: it was not asked, did not answer, or no member did. */
+  readonly distance: number | null;
+  /** Blocks a second by which the distance shrinks; null: not known. */
+  readonly gain: number | null;
+  /** The time until the replica is close enough. Null if unknown, or if the distance does not shrink. */
+  readonly seconds: number | null;
+  readonly asked: 'answers' | 'silent' | 'no-door' | 'no-member-answers';
+}
+
+export interface Sizes {
+  readonly protocol: Protocol;
+  readonly members: readonly string[];
+  readonly n: number;
+  readonly f: number;
+  readonly quorum: number;
+}
+
+type Authority = ReturnType<typeof signaturesNeeded>;
+
+export interface EpochPlan {
+  readonly epoch: number;
+  /** [REC-21] Each member accepts a recovery locally; it is never ordered. */
+  readonly isRecovery: boolean;
+  readonly changes: readonly string[];
+  readonly before: Sizes;
+  /** Null if the change is refused even with all signatures; see `refusals`. */
+  readonly after: Sizes | null;
+  readonly parameters: readonly { readonly name: string; readonly before: number; readonly after: number }[];
+  readonly signatures: { readonly have: readonly string[]; readonly need: number };
+  /** The required and total numbers of operators. Null unless the change affects them or the policy. */
+  readonly policy: { readonly before: Authority; readonly after: Authority } | null;
+  /** New replica keys, and how far behind each holder was when it signed (null if it has not signed). */
+  readonly joins: readonly { readonly name: string; readonly behind: number | null; readonly behindMax: number }[];
+  readonly catchUp: readonly CatchUp[];
+  /** The current refusals, in the order of the checks. The first one applies. */
+  readonly refusals: readonly { readonly code: string; readonly field: string; readonly problem: string }[];
+  /** Of the next epoch's members, those that were asked. */
+  readonly live: {
+    readonly answer: readonly string[];
+    readonly silent: readonly string[];
+    readonly unknown: readonly string[];
+  } | null;
+  /** Facts that an operator should know before signing. */
+  readonly warnings: readonly string[];
+}
+
+/** @param height of the block that might contain the change */
+export function planOf(
+  epoch: EpochDocument,
+  control: Control,
+  height: Height,
+  standings: readonly Standing[] | null,
+  later: Later | null = null,
+): EpochPlan {
+  const { f, quorum } = quorumsOf(epoch);
+  // [REC-21]
+  const isRecovery = recoveryIn(control.body) !== null;
+  const asIs = judge(epoch, control, height);
+  // Assume all signatures, to find the effects and problems of the change itself.
+  const signed = 'refused' in asIs ? judgeAny(epoch, complete(epoch, control, height), height) : asIs;
+  const successor = 'refused' in signed ? null : signed;
+  const refusals = ['refused' in signed ? signed : null, 'refused' in asIs ? asIs : null]
+    .filter((each) => each !== null)
+    .map(({ refused, field, problem }) => ({ code: refused, field, problem }))
+    .filter(({ code }, i, all) => all.findIndex((other) => other.code === code) === i);
+  const after = successor && sizesOf(successor);
+  const live = successor === null || standings === null ? null : liveOf(successor.members, standings);
+  return {
+    epoch: epoch.epoch,
+    isRecovery,
+    changes: control.body.changes.map(changeInWords),
+    before: sizesOf(epoch),
+    after,
+    parameters: successor === null ? [] : parametersChanged(epoch, successor),
+    signatures: { have: signersOf(epoch, control), need: isRecovery ? quorum : signaturesNeeded(epoch).need },
+    policy: successor === null ? null : policyOf(epoch, successor, control.body.changes),
+    joins: successor === null ? [] : joinsOf(epoch, successor, control, height),
+    catchUp: successor === null || isRecovery ? [] : catchUpsOf(epoch, successor, standings, later),
+    refusals,
+    live,
+    warnings:
+      successor === null
+        ? refusedWarnings(refusals)
+        : [
+            ...warningsOf(epoch, successor, f, live),
+            ...control.body.changes.flatMap((change) => rulesWarnings(change, f)),
+          ],
+  };
+}
+
+function judge(epoch: EpochDocument, control: Control, height: Height) {
+  const flaw = controlFlaw(native, epoch.chainId, control);
+  if (flaw !== null) return { ...flaw, problem: 'not valid' };
+  return judgeAny(epoch, control, height);
+}
+
+const judgeAny = (epoch: EpochDocument, control: Control, height: Height) =>
+  recoveryIn(control.body) === null ? judgeControl(epoch, control, height) : judgeRecovery(epoch, control);
+
+/** Adds an all-zero signature for every operator and new key. Only for the judge, which verifies no signature. */
+function complete(epoch: EpochDocument, control: Control, height: Height): Control {
+  const signature = new Uint8Array(64);
+  const old = new Set(epoch.members.map(({ publicKey }) => toHex(publicKey)));
+  const fresh = new Map(
+    control.body.changes.flatMap((change) =>
+      'publicKey' in change && !old.has(toHex(change.publicKey))
+        ? [[toHex(change.publicKey), change.publicKey] as const]
+        : [],
+    ),
+  );
+  // A key needs no signature if a later change in the same transaction removes it.
+  const needed = [...fresh.values()].filter((key) => isKept(control.body.changes, key));
+  return {
+    ...control,
+    signatures: epoch.members.flatMap(({ operatorKey }) =>
+      operatorKey === undefined ? [] : [{ operatorKey, signature }],
+    ),
+    joins: needed.map((publicKey) => ({ publicKey, height, signature })),
+  };
+}
+
+function isKept(changes: readonly Change[], key: Uint8Array): boolean {
+  const at = changes.findIndex((change) => 'publicKey' in change && toHex(change.publicKey) === toHex(key));
+  const name = at < 0 ? undefined : (changes[at] as Extract<Change, { publicKey: Uint8Array }>).name; // it has a key
+  return !changes
+    .slice(at + 1)
+    .some(
+      (change) =>
+        (change.change === 'remove-member' || change.change === 'replace-replica-key') && change.name === name,
+    );
+}
+
+function sizesOf({ members, protocol }: Pick<Successor, 'members' | 'protocol'>): Sizes {
+  const { n, f, quorum } = quorumsOf({ protocol, members });
+  return { protocol, members: members.map(({ name }) => name), n, f, quorum };
+}
+
+function signersOf(epoch: EpochDocument, { signatures }: Control): string[] {
+  return signatures.map(({ operatorKey }) => {
+    const member = epoch.members.find(
+      (each) => each.operatorKey !== undefined && toHex(each.operatorKey) === toHex(operatorKey),
+    );
+    return member?.name ?? toHex(operatorKey);
+  });
+}
+
+function parametersChanged(epoch: EpochDocument, { parameters }: Successor) {
+  // The cast: the names of the parameters are their keys.
+  return (Object.keys(parameters) as (keyof typeof parameters)[])
+    .filter((name) => parameters[name] !== epoch.parameters[name])
+    .map((name) => ({ name, before: epoch.parameters[name], after: parameters[name] }));
+}
+
+function policyOf(epoch: EpochDocument, successor: Successor, changes: readonly Change[]): EpochPlan['policy'] {
+  const [before, after] = [signaturesNeeded(epoch), signaturesNeeded(successor)];
+  const same = before.need === after.need && before.operators === after.operators;
+  return same && !changes.some(({ change }) => change === 'set-policy') ? null : { before, after };
+}
+
+const freshMembers = (epoch: EpochDocument, { members }: Successor): Member[] =>
+  members.filter(({ publicKey }) => !epoch.members.some((old) => toHex(old.publicKey) === toHex(publicKey)));
+
+const behindMaxOf = ({ parameters }: EpochDocument) => JOIN_INTERVALS_MAX * parameters.checkpointInterval;
+
+function joinsOf(epoch: EpochDocument, successor: Successor, { joins }: Control, height: Height): EpochPlan['joins'] {
+  const behindMax = behindMaxOf(epoch);
+  return freshMembers(epoch, successor).map(({ name, publicKey }) => {
+    const join = joins.find((each) => toHex(each.publicKey) === toHex(publicKey));
+    return { name, behind: join === undefined ? null : Math.max(0, height - join.height), behindMax };
+  });
+}
+
+function catchUpsOf(
+  epoch: EpochDocument,
+  successor: Successor,
+  standings: readonly Standing[] | null,
+  later: Later | null,
+): CatchUp[] {
+  const behindMax = behindMaxOf(epoch);
+  return freshMembers(epoch, successor).map(({ name }): CatchUp => {
+    const unknown = { name, distance: null, gain: null, seconds: null };
+    const own = (standings ?? []).find((standing) => standing.name === name);
+    if (own === undefined) return { ...unknown, asked: 'no-door' };
+    if (own.height === null) return { ...unknown, asked: 'silent' };
+    const first = distanceOf(epoch, name, standings ?? []);
+    if (first === null) return { ...unknown, asked: 'no-member-answers' };
+    const second = later === null ? null : distanceOf(epoch, name, later.standings);
+    const gain = later === null || second === null ? null : (first - second) / later.seconds;
+    const distance = Math.max(0, second ?? first);
+    const far = Math.max(0, distance - behindMax);
+    const seconds = far === 0 ? 0 : gain !== null && gain > 0 ? far / gain : null;
+    return { name, distance, gain, seconds, asked: 'answers' };
+  });
+}
+
+/** Returns how far the replica is behind the highest other member. Null if either height is unknown. */
+function distanceOf({ members }: EpochDocument, name: string, standings: readonly Standing[]): number | null {
+  const own = standings.find((standing) => standing.name === name)?.height ?? null;
+  const heights = standings.flatMap((standing) =>
+    standing.height !== null && standing.name !== name && members.some((member) => member.name === standing.name)
+      ? [standing.height]
+      : [],
+  );
+  return own === null || heights.length === 0 ? null : Math.max(...heights) - own;
+}
+
+function liveOf(members: readonly Member[], standings: readonly Standing[]): NonNullable<EpochPlan['live']> {
+  const of = (name: string) => standings.find((standing) => standing.name === name);
+  const names = members.map(({ name }) => name);
+  return {
+    answer: names.filter((name) => typeof of(name)?.height === 'number'),
+    silent: names.filter((name) => of(name)?.height === null),
+    unknown: names.filter((name) => of(name) === undefined),
+  };
+}
+
+function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live: EpochPlan['live']): string[] {
+  const { quorum, f: nextF, n } = quorumsOf(successor);
+  const warnings: string[] = [];
+  if (nextF < f) warnings.push(`afterwards ${nextF} may fail, not ${f} as now`);
+  const lies = isByzantine(successor.protocol);
+  const least = (lies ? 3 : 2) * nextF + 1;
+  if (n !== least) warnings.push(`${n} members tolerate no more failures than ${least} do`);
+  if (isByzantine(epoch.protocol) && !lies)
+    warnings.push(
+      'from then on no member may lie: one that does can fork the chain, and receipts say so, also of later epochs',
+    );
+  const fresh = freshMembers(epoch, successor);
+  const kept = n - fresh.length;
+  if (kept < quorum)
+    warnings.push(
+      `the ${kept} that stay are not a quorum of ${n}: nothing is ordered until ${quorum - kept} of the new ones take part`,
+    );
+  const silent = live?.silent.length ?? 0;
+  if (live !== null && live.answer.length < quorum)
+    warnings.push(
+      `${live.answer.length} of the next members answer, ${live.unknown.length === 0 ? '' : `${live.unknown.length} could not be asked, `}and a quorum is ${quorum}: the chain might stand still at the switch`,
+    );
+  else if (silent > 0)
+    warnings.push(
+      `${silent} of the next members do not answer now: ${Math.max(0, nextF - silent)} more may fail afterwards`,
+    );
+  const { need, operators } = signaturesNeeded(successor);
+  // ADR 10, "Who signs what".
+  if (need <= nextF)
+    warnings.push(
+      `${need} of the operators can change everything, and ${nextF} of the members may be faulty: with fewer than ${nextF + 1} signatures the faulty members can take the network over`,
+    );
+  if (operators - need < 1)
+    warnings.push('the next change will need every operator: one lost operator key ends all changes');
+  const old = settingWarnings(epoch);
+  return [...warnings, ...settingWarnings(successor).filter((warning) => !old.includes(warning))];
+}
+
+function rulesWarnings(change: Change, f: number): string[] {
+  if (change.change !== 'set-rules') return [];
+  const { rules, behind } = change;
+  return [
+    `this cannot be undone: replicas, clients and verifiers that do not know rules ${rules} will stop`,
+    ...(behind.length === 0 ? [] : [`until the upgrade of ${list(behind)}, ${f - behind.length} more may fail`]),
+  ];
+}
+
+/** Explains refusal codes that are not obvious. */
+const refusedWarnings = (refusals: EpochPlan['refusals']): string[] =>
+  refusals.some(({ code }) => code === 'control-policy')
+    ? ['more signatures than there would be operators: nobody could ever change the network again']
+    : [];
+
+const list = (names: readonly string[]) => (names.length === 0 ? 'nobody' : names.join(', '));
+const authority = ({ need, operators }: Authority) => `${need} of ${operators}`;
+const sizes = ({ protocol, n, f, quorum, members }: Sizes) =>
+  `${protocol}, ${n} members, quorum ${quorum}, tolerates ${f} ${isByzantine(protocol) ? 'faulty' : 'silent'}: ${members.join(', ')}`;
+
+const rate = (blocks: number) => (blocks < 10 ? blocks.toFixed(1) : blocks.toFixed(0));
+
+function catchUpInWords({ name, distance, gain, seconds, asked }: CatchUp, behindMax: number): string {
+  if (asked === 'no-door')
+    return `${name} was not asked how far it has come, so its catch-up time is unknown: its HTTP address is unknown (--http)`;
+  if (asked === 'silent') return `${name} does not say how far it has come, so its catch-up time is unknown: no answer`;
+  if (distance === null) return `how far ${name} has to come is not known: no other member answers`;
+  const pace =
+    gain === null
+      ? 'it did not answer twice, so its speed is unknown'
+      : gain > 0
+        ? `it gains ${rate(gain)} a second`
+        : gain < 0
+          ? `it falls back by ${rate(-gain)} a second`
+          : 'it does not gain';
+  const end =
+    gain === null
+      ? 'its catch-up time is unknown'
+      : seconds === null
+        ? 'so it will not catch up'
+        : `close in ${Math.ceil(seconds)} s`;
+  return `${name} is ${distance} blocks behind, ${behindMax} may be${seconds === 0 ? ': it is close' : `; ${pace}; ${end}`}`;
+}
+
+export function planInWords(plan: EpochPlan): string[] {
+  const { before, after, signatures, policy, joins, catchUp, refusals, live, warnings, parameters, isRecovery } = plan;
+  return [
+    `ends epoch ${plan.epoch}:`,
+    ...plan.changes.map((change) => `  ${change}`),
+    `now    ${sizes(before)}`,
+    ...(after === null ? [] : [`then   ${sizes(after)}`]),
+    ...(isRecovery
+      ? []
+      : [
+          `while it is decided ${before.f} may fail${after === null ? '' : `; from its block on ${after.f}, of the new members`}`,
+        ]),
+    ...parameters.map(({ name, before: old, after: now }) => `${name}: ${old} now, ${now} then`),
+    ...(policy === null
+      ? []
+      : [`a change needs ${authority(policy.before)} signatures now, ${authority(policy.after)} then`]),
+    `signed by ${list(signatures.have)}; ${signatures.need} operators are needed`,
+    ...joins.map(({ name, behind, behindMax }) =>
+      behind === null
+        ? `${name} has not signed yet that it is there (\`synod member promote\`)`
+        : isRecovery
+          ? `${name} has signed that it is there`
+          : `${name} was ${behind} blocks behind when it signed; ${behindMax} may be`,
+    ),
+    ...catchUp.map((each) => catchUpInWords(each, joins.find(({ name }) => name === each.name)?.behindMax ?? 0)),
+    ...(live === null
+      ? []
+      : [
+          `of the next members ${list(live.answer)} answer${live.silent.length === 0 ? '' : `; ${list(live.silent)} do not`}${
+            live.unknown.length === 0 ? '' : `; ${list(live.unknown)} could not be asked`
+          }`,
+        ]),
+    ...warnings.map((warning) => `beware: ${warning}`),
+    ...(refusals.length === 0
+      ? [
+          isRecovery
+            ? 'it may be accepted as it is (`synod recover accept`)'
+            : 'it can be ordered in the next block as it is',
+        ]
+      : refusals.map(({ code, field, problem }) => `refused as it is: ${field}: ${problem} [${code}]`)),
+  ];
+}
+
+export const nextHeight = (standings: readonly Standing[] | null): Height =>
+  asHeight(Math.max(0, ...(standings ?? []).map(({ height }) => height ?? 0)) + 1);

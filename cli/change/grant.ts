@@ -1,0 +1,169 @@
+// `synod grant`: an issuer allows clients to write, and revokes that. Signing needs no network, and submitting needs no key.
+
+import { writeFileSync } from 'node:fs';
+import { Command, InvalidArgumentError } from 'commander';
+import { z } from 'zod';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { signGrant } from '../../keys/issuer-key.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { type Grant, grantIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
+import { latestEpochs, withClient, within } from '../shared/clients.ts';
+import { Complaint, EXIT, usageError } from '../shared/errors.ts';
+import { bytesOf, readJsonFile } from '../shared/input-files.ts';
+import { openKeyFile } from '../shared/key-files.ts';
+import { addNetworkOptions, findNetwork, type NetworkOptions } from '../shared/network.ts';
+import { duration, wholeNumber } from '../shared/options.ts';
+import { table, writeLine } from '../shared/output.ts';
+import { fetchJson } from '../shared/replica-http.ts';
+import { epochAtHand } from './control.ts';
+import { keyOf } from './member.ts';
+
+interface SubmitOptions extends NetworkOptions {
+  readonly timeout: number;
+}
+
+interface SignOptions extends SubmitOptions {
+  readonly key: string;
+  readonly passphraseFile?: string;
+  readonly share?: number;
+  readonly until?: number;
+  readonly serial?: number;
+  readonly out?: string;
+}
+
+export function grantCommand(): Command {
+  const grant = new Command('grant').description('allow clients to write to a closed chain').addHelpText(
+    'after',
+    `
+Examples:
+  $ synod grant add net/client.key --key issuer.key --network net
+  $ synod grant revoke net/client.key --key issuer.key --genesis net/genesis.json --out revoke.json
+  $ synod grant submit revoke.json --network net
+  $ synod grant list --network net`,
+  );
+  const command = (name: string, description: string) =>
+    addNetworkOptions(grant.command(name).description(description)).option(
+      '--timeout <time>',
+      'how long to wait',
+      duration,
+      30_000,
+    );
+  const signing = (name: string, description: string) =>
+    command(name, description)
+      .argument('<client>', 'key file, or public key in hex')
+      .requiredOption('--key <file>', "the issuer's key")
+      .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
+      .option('--serial <number>', "above the issuer's last one (default: the time in milliseconds)", wholeNumber(1))
+      .option('--out <file>', 'submit nothing: write a new file for `synod grant submit`')
+      .action(sign);
+  signing('add', 'grant a client, or replace its share and end')
+    .option('--share <weight>', "the client's weight at a busy replica", wholeNumber(1, SHARE_MAX), 10)
+    .option('--until <date>', 'the end, such as 2040-01-31 or 2040-01-31T12:00Z (default: none)', futureTime);
+  signing('revoke', "revoke this issuer's grant of a client");
+  command('submit', 'submit a signed file').argument('<file>').action(submitFile);
+  command('list', 'show the issuers and their grants')
+    .option('--http <url>', "a replica's HTTP API (default: those of --network)")
+    .option('--json', 'for programs')
+    .action(list);
+  return grant;
+}
+
+function futureTime(text: string): number {
+  const time = Date.parse(text);
+  if (/^\d{4}-\d\d-\d\d/.test(text) && time > Date.now()) return time;
+  throw new InvalidArgumentError('Give a future date, such as 2040-01-31.');
+}
+
+const endInWords = (end: number): string =>
+  end === NO_END ? 'no end' : `${end > Date.now() ? 'until' : 'ended'} ${new Date(end).toISOString()}`;
+
+const inWords = ({ client, share, end }: Omit<Grant, 'issuer'>): string =>
+  share === 0
+    ? `revoke this issuer's grant of ${toHex(client)}`
+    : `grant ${toHex(client)}, share ${share}, ${endInWords(end)}`;
+
+async function sign(client: string, options: SignOptions): Promise<void> {
+  const { share = 0, until: end = NO_END, serial = Date.now(), out } = options;
+  const {
+    chainId,
+    epoch,
+    issuers = [],
+  } = out === undefined ? (await latestEpochs(findNetwork(options))).last : (await epochAtHand(options)).epoch;
+  const secret = await openKeyFile(options.key, options.passphraseFile);
+  if (!issuers.some((key) => equalBytes(key, secret.publicKey)))
+    throw new Complaint({
+      code: 'issuer-unknown',
+      sentence: `${toHex(secret.publicKey)} is not an issuer in epoch ${epoch}`,
+      remedy: 'Operators name issuers with `synod param issuers`. If a later epoch has begun, give --epochs FILE.',
+      exit: EXIT.usage,
+    });
+  const change = { client: keyOf(client), share, end, epoch, serial };
+  const transaction = signGrant(secret, chainId, change);
+  if (out === undefined) return submit(transaction, change, options, secret);
+  writeFileSync(out, `${JSON.stringify({ grant: toHex(transaction) })}\n`, { flag: 'wx' });
+  await writeLine(
+    `${out}: ${inWords(change)}; submit it before the operators change the network, and before any later file of this issuer`,
+  );
+}
+
+function submitFile(file: string, options: SubmitOptions): Promise<void> {
+  const malformed = (problem: string) =>
+    usageError(`${file}: ${problem}`, 'Give a file that `synod grant` wrote with --out.');
+  const transaction = bytesOf(readJsonFile(file, z.object({ grant: z.string() }), 1024, malformed).grant);
+  const change = grantIn({ transactions: [transaction] });
+  if (change === null) throw malformed('not a grant transaction');
+  return submit(transaction, change, options);
+}
+
+/** [NET-6] Under the issuer's own key, the connection waits behind no stranger. */
+async function submit(
+  transaction: Bytes,
+  change: Omit<Grant, 'issuer'>,
+  options: SubmitOptions,
+  key = SecretKey.generate(),
+): Promise<void> {
+  const late = () =>
+    new Complaint({
+      code: 'grant-not-decided',
+      sentence: `no receipt came within ${options.timeout} ms`,
+      remedy: 'The change may still be ordered. Check `synod grant list` and `synod why`.',
+      exit: EXIT.failure,
+    });
+  const { height } = await withClient({ network: findNetwork(options), key }, (client) =>
+    within(options.timeout, client.submit(transaction), late),
+  );
+  await writeLine(`decided at height ${height}: ${inWords(change)}`);
+}
+
+const row = z.object({ client: z.string(), share: z.int(), end: z.int().min(0).max(NO_END).nullable() });
+const listSchema = z.object({
+  epoch: z.int(),
+  height: z.int(),
+  issuers: z.array(z.object({ issuer: z.string(), serial: z.int(), grants: z.array(row) })),
+});
+
+async function list(options: SubmitOptions & { readonly http?: string; readonly json?: true }): Promise<void> {
+  const urls =
+    options.http === undefined
+      ? findNetwork(options).replicas.flatMap(({ http }) => http ?? [])
+      : [options.http.replace(/\/$/, '')];
+  const answers = await Promise.all(urls.map((url) => fetchJson(`${url}/v1/grants`, options.timeout)));
+  const [newest] = answers
+    .flatMap((answer) => listSchema.safeParse(answer).data ?? [])
+    .sort((a, b) => b.height - a.height);
+  if (newest === undefined)
+    throw new Complaint({
+      code: 'no-replica-answers',
+      sentence: 'no replica has shown its grants',
+      remedy: 'Give --http URL of a running replica that lets you read.',
+      exit: EXIT.unreachable,
+    });
+  if (options.json === true) return writeLine(JSON.stringify(newest));
+  const { epoch, height, issuers } = newest;
+  await writeLine(`epoch ${epoch}, height ${height}: the chain is ${issuers.length === 0 ? 'open' : 'closed'}`);
+  for (const { issuer, serial, grants } of issuers) {
+    await writeLine(`issuer ${issuer}, serial ${serial}`);
+    const rows = grants.map(({ client, share, end }) => [client, `share ${share}`, endInWords(end ?? NO_END)]);
+    for (const line of rows.length === 0 ? ['no grants'] : table(rows)) await writeLine(`  ${line}`);
+  }
+}

@@ -1,0 +1,113 @@
+// The JSON file that `synod recover seal` writes: one member's latest certificates, with the headers of their blocks. The operator who
+// drafts the recovery trusts only the certificates, and the claim that the member has its sign-state. The member's operator is responsible
+// for that claim.
+
+import { writeFile } from 'node:fs/promises';
+import { z } from 'zod';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { blocksUpTo } from '../../daemon/node/accepted-chain.ts';
+import { certificateIn } from '../../keys/guard/recovery.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import { asHeight } from '../../protocol/base/types.ts';
+import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
+import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
+import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
+import type { LogStore } from '../../storage/log-store.ts';
+import { Complaint, EXIT } from '../shared/errors.ts';
+import { bytesOf, readJsonFile } from '../shared/input-files.ts';
+
+/** A certificate and its block's header, which is null if no available log leads to the block. */
+export interface Found {
+  readonly certificate: Certificate;
+  readonly header: Bytes | null;
+}
+
+export interface Memory {
+  readonly chainId: string;
+  /** The encoded epoch proofs up to the epoch of the log. */
+  readonly links: readonly Bytes[];
+  readonly member: string;
+  /** True if the member knows its votes in this epoch, and signs no more. False for an observer, or after a lost sign-state. */
+  readonly isSealed: boolean;
+  readonly found: readonly Found[];
+}
+
+/** The part of a log that this file reads. The simulator has its own implementation. */
+export interface LogAtHand {
+  readonly log: Pick<LogStore, 'head' | 'lowest' | 'readDecided'>;
+  readonly recovered: Pick<RecoveredLog, 'accepted'>;
+}
+
+/** [REC-21] The certificate that the guard holds (`lock`), and the last one among the decided blocks. */
+export async function certifiedIn(own: LogAtHand, lock: Bytes | null, genesis: Genesis): Promise<Found[]> {
+  const { log } = own;
+  const certificates = lock === null ? [] : [certificateIn(lock)];
+  // The last of the blocks may be covered by a certificate that was still to come.
+  for (let { head } = log; head >= log.lowest && head > 0; head = asHeight(head - 1)) {
+    const bytes = (await log.readDecided(head))?.certificate ?? null;
+    if (bytes === null) continue;
+    certificates.push(certificateIn(bytes));
+    break;
+  }
+  const found: Found[] = [];
+  for (const certificate of certificates)
+    found.push({ certificate, header: await headerOf(own, certificate, genesis) });
+  return found;
+}
+
+/** Null: the log does not lead to this block. */
+async function headerOf(own: LogAtHand, { height, hash }: Certificate, genesis: Genesis): Promise<Bytes | null> {
+  const { log } = own;
+  if (height > log.head) return blocksUpTo({ height, hash }, own, genesis)?.at(-1)?.headerBytes ?? null;
+  const decided = await log.readDecided(height);
+  return decided !== undefined && equalBytes(decided.hash, hash) ? decided.bytes.header : null;
+}
+
+const FILE_BYTES_MAX = 64 << 20;
+
+const hex = z.string().regex(/^(?:[0-9a-f]{2})+$/, 'lower-case hex');
+const schema = z.strictObject({
+  synod: z.literal('memory'),
+  version: z.literal(1),
+  chainId: hex,
+  member: z.string().regex(NAME_PATTERN),
+  isSealed: z.boolean(),
+  found: z.array(z.strictObject({ certificate: hex, header: hex.nullable() })).max(8),
+  links: z.array(hex),
+});
+
+export async function writeMemory(file: string, { found, links, ...memory }: Memory): Promise<void> {
+  const json: z.input<typeof schema> = {
+    synod: 'memory',
+    version: 1,
+    ...memory,
+    found: found.map(({ certificate, header }) => ({
+      certificate: toHex(encodeCertificate(certificate)),
+      header: header === null ? null : toHex(header),
+    })),
+    links: links.map(toHex),
+  };
+  await writeFile(file, `${JSON.stringify(json, null, 2)}\n`, { flag: 'wx' });
+}
+
+export function readMemory(file: string): Memory {
+  const malformed = (problem: string) =>
+    new Complaint({
+      code: 'memory-file-malformed',
+      sentence: `${file}: ${problem}`,
+      remedy: 'Give files that `synod recover seal` wrote, unchanged.',
+      exit: EXIT.usage,
+    });
+  const { chainId, member, isSealed, found, links } = readJsonFile(file, schema, FILE_BYTES_MAX, malformed);
+  return {
+    chainId,
+    member,
+    isSealed,
+    links: links.map(bytesOf),
+    found: found.map(({ certificate, header }) => {
+      const decoded = decodeCertificate(bytesOf(certificate));
+      if (isRefusal(decoded)) throw malformed(`found.certificate: ${decoded.refused}`);
+      return { certificate: decoded, header: header === null ? null : bytesOf(header) };
+    }),
+  };
+}

@@ -1,0 +1,45 @@
+// Collects the members' statements for `synod param rules`. They are signed, so their source does not matter.
+
+import { z } from 'zod';
+import { equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { type Change, isStated } from '../../protocol/epoch/control.ts';
+import { agreedOf, type EpochDocument } from '../../protocol/epoch/document.ts';
+import { usageError } from '../shared/errors.ts';
+import { bytesOf, readJsonFile } from '../shared/input-files.ts';
+import { findNetwork } from '../shared/network.ts';
+import { fetchStatus, rulesSchema } from '../shared/replica-http.ts';
+
+export interface RulesOptions {
+  readonly network?: string;
+  readonly http?: readonly string[];
+  readonly status?: readonly string[];
+  readonly leaveBehind?: readonly string[];
+}
+
+const askMs = 5_000;
+const fileBytesMax = 1 << 20;
+
+/** [VER-7] Returns the change with the valid statements that were found. If a member has made several, the lowest counts. */
+export async function rulesChange(
+  document: EpochDocument,
+  rules: number,
+  { network, http = [], status = [], leaveBehind: behind = [] }: RulesOptions,
+): Promise<Change> {
+  const local = network === undefined ? [] : findNetwork({ network }).replicas.flatMap((each) => each.http ?? []);
+  const asked = await Promise.all([...local, ...http].map((url) => fetchStatus(url, askMs)));
+  const saved = status.map((file) =>
+    readJsonFile(file, z.object({ rules: rulesSchema }), fileBytesMax, (problem) =>
+      usageError(`${file}: ${problem}`, "Give a member's answer to GET /v1/status."),
+    ),
+  );
+  const valid = [...asked, ...saved]
+    .flatMap((each) => each?.rules?.statement ?? [])
+    .map(({ publicKey, known, signature }) => ({ publicKey: bytesOf(publicKey), known, signature: bytesOf(signature) }))
+    .filter((each) => isStated(native, document.chainId, agreedOf(document).epoch, each))
+    .sort((a, b) => a.known - b.known);
+  const statements = document.members
+    .filter(({ name }) => !behind.includes(name))
+    .flatMap(({ publicKey }) => valid.find((each) => equalBytes(each.publicKey, publicKey)) ?? []);
+  return { change: 'set-rules', rules, statements, behind };
+}

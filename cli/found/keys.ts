@@ -1,0 +1,143 @@
+// `synod keys`: creates key files, shows public keys, and adds or removes passphrases.
+
+import { Command, Option } from 'commander';
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { loadGenesis } from '../../daemon/config.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { orComplain, usageError } from '../shared/errors.ts';
+import { inspectKeyFile, openKeyFile, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
+import { createSignState } from '../shared/network-files.ts';
+import { writeLine } from '../shared/output.ts';
+import { needPassphrase } from '../shared/passphrase.ts';
+import { createParty } from './party-files.ts';
+
+interface GenerateOptions {
+  readonly unsealed?: true;
+  readonly signState?: string;
+  readonly party?: string;
+  readonly address?: string;
+  readonly operator?: string;
+  readonly operatorPassphraseFile?: string;
+  readonly passphraseFile?: string;
+}
+
+interface ShowOptions {
+  readonly json?: true;
+  readonly check?: true;
+  readonly passphraseFile?: string;
+}
+
+interface SealOptions {
+  readonly passphraseFile?: string;
+}
+
+const fromFile = [
+  '--passphrase-file <file>',
+  'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)',
+] as const;
+
+export function keysCommand(): Command {
+  const keys = new Command('keys').description('make, show, seal and unseal key files').addHelpText(
+    'after',
+    `
+Examples:
+  $ synod keys generate operator.key
+  $ synod keys generate north --party north --address ws://10.0.0.1:7000 --operator operator.key
+  $ synod keys show net/node-0/replica.key
+  $ synod keys seal net/client.key --passphrase-file passphrase.txt`,
+  );
+  keys
+    .command('generate')
+    .description('write a new key to a new file, and print the public key')
+    .argument('<file>')
+    .option(...fromFile)
+    .addOption(new Option('--unsealed', 'keep it without a passphrase').conflicts('passphraseFile'))
+    .option(
+      '--sign-state <genesis>',
+      'for a replica of this network: also create an empty sign-state file beside the key',
+    )
+    .addOption(
+      new Option(
+        '--party <name>',
+        'for a founder: <file> is a new directory for keys, sign-state and party.json',
+      ).conflicts('signState'),
+    )
+    .option('--address <url>', 'with --party: where the others reach this replica, such as ws://10.0.0.1:7000')
+    .option('--operator <file>', "with --party: the operator's key, which signs party.json and is not copied")
+    .option('--operator-passphrase-file <file>', "for a sealed operator's key (default: ask on the terminal)")
+    .action(generate);
+  keys
+    .command('show')
+    .description('print the public key, and whether the file is sealed')
+    .argument('<file>')
+    .option('--check', 'open the file too, to prove that it can be opened and that the public and secret keys match')
+    .option('--json', 'for programs')
+    .option(...fromFile)
+    .action(show);
+  keys
+    .command('seal')
+    .description('put a passphrase on a key file that has none')
+    .argument('<file>')
+    .option(...fromFile)
+    .action(sealFile);
+  keys
+    .command('unseal')
+    .description('remove the passphrase')
+    .argument('<file>')
+    .option(...fromFile)
+    .action(unsealFile);
+  return keys;
+}
+
+const newPassphrase = async ({ unsealed, passphraseFile }: GenerateOptions): Promise<string | null> =>
+  unsealed === true ? null : needPassphrase({ file: passphraseFile, purpose: 'the new key', isNew: true });
+
+async function generateParty(directory: string, options: GenerateOptions): Promise<void> {
+  const { party: name, address, operator } = options;
+  if (name === undefined || address === undefined || operator === undefined)
+    throw usageError(
+      'a founder needs --party, --address and --operator',
+      "Give all three. `synod keys generate FILE` makes the operator's key.",
+    );
+  if (inspectKeyFile(operator).sealed && options.operatorPassphraseFile === undefined && !process.stdin.isTTY)
+    throw usageError(`${operator} is sealed, and there is no terminal`, 'Give --operator-passphrase-file FILE.');
+  // SYNOD_PASSPHRASE can be read only once, and is meant for the new keys.
+  const passphrase = await newPassphrase(options);
+  const secret = await openKeyFile(operator, options.operatorPassphraseFile);
+  const file = await createParty(directory, { name, address }, secret, passphrase);
+  await writeLine(`next: send ${file}, which holds no secret, to the assembler; keep ${operator} offline`);
+}
+
+async function generate(file: string, options: GenerateOptions): Promise<void> {
+  const { signState, party, address, operator } = options;
+  if ((party ?? address ?? operator) !== undefined) return generateParty(file, options);
+  const genesis = signState === undefined ? null : orComplain(loadGenesis(native, signState)).genesis;
+  const passphrase = await newPassphrase(options);
+  const secret = SecretKey.generate();
+  await writeKeyFile(file, secret, passphrase);
+  if (genesis !== null) await createSignState(`${file}.sign-state`, secret, genesis);
+  await writeLine(toHex(secret.publicKey));
+}
+
+async function show(file: string, { json, check, passphraseFile }: ShowOptions): Promise<void> {
+  const { publicKey, sealed } = inspectKeyFile(file);
+  if (check === true) await openKeyFile(file, passphraseFile);
+  if (json === true)
+    return writeLine(JSON.stringify({ publicKey, sealed, ...(check === true ? { checked: true } : {}) }));
+  await writeLine(`${publicKey}  ${sealed ? 'sealed' : 'not sealed'}${check === true ? ', opens, halves agree' : ''}`);
+}
+
+async function sealFile(file: string, { passphraseFile }: SealOptions): Promise<void> {
+  if (inspectKeyFile(file).sealed)
+    throw usageError(`${file} is sealed already`, 'To change the passphrase: `synod keys unseal`, then seal again.');
+  const passphrase = await needPassphrase({ file: passphraseFile, purpose: file, isNew: true });
+  await rewriteKeyFile(file, await openKeyFile(file, undefined), passphrase);
+  await writeLine(`${file} is sealed now; a copy of the old file elsewhere is not`);
+}
+
+async function unsealFile(file: string, { passphraseFile }: SealOptions): Promise<void> {
+  if (!inspectKeyFile(file).sealed) throw usageError(`${file} is not sealed`, 'There is nothing to do.');
+  await rewriteKeyFile(file, await openKeyFile(file, passphraseFile), null);
+  await writeLine(`${file} is not sealed any more: anyone who reads it can sign with it`);
+}

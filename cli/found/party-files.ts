@@ -1,0 +1,120 @@
+// A founder's directory, and the signed file that the founder sends to the assembler (docs/founding.md).
+
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { z } from 'zod';
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { dataPaths } from '../../daemon/config.ts';
+import { createUnbound } from '../../keys/guard/sign-state-file.ts';
+import { syncDirectory } from '../../keys/guard/slot-file.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { type Party, partySigningBytes, signParty } from '../../keys/party.ts';
+import { printable } from '../../protocol/base/printable.ts';
+import { ADDRESS_PATTERN, type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
+import { Complaint, EXIT, usageError } from '../shared/errors.ts';
+import { bytesOf, readJsonFile } from '../shared/input-files.ts';
+import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
+import {
+  CLIENT_KEY_FILE,
+  createWhole,
+  DATA_DIRECTORY,
+  json,
+  REPLICA_KEY_FILE,
+  refuseToOverwrite,
+} from '../shared/network-files.ts';
+
+const PARTY_FILE = 'party.json';
+const fileBytesMax = 4096;
+
+export const isAddress = (text: string): boolean => ADDRESS_PATTERN.test(text) && URL.canParse(text);
+
+const key = z.string().regex(/^[0-9a-f]{64}$/);
+const signature = z.string().regex(/^[0-9a-f]{128}$/);
+const schema = z.strictObject({
+  'synod-party': z.literal(1),
+  party: z.strictObject({
+    name: z.string().regex(NAME_PATTERN),
+    publicKey: key,
+    operatorKey: key,
+    address: z.string().refine(isAddress),
+  }),
+  signatures: z.strictObject({ publicKey: signature, operatorKey: signature }),
+});
+
+export const signStateIn = (directory: string): string => dataPaths(join(directory, DATA_DIRECTORY)).signState;
+
+/** Creates the directory as a whole, so that the key never exists without its sign-state. Returns the path of the party file. */
+export async function createParty(
+  directory: string,
+  { name, address }: Pick<Party, 'name' | 'address'>,
+  operator: SecretKey,
+  passphrase: string | null,
+): Promise<string> {
+  if (!NAME_PATTERN.test(name)) throw usageError(`--party ${name}: not a name`, 'Use 1 to 32 of a-z, 0-9 and -.');
+  if (!isAddress(address))
+    throw usageError(
+      `--address ${address}: not an address`,
+      'Give a WebSocket URL with its port, such as ws://10.0.0.1:7000.',
+    );
+  refuseToOverwrite(directory);
+  const secret = SecretKey.generate();
+  const party = { name, publicKey: toHex(secret.publicKey), operatorKey: toHex(operator.publicKey), address };
+  const signatures = { publicKey: signParty(secret, party), operatorKey: signParty(operator, party) };
+  await createWhole(resolve(directory), async (draft) => {
+    mkdirSync(join(draft, DATA_DIRECTORY), { mode: 0o700 });
+    writeFileSync(join(draft, PARTY_FILE), json({ 'synod-party': 1, party, signatures }), { flush: true });
+    await writeKeyFile(join(draft, REPLICA_KEY_FILE), secret, passphrase);
+    await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), passphrase);
+    await createUnbound(signStateIn(draft), secret.publicKey);
+  });
+  await syncDirectory(dirname(resolve(directory)));
+  return join(directory, PARTY_FILE);
+}
+
+const invalid = (file: string, problem: string): Complaint =>
+  new Complaint({
+    code: 'party-invalid',
+    sentence: `${file}: ${printable(problem)}`,
+    remedy: 'Use the party.json that `synod keys generate --party` wrote, unchanged.',
+    exit: EXIT.usage,
+  });
+
+/** [FND-1] Returns the party, if both of its keys have signed it. @throws Complaint */
+export function readParty(file: string): Party {
+  const { party, signatures } = readJsonFile(file, schema, fileBytesMax, (problem) => invalid(file, problem));
+  for (const field of ['publicKey', 'operatorKey'] as const) {
+    const signer = bytesOf(party[field]);
+    if (
+      native.admitKey(signer) !== 'ok' ||
+      !native.verify(signer, partySigningBytes(party), bytesOf(signatures[field]))
+    )
+      throw invalid(file, `its ${field} has not signed it`);
+  }
+  return party;
+}
+
+/** [FND-2] Returns the party of this directory, if the genesis document holds it unchanged. @throws Complaint */
+export function ownPartyIn({ members }: Genesis, directory: string): Party {
+  const file = join(directory, PARTY_FILE);
+  const party = readParty(file);
+  if (inspectKeyFile(join(directory, REPLICA_KEY_FILE)).publicKey !== party.publicKey)
+    throw invalid(file, `it does not belong to the ${REPLICA_KEY_FILE} beside it`);
+  const changed = (problem: string) =>
+    new Complaint({
+      code: 'party-changed',
+      sentence: `the genesis document has ${problem}`,
+      remedy: 'Do not start. Tell the other parties, and have the document assembled again.',
+      exit: EXIT.notProved,
+    });
+  const member = members.find(({ name }) => name === party.name);
+  if (member === undefined) throw changed(`no member ${party.name}`);
+  const listed = {
+    publicKey: toHex(member.publicKey),
+    operatorKey: member.operatorKey && toHex(member.operatorKey),
+    address: member.address,
+  };
+  for (const field of ['publicKey', 'operatorKey', 'address'] as const)
+    if (listed[field] !== party[field]) throw changed(`another ${field} for ${party.name}: ${listed[field] ?? 'none'}`);
+  return party;
+}

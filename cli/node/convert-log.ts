@@ -1,0 +1,69 @@
+// `synod convert-log`: moves the log of a stopped node to the other storage engine (storage/convert.ts).
+
+import { existsSync } from 'node:fs';
+import { Command, Option } from 'commander';
+import { native } from '../../crypto/native.ts';
+import type { Progress } from '../../storage/convert.ts';
+import type { Backend } from '../../storage/open.ts';
+import { Complaint } from '../shared/errors.ts';
+import { note, writeLine } from '../shared/output.ts';
+import { ownFilesOf, whileLocked } from '../shared/own-keys.ts';
+
+/** The time between two lines about the same phase. */
+const PROGRESS_MS = 2_000;
+
+export function convertLogCommand(): Command {
+  return new Command('convert-log')
+    .description('move the log of a stopped node to the other storage engine')
+    .argument('<config>', 'its config.json')
+    .addOption(
+      new Option('--to <engine>', 'classic-level (LevelDB) runs under every Node, rocksdb only under Node 20')
+        .choices(['classic-level', 'rocksdb'])
+        .default('classic-level'),
+    )
+    .addHelpText(
+      'after',
+      `
+Run it under Node 20, as the user that runs the node. The disk needs room for a second copy of the log.
+The copy is verified before it replaces the log. The sign-state does not change.
+If the command is interrupted, the log stays usable. Run the command again to finish and to free the space.
+
+Examples:
+  $ synod convert-log net/node-3/config.json
+  $ synod convert-log net/node-3/config.json --to rocksdb`,
+    )
+    .action(convert);
+}
+
+async function convert(configFile: string, { to }: { readonly to: Backend }): Promise<void> {
+  const { config, genesis, keys } = await ownFilesOf(configFile);
+  const { logDir } = config;
+  // An observer may have no sign-state. Then no backup copies its log either.
+  const guarded = keys.filter(({ signState }) => existsSync(signState));
+  // Loaded only here: the help does not need the database.
+  const { convertLog } = await import('../../storage/convert.ts');
+  const from = await whileLocked(guarded, () =>
+    convertLog(logDir, { to, sha256: native.sha256, chainId: genesis.chainId, progress: progressPrinter() }),
+  );
+  if (from === undefined)
+    throw new Complaint({
+      code: 'no-log',
+      sentence: `there is no log in ${logDir}`,
+      remedy: 'Check dataDir, and that its volume is mounted. A node that has never run needs no conversion.',
+    });
+  await writeLine(`${logDir}: ${from === to ? `already uses ${to}` : `converted from ${from} to ${to}`}`);
+}
+
+function progressPrinter(): (progress: Progress) => void {
+  let last = { phase: '', at: 0 };
+  return (progress) => {
+    const { phase } = progress;
+    if (phase === last.phase && performance.now() - last.at < PROGRESS_MS) return;
+    last = { phase, at: performance.now() };
+    note(
+      'records' in progress
+        ? `${phase}: ${progress.records} records, ${(progress.bytes / 2 ** 20).toFixed(1)} MiB so far`
+        : phase,
+    );
+  };
+}

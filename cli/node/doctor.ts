@@ -1,0 +1,71 @@
+// `synod doctor`: checks a replica's host and peers, before a start or while the replica runs.
+
+import { existsSync } from 'node:fs';
+import { Command } from 'commander';
+import { native } from '../../crypto/native.ts';
+import { loadConfig, loadGenesis } from '../../daemon/config.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { loadEpochs } from '../shared/epochs-file.ts';
+import { EXIT, orComplain } from '../shared/errors.ts';
+import { openKeyFile } from '../shared/key-files.ts';
+import { duration } from '../shared/options.ts';
+import { paletteFor, table, writeLine } from '../shared/output.ts';
+import { checkBackup } from './doctor/backup.ts';
+import { attempt } from './doctor/finding.ts';
+import { checkModes, checkOpenFiles, checkPorts, checkSpace, checkSync, measureSync } from './doctor/host.ts';
+import { askMembers, checkClock, checkPeers, checkVersions } from './doctor/peers.ts';
+
+interface Options {
+  readonly timeout: number;
+  readonly key?: string;
+  readonly json?: true;
+}
+
+export function doctorCommand(): Command {
+  return new Command('doctor')
+    .description('check clock, disk, limits, ports, peers, file modes, versions and backup')
+    .argument('<config>', "the replica's config.json")
+    .option('--timeout <time>', 'for the answers of the members', duration, 5_000)
+    .option('--key <file>', 'a client key that may read, if the members have closed reading')
+    .option('--json', 'for programs')
+    .addHelpText(
+      'after',
+      `
+Run it on the replica's host, as the replica's user. It does not unseal the replica's key, and the replica may be running.
+Exit code 1: a check failed. Warnings alone give 0.
+
+Examples:
+  $ synod doctor /etc/synod/config.json`,
+    )
+    .action(doctor);
+}
+
+/** [OPS-6] */
+async function doctor(file: string, { timeout, key, json }: Options) {
+  const config = orComplain(loadConfig(file));
+  const { genesis } = orComplain(loadGenesis(native, config.genesis));
+  const epochs = loadEpochs(genesis, existsSync(config.epochsFile) ? config.epochsFile : undefined);
+  const reader = key === undefined ? SecretKey.generate() : await openKeyFile(key, undefined);
+  const { isRunning, peers } = await askMembers(config, epochs, reader, timeout);
+  const { parameters, members } = epochs.last;
+  const checks = [
+    await attempt('clock', () => checkClock(peers, parameters.timeDriftMsMax)),
+    await attempt('disk-sync', () => checkSync(measureSync(config.dataDir), parameters.viewTimeoutMs)),
+    await attempt('disk-space', () => checkSpace(config)),
+    await attempt('open-files', () => checkOpenFiles(config, members.length)),
+    await attempt('ports', () => checkPorts(config, isRunning)),
+    await attempt('peers', () => checkPeers(peers, epochs.last, isRunning)),
+    await attempt('file-modes', () => checkModes(config)),
+    await attempt('versions', () => checkVersions(peers)),
+    await attempt('backup', () => checkBackup(config, epochs.last.epoch, Date.now())),
+  ];
+  if (checks.some(({ result }) => result === 'fail')) process.exitCode = EXIT.failure;
+  if (json === true) return writeLine(JSON.stringify({ member: config.member, running: isRunning, checks }));
+  const { red, yellow } = paletteFor(process.stdout);
+  const rows = checks.flatMap(({ check, result, found, remedy }) => [
+    [check, result, found],
+    ...(remedy === null ? [] : [['', '', `do: ${remedy}`]]),
+  ]);
+  for (const line of table([['check', 'result', 'found'], ...rows]))
+    await writeLine(line.replace(/(?<=^\S+ +)(fail|warn)/, (word) => (word === 'fail' ? red : yellow)(word)));
+}

@@ -1,0 +1,45 @@
+// Notes each backup in the data directory, and checks that note. The backup itself belongs on another host.
+
+import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { NodeConfig } from '../../../daemon/config.ts';
+import { age } from '../../../inspect/why/words.ts';
+import { inspectKeyFile } from '../../shared/key-files.ts';
+import { type Finding, ok, warn } from './finding.ts';
+
+const AGE_MS_MAX = 30 * 86_400_000;
+
+const noteOf = ({ dataDir }: NodeConfig): string => join(dataDir, 'last-backup');
+
+/** Lists the parts that make a backup outdated when they change. The epochs file grows with each epoch. */
+const contentOf = ({ key, nextKey, epochsFile }: NodeConfig) => ({
+  keys: [key, nextKey].flatMap((path) => (path === null ? [] : inspectKeyFile(path).publicKey)),
+  epochsBytes: existsSync(epochsFile) ? statSync(epochsFile).size : 0,
+});
+
+export function noteBackup(config: NodeConfig): void {
+  // Root may run this in a directory of the replica's user, so follow no link.
+  rmSync(noteOf(config), { force: true });
+  writeFileSync(noteOf(config), JSON.stringify({ at: Date.now(), ...contentOf(config) }), { flag: 'wx' });
+}
+
+export function checkBackup(config: NodeConfig, epoch: number, now: number): Finding {
+  const remedy = `run \`synod backup ${config.file} --out DIR\`, and move DIR to another host`;
+  const noted = readNote(config);
+  if (noted === null) return warn('no backup is recorded', remedy);
+  const { keys, epochsBytes } = contentOf(config);
+  const made = `made ${age(now - noted.at)} ago`;
+  if (keys.some((key) => !noted.keys.includes(key))) return warn(`${made}, without the newest key`, remedy);
+  if (epoch > 0 && epochsBytes > noted.epochsBytes) return warn(`${made}, before the last epoch change`, remedy);
+  return now - noted.at > AGE_MS_MAX ? warn(made, remedy) : ok(made);
+}
+
+function readNote(config: NodeConfig) {
+  const schema = z.object({ at: z.int(), keys: z.array(z.string()), epochsBytes: z.int() });
+  try {
+    return schema.parse(JSON.parse(readFileSync(noteOf(config), 'utf8')));
+  } catch {
+    return null; // missing or damaged
+  }
+}

@@ -1,0 +1,113 @@
+// The checks of `synod doctor` that concern this host alone.
+
+import { randomBytes, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { closeSync, existsSync, fdatasyncSync, openSync, statSync, unlinkSync, writeSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { dirname, join } from 'node:path';
+import { listenersOf } from '../../../daemon/access/roles.ts';
+import type { Address, NodeConfig } from '../../../daemon/config.ts';
+import { spaceOf } from '../../../daemon/node/disk.ts';
+import { socketLimits } from '../../../daemon/node/sockets.ts';
+import { openFilesMax } from '../../../storage/open-files.ts';
+import { urlHost } from '../../shared/options.ts';
+import { type Finding, fail, ok, warn } from './finding.ts';
+
+const SYNCS_MAX = 21;
+const SYNCS_MS_MAX = 2_000;
+
+/** The data directory may not exist before the first start. */
+const existing = (path: string): string => (existsSync(path) ? path : existing(dirname(path)));
+
+/** Returns the times of some synced writes in milliseconds, sorted. */
+export function measureSync(dataDir: string): number[] {
+  const path = join(existing(dataDir), `.doctor-${randomUUID()}`);
+  const file = openSync(path, 'wx', 0o600);
+  const times: number[] = [];
+  try {
+    unlinkSync(path);
+    const end = performance.now() + SYNCS_MS_MAX;
+    do {
+      const began = performance.now();
+      writeSync(file, randomBytes(4_096));
+      fdatasyncSync(file);
+      times.push(performance.now() - began);
+    } while (times.length < SYNCS_MAX && performance.now() < end);
+  } finally {
+    closeSync(file);
+  }
+  return times.sort((a, b) => a - b);
+}
+
+/** A block needs several synced writes in a row within one view timeout. */
+export function checkSync(times: readonly number[], viewTimeoutMs: number): Finding {
+  const [median, worst] = [times[times.length >> 1]!, times.at(-1)!];
+  const found = `a synced write takes ${median.toFixed(1)} ms, at worst ${worst.toFixed(1)} ms`;
+  const remedy = `move dataDir to a faster disk, or raise viewTimeoutMs (now ${viewTimeoutMs})`;
+  if (median > viewTimeoutMs / 4) return fail(found, remedy);
+  return median > viewTimeoutMs / 20 || worst > viewTimeoutMs / 2 ? warn(found, remedy) : ok(found);
+}
+
+export async function checkSpace(config: NodeConfig): Promise<Finding> {
+  const { free, reserve } = await spaceOf({ ...config, dataDir: existing(config.dataDir) });
+  const found = `${Math.floor(free / 2 ** 20)} MiB are free, and the reserve is ${Math.floor(reserve / 2 ** 20)} MiB`;
+  const remedy = 'enlarge the volume, delete other files, or lower retainMiB';
+  if (free < reserve) return fail(found, remedy);
+  return free < 4 * reserve ? warn(found, remedy) : ok(found);
+}
+
+export function checkOpenFiles(config: NodeConfig, members: number, filesMax = openFilesMax()): Finding {
+  const { clientsMax } = socketLimits(config, members, { warn: () => {} }, filesMax).transport;
+  const found = `this shell's limit of ${filesMax} allows ${clientsMax} of ${config.limits.clientsMax} clients`;
+  return clientsMax < config.limits.clientsMax
+    ? warn(found, 'raise `ulimit -n`, or LimitNOFILE in the unit')
+    : ok(found);
+}
+
+export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolean): Promise<Finding> {
+  const addresses: Address[] = http === null ? [listen] : [listen, ...listenersOf(http)];
+  const words = ({ host, port }: Address) => `${urlHost(host)}:${port}`;
+  const all = addresses.map(words).join(', ');
+  if (new Set(addresses.map(words)).size < addresses.length)
+    return fail(`a port is named twice: ${all}`, 'change one in the config');
+  for (const address of addresses) {
+    const code = await listenProblem(address);
+    if (code === null && isRunning)
+      return warn(`the replica runs, but not on ${words(address)}`, 'restart it to apply the config');
+    if (code === 'EADDRINUSE' && !isRunning)
+      return fail(
+        `${words(address)} is taken, and this replica does not answer`,
+        `find the process with \`ss -ltnp sport = :${address.port}\`; stop it, or change the port`,
+      );
+    if (code !== null && code !== 'EADDRINUSE')
+      return fail(`cannot listen on ${words(address)} (${code})`, 'give an address of this host, and a port from 1024');
+  }
+  return ok(`${isRunning ? 'the replica runs' : 'free'}: ${all}`);
+}
+
+async function listenProblem({ host, port }: Address): Promise<string | null> {
+  const server = createServer((socket) => socket.destroy()).listen({ host, port, exclusive: true });
+  try {
+    await once(server, 'listening');
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code ?? 'failed';
+  }
+  await once(server.close(), 'close');
+  return null;
+}
+
+/** Applies the rule of keys/keystore.ts to the secrets. Other users must not be able to change the remaining files. */
+export function checkModes({ key, nextKey, passphraseFile, file, genesis, dataDir, signState }: NodeConfig): Finding {
+  // A service manager may provide the passphrase only to the running replica.
+  const passphrase = passphraseFile !== null && existsSync(passphraseFile) ? passphraseFile : null;
+  for (const path of [key, nextKey, passphrase].filter((each) => each !== null)) {
+    const { mode, uid } = statSync(path);
+    const isMounted = (mode & 0o777) === 0o440;
+    if ((mode & 0o077) !== 0 && !isMounted) return fail(`other users have access to ${path}`, `chmod 600 ${path}`);
+    if (uid !== (process.geteuid?.() ?? uid) && !(isMounted && uid === 0))
+      return fail(`${path} belongs to user ${uid}`, 'run the replica and this command as that user, or chown the file');
+  }
+  const open = [file, genesis, dataDir, signState].filter((path) => existsSync(path) && statSync(path).mode & 0o022);
+  if (open.length > 0) return warn(`other users can change ${open.join(', ')}`, `chmod go-w ${open.join(' ')}`);
+  return ok('keys are private, and only the owner can change config and data');
+}

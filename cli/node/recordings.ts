@@ -1,0 +1,50 @@
+// Reads the input of `synod replay`: one segment of a flight recording, or a folder of them. The files are untrusted.
+
+import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { segmentNumber } from '../../daemon/replica/segment-files.ts';
+import { readSegment, SEGMENT_BYTES_MAX, type Segment } from '../../inspect/replay/format.ts';
+import { type Origin, originOf, type RecordingProblem } from '../../inspect/replay/origin.ts';
+import { reasonOf } from '../../storage/errors.ts';
+
+/** Returns the segments in ascending order. The path is a segment, a folder of segments, or a data directory. */
+export function segmentsAt(path: string, folderName: string): readonly string[] | RecordingProblem {
+  const missing = (problem: string): RecordingProblem => ({ refused: 'recording-missing', file: path, problem });
+  try {
+    if (!statSync(path).isDirectory()) return [path];
+    for (const folder of [path, join(path, folderName)]) {
+      const names = listing(folder).filter((name) => segmentNumber(name) !== null);
+      if (names.length > 0) return names.sort().map((name) => join(folder, name));
+    }
+    return missing('no segment of a flight recording in it');
+  } catch (error) {
+    return missing(reasonOf(error));
+  }
+}
+
+function listing(folder: string): readonly string[] {
+  try {
+    return readdirSync(folder);
+  } catch {
+    return [];
+  }
+}
+
+export type Recording = Segment & Origin;
+
+/** Reads one segment and the genesis document in it. */
+export function readRecording(file: string): Recording | RecordingProblem {
+  const refuse = (refused: RecordingProblem['refused'], problem: string) => ({ refused, file, problem });
+  let bytes: Uint8Array;
+  try {
+    if (statSync(file).size > SEGMENT_BYTES_MAX) return refuse('recording-malformed', 'larger than any segment');
+    bytes = readFileSync(file);
+  } catch (error) {
+    return refuse('recording-missing', reasonOf(error));
+  }
+  // A plain array of bytes: a Buffer would make a Buffer of every part of it.
+  const segment = readSegment(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length));
+  if ('refused' in segment) return refuse(segment.refused, segment.problem);
+  const origin = originOf(file, segment.head);
+  return 'refused' in origin ? origin : { ...segment, ...origin };
+}

@@ -1,0 +1,334 @@
+// `synod repair`: checks a replica's files, and repairs it after a loss or a move. Damaged files are moved aside, never deleted. See REC-1
+// to REC-6 in docs/spec.md for the rules, and docs/adr/0006-amnesia.md for the reasons.
+
+import { existsSync, readdirSync } from 'node:fs';
+import { mkdir, rename, rm } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { Command, Option } from 'commander';
+import { equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { hasRun } from '../../daemon/node/node-keys.ts';
+import { GuardError, type GuardErrorCode } from '../../keys/errors.ts';
+import { assertAtHome, homeFileOf, settleHere } from '../../keys/guard/home.ts';
+import {
+  createQuarantined,
+  giveUpLog,
+  inspectSignState,
+  type SignStateSummary,
+  undoQuarantine,
+} from '../../keys/guard/sign-state-file.ts';
+import { isByzantine, type Protocol } from '../../protocol/base/modes.ts';
+import { asEpoch, type Member } from '../../protocol/base/types.ts';
+import { gapsInWords } from '../../protocol/chain/gaps.ts';
+import type { LogPosition } from '../../protocol/chain/log-records.ts';
+import { epochOf } from '../../protocol/engine/begin-epoch.ts';
+import { StorageError } from '../../storage/errors.ts';
+import { syncDirectory } from '../../storage/files.ts';
+import { loadEpochs } from '../shared/epochs-file.ts';
+import { Complaint, EXIT } from '../shared/errors.ts';
+import { writeLine } from '../shared/output.ts';
+import { assertNotPutBack, type OwnFiles, type OwnKeyFiles, ownFilesOf } from '../shared/own-keys.ts';
+import { votesProblem } from './votes.ts';
+
+interface Options {
+  readonly log?: true;
+  readonly readmit?: true;
+  readonly moved?: true;
+  readonly undo?: true;
+  readonly force?: true;
+}
+
+export function repairCommand(): Command {
+  return new Command('repair')
+    .description('check the files of a stopped replica, and repair it if some are lost')
+    .argument('<config>', 'its config.json')
+    .option(
+      '--log',
+      'move the log aside; the replica fetches everything from its peers, with proofs, and keeps its marks',
+    )
+    .option(
+      '--readmit',
+      'the sign-state is lost, or may be an old one: make one in quarantine; the replica does not vote until its forgotten votes are obsolete',
+    )
+    .addOption(
+      new Option(
+        '--moved',
+        'the directory was moved here, and the sign-state in it is the only and newest one: accept this location from now on',
+      ).conflicts('readmit'),
+    )
+    .addOption(
+      new Option(
+        '--undo',
+        '--readmit was a mistake: put the sign-state back that it has replaced, while the quarantine lasts',
+      ).conflicts(['readmit', 'moved', 'log']),
+    )
+    .option('--force', 'with --readmit: even if too few members would vote, or nobody can be asked')
+    .addHelpText(
+      'after',
+      `
+Without an option it reports the state of the files and what to do, and changes nothing. It never deletes: a replaced file gets a new name
+beside its place. --log and --readmit together: log and sign-state are lost.
+
+--readmit: first make sure that no other process runs with this key, on any host, ever again: a copy that still votes is a
+second voter. If the config has a nextKey, both keys are put in quarantine. The quarantine ends by itself; \`synod status\` shows what it waits for.
+The other members are asked first: a quorum of them must be able to vote meanwhile. So readmit one member after another.
+
+--undo: for a directory that was found again, or a volume that was not mounted. It works until the quarantine has ended. Put the files back under
+the names that \`--readmit\` gave them, if they are not there.
+
+In crash-fault mode (every protocol but pbft) neither --log nor --readmit is possible: nothing can replace the lost data. Such a replica gets
+another key (\`synod member rotate\`).
+
+--moved: for a directory that was copied to another disk or host after the replica had ended, and whose original has not run since and never
+will. If it has, even once, these marks are old, and the replica would vote twice: then use --readmit.
+
+Exit code 1 if something is wrong that this call did not repair.
+
+Examples:
+  $ synod repair net/node-3/config.json
+  $ synod repair net/node-3/config.json --log
+  $ synod repair net/node-3/config.json --readmit
+  $ synod repair net/node-3/config.json --undo
+  $ synod repair net/node-3/config.json --moved`,
+    )
+    .action(repair);
+}
+
+async function repair(configFile: string, options: Options): Promise<void> {
+  const files = await ownFilesOf(configFile);
+  const isLost = new GuardError('guard-memory-lost', { member: files.config.member });
+  const isTrusted = !isByzantine(protocolOf(files));
+  // [CFT-R-1]
+  if (isTrusted && (options.readmit === true || options.log === true)) throw isLost;
+  if (options.readmit === true) await readmit(files, options.force === true);
+  if (options.undo === true) await undo(files);
+  // Once the log is aside, a start would take such a file for a new one.
+  if (options.moved === true || options.log === true)
+    for (const key of files.keys) await assertNotPutBack(files.config, key);
+  if (options.moved === true) for (const key of files.keys) await settle(key);
+  if (options.log === true) await replaceLog(files);
+  const { advice, questions, start } = await diagnose(files);
+  if (advice.length === 0) return writeLine(`nothing to repair; next: synod start ${configFile}${start}`);
+  if (isTrusted) throw isLost;
+  for (const question of questions) await writeLine(`first: ${question}`);
+  await writeLine(`next: synod repair ${configFile} ${advice.join(' ')}`);
+  process.exitCode = EXIT.failure;
+}
+
+/** Returns the protocol of the latest known epoch. If the log is in another epoch, `synod start` reports any problem. */
+function protocolOf({ config: { epochsFile }, genesis }: OwnFiles): Protocol {
+  return loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined).last.protocol;
+}
+
+interface Diagnosis {
+  /** The options that would repair the replica. */
+  readonly advice: readonly string[];
+  /** Checks for the operator to make first: perhaps nothing is lost. */
+  readonly questions: readonly string[];
+  /** Extra arguments for `synod start`. */
+  readonly start: string;
+}
+
+/** Prints the state of the files. */
+async function diagnose(files: OwnFiles): Promise<Diagnosis> {
+  const advice = new Set<string>();
+  const questions = new Set<string>();
+  let floor: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
+  for (const key of files.keys) {
+    const { signState, owner, label } = key;
+    const name = label === '' ? 'sign-state' : `sign-state of ${label}`;
+    try {
+      const found = await inspectSignState(signState, owner);
+      if (found === undefined) throw new GuardError('guard-missing', { path: signState });
+      // As at startup, use the floor of the key that signed last.
+      if (found.floor.sequence > floor.sequence) floor = found.floor;
+      if (existsSync(homeFileOf(signState))) await assertAtHome(signState);
+      await assertNotPutBack(files.config, key);
+      await writeLine(`${name}: ${signStateInWords(found)}`);
+    } catch (error) {
+      const words = error instanceof GuardError ? lossInWords[error.code] : undefined;
+      if (!(error instanceof GuardError) || words === undefined) throw error;
+      await writeLine(`${name}: ${words} [${error.code}]`);
+      advice.add('--readmit');
+      const question = questionsFor[error.code]?.(dirname(signState));
+      if (question !== undefined) questions.add(question);
+    }
+  }
+  let start = '';
+  try {
+    const { words, members } = await lookAtLog(files, floor);
+    await writeLine(`log: ${words}`);
+    const self = members.find(({ name }) => name === files.config.member);
+    // The node must observe until it reaches the epoch in which it is a member.
+    if (!files.keys.some(({ owner }) => self !== undefined && equalBytes(owner.publicKey, self.publicKey)))
+      start = ' --observe';
+  } catch (error) {
+    if (!(error instanceof StorageError) || (error.code !== 'storage-damaged' && error.code !== 'storage-lost-writes'))
+      throw error;
+    await writeLine(
+      `log: ${error.code === 'storage-damaged' ? 'damaged' : 'older than what was signed'} [${error.code}]`,
+    );
+    advice.add('--log');
+  }
+  return { advice: [...advice], questions: [...questions], start };
+}
+
+const lossInWords: Partial<Record<GuardErrorCode, string>> = {
+  'guard-missing': 'missing',
+  'guard-damaged': 'damaged',
+  'guard-copied': 'a copy, or put back from a backup',
+};
+
+const questionsFor: Partial<Record<GuardErrorCode, (directory: string) => string>> = {
+  'guard-missing': (directory) =>
+    `is the volume of ${directory} mounted? Was the directory moved? If its files are somewhere, put them back: then nothing is lost`,
+  'guard-copied': (directory) =>
+    `was ${directory} moved here, and has the replica not run at the old place since? Then use --moved instead`,
+};
+
+function signStateInWords({ quarantined, sealed, hasSigned, view, epoch }: SignStateSummary): string {
+  if (sealed) return 'sealed: votes no more in its epoch, until a recovery is accepted (`synod recover accept`)';
+  if (quarantined) return 'in quarantine: does not vote until it is readmitted';
+  if (!hasSigned) return 'sound, has signed nothing yet';
+  return `sound, has signed up to view ${view}${epoch === 0 ? '' : ` of epoch ${epoch}`}`;
+}
+
+/** Opens the log with all startup checks. Returns a description, and the members of its last epoch. @throws StorageError */
+async function lookAtLog(
+  { config: { logDir, retainBlocks }, genesis }: OwnFiles,
+  floor: LogPosition,
+): Promise<{ readonly words: string; readonly members: readonly Member[] }> {
+  if (!existsSync(logDir)) {
+    if (floor.sequence > 0) throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: 0 });
+    return { words: 'none yet', members: genesis.members };
+  }
+  // Loaded only here: the other commands do not need the database.
+  const [{ openStore }, { openLogStore }] = await Promise.all([
+    import('../../storage/open.ts'),
+    import('../../storage/log-store.ts'),
+  ]);
+  const { sha256 } = native;
+  const kv = await openStore(logDir);
+  try {
+    const { log, recovered } = await openLogStore(kv, {
+      sha256,
+      chainId: genesis.chainId,
+      floor: floor.sequence === 0 ? null : floor,
+      retainBlocks,
+    });
+    const { epoch, members } = epochOf(sha256, genesis, recovered);
+    const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
+    const gaps = log.gaps.length === 0 ? '' : ` (${gapsInWords(log.gaps)})`;
+    await log.close();
+    return { words: `sound, ${blocks}${gaps}${epoch === 0 ? '' : `, in epoch ${epoch}`}`, members };
+  } catch (error) {
+    await kv.close();
+    throw error;
+  }
+}
+
+/** [REC-6] Resets the floors of all keys, because they share the replaced log. */
+async function replaceLog({ config: { logDir }, keys }: OwnFiles): Promise<void> {
+  const places = keys.map(({ signState, owner }) => ({ path: signState, owner }));
+  await giveUpLog(places, async () => {
+    if (existsSync(logDir)) await moveAside(logDir);
+  });
+  await writeLine('the replica begins with an empty log, and fetches everything from its peers');
+}
+
+/** [REC-8] Accepts the new location of a sign-state. Refuses a file that is missing, damaged, locked or of another owner. */
+async function settle({ signState, owner }: OwnKeyFiles): Promise<void> {
+  if ((await inspectSignState(signState, owner)) === undefined)
+    throw new GuardError('guard-missing', { path: signState });
+  await settleHere(signState);
+  await writeLine(`${signState}: new location accepted`);
+}
+
+/**
+ * [REC-1] [REC-10] Replaces the sign-states of all keys with quarantined ones: if one is lost, the others may be outdated. The epoch in a
+ * new file has no meaning; the log's epoch is written at startup.
+ */
+async function readmit(files: OwnFiles, isForced: boolean): Promise<void> {
+  const { config, keys } = files;
+  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
+  // Change no file if a process holds any of them.
+  const found = new Map<OwnKeyFiles, SignStateSummary | null>();
+  for (const key of keys) found.set(key, await soundMemoryAt(key));
+  // [REC-11]
+  const isLosing = [...found.values()].some((each) => each?.quarantined !== true);
+  const problem = isLosing && !isForced ? await votesProblem(files) : null;
+  if (problem !== null) throw problem;
+  for (const [{ signState, owner }, before] of found) {
+    // A copied quarantine is still a quarantine, and is valid in any location.
+    if (before?.quarantined === true) {
+      await rm(homeFileOf(signState), { force: true });
+      continue;
+    }
+    // [REC-12] A copy may not be the newest sign-state.
+    const replaced =
+      before !== null && (before.bound || !hasRun(config)) && (await isAtHome(signState)) ? before.digest : null;
+    if (existsSync(signState)) await moveAside(signState, homeFileOf);
+    // A crash may have left the note of a file that is aside.
+    await rm(homeFileOf(signState), { force: true });
+    await createQuarantined(signState, owner, asEpoch(0), replaced);
+    await writeLine(`${signState}: made in quarantine`);
+  }
+}
+
+/** [REC-12] Undoes --readmit for each key separately, because some sign-states may have been lost earlier. */
+async function undo({ keys }: OwnFiles): Promise<void> {
+  let isUndone = false;
+  for (const { signState, owner } of keys) {
+    if (!(await undoQuarantine({ path: signState, owner }, asideOf(signState)))) continue;
+    await writeLine(`${signState}: as it was before --readmit; it votes again from the next view on`);
+    isUndone = true;
+  }
+  if (isUndone) return;
+  throw new Complaint({
+    code: 'nothing-to-undo',
+    sentence: 'there is no active quarantine whose earlier sign-state is available',
+    remedy:
+      'Once a quarantine has ended, the earlier sign-state is permanently outdated. While it lasts, the file that `--readmit` moved aside must lie beside it, as it was.',
+  });
+}
+
+/** Returns null if the file is missing or damaged. Leaves a locked file alone. @throws GuardError guard-locked, guard-lock-unavailable, guard-wrong-owner */
+async function soundMemoryAt({ signState, owner }: OwnKeyFiles): Promise<SignStateSummary | null> {
+  try {
+    return (await inspectSignState(signState, owner)) ?? null;
+  } catch (error) {
+    if (error instanceof GuardError && error.code === 'guard-damaged') return null;
+    throw error;
+  }
+}
+
+async function isAtHome(path: string): Promise<boolean> {
+  try {
+    await assertAtHome(path);
+    return true;
+  } catch (error) {
+    if (error instanceof GuardError && error.code === 'guard-copied') return false;
+    throw error;
+  }
+}
+
+const ASIDE = '.aside-';
+
+/** `noteOf` returns the path of the file's note. The note moves second, because a file without its note is never put back (REC-12). */
+async function moveAside(path: string, noteOf?: (path: string) => string): Promise<void> {
+  const stamp = new Date().toISOString().replace(/[-:.]/g, '');
+  let aside = `${path}${ASIDE}${stamp}`;
+  for (let again = 2; existsSync(aside); again++) aside = `${path}${ASIDE}${stamp}-${again}`;
+  await rename(path, aside);
+  if (noteOf !== undefined && existsSync(noteOf(path))) await rename(noteOf(path), noteOf(aside));
+  await syncDirectory(dirname(path));
+  await writeLine(`${path}: moved to ${basename(aside)}`);
+}
+
+function asideOf(path: string): string[] {
+  const directory = dirname(path);
+  if (!existsSync(directory)) return [];
+  const names = readdirSync(directory).filter((name) => name.startsWith(`${basename(path)}${ASIDE}`));
+  const files = names.map((name) => join(directory, name));
+  return files.filter((file) => !files.some((other) => homeFileOf(other) === file));
+}

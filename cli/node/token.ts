@@ -1,0 +1,95 @@
+// `synod token`: creates, lists and revokes the tokens of one node's HTTP API.
+
+import { Command, InvalidArgumentError } from 'commander';
+import { type Role, roles } from '../../daemon/access/roles.ts';
+import { TOKEN_NAME, TOKENS_MAX, Tokens } from '../../daemon/access/tokens.ts';
+import { loadConfig } from '../../daemon/config.ts';
+import { orComplain, usageError } from '../shared/errors.ts';
+import { httpOf } from '../shared/network.ts';
+import { note, table, writeLine } from '../shared/output.ts';
+
+interface Options {
+  readonly config: string;
+  readonly json?: true;
+}
+
+export function tokenCommand(): Command {
+  const command = new Command('token')
+    .description("manage the tokens of a node's HTTP API, without a restart")
+    .addHelpText(
+      'after',
+      `
+Run this as the user that runs the node. Other commands take their tokens from the file that SYNOD_TOKEN_FILE names.
+Each line there has a URL and a token, as "create" prints them.
+
+Examples:
+  $ (umask 077; synod token create ops --role read --config net/node-0/config.json >> tokens)
+  $ SYNOD_TOKEN_FILE=tokens synod why --config net/node-0/config.json
+  $ synod token revoke ops --config net/node-0/config.json`,
+    );
+  const add = (usage: string, description: string, example: string) =>
+    command
+      .command(usage)
+      .description(description)
+      .requiredOption('--config <file>', "the node's config.json")
+      .addHelpText('after', `\nExamples:\n  $ synod token ${example} --config net/node-0/config.json`);
+  add('create <name>', 'create a token, and print it once', 'create shop --role submit,read')
+    .requiredOption('--role <roles>', `of ${roles.join(', ')}; separated by commas`, parseRoles)
+    .option('--json', 'for programs')
+    .action(create);
+  add('list', 'show the names, roles and client keys', 'list').option('--json', 'for programs').action(list);
+  add('revoke <name>', 'end a token at once', 'revoke shop').action(revoke);
+  return command;
+}
+
+function parseRoles(text: string, before: readonly Role[] = []): Role[] {
+  const given = new Set([...before, ...text.split(',')]);
+  const known = roles.filter((role) => given.has(role));
+  if (known.length < given.size) throw new InvalidArgumentError(`one or more of ${roles.join(', ')}.`);
+  return known;
+}
+
+const tokensOf = ({ config }: Options): Tokens => new Tokens(orComplain(loadConfig(config)).dataDir);
+
+async function create(name: string, options: Options & { readonly role: readonly Role[] }): Promise<void> {
+  const config = orComplain(loadConfig(options.config));
+  const tokens = new Tokens(config.dataDir);
+  const names = tokens.names();
+  if (config.http === null) throw usageError('this node has no HTTP API', 'Set `http` in its config file.');
+  if (!TOKEN_NAME.test(name)) throw usageError('a name has 1 to 32 characters out of a-z, 0-9 and -');
+  if (names.includes(name)) throw usageError(`the token ${name} exists`, 'Revoke it, or choose another name.');
+  if (names.length >= TOKENS_MAX) throw usageError(`this node has ${TOKENS_MAX} tokens`, 'Revoke one.');
+  const { token, clientKey } = await tokens.create(name, options.role);
+  if (options.json) return await writeLine(JSON.stringify({ name, roles: options.role, token, clientKey }));
+  for (const url of new Set(options.role.map((role) => httpOf(config, 'ws://127.0.0.1', role))))
+    await writeLine(`${url} ${token}`);
+  note('Keep the token: it cannot be shown again.');
+  if (options.role.includes('submit'))
+    note(`Its client key is ${clientKey}. If the chain has issuers, ask one to grant this key.`);
+}
+
+async function list(options: Options): Promise<void> {
+  const tokens = tokensOf(options);
+  const rows = tokens.names().map((name) => {
+    const { roles = [], created = null, clientKey = null } = tokens.read(name) ?? {};
+    return { name, roles, created, clientKey };
+  });
+  if (options.json) return await writeLine(JSON.stringify({ tokens: rows }));
+  const cells = rows.map((row) => [
+    row.name,
+    row.roles.join(),
+    row.created ?? 'damaged: revoke it',
+    row.clientKey ?? '',
+  ]);
+  await writeLine(table([['name', 'roles', 'created', 'client key'], ...cells]).join('\n'));
+}
+
+async function revoke(name: string, options: Options): Promise<void> {
+  const tokens = tokensOf(options);
+  const record = tokens.read(name);
+  if (!(await tokens.revoke(name)))
+    throw usageError(`there is no token ${name}`, '`synod token list` shows the names.');
+  await writeLine(
+    `${name} is revoked.${record?.roles.includes('submit') ? ` Its client key was ${record.clientKey}.` : ''}`,
+  );
+}

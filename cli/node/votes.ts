@@ -1,0 +1,95 @@
+// Counts the members that could still vote if one more lost its sign-state. A quarantine ends only with a quorum of intact peers (REC-3),
+// so two quarantines among four members deadlock. `restore` and `repair` refuse to cause that; `backup` warns.
+
+import { existsSync } from 'node:fs';
+import { ClientError } from '../../client/errors.ts';
+import type { Client } from '../../client/index.ts';
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { openClient } from '../shared/clients.ts';
+import { loadEpochs } from '../shared/epochs-file.ts';
+import { Complaint, EXIT } from '../shared/errors.ts';
+import type { OwnFiles } from '../shared/own-keys.ts';
+
+const ASK_MS = 3_000;
+const LOOK_MS = 50;
+
+/** Another member's answer; null after a timeout. */
+interface Other {
+  readonly name: string;
+  readonly quarantined: boolean | null;
+}
+
+interface Others {
+  readonly others: readonly Other[];
+  readonly quorum: number;
+}
+
+/** [REC-11] Returns why this member must not enter quarantine now. Null if enough others vote, or if it has no vote in the latest known epoch. */
+export async function votesProblem(files: OwnFiles): Promise<Complaint | null> {
+  const { member } = files.config;
+  const { last } = epochsOf(files);
+  if (!isByzantine(last.protocol) || !last.members.some(({ name }) => name === member)) return null;
+  const { others, quorum } = await askOthers(files);
+  const voting = others.filter(({ quarantined }) => quarantined === false);
+  if (voting.length >= quorum) return null;
+  const lost = others.filter(({ quarantined }) => quarantined === true).map(({ name }) => name);
+  const silent = others.filter(({ quarantined }) => quarantined === null).map(({ name }) => name);
+  if (others.length - lost.length < quorum) return tooFew(member, lost, quorum);
+  return unknown(member, silent, quorum);
+}
+
+const tooFew = (member: string, lost: readonly string[], quorum: number): Complaint =>
+  new Complaint({
+    code: 'too-few-votes',
+    sentence: `${lost.length === 0 ? 'no quorum is left' : `${lost.join(' and ')} cannot vote now`}: without ${member} too, fewer than ${quorum} members would vote, and nothing would be ordered any more`,
+    remedy:
+      'Wait until that quarantine has ended (`synod why` says what it waits for), then run this command again. If its sign-state is lost for good as well, only operators can help: `synod recover --help`. --force does it now: the network may stop permanently.',
+  });
+
+const unknown = (member: string, silent: readonly string[], quorum: number): Complaint =>
+  new Complaint({
+    code: 'votes-unknown',
+    sentence: `no answer from ${silent.join(', ')}: ${member} comes back only if ${quorum} others remember what they have signed`,
+    remedy:
+      'Start them first, and run this command again. If you know that they have their sign-state files, and that no other member is being restored, add --force. If several sign-states are lost: `synod recover --help`.',
+    exit: EXIT.unreachable,
+  });
+
+export const epochsOf = ({ config: { epochsFile }, genesis }: OwnFiles) =>
+  loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
+
+/** Asks through the client API, at the addresses in the config and the epochs. An operator knows no other addresses. */
+async function askOthers(files: OwnFiles): Promise<Others> {
+  const { config, genesis } = files;
+  const epochs = epochsOf(files);
+  const replicas = [...config.peers].map(([name, url]) => ({ name, url, http: null, isGiven: false }));
+  const network = { genesis, epochs, replicas };
+  const deadline = performance.now() + ASK_MS;
+  let client: Client | null = null;
+  try {
+    client = await openClient({ network, options: { connectTimeoutMs: ASK_MS } });
+    let answers = othersIn(client, config.member);
+    while (answers.others.some(({ quarantined }) => quarantined === null) && performance.now() < deadline) {
+      await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+      answers = othersIn(client, config.member);
+    }
+    return answers;
+  } catch (error) {
+    if (!(error instanceof ClientError)) throw error;
+    // Fewer than f+1 can be reached.
+    const others = epochs.last.members.filter(({ name }) => name !== config.member);
+    return { others: others.map(({ name }) => ({ name, quarantined: null })), quorum: quorumsOf(epochs.last).quorum };
+  } finally {
+    await client?.close();
+  }
+}
+
+/** Returns the other members of the latest epoch that the client knows. */
+function othersIn(client: Client, self: string): Others {
+  const { last } = client.epochs;
+  const status = client.status();
+  const others = last.members
+    .filter(({ name }) => name !== self)
+    .map(({ name }) => ({ name, quarantined: status.find((each) => each.name === name)?.quarantined ?? null }));
+  return { others, quorum: quorumsOf(last).quorum };
+}

@@ -1,0 +1,113 @@
+// The command line as a whole: the list of commands, help, version, and the one place where errors become sentences.
+
+import { Command } from 'commander';
+import { buildInWords, formats, version } from '../daemon/version.ts';
+import { EXIT, explainError } from './shared/errors.ts';
+import { installPipeHandling, ReaderGone } from './shared/output.ts';
+
+/** The commands under their headings, in the order of the help. Loading all of them takes longer than most commands do. */
+const groups: Record<string, Record<string, () => Promise<Command>>> = {
+  'Try it:': {
+    demo: async () => (await import('./try/demo.ts')).demoCommand(),
+    playground: async () => (await import('./try/playground.ts')).playgroundCommand(),
+    dev: async () => (await import('./try/dev.ts')).devCommand(),
+  },
+  'Set up and run:': {
+    init: async () => (await import('./found/init.ts')).initCommand(),
+    keys: async () => (await import('./found/keys.ts')).keysCommand(),
+    genesis: async () => (await import('./found/genesis.ts')).genesisCommand(),
+    token: async () => (await import('./node/token.ts')).tokenCommand(),
+    app: async () => (await import('./app/app.ts')).appCommand(),
+    start: async () => (await import('./node/start.ts')).startCommand(),
+    probe: async () => (await import('./node/probe.ts')).probeCommand(),
+  },
+  'Write and read the log:': {
+    submit: async () => (await import('./log/submit.ts')).submitCommand(),
+    follow: async () => (await import('./log/follow.ts')).followCommand(),
+    export: async () => (await import('./audit/export.ts')).exportCommand(),
+  },
+  'Check proofs:': {
+    verify: async () => (await import('./audit/verify.ts')).verifyCommand(),
+    evidence: async () => (await import('./audit/evidence.ts')).evidenceCommand(),
+    audit: async () => (await import('./audit/audit.ts')).auditCommand(),
+  },
+  'Diagnose:': {
+    doctor: async () => (await import('./node/doctor.ts')).doctorCommand(),
+    status: async () => (await import('./watch/status.ts')).statusCommand(),
+    console: async () => (await import('./watch/console.ts')).consoleCommand(),
+    why: async () => (await import('./watch/why.ts')).whyCommand(),
+    explain: async () => (await import('./watch/explain.ts')).explainCommand(),
+    replay: async () => (await import('./node/replay.ts')).replayCommand(),
+    sim: async () => (await import('./sim/sim.ts')).simCommand(),
+  },
+  'Change members and parameters:': {
+    member: async () => (await import('./change/member.ts')).memberCommand(),
+    param: async () => (await import('./change/member.ts')).paramCommand(),
+    grant: async () => (await import('./change/grant.ts')).grantCommand(),
+    changes: async () => (await import('./change/changes.ts')).changesCommand(),
+    control: async () => (await import('./change/control.ts')).controlCommand(),
+  },
+  'Back up and repair:': {
+    backup: async () => (await import('./node/backup.ts')).backupCommand(),
+    restore: async () => (await import('./node/restore.ts')).restoreCommand(),
+    repair: async () => (await import('./node/repair.ts')).repairCommand(),
+    'convert-log': async () => (await import('./node/convert-log.ts')).convertLogCommand(),
+    recover: async () => (await import('./change/recover.ts')).recoverCommand(),
+  },
+};
+
+/** Returns the exit code; nothing is thrown. */
+export async function run(args: readonly string[]): Promise<number> {
+  installPipeHandling();
+  try {
+    await (await program(args[0])).parseAsync(args, { from: 'user' });
+    // Commands that end with a verdict of their own (verify, demo) have set it.
+    return typeof process.exitCode === 'number' ? process.exitCode : EXIT.ok;
+  } catch (error) {
+    // `synod follow | head`: the reader has finished.
+    if (error instanceof ReaderGone) return EXIT.ok;
+    const { text, exit } = explainError(error);
+    process.stderr.write(text);
+    return exit;
+  }
+}
+
+/** If the first argument names a command, only that command is loaded. */
+async function program(first: string | undefined): Promise<Command> {
+  const all = new Command('synod')
+    .description('A Byzantine-tolerant Paxos daemon: a replicated log, with proofs anyone can check offline.')
+    .version(buildInWords({ version: version(), ...formats }), '-V, --version')
+    .showHelpAfterError(false)
+    .configureHelp({ showGlobalOptions: false })
+    .addHelpText(
+      'after',
+      `
+Examples:
+  $ synod demo                            a demonstration on this machine, in half a minute
+  $ synod init net --unsealed             files for four replicas on this machine
+  $ synod dev --dir net                   runs them all in this terminal
+  $ echo hello | synod submit --network net --receipt hello.receipt
+  $ synod verify hello.receipt --genesis net/genesis.json
+
+Exit codes: 0 done, 1 failed (why: not healthy), 2 wrong arguments or files, 3 not proved, 4 no replica in reach,
+5 guilty (audit), 6 a fork that is not explained (audit), 130 interrupted.`,
+    );
+  const known = Object.entries(groups).flatMap(([heading, loaders]) =>
+    Object.entries(loaders).map(([name, load]) => ({ heading, name, load })),
+  );
+  const named = known.filter(({ name }) => name === first);
+  const commands = await Promise.all(
+    (named.length > 0 ? named : known).map(async ({ heading, load }) => (await load()).helpGroup(heading)),
+  );
+  for (const command of commands) all.addCommand(command);
+  all.commandsGroup('Help:').helpCommand(true);
+  for (const command of everyCommand(all)) {
+    // Errors are thrown to `run`, which prints them once; commander's own printing stays silent.
+    command.exitOverride().configureOutput({ outputError: () => undefined });
+  }
+  return all;
+}
+
+function everyCommand(command: Command): Command[] {
+  return [command, ...command.commands.flatMap(everyCommand)];
+}

@@ -1,0 +1,89 @@
+// Runs the client SDK for a command: connects to a network, and always closes the client, also on Ctrl-C.
+
+import { type Client, type ClientOptions, connect } from '../../client/index.ts';
+import { deferred } from '../../daemon/deferred.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import type { Member } from '../../protocol/base/types.ts';
+import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { Complaint, EXIT } from './errors.ts';
+import type { Network } from './network.ts';
+import { fetchEpochs, longestOf } from './replica-http.ts';
+
+export interface ClientUse {
+  readonly network: Pick<Network, 'genesis' | 'epochs' | 'replicas'>;
+  /** Without one the client can only read. */
+  readonly key?: SecretKey;
+  readonly options?: ClientOptions;
+}
+
+export async function openClient({ network, key, options }: ClientUse): Promise<Client> {
+  const epochs = await latestEpochs(network);
+  const { members } = epochs.last;
+  return connect({
+    genesis: network.genesis,
+    epochs,
+    replicas: members.flatMap((member) => {
+      const url = urlOf(member, network.replicas, epochs);
+      return url === undefined ? [] : [{ name: member.name, url }];
+    }),
+    ...(key === undefined ? {} : { key }),
+    ...(options === undefined ? {} : { options }),
+  });
+}
+
+/** Returns the address at which to dial a member of the last epoch. */
+export function urlOf(
+  { name, address }: Member,
+  replicas: Network['replicas'],
+  epochs: EpochChain,
+): string | undefined {
+  const replica = replicas.find((each) => each.name === name);
+  const given =
+    replica?.isGiven === true ? { url: replica.url, said: address } : givenByConfig(epochs, name, replica?.url);
+  // [EPO-25] In the first epoch the caller chooses the replicas.
+  return addressOf(epochs.last.epoch > 0 ? address : undefined, given);
+}
+
+const askMs = 1_000;
+
+export async function latestEpochs({
+  genesis,
+  epochs,
+  replicas,
+}: Pick<Network, 'genesis' | 'epochs' | 'replicas'>): Promise<EpochChain> {
+  const answers = await Promise.all(
+    replicas.map(({ http }) => (http === null ? null : fetchEpochs(http, genesis, askMs))),
+  );
+  return longestOf(epochs, answers);
+}
+
+/** Runs `work` with a client; ends it with exit code 130 on Ctrl-C, after `onInterrupt`. */
+export async function withClient<T>(use: ClientUse, work: (client: Client) => Promise<T>): Promise<T> {
+  const client = await openClient(use);
+  const { promise: interrupted, reject: interrupt } = deferred<never>();
+  const onSignal = () =>
+    interrupt(new Complaint({ code: 'interrupted', sentence: 'interrupted', exit: EXIT.interrupted }));
+  process.once('SIGINT', onSignal);
+  process.once('SIGTERM', onSignal);
+  try {
+    return await Promise.race([work(client), interrupted]);
+  } finally {
+    process.off('SIGINT', onSignal);
+    process.off('SIGTERM', onSignal);
+    await client.close();
+  }
+}
+
+/** Returns the value, or throws a complaint after `ms`. */
+export async function within<T>(ms: number, promise: Promise<T>, late: () => Complaint): Promise<T> {
+  let timer: NodeJS.Timeout | undefined;
+  const timeout = new Promise<never>((_, reject) => {
+    timer = setTimeout(() => reject(late()), ms);
+  });
+  try {
+    return await Promise.race([promise, timeout]);
+  } finally {
+    clearTimeout(timer);
+  }
+}

@@ -1,0 +1,28 @@
+// The file of epochs as the commands read it, beside a genesis document.
+
+import { readFileSync, statSync } from 'node:fs';
+import { native } from '../../crypto/native.ts';
+import { unknownRules } from '../../daemon/node/history-error.ts';
+import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../../inspect/proofs/epochs-file.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { Complaint, EXIT } from './errors.ts';
+
+/** Returns the epochs that the file proves, or only the genesis epoch if there is no file. */
+export function loadEpochs(genesis: Genesis, file: string | undefined): EpochChain {
+  if (file === undefined) return new EpochChain({ genesis, crypto: native });
+  const { size } = statSync(file);
+  const chain =
+    size > EPOCHS_FILE_BYTES_MAX
+      ? { refused: 'epochs-file-malformed', problem: `${size} bytes` }
+      : decodeEpochsFile(readFileSync(file), genesis);
+  if (chain instanceof EpochChain) return chain;
+  if ('beyond' in chain) throw unknownRules(chain.beyond);
+  throw new Complaint({
+    code: chain.refused,
+    sentence: `not proved: ${file}: ${chain.problem}`,
+    remedy:
+      'Take the epochs of a replica of this network (GET /v1/epochs at its HTTP API), and the right genesis document.',
+    exit: EXIT.notProved,
+  });
+}

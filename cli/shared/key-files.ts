@@ -1,0 +1,69 @@
+// Creates, inspects, seals and unseals key files. keys/keystore.ts defines the format.
+
+import { readFileSync, renameSync, rmSync } from 'node:fs';
+import { z } from 'zod';
+import { passphraseSource } from '../../daemon/config.ts';
+import { KeyError } from '../../keys/errors.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import { loadKey, saveKey } from '../../keys/keystore.ts';
+import type { PassphraseSource } from '../../keys/passphrase.ts';
+import { findPassphrase } from './passphrase.ts';
+
+const fileBytesMax = 8192;
+
+/** Returns the public key that the file states. Only opening the file would verify it. */
+export function inspectKeyFile(path: string): { readonly publicKey: string; readonly sealed: boolean } {
+  const schema = z.object({
+    'synod-key': z.literal(1),
+    publicKey: z.string().regex(/^[0-9a-f]{64}$/),
+    sealed: z.unknown().optional(),
+  });
+  try {
+    const bytes = readFileSync(path);
+    if (bytes.length > fileBytesMax) throw new KeyError('key-file-invalid', { path });
+    const { publicKey, sealed } = schema.parse(JSON.parse(bytes.toString('utf8')));
+    return { publicKey, sealed: sealed !== undefined };
+  } catch (error) {
+    if (error instanceof KeyError) throw error;
+    const isMissing = error instanceof Error && 'code' in error && error.code === 'ENOENT';
+    // Hide the parsers' messages, because they quote the file's content.
+    throw new KeyError(isMissing ? 'key-file-missing' : 'key-file-invalid', { path });
+  }
+}
+
+/** The key in this file; the passphrase comes from the file, the environment or the keyboard, and only if it is sealed. */
+export async function openKeyFile(path: string, passphraseFile: string | undefined): Promise<SecretKey> {
+  const { secret } = await loadKey({ path, passphrase: await sourceFor(path, passphraseFile) });
+  return secret;
+}
+
+/** Replaces the file by one with the same key under this passphrase, or under none. */
+export async function rewriteKeyFile(path: string, secret: SecretKey, passphrase: string | null): Promise<void> {
+  const draft = `${path}.${process.pid}.new`;
+  try {
+    await writeKeyFile(draft, secret, passphrase);
+    // Check that the new file is readable before it replaces the key.
+    await loadKey({ path: draft, ...(passphrase === null ? {} : { passphrase: given(passphrase) }) });
+    renameSync(draft, path);
+  } finally {
+    rmSync(draft, { force: true });
+  }
+}
+
+/** Creates a key file, unsealed if `passphrase` is null. */
+export async function writeKeyFile(path: string, secret: SecretKey, passphrase: string | null): Promise<void> {
+  await saveKey(
+    passphrase === null
+      ? { path, secret, protection: 'none' }
+      : { path, secret, protection: 'sealed', passphrase: given(passphrase) },
+  );
+}
+
+async function sourceFor(path: string, passphraseFile: string | undefined): Promise<PassphraseSource> {
+  const canAsk = passphraseFile === undefined && !process.env.SYNOD_PASSPHRASE;
+  if (!canAsk) return passphraseSource(passphraseFile ?? null);
+  const ask = async () => (await findPassphrase({ file: undefined, purpose: path, isNew: false })) ?? '';
+  return { from: 'ask', ask };
+}
+
+const given = (passphrase: string): PassphraseSource => ({ from: 'ask', ask: async () => passphrase });

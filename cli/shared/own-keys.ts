@@ -1,0 +1,110 @@
+// Finds a replica's keys and sign-state files, for repair and backup. A sign-state belongs to a key and a chain (GRD-10), and public keys
+// are readable without a passphrase. So this file needs neither a secret nor the current epoch.
+
+import { existsSync } from 'node:fs';
+import { basename, relative } from 'node:path';
+import { type Bytes, equalBytes, fromHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { checkAgainstGenesis, loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
+import { hasRun } from '../../daemon/node/node-keys.ts';
+import { GuardError } from '../../keys/errors.ts';
+import type { SignStateOwner } from '../../keys/guard/sign-state.ts';
+import { inspectSignState, openSignState } from '../../keys/guard/sign-state-file.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { orComplain } from './errors.ts';
+import { inspectKeyFile } from './key-files.ts';
+
+export interface OwnKeyFiles {
+  readonly owner: SignStateOwner;
+  /** The key file. */
+  readonly path: string;
+  /** Where its sign-state is, or belongs. */
+  readonly signState: string;
+  /** The key file's name, for messages. Empty if there is only one key. */
+  readonly label: string;
+}
+
+export interface OwnFiles {
+  readonly config: NodeConfig;
+  readonly genesis: Genesis;
+  /** The current key, and the next key if any. */
+  readonly keys: readonly OwnKeyFiles[];
+}
+
+/** @throws Complaint, KeyError */
+export async function ownFilesOf(configFile: string): Promise<OwnFiles> {
+  const config = orComplain(loadConfig(configFile));
+  const { genesis } = orComplain(loadGenesis(native, config.genesis));
+  const first = genesis.members.find(({ name }) => name === config.member)?.publicKey;
+  const stated = publicKeyIn(config.key);
+  // The genesis document does not describe members that joined later or changed their key.
+  if (stated === undefined || (first !== undefined && equalBytes(stated, first) && !existsSync(config.epochsFile))) {
+    const problem = checkAgainstGenesis(config, genesis);
+    if (problem !== undefined) orComplain(problem);
+  }
+  const keys: OwnKeyFiles[] = [];
+  for (const path of config.nextKey === null ? [config.key] : [config.key, config.nextKey]) {
+    const publicKey = publicKeyIn(path) ?? first;
+    if (publicKey === undefined || keys.some(({ owner }) => equalBytes(owner.publicKey, publicKey))) continue;
+    const owner = { publicKey, chainId: genesis.chainId };
+    const isFirst = first !== undefined && equalBytes(publicKey, first);
+    const signState = await signStateOf(config, path, { owner, isFirst });
+    keys.push({ owner, path, signState, label: config.nextKey === null ? '' : basename(path) });
+  }
+  return { config, genesis, keys };
+}
+
+/** [FND-4] Refuses an unbound sign-state beside a log: it was put back, and lacks every vote. @throws GuardError guard-copied */
+export async function assertNotPutBack(config: NodeConfig, { signState, owner }: OwnKeyFiles): Promise<void> {
+  if (hasRun(config) && (await inspectSignState(signState, owner))?.bound === false)
+    throw new GuardError('guard-copied', { path: signState });
+}
+
+/** [LOG-17] Holds the sign-state locks while `use` runs. They exclude the replica, a backup of its log and a conversion. @throws GuardError */
+export async function whileLocked<Result>(
+  keys: readonly OwnKeyFiles[],
+  use: () => Result | Promise<Result>,
+): Promise<Result> {
+  const opened: { close(): Promise<void> }[] = [];
+  try {
+    for (const { signState, owner } of keys) {
+      const found = await openSignState(signState, owner);
+      if (found === undefined) throw new GuardError('guard-missing', { path: relative('.', signState) });
+      opened.push(found.file);
+    }
+    return await use();
+  } finally {
+    for (const file of opened) await file.close();
+  }
+}
+
+/** Returns undefined if the file is missing. A replica without its key cannot return, but its files can be inspected. */
+function publicKeyIn(path: string): Bytes | undefined {
+  return existsSync(path) ? fromHex(inspectKeyFile(path).publicKey) : undefined;
+}
+
+/**
+ * Returns the path of a key's sign-state. As at startup, a file beside the key has priority. `synod init` puts the genesis key's file in
+ * the data directory. For any other key the file goes beside the key, unless it is already in the data directory.
+ */
+async function signStateOf(
+  config: NodeConfig,
+  keyPath: string,
+  { owner, isFirst }: { readonly owner: SignStateOwner; readonly isFirst: boolean },
+): Promise<string> {
+  const beside = `${keyPath}.sign-state`;
+  if (existsSync(beside)) return beside;
+  if (isFirst || (await isOf(config.signState, owner))) return config.signState;
+  return beside;
+}
+
+async function isOf(path: string, owner: SignStateOwner): Promise<boolean> {
+  try {
+    return (await inspectSignState(path, owner)) !== undefined;
+  } catch (error) {
+    // The file belongs to another key, or its owner is unknown.
+    if (error instanceof GuardError && (error.code === 'guard-wrong-owner' || error.code === 'guard-damaged'))
+      return false;
+    throw error;
+  }
+}

@@ -1,0 +1,40 @@
+// The web server of `synod console` and `synod playground`. It listens on loopback only.
+
+import { once } from 'node:events';
+import { createServer, type IncomingMessage } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { Option } from 'commander';
+import { Budget } from '../../daemon/access/budget.ts';
+import { isFault, problemReply, type Route, writeReply } from '../../daemon/http/exchange.ts';
+import { HostNames } from '../../daemon/http/host-names.ts';
+import { pageRoutes } from '../../daemon/http/page.ts';
+import { problem } from '../../daemon/http/problem.ts';
+import { matchRoute } from '../../daemon/http/router.ts';
+import { wholeNumber } from './options.ts';
+
+const HOST = '127.0.0.1';
+const CONNECTIONS_MAX = 128;
+
+export const portOption = (): Option =>
+  new Option('--port <number>', `port on ${HOST}`).argParser(wholeNumber(0, 65_535)).default(0, 'any free one');
+
+/** Serves the page and these routes until the process ends. Returns the URL. */
+export async function servePage(port: number, more: readonly Route[] = []): Promise<string> {
+  const routes = [...more, ...pageRoutes()];
+  const names = new HostNames(HOST, []);
+  const account = new Budget({ isBusy: () => false }).ofAddress(HOST, 'http');
+  const answer = async (request: IncomingMessage, gone: Promise<void>) => {
+    const matched = matchRoute(routes, request.method ?? '', request.url ?? '');
+    if (!('route' in matched)) return matched.problem;
+    const exchange = { request, path: matched.path, query: new Map(), address: HOST, account, gone };
+    return names.refuse(request.headers) ?? (await matched.route.answer(exchange));
+  };
+  const server = createServer((request, response) => {
+    void answer(request, new Promise((resolve) => response.once('close', resolve)))
+      .catch((error) => problem('internal', String(error)))
+      .then((reply) => writeReply(response, isFault(reply) ? problemReply(reply) : reply));
+  });
+  server.maxConnections = CONNECTIONS_MAX;
+  await once(server.listen(port, HOST), 'listening');
+  return `http://${HOST}:${(server.address() as AddressInfo).port}/`; // a TCP server has a port
+}

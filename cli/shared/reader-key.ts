@@ -1,0 +1,26 @@
+// The key with which a command reads through the client API.
+
+import type { Command } from 'commander';
+import { hasIssuers } from '../../daemon/access/access.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { openKeyFile } from './key-files.ts';
+import { addNetworkOptions, type Network, type NetworkOptions } from './network.ts';
+
+export interface ReaderOptions extends NetworkOptions {
+  readonly key?: string;
+  readonly passphraseFile?: string;
+}
+
+export const addReaderOptions = (command: Command): Command =>
+  addNetworkOptions(command)
+    .option('--key <file>', 'a key that may read, if reading is closed')
+    .option('--passphrase-file <file>', 'opens a sealed key');
+
+/** Returns the given key, or else the directory's client key if the chain has issuers, or else a temporary key. */
+export async function readerKey(
+  { key, passphraseFile }: ReaderOptions,
+  { epochs, clientKey }: Network,
+): Promise<SecretKey> {
+  const file = key ?? (hasIssuers(epochs.last) ? clientKey : null);
+  return file === null ? SecretKey.generate() : await openKeyFile(file, passphraseFile);
+}

@@ -1,0 +1,196 @@
+// Reads a replica's HTTP API for `status`, `why`, `explain` and `demo`. Checks only the fields in use; daemon/http/openapi.json has all.
+
+import { z } from 'zod';
+import { fetchFromNode } from '../../client/net/http.ts';
+import { unknownRules } from '../../daemon/node/history-error.ts';
+import { decodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { note } from './output.ts';
+import { authorizationFor } from './token-file.ts';
+
+/** More than the largest piece of evidence: two new-views of 128 members. */
+const fileBytesMax = 4 << 20;
+
+const named = z.object({ replica: z.int(), name: z.string() });
+
+export const rulesSchema = z.object({
+  active: z.int().nullable(),
+  statement: z.object({
+    publicKey: z.string().regex(/^[0-9a-f]{64}$/),
+    known: z.int().min(1),
+    signature: z.string().regex(/^[0-9a-f]{128}$/),
+  }),
+});
+
+const statusSchema = z.object({
+  node: named.extend({
+    version: z.string(),
+    startedAt: z.number(),
+    formats: z.object({ wireMin: z.int(), wireMax: z.int(), log: z.int(), rules: z.int() }).optional(),
+  }),
+  rules: rulesSchema.optional(),
+  chain: z.object({ chainId: z.string(), access: z.string().optional() }),
+  ready: z.boolean(),
+  epoch: z.int().default(0),
+  reason: z.object({ code: z.string(), message: z.string() }).nullable(),
+  view: z.int(),
+  primary: named,
+  phase: z.enum(['idle', 'ordering', 'view-change', 'catching-up', 'quarantine']),
+  height: z.int(),
+  hash: z.string(),
+  stable: z.int(),
+  lowest: z.int(),
+  gaps: z.array(z.object({ from: z.int(), to: z.int() })).default([]),
+  highestSeen: z.int(),
+  pool: z.object({ bundles: z.int(), bytes: z.int() }),
+  viewChanges: z.int(),
+  waits: z.array(z.object({ words: z.string() })),
+  peers: z.array(
+    named.extend({
+      connected: z.boolean(),
+      votes: z.object({ heard: z.int(), of: z.int() }).nullable().default(null),
+    }),
+  ),
+});
+
+export type ReplicaStatus = z.output<typeof statusSchema>;
+
+/** Returns null if the answer is missing, late or malformed. */
+export async function fetchStatus(base: string, timeoutMs: number): Promise<ReplicaStatus | null> {
+  const parsed = statusSchema.safeParse(await fetchJson(`${base}/v1/status`, timeoutMs));
+  return parsed.success ? parsed.data : null;
+}
+
+const evidenceSchema = z.object({
+  evidence: z.array(z.object({ id: z.string() })),
+  newViews: z.array(z.object({ id: z.string() })),
+});
+
+/** Returns the replica's witness files. Null if the answer is missing, late or malformed. */
+export async function fetchWitness(base: string, timeoutMs: number): Promise<readonly Uint8Array[] | null> {
+  const parsed = evidenceSchema.safeParse(await fetchJson(`${base}/v1/evidence`, timeoutMs));
+  if (!parsed.success) return null;
+  const files: Uint8Array[] = [];
+  for (const { id } of [...parsed.data.evidence, ...parsed.data.newViews]) {
+    const file = await fetchBytes(`${base}/v1/evidence/${encodeURIComponent(id)}`, timeoutMs);
+    // A new-view that was dropped since the list was made is no reason to lose the rest.
+    if (file !== null) files.push(file);
+  }
+  return files;
+}
+
+/** Returns the epochs that a replica can prove. Null if the answer is missing or invalid. @throws HistoryError rules-unknown */
+export async function fetchEpochs(base: string, genesis: Genesis, timeoutMs: number): Promise<EpochChain | null> {
+  const bytes = await fetchBytes(`${base}/v1/epochs`, timeoutMs);
+  if (bytes === null) return null;
+  const epochs = decodeEpochsFile(bytes, genesis);
+  if (epochs instanceof EpochChain) return epochs;
+  if (epochs.beyond !== undefined) throw unknownRules(epochs.beyond);
+  return null;
+}
+
+/** Returns the longest epoch chain. Every proof is verified, so the source does not matter. */
+export const longestOf = (known: EpochChain, told: readonly (EpochChain | null)[]): EpochChain =>
+  told.reduce<EpochChain>((a, b) => (b !== null && b.last.epoch > a.last.epoch ? b : a), known);
+
+const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.string() }) });
+
+/** Returns null if there is no answer. An answer without a code means that the transaction was accepted. */
+export async function postTransaction(
+  base: string,
+  transaction: Uint8Array,
+  timeoutMs: number,
+): Promise<{ readonly code: string | null; readonly message: string } | null> {
+  const url = `${base}/v1/transactions?wait=accepted`;
+  const request = requestTo(url, timeoutMs);
+  try {
+    const response = await fetchFromNode(url, {
+      ...request,
+      method: 'POST',
+      headers: { ...request.headers, 'content-type': 'application/octet-stream' },
+      body: transaction,
+    });
+    if (response.ok) return { code: null, message: '' };
+    const parsed = problemSchema.safeParse(await boundedJson(response));
+    return parsed.success ? parsed.data.error : { code: 'failed', message: `status ${response.status}` };
+  } catch {
+    return null; // unreachable
+  }
+}
+
+const requestTo = (url: string, timeoutMs: number) =>
+  ({ headers: authorizationFor(url), signal: AbortSignal.timeout(timeoutMs) }) as const;
+
+/** The refusals that no retry can change. */
+export const accessWords: ReadonlyMap<string, string> = new Map([
+  ['token-missing', 'it wants a token; see `synod token --help` for SYNOD_TOKEN_FILE'],
+  ['token-unknown', 'it does not know the token in SYNOD_TOKEN_FILE; ask its operator for a new one'],
+  ['role-missing', 'the token in SYNOD_TOKEN_FILE lacks the role; ask its operator for another one'],
+  ['role-not-served', 'this port does not serve the role; see http.roles in its config'],
+]);
+
+async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | null> {
+  const request = requestTo(url, timeoutMs);
+  try {
+    const response = await fetchFromNode(url, request);
+    // Read a refusal too, or its connection would stay open.
+    const bytes = await boundedBytes(response, fileBytesMax);
+    return response.ok && bytes !== null ? new Uint8Array(bytes) : null;
+  } catch {
+    return null; // unreachable
+  }
+}
+
+/** Returns null if there is no answer. Tells the user if access was refused. */
+export async function fetchJson(url: string, timeoutMs: number): Promise<unknown> {
+  const answer = await fetchAnswer(url, timeoutMs);
+  if ('problem' in answer && accessWords.has(answer.problem))
+    note(`${url}: ${accessWords.get(answer.problem)} [${answer.problem}]`);
+  return 'json' in answer ? answer.json : null;
+}
+
+/** Larger than any expected answer. Reading stops at this limit. */
+const answerBytesMax = 8 << 20;
+
+/** `problem`: a code from Node or synod that explains the missing answer. */
+export type Answer = { readonly status: number; readonly json: unknown } | { readonly problem: string };
+
+export async function fetchAnswer(url: string, timeoutMs: number): Promise<Answer> {
+  const request = requestTo(url, timeoutMs);
+  try {
+    const response = await fetchFromNode(url, request);
+    const json = await boundedJson(response);
+    const code = problemSchema.safeParse(json).data?.error.code ?? '';
+    if (accessWords.has(code)) return { problem: code };
+    return json === undefined ? { problem: 'too-large' } : { status: response.status, json };
+  } catch (error) {
+    return { problem: request.signal.aborted ? 'timeout' : problemOf(error) };
+  }
+}
+
+/** Returns undefined if the answer is too large. Control characters become `?`: a hostile member must not write escapes to a terminal. */
+async function boundedJson(response: Response): Promise<unknown> {
+  const bytes = await boundedBytes(response, answerBytesMax);
+  const plain = (_: string, value: unknown) =>
+    typeof value === 'string' ? value.replace(/[\p{Cc}\p{Cf}]/gu, '?') : value;
+  return bytes === null ? undefined : JSON.parse(bytes.toString('utf8'), plain);
+}
+
+async function boundedBytes({ body }: Response, bytesMax: number): Promise<Buffer | null> {
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of body ?? []) {
+    // A body of bytes: fetch's own type does not say so.
+    chunks.push(chunk as Uint8Array);
+    bytes += (chunk as Uint8Array).length;
+    if (bytes > bytesMax) return null;
+  }
+  return Buffer.concat(chunks);
+}
+
+function problemOf(error: unknown): string {
+  if (error instanceof SyntaxError) return 'not-json';
+  const code = error instanceof Error && 'code' in error ? error.code : undefined;
+  return typeof code === 'string' ? code.toLowerCase() : 'failed';
+}

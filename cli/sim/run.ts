@@ -1,0 +1,262 @@
+// `synod sim`: runs the seeds and reports a verdict. The simulator uses no real clock; the clock here only measures its speed.
+
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { encodeUtf8 } from '../../crypto/utf8.ts';
+import { simulateWithLog } from '../../sim/checks/real-log.ts';
+import { describeFault, type Fault } from '../../sim/faults/faults.ts';
+import { drawPlan } from '../../sim/plan.ts';
+import type { Failure, Outcome, SimulationOptions } from '../../sim/run.ts';
+import { type Shrunk, shrink } from '../../sim/shrink.ts';
+import { Tally, type Totals } from '../../sim/tally.ts';
+import { EXIT, usageError } from '../shared/errors.ts';
+import { note, paletteFor, writeLine } from '../shared/output.ts';
+import type { SimOptions } from './options.ts';
+import { recordTo } from './record.ts';
+import { ResumeFile } from './resume-file.ts';
+import { simulateAll } from './workers.ts';
+
+const DEFAULT_SEEDS = { from: 1, to: 100 };
+/** Limits on the runs spent to shrink one failure, and on the failures shrunk. The first few are enough to start debugging. */
+const SHRINK_RUNS_MAX = 200;
+const FAILURES_SHRUNK_MAX = 3;
+const FAILURES_SHOWN_MAX = 20;
+const PROGRESS_MS = 2_000;
+
+/** Returns the exit code. */
+export async function runSim(options: SimOptions): Promise<number> {
+  const base = {
+    protocol: options.protocol,
+    n: options.n ?? null,
+    f: options.f ?? null,
+    ms: options.ms,
+    realSignatures: options.realSignatures ?? null,
+    changes: options.changes ?? null,
+    only: options.faults ?? null,
+  };
+  if (options.seed !== undefined) return runOne({ ...base, seed: options.seed }, options);
+  const { from, to } = options.seeds ?? DEFAULT_SEEDS;
+  const { n, f, ms, realSignatures, changes } = base;
+  const file =
+    options.resume === undefined
+      ? null
+      : new ResumeFile(options.resume, {
+          synodSim: 1,
+          protocol: options.protocol,
+          n,
+          f,
+          ms,
+          realSignatures,
+          changes,
+        });
+  const began = performance.now();
+  const tally = new Tally();
+  const failures: Outcome[] = [];
+  const digests = new Map<number, string>();
+  const took = (outcome: Outcome) => {
+    tally.add(outcome);
+    digests.set(outcome.seed, outcome.digest);
+    if (outcome.failure !== null && failures.length < FAILURES_SHOWN_MAX) failures.push(outcome);
+  };
+  const todo: number[] = [];
+  for (let seed = from; seed <= to; seed++) {
+    const done = file?.done.get(seed);
+    if (done === undefined) todo.push(seed);
+    else took(done);
+  }
+  const resumed = tally.totals;
+  if (resumed.seeds > 0) note(`${resumed.seeds} seeds are done already`);
+  const progress = new Progress(to - from + 1, began);
+  const lives = todo.map((seed): SimulationOptions => ({ ...base, seed }));
+  await simulateAll(lives.values(), {
+    jobs: Math.min(options.jobs, Math.max(1, todo.length)),
+    done: (outcome) => {
+      file?.add(outcome);
+      took(outcome);
+      progress.show(tally.totals);
+    },
+  });
+  progress.end();
+  const wallMs = performance.now() - began;
+  failures.sort((a, b) => a.seed - b.seed);
+  const found: Finding[] = [];
+  for (const outcome of failures) {
+    const mayShrink = options.shrink && found.length < FAILURES_SHRUNK_MAX;
+    found.push(await findingOf({ ...base, seed: outcome.seed }, outcome, mayShrink));
+  }
+  const simulatedHere = tally.totals.simulatedMs - resumed.simulatedMs;
+  await report(options, { totals: tally.totals, wallMs, simulatedHere, found, digest: digestOf(digests) });
+  return found.length === 0 ? EXIT.ok : EXIT.failure;
+}
+
+async function runOne(life: SimulationOptions, options: SimOptions): Promise<number> {
+  const drawn = drawPlan(life).faults.length;
+  const missing = life.only?.find((number) => number >= drawn);
+  if (missing !== undefined)
+    throw usageError(
+      `--faults ${missing}: seed ${life.seed} has ${drawn} faults, numbered from 0`,
+      'Give the options that the seed failed with.',
+    );
+  const began = performance.now();
+  // Print at once: a trace is long, and the reader wants its beginning.
+  const onLine = options.trace === true ? (line: string) => void process.stdout.write(`${line}\n`) : undefined;
+  const record = options.record === undefined ? null : recordTo(options.record, life);
+  const outcome = await simulateWithLog({
+    ...life,
+    ...(onLine === undefined ? {} : { onLine }),
+    ...(record === null ? {} : { Replica: record.Replica }),
+  });
+  record?.end();
+  const wallMs = performance.now() - began;
+  const tally = new Tally();
+  tally.add(outcome);
+  const mayShrink = options.shrink && options.faults === undefined && options.trace !== true;
+  const found = outcome.failure === null ? [] : [await findingOf(life, outcome, mayShrink)];
+  await report(options, {
+    totals: tally.totals,
+    wallMs,
+    simulatedHere: outcome.simulatedMs,
+    found,
+    digest: outcome.digest,
+  });
+  return found.length === 0 ? EXIT.ok : EXIT.failure;
+}
+
+/** Returns the digest of all traces, ordered by seed. It does not depend on how the work was split. */
+function digestOf(digests: ReadonlyMap<number, string>): string {
+  const lines = [...digests].sort(([a], [b]) => a - b).map(([seed, digest]) => `${seed} ${digest}\n`);
+  return toHex(native.sha256(encodeUtf8(lines.join('')))).slice(0, 32);
+}
+
+// ---- failures -----------------------------------------------------------------------------------------------------------
+
+interface Finding {
+  readonly seed: number;
+  readonly n: number;
+  readonly failure: Failure;
+  readonly replay: string;
+  readonly shrunk: Shrunk | null;
+  /** The command with the shrunk faults alone. */
+  readonly replayShrunk: string | null;
+  /** The faults left after shrinking, or all if the failure was not shrunk. */
+  readonly faults: readonly (Fault & { readonly number: number })[];
+}
+
+async function findingOf(life: SimulationOptions, outcome: Outcome, mayShrink: boolean): Promise<Finding> {
+  const failure = outcome.failure!; // asked for failures only
+  let shrunk: Shrunk | null = null;
+  if (mayShrink) {
+    note(`seed ${life.seed} fails: looking for the faults that cause the failure`);
+    shrunk = await shrink(life, failure, {
+      runsMax: SHRINK_RUNS_MAX,
+      onRun: (runs, faults) => {
+        if (runs % 20 === 0) note(`  ${runs} runs, tried ${faults} faults`);
+      },
+    });
+  }
+  const all = drawPlan(life).faults;
+  const left = shrunk?.faults ?? life.only ?? all.keys();
+  return {
+    seed: life.seed,
+    n: outcome.n,
+    failure,
+    replay: replayOf(life),
+    shrunk,
+    replayShrunk: shrunk === null ? null : replayOf({ ...life, only: shrunk.faults }),
+    faults: [...left].flatMap((number) => (all[number] === undefined ? [] : [{ ...all[number], number }])),
+  };
+}
+
+function replayOf({ seed, n, f, ms, realSignatures, changes, only, protocol = 'pbft' }: SimulationOptions): string {
+  const parts = ['synod sim --seed', seed, '--ms', ms];
+  if (protocol !== 'pbft') parts.push('--protocol', protocol);
+  if (n !== null) parts.push('--n', n);
+  if (f != null) parts.push('--f', f);
+  if (realSignatures === true) parts.push('--real-signatures');
+  if (changes != null) parts.push(changes ? '--changes' : '--no-changes');
+  if (only != null) parts.push('--faults', only.length === 0 ? 'none' : only.join(','));
+  return parts.join(' ');
+}
+
+// ---- what is printed ------------------------------------------------------------------------------------------------------
+
+interface Report {
+  readonly totals: Totals;
+  readonly wallMs: number;
+  /** Excludes resumed seeds. */
+  readonly simulatedHere: number;
+  readonly found: readonly Finding[];
+  /** The digest of the trace, or of all traces in a range. */
+  readonly digest: string;
+}
+
+async function report(options: SimOptions, { totals, wallMs, simulatedHere, found, digest }: Report): Promise<void> {
+  const hoursPerMinute = simulatedHere / 3_600_000 / (wallMs / 60_000);
+  if (options.json === true) {
+    const summary = { ...totals, wallMs: Math.round(wallMs), simulatedHoursPerMinute: round(hoursPerMinute) };
+    await writeLine(JSON.stringify({ protocol: options.protocol, ...summary, digest, failures: found }));
+    return;
+  }
+  const { red, green, bold } = paletteFor(process.stdout);
+  for (const { seed, n, failure, replay, shrunk, replayShrunk, faults } of found) {
+    await writeLine(
+      `${red('FAIL')}  seed ${seed}, ${n} replicas, at ${(failure.atMs / 1000).toFixed(3)} s: ${bold(failure.check)}`,
+    );
+    await writeLine(`      ${failure.message}`);
+    if (failure.check === 'no-invariant-breaks')
+      for (const line of failure.stack.split('\n').slice(1, 6)) await writeLine(`      ${line.trim()}`);
+    await writeLine(`      replay: ${replay}`);
+    if (shrunk !== null) {
+      await writeLine(`      shrunk: ${replayShrunk}`);
+      await writeLine(
+        `      ${faults.length} of ${shrunk.of} faults are enough, found in ${shrunk.runs} runs; with them, at ${(shrunk.failure.atMs / 1000).toFixed(3)} s: ${shrunk.failure.message}`,
+      );
+    } else await writeLine(`      its ${faults.length} faults:`);
+    for (const fault of faults) await writeLine(`      ${String(fault.number).padStart(5)} ${describeFault(fault)}`);
+  }
+  if (totals.knownFailures > 0)
+    await writeLine(`KNOWN ${totals.knownFailures} times a member did not catch up under load (docs/simulator.md)`);
+  const verdict = totals.failed === 0 ? green('PASS') : red('FAIL');
+  const seeds = totals.seeds === 1 ? '1 seed' : `${totals.seeds} seeds`;
+  await writeLine(`${verdict}  ${seeds}, ${totals.failed} failed, ${totals.realSignatures} with real signatures`);
+  await writeLine(
+    `      ${(totals.simulatedMs / 3_600_000).toFixed(2)} simulated hours; ${round(hoursPerMinute)} in each minute, ${Math.round(simulatedHere / wallMs)} times as fast as real`,
+  );
+  await writeLine(
+    `      ${totals.events} events, ${totals.messages} messages, ${totals.blocks} blocks, ${totals.acknowledged} bundles acknowledged, ${totals.reads} reads answered`,
+  );
+  await writeLine(
+    `      ${totals.faults} faults, ${totals.crashes} crashes, ${totals.readmissions} readmissions, ${totals.viewChanges} view changes, ${totals.epochs} changes of the epoch`,
+  );
+  await writeLine(`      a healed quorum ordered everything within ${(totals.recoveryMsMax / 1000).toFixed(1)} s`);
+  await writeLine(`      ${totals.seeds === 1 ? 'trace' : 'traces'} ${digest}`);
+}
+
+const round = (value: number): number => Number(value.toPrecision(3));
+
+/** Shows progress on standard error: one updated line on a terminal, otherwise occasional lines. */
+class Progress {
+  readonly #total: number;
+  readonly #began: number;
+  readonly #onTerminal = process.stderr.isTTY === true;
+  #shownAt: number;
+
+  constructor(total: number, began: number) {
+    this.#total = total;
+    this.#began = began;
+    this.#shownAt = began;
+  }
+
+  show({ seeds, failed, simulatedMs }: Totals): void {
+    const now = performance.now();
+    if (now - this.#shownAt < (this.#onTerminal ? PROGRESS_MS / 10 : PROGRESS_MS * 5)) return;
+    this.#shownAt = now;
+    const seconds = ((now - this.#began) / 1000).toFixed(0);
+    const line = `${seeds} of ${this.#total} seeds, ${failed} failed, ${(simulatedMs / 3_600_000).toFixed(2)} simulated hours in ${seconds} s`;
+    process.stderr.write(this.#onTerminal ? `\r\u001b[K${line}` : `${line}\n`);
+  }
+
+  end(): void {
+    if (this.#onTerminal) process.stderr.write('\r\u001b[K');
+  }
+}

@@ -1,0 +1,130 @@
+// `synod sim`: runs whole clusters in virtual time, with everything going wrong that can.
+
+import { availableParallelism } from 'node:os';
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { isByzantine, membersMin, protocols, quorumsAmong } from '../../protocol/base/modes.ts';
+import { usageError } from '../shared/errors.ts';
+import { wholeNumber } from '../shared/options.ts';
+import { writeLine } from '../shared/output.ts';
+import type { SeedRange, SimOptions } from './options.ts';
+
+/** Seeds are 32 bits. */
+const SEED_MAX = 0xffff_ffff;
+const FAULT_NUMBER_MAX = 100_000;
+
+export function simCommand(): Command {
+  return new Command('sim')
+    .description(
+      'run whole clusters in virtual time, from seeds, with faults of all kinds, and check them at every step',
+    )
+    .option('--seed <n>', 'one seed', wholeNumber(0, SEED_MAX))
+    .option('--seeds <a..b>', 'a range of seeds, both ends included (default: 1..100)', seedRange)
+    .addOption(new Option('--protocol <name>', 'which core').choices(protocols).default('pbft'))
+    .option(
+      '--n <n>',
+      'replicas, up to 31, at least 4 for pbft, else 3 (default: drawn from the seed, up to 7)',
+      wholeNumber(3, 31),
+    )
+    .option(
+      '--f <n>',
+      'replicas that may be broken for ever, lie or forget at one time (default: as many as n tolerates)',
+      wholeNumber(0, 15),
+    )
+    .option('--ms <ms>', 'simulated milliseconds in which faults come and go', wholeNumber(1_000, 3_600_000), 60_000)
+    .option('--real-signatures', 'Ed25519, and encode and decode every message (default: one seed in 16)')
+    .option('--changes', 'the operators change the epoch in every run (default: in one of three)')
+    .option('--no-changes', 'the operators never change the epoch')
+    .option('--faults <list>', 'only these faults of the seed, by number, such as 2,5,9; or none', faultList)
+    .option('--no-shrink', 'do not search for the fewest faults that cause a failure')
+    .option('--jobs <n>', 'processes (default: one for each core)', wholeNumber(1, 256), availableParallelism())
+    .option('--resume <file>', 'record finished seeds in this file, and skip those already in it')
+    .option('--trace', 'print everything that happens in one seed')
+    .option('--record <dir>', 'a flight recording of every replica of one seed, for `synod replay DIR/node-0`')
+    .option(
+      '--explain',
+      'how a protocol works, as a chart of its messages: a decision, the crash of the leader, its return',
+    )
+    .addOption(
+      new Option('--svg', 'like --explain, as a picture: a decision and a failover').implies({ explain: true }),
+    )
+    .addOption(
+      new Option('--script <url|file>', 'run a link from the playground, or a file that holds one').conflicts(
+        'seed seeds protocol n f ms realSignatures changes faults resume record explain svg'.split(' '),
+      ),
+    )
+    .option('--json', 'the result as one JSON object on standard output')
+    .addHelpText(
+      'after',
+      `
+A seed determines one run of a cluster: its size, clients, faults and the delay of every message come from it. Faults of many kinds come and
+go; then a quorum is healed, up to f replicas stay broken for ever, and the quorum must order everything that was submitted. A seed
+that fails is printed with the check that failed, the command that replays it, and the few faults that cause the failure. The same seed
+always goes the same way. docs/simulator.md says what is checked, and what is not modelled.
+Exit code 1 if a seed fails. Progress goes to standard error.
+
+Examples:
+  $ synod sim
+  $ synod sim --seeds 1..10000 --resume sim.jsonl
+  $ synod sim --changes --seeds 1..1000
+  $ synod sim --explain --protocol raft
+  $ synod sim --seed 63 --trace | less
+  $ synod sim --seed 63 --faults 2,5,9
+  $ synod sim --seed 63 --record runs && synod replay runs/node-0`,
+    )
+    .action(async (options: SimOptions) => {
+      if (options.script !== undefined) {
+        const { runScript } = await import('./script.ts');
+        process.exitCode = await runScript(options.script, options);
+        return;
+      }
+      if (options.n !== undefined && options.n < membersMin(options.protocol))
+        throw usageError(
+          `--n ${options.n}: ${options.protocol} needs at least ${membersMin(options.protocol)} replicas`,
+        );
+      if (options.explain === true) return explain(options);
+      if (options.seed !== undefined && options.seeds !== undefined)
+        throw usageError('--seed and --seeds exclude each other');
+      for (const [flag, value] of [
+        ['--trace', options.trace],
+        ['--faults', options.faults],
+        ['--record', options.record],
+      ] as const)
+        if (value !== undefined && options.seed === undefined) throw usageError(`${flag} is for one seed: give --seed`);
+      if (options.trace === true && options.json === true) throw usageError('--trace and --json exclude each other');
+      const { n = membersMin(options.protocol), f: wanted = 0 } = options;
+      const { f: bears } = quorumsAmong(options.protocol, n);
+      const least = (isByzantine(options.protocol) ? 3 : 2) * wanted + 1;
+      if (wanted > bears) throw usageError(`--f ${wanted}: ${n} replicas tolerate ${bears}; give --n ${least} or more`);
+      // Loaded only here: nothing else needs it.
+      const { runSim } = await import('./run.ts');
+      process.exitCode = await runSim(options);
+    });
+}
+
+/** Shows a fixed scenario for the protocol instead of a seeded run. */
+async function explain({ protocol, n, svg, ...others }: SimOptions): Promise<void> {
+  for (const flag of ['seed', 'seeds', 'f', 'realSignatures', 'changes', 'resume', 'trace', 'json'] as const)
+    if (others[flag] !== undefined)
+      throw usageError(
+        `--explain shows a fixed scenario: leave out --${flag.replace(/[A-Z]/g, (a) => `-${a.toLowerCase()}`)}`,
+      );
+  const { explainProtocol } = await import('./explain.ts');
+  const lines: string[] = [];
+  explainProtocol({ protocol, n, svg }, (line) => void lines.push(line));
+  await writeLine(lines.join('\n'));
+}
+
+function seedRange(text: string): SeedRange {
+  const [, a = '', b = ''] = /^(\d{1,10})\.\.(\d{1,10})$/.exec(text) ?? [];
+  const [from, to] = [Number(a), Number(b)];
+  if (a !== '' && from <= to && to <= SEED_MAX) return { from, to };
+  throw new InvalidArgumentError(`a range such as 1..1000, up to ${SEED_MAX}.`);
+}
+
+function faultList(text: string): readonly number[] {
+  if (text === 'none') return [];
+  const parts = text.split(',');
+  if (!parts.every((part) => /^\d{1,6}$/.test(part) && Number(part) <= FAULT_NUMBER_MAX))
+    throw new InvalidArgumentError('numbers of faults, such as 2,5,9, or none.');
+  return parts.map(Number);
+}

@@ -1,0 +1,31 @@
+// `synod playground`: serves the page without a network, or writes its files.
+
+import { copyFile, mkdir, readdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { Command } from 'commander';
+import { PAGE_FOLDER, pageFiles } from '../../daemon/http/page.ts';
+import { usageError } from '../shared/errors.ts';
+import { writeLine } from '../shared/output.ts';
+import { portOption, servePage } from '../shared/page-server.ts';
+
+export function playgroundCommand(): Command {
+  return new Command('playground')
+    .description('break a simulated network in your browser')
+    .addOption(portOption().conflicts('out'))
+    .option('--out <dir>', 'write the files for any web server, and exit')
+    .addHelpText('after', '\nExamples:\n  $ synod playground\n  $ synod playground --out site')
+    .action(playground);
+}
+
+async function playground({ port, out }: { readonly port: number; readonly out?: string }): Promise<void> {
+  const files = pageFiles();
+  if (files.length === 0) throw usageError('the page is not built', 'Run `npm run build`.');
+  if (out === undefined) {
+    await writeLine(`The playground is at ${await servePage(port)}#playground (Ctrl-C ends it).`);
+    return await new Promise(() => undefined);
+  }
+  await mkdir(out, { recursive: true });
+  if ((await readdir(out)).length > 0) throw usageError(`${out} is not empty`, 'Give a new or empty directory.');
+  for (const name of files) await copyFile(join(PAGE_FOLDER, name), join(out, name));
+  await writeLine(`Serve ${out} with any web server, and open index.html#playground.`);
+}

@@ -1,0 +1,132 @@
+// Accepts the blocks of a stream once a commit certificate covers them. protocol/verify/verify.ts checks parent hashes and bodies; this
+// file adds the start and the end of the stream. A stream from height 1 is anchored by the genesis block, any other by its first
+// certificate.
+
+import { equalBytes } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import { asEpoch, asHeight, type Height } from '../../protocol/base/types.ts';
+import { decodeHeader } from '../../protocol/chain/block.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import {
+  ChainVerifier,
+  EpochChain,
+  type ProvenBlock,
+  type TrustedHead,
+  type VerifyCode,
+} from '../../protocol/verify/verify.ts';
+import type * as door from '../../protocol/wire/client-messages.ts';
+import { LINKS_MAX } from '../../protocol/wire/codec.ts';
+
+/**
+ * A decided block. Bundles and transactions are views into a received frame of up to a megabyte: copy them to keep them for long.
+ * `bundles` is null if only headers were requested. `certificate` is null if a later block's certificate covers this one.
+ */
+export type FollowedBlock = ProvenBlock;
+
+/** Faults in a stream that an honest replica never causes. */
+export type FollowRefusal = VerifyCode | 'follow-height' | 'follow-body';
+
+export interface FollowChainOptions {
+  readonly genesis: Genesis;
+  /** The known epochs. The stream adds those that it proves. Default: only the first. */
+  readonly epochs?: EpochChain | undefined;
+  readonly crypto: Crypto;
+  readonly from: Height;
+  /** The last height that is delivered; headers above it serve as proof only. */
+  readonly to: Height;
+  readonly headersOnly: boolean;
+  /** The block below `from`, if the caller has it: the stream must continue it. */
+  readonly trusted?: TrustedHead | undefined;
+}
+
+export class FollowChain {
+  readonly #options: FollowChainOptions;
+  readonly #epochs: EpochChain;
+  /** The last proven block, or the block right before the first. If the hash is null, the first certificate is the anchor. */
+  #head: Omit<TrustedHead, 'hash'> & { readonly hash: TrustedHead['hash'] | null };
+  #began = false;
+  /** Null until the first block has come from the present replica. */
+  #verifier: ChainVerifier | null = null;
+
+  constructor(options: FollowChainOptions) {
+    this.#options = options;
+    const { genesis, crypto, from, trusted } = options;
+    this.#epochs = options.epochs ?? new EpochChain({ genesis, crypto });
+    const first = this.#epochs.at(asEpoch(0))!; // always known
+    this.#head = trusted ?? (from === 1 ? first.start : { height: asHeight(from - 1), hash: null });
+  }
+
+  /** The next height to be proved. */
+  get next(): Height {
+    return asHeight(this.#head.height + 1);
+  }
+  /** True once a block was proved. */
+  get began(): boolean {
+    return this.#began;
+  }
+  /** [EPO-28] True if the replica has sent certified blocks without the proof that they lead to the end of their epoch. */
+  get lacksPlace(): boolean {
+    return this.#verifier?.lacksPlace === true;
+  }
+  /** [EPO-30] True if the last proven block is not in the chain that ended its epoch. */
+  get forked(): boolean {
+    const { epoch, height, hash } = this.#head;
+    return epoch !== undefined && hash !== null && this.#epochs.rulesOut({ epoch, height, hash });
+  }
+  /** Blocks that wait for a certificate, those above `to` not counted. */
+  get unproved(): number {
+    return Math.min(this.#verifier?.pending ?? 0, Math.max(0, this.#options.to - this.#head.height));
+  }
+
+  /** Restarts after the last proven block, for a switch to another replica. */
+  restart(): void {
+    this.#verifier = null;
+  }
+
+  /** Moves the start up to where the replica's history begins, unless a block was proved already. */
+  skipTo(height: Height): void {
+    if (!this.began && height > this.next) this.#head = { height: asHeight(height - 1), hash: null };
+    this.restart();
+  }
+
+  /** Returns the blocks up to `to` that this block proves, in order; often none. */
+  take(block: door.FollowedBlock): readonly FollowedBlock[] | { readonly refused: FollowRefusal } {
+    const { to, headersOnly } = this.#options;
+    const verifier = this.#verifier ?? this.#anchor(block);
+    if ('refused' in verifier) return verifier;
+    this.#verifier = verifier;
+    const height = this.#head.height + verifier.pending + 1;
+    // Without this a body could be left out, and nothing in the chain of headers would show it.
+    if ((block.bundles === null) !== (headersOnly || height > to)) return { refused: 'follow-body' };
+    const proven = verifier.feed(block);
+    if ('refused' in proven) return { refused: proven.refused };
+    const last = proven.at(-1);
+    if (last === undefined) return [];
+    if (this.#contradicts(proven[0]?.header.parent)) return { refused: 'history-fork' };
+    if (verifier.head !== null) this.#head = verifier.head;
+    this.#began = true;
+    return last.header.height <= to ? proven : proven.filter(({ header }) => header.height <= to);
+  }
+
+  /** True if the first block does not continue the caller's anchor. Only a proof of that block shows a fork. */
+  #contradicts(parent: Uint8Array | undefined): boolean {
+    const { trusted } = this.#options;
+    return !this.#began && trusted !== undefined && parent !== undefined && !equalBytes(parent, trusted.hash);
+  }
+
+  #anchor({ headerBytes }: door.FollowedBlock): ChainVerifier | { readonly refused: FollowRefusal } {
+    const { hash, ...head } = this.#head;
+    // Without a previous block the verifier accepts any first height, so check for the requested one.
+    const header = decodeHeader(headerBytes);
+    const isLoose = hash === null || this.#contradicts(header?.parent);
+    if (isLoose && header?.height !== this.next) return { refused: 'follow-height' };
+    const epoch = header !== undefined && this.#epochs.at(header.epoch) !== undefined ? header.epoch : asEpoch(0);
+    return new ChainVerifier({
+      ...this.#epochs.signersOf(epoch)!, // checked above
+      parameters: this.#epochs.at(epoch)!.parameters,
+      epochs: this.#epochs,
+      trusted: isLoose ? null : { ...head, hash },
+      pendingMax: LINKS_MAX,
+    });
+  }
+}

@@ -1,0 +1,408 @@
+// A stream of decided blocks, in order, each once. It reads from one replica on a separate connection, and watches the heads of the others.
+// If the replica withholds blocks, lies or disconnects, the stream continues from another one at the next height.
+
+import type { Crypto } from '../../crypto/provider.ts';
+import { asHash, asHeight, type Height, type ReplicaId } from '../../protocol/base/types.ts';
+import { decodeHeader } from '../../protocol/chain/block.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { EpochChain, TrustedHead } from '../../protocol/verify/verify.ts';
+import type { FollowBlocks, FollowEnd, GatewayMessage } from '../../protocol/wire/client-messages.ts';
+import { ClientError } from '../errors.ts';
+import type { ChainView } from '../net/chain-view.ts';
+import type { ConnectionEvents, ReplicaConnection } from '../net/replica-connection.ts';
+import type { Settings } from '../options.ts';
+import { FollowChain, type FollowedBlock } from './follow-chain.ts';
+
+export interface FollowRequest {
+  /** `newest`: the highest certified block that is known now, and all after it. `oldest`: the first that is still kept. */
+  readonly from?: 'oldest' | 'newest' | number;
+  /** The last height wanted. If absent, the stream waits for new blocks forever. */
+  readonly to?: number;
+  readonly headersOnly?: boolean;
+  /** The name of one of the client's `sources`. The stream then reads from no other node. */
+  readonly source?: string;
+  /** The caller's last block, which makes `from` optional: the stream continues it, or ends with `history-fork`. */
+  readonly after?: { readonly height: number; readonly hash: Uint8Array; readonly epoch?: TrustedHead['epoch'] };
+}
+
+export interface FollowWorld {
+  readonly genesis: Genesis;
+  readonly epochs: EpochChain;
+  readonly settings: Settings;
+  readonly crypto: Crypto;
+  readonly chain: ChainView;
+  /** The client's own connections. Their heads show which replica to ask, and whether the stream is behind. */
+  readonly links: readonly ReplicaConnection[];
+  /** Connections to nodes that are not members, which can also serve streams. */
+  readonly sources: readonly ReplicaConnection[];
+  /** Reports a block of an epoch that the client does not know, or has not entered yet. */
+  readonly outdated: (link: ReplicaConnection | null) => void;
+  /** Creates a separate connection to the same replica. */
+  readonly dial: (to: ReplicaConnection, events: ConnectionEvents) => ReplicaConnection;
+  /** `overheard` passes on a message that is not for the stream. `certified` reports a verified certificate. */
+  readonly overheard: (link: ReplicaConnection, message: GatewayMessage) => void;
+  readonly certified: () => void;
+  readonly ended: (stream: FollowStream) => void;
+}
+
+/** How often one replica may move its oldest block upwards before the stream has begun. */
+const prunedAnswersMax = 8;
+
+type Result = IteratorResult<FollowedBlock, undefined>;
+
+export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefined> {
+  readonly #world: FollowWorld;
+  readonly #oldest: boolean;
+  readonly #to: Height;
+  readonly #headersOnly: boolean;
+  readonly #chain: FollowChain;
+  /** Proved blocks that the consumer has not taken. Together with the unused credit, at most followBlocksMax. */
+  readonly #buffer: FollowedBlock[] = [];
+  readonly #waiting: { readonly resolve: (result: Result) => void; readonly reject: (error: ClientError) => void }[] =
+    [];
+  #source: ReplicaConnection | null = null;
+  /** The client's own connection to the same replica as #source. */
+  #sourceLink: ReplicaConnection | null = null;
+  /** True if the follow request was sent on the source's current connection. */
+  #asked = false;
+  /** Blocks granted to the source that it has not sent. */
+  #credit = 0;
+  /** Replicas that failed since the last block; tried again when no other is left. */
+  readonly #avoided = new Set<ReplicaId>();
+  /** Replicas that have pruned the next height, each with its lowest remaining height. */
+  readonly #pruned = new Map<ReplicaId, Height>();
+  /** Nodes that have refused this client's key since the last block, each with the time of its first refusal. */
+  readonly #refusals = new Map<string, number>();
+  #prunedAnswers = 0;
+  /** Counts `place-unproven` failures since the last block. Each doubles the pause before all nodes are asked again. */
+  #unplaced = 0;
+  #prunedRounds = 0;
+  #behindSince: number | null = null;
+  #nextAttemptAt = 0;
+  #dialledAt = 0;
+  #end: ClientError | 'done' | null = null;
+
+  constructor(
+    world: FollowWorld,
+    { after, from = after === undefined ? 0 : after.height + 1, to, headersOnly }: FollowRequest,
+  ) {
+    this.#world = world;
+    const first = from === 'oldest' ? 1 : from === 'newest' ? Math.max(1, world.chain.height) : from;
+    const last = to ?? Number.MAX_SAFE_INTEGER;
+    if (!Number.isSafeInteger(first) || first < 1) throw new ClientError('option-invalid', { option: 'from' });
+    if (after !== undefined && (after.height !== first - 1 || after.hash?.length !== 32))
+      throw new ClientError('option-invalid', { option: 'after' });
+    if (!Number.isSafeInteger(last) || last < first) throw new ClientError('option-invalid', { option: 'to' });
+    this.#oldest = from === 'oldest' && after === undefined;
+    this.#to = asHeight(last);
+    this.#headersOnly = headersOnly ?? false;
+    const { genesis, epochs, crypto } = world;
+    this.#chain = new FollowChain({
+      genesis,
+      epochs,
+      crypto,
+      from: asHeight(first),
+      to: this.#to,
+      headersOnly: this.#headersOnly,
+      trusted: after && { ...after, height: asHeight(after.height), hash: asHash(after.hash) },
+    });
+    this.tick(performance.now());
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  /** Waits for the next block. Rejects with ClientError: read-refused, pruned, history-fork, closed. */
+  next(): Promise<Result> {
+    const block = this.#buffer.shift();
+    if (block !== undefined) {
+      this.#grant();
+      return Promise.resolve({ done: false, value: block });
+    }
+    if (this.#end === 'done') return Promise.resolve({ done: true, value: undefined });
+    if (this.#end !== null) {
+      const error = this.#end;
+      this.#end = 'done';
+      return Promise.reject(error);
+    }
+    return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
+  }
+
+  /** Ends the stream. A `break` out of `for await` calls this. */
+  return(): Promise<Result> {
+    this.#buffer.length = 0;
+    this.#finish('done');
+    return Promise.resolve({ done: true, value: undefined });
+  }
+
+  /** Ends the stream with an error, after the buffered blocks. */
+  fail(error: ClientError): void {
+    this.#finish(error);
+  }
+
+  /** Handles a new epoch, in which members and their numbers may differ. The source may continue, since its blocks are verified. */
+  enter(): void {
+    this.#avoided.clear();
+    this.#pruned.clear();
+    this.#prunedRounds = 0;
+    const member = this.#sourceLink?.member ?? null;
+    const isGone = this.#sourceLink?.state === 'closed' || (member !== null && this.#source?.enter(member) === false);
+    if (isGone) this.#leave('not-a-member', 'keep');
+  }
+
+  /** Called every few milliseconds. */
+  tick(now: number): void {
+    if (this.#end !== null) return;
+    const { chain, settings } = this.#world;
+    if (this.#chain.forked) return this.#finish(this.#forked());
+    if (this.#source === null) {
+      if (now >= this.#nextAttemptAt) this.#choose(now);
+      return;
+    }
+    this.#source.tick(now);
+    // The replica accepts only the client's main connection, or went down before this one opened. No event would report that.
+    if (this.#source.state !== 'open' && now - this.#dialledAt > settings.withholdMs) {
+      this.#leave('unreachable', 'keep');
+      return;
+    }
+    // The source has credit and the next block is certified, but the source does not send it.
+    const behind = this.#asked && this.#credit > 0 && chain.height >= this.#chain.next && this.#chain.next <= this.#to;
+    if (!behind) this.#behindSince = null;
+    else if (this.#behindSince === null) this.#behindSince = now;
+    else if (now - this.#behindSince > settings.withholdMs) this.#leave('withholding', 'distrust');
+  }
+
+  /** Chooses a connected replica that was not tried yet. Prefers trusted ones, then the longest history. */
+  #choose(now: number): void {
+    const { links, sources, settings } = this.#world;
+    const ready = [...links, ...sources].filter((link) => link.open);
+    const fresh = ready.filter((link) => !this.#avoided.has(link.id));
+    if (fresh.length === 0) {
+      this.#avoided.clear();
+      this.#nextAttemptAt = now + Math.min(settings.reconnectMs * 2 ** this.#unplaced, settings.reconnectMsMax);
+      if (this.#isRefused(now))
+        return this.#finish(new ClientError('read-refused', { replicas: [...this.#refusals.keys()] }));
+      // Give up if f+1 replicas have pruned the block, and all others have failed twice.
+      if (this.#pruned.size < (links.length === 0 ? 1 : this.#world.chain.quorums.oneHonest)) return;
+      this.#prunedRounds += 1;
+      if (this.#prunedRounds < 2 && !ready.every(({ id }) => this.#pruned.has(id))) return;
+      const lowest = Math.min(...this.#pruned.values());
+      this.#finish(new ClientError('pruned', { height: this.#chain.next, lowest }));
+      return;
+    }
+    const rank = (link: ReplicaConnection) => (this.#oldest ? (link.claim?.lowest ?? 0) : -(link.claim?.height ?? 0));
+    // Backups first: the primary has enough to do.
+    const primary = this.#world.chain.primary;
+    fresh.sort(
+      (a, b) =>
+        Number(b.trusted) - Number(a.trusted) ||
+        rank(a) - rank(b) ||
+        Number(a.id === primary) - Number(b.id === primary),
+    );
+    const link = fresh[0];
+    if (link === undefined) return;
+    if (this.#oldest && link.claim !== null) this.#chain.skipTo(asHeight(Math.max(1, link.claim.lowest)));
+    this.#sourceLink = link;
+    this.#dialledAt = now;
+    this.#behindSince = null;
+    this.#prunedAnswers = 0;
+    this.#source = this.#world.dial(link, {
+      opened: () => this.#ask(),
+      ended: (_, code) => this.#leave(code, 'keep'),
+      refused: (_, code) => this.#leave(code, 'keep'),
+      suspected: (_, code) => this.#leave(code, 'suspect'),
+      message: (_, message) => this.#message(message),
+      outdated: () => this.#world.outdated(link),
+    });
+    this.#source.start();
+  }
+
+  /** [AUTH-7] True if f+1 replicas refuse this key, and the other nodes have had time to connect. */
+  #isRefused(now: number): boolean {
+    const { links, sources, chain, settings } = this.#world;
+    const refuses = ({ name }: ReplicaConnection) => this.#refusals.has(name);
+    if (links.length > 0 && links.filter(refuses).length < chain.quorums.oneHonest) return false;
+    return [...links, ...sources].every(refuses) || now - Math.min(...this.#refusals.values()) > settings.withholdMs;
+  }
+
+  #leave(code: string, judgement: 'keep' | 'distrust' | 'suspect'): void {
+    const link = this.#sourceLink;
+    const source = this.#source;
+    if (source === null || link === null) return;
+    this.#source = null;
+    this.#sourceLink = null;
+    this.#asked = false;
+    this.#credit = 0;
+    this.#chain.restart();
+    this.#avoided.add(link.id);
+    if (code !== 'read-refused') this.#refusals.delete(link.name);
+    else if (!this.#refusals.has(link.name)) this.#refusals.set(link.name, performance.now());
+    source.close();
+    // [VER-8] Every source would send the same proof.
+    if (code === 'rules-unknown') return this.fail(new ClientError(code));
+    if (judgement === 'suspect') link.suspect(code);
+    if (judgement === 'distrust') link.distrust(code);
+    if (this.#end === null) this.#choose(performance.now());
+  }
+
+  #isOfUnknownEpoch({ headerBytes }: FollowBlocks['blocks'][number]): boolean {
+    const header = decodeHeader(headerBytes);
+    return header !== undefined && header.epoch > this.#world.epochs.last.epoch;
+  }
+
+  #room(): number {
+    const { settings, chain } = this.#world;
+    // At least twice the window of the current epoch.
+    return (
+      Math.max(settings.followBlocksMax, 2 * chain.parameters.window) -
+      this.#buffer.length -
+      this.#credit -
+      this.#chain.unproved
+    );
+  }
+
+  #ask(): void {
+    const room = this.#room();
+    if (this.#source?.state !== 'open' || room < 1) return;
+    this.#asked = true;
+    this.#credit = room;
+    const to = asHeight(this.#to === Number.MAX_SAFE_INTEGER ? 0 : this.#to);
+    this.#source.send({ kind: 'follow', from: this.#chain.next, to, headersOnly: this.#headersOnly, credit: room });
+  }
+
+  /** Grants credit after the consumer took a block: half a buffer at once, since every grant is a signed message. */
+  #grant(): void {
+    if (this.#source?.state !== 'open' || this.#end !== null) return;
+    if (!this.#asked) {
+      this.#ask();
+      return;
+    }
+    const room = this.#room();
+    if (room < this.#world.settings.followBlocksMax / 2) return;
+    this.#credit += room;
+    this.#source.send({ kind: 'credit', blocks: room });
+  }
+
+  #message(message: GatewayMessage): void {
+    const link = this.#sourceLink;
+    if (link === null || this.#end !== null) return;
+    if (message.kind === 'follow-end') {
+      this.#sourceEnded(link, message);
+      return;
+    }
+    if (message.kind !== 'follow-blocks') {
+      this.#world.overheard(link, message);
+      return;
+    }
+    if (!this.#asked) return;
+    for (const block of message.blocks) {
+      const taken = this.#chain.take(block);
+      if ('refused' in taken) {
+        if (taken.refused === 'certificate-epoch' && this.#isOfUnknownEpoch(block)) {
+          this.#world.outdated(link);
+          this.#leave('epoch-unknown', 'keep');
+          return;
+        }
+        if (taken.refused === 'history-fork') return this.#finish(this.#forked());
+        if (taken.refused === 'place-unproven') return this.#leaveUnplaced();
+        this.#leave(taken.refused, 'suspect');
+        return;
+      }
+      if (taken.length > 0) {
+        const certificate = block.certificate;
+        if (certificate !== null) this.#world.chain.certified(certificate);
+        this.#avoided.clear();
+        this.#pruned.clear();
+        this.#prunedRounds = 0;
+        this.#refusals.clear();
+        this.#unplaced = 0;
+        this.#behindSince = null;
+      }
+      this.#deliver(taken);
+      if (this.#end !== null) return;
+    }
+    // Blocks above `to` are headers that prove it; they are sent without credit.
+    const wanted = Math.min(message.blocks.length, this.#credit);
+    this.#credit -= wanted;
+    if (this.#credit === 0 && wanted < message.blocks.length && this.#chain.next + this.#chain.unproved <= this.#to) {
+      this.#leave('follow-credit', 'suspect');
+      return;
+    }
+    this.#world.certified();
+    // A full buffer of blocks may wait for one certificate. Then allow a few more blocks.
+    if (this.#credit === 0 && this.#buffer.length === 0 && this.#chain.unproved > 0) {
+      this.#credit = 1;
+      this.#source?.send({ kind: 'credit', blocks: 1 });
+    }
+    this.#grant();
+  }
+
+  /** [EPO-28] Leaves the replica without suspicion. It may not have seen the end of the epoch yet, and then cannot have the proof. */
+  #leaveUnplaced(): void {
+    this.#unplaced += 1;
+    this.#leave('place-unproven', 'keep');
+  }
+
+  #forked(): ClientError {
+    return new ClientError('history-fork', { height: this.#chain.next - 1 });
+  }
+
+  #deliver(blocks: readonly FollowedBlock[]): void {
+    for (const block of blocks) {
+      const consumer = this.#waiting.shift();
+      if (consumer === undefined) this.#buffer.push(block);
+      else consumer.resolve({ done: false, value: block });
+    }
+    if (this.#chain.next > this.#to) this.#finish('done');
+  }
+
+  #sourceEnded(link: ReplicaConnection, { code, lowest }: FollowEnd): void {
+    if (!this.#asked) return;
+    switch (code) {
+      case 'reached':
+        if (this.#chain.lacksPlace) return this.#leaveUnplaced();
+        // If that were true, the stream would have ended with its last block.
+        this.#leave('follow-reached', 'suspect');
+        return;
+      case 'draining':
+        this.#leave(code, 'keep');
+        return;
+      case 'pruned':
+        if (lowest <= this.#chain.next) {
+          this.#leave('follow-pruned', 'suspect');
+          return;
+        }
+        this.#prunedAnswers += 1;
+        if (this.#oldest && !this.#chain.began && this.#prunedAnswers <= prunedAnswersMax && !this.#isOffered(lowest)) {
+          this.#chain.skipTo(lowest);
+          this.#credit = 0;
+          this.#ask();
+          return;
+        }
+        this.#pruned.set(link.id, lowest);
+        this.#leave(code, 'keep');
+        return;
+    }
+  }
+
+  /** True if a node that was not tried yet offers a block below this height. One node's claim must not make the stream skip that block. */
+  #isOffered(below: Height): boolean {
+    const { links, sources } = this.#world;
+    const others = [...links, ...sources].filter((link) => link !== this.#sourceLink && !this.#avoided.has(link.id));
+    return others.some(({ open, claim }) => open && claim !== null && claim.lowest < below);
+  }
+
+  #finish(end: ClientError | 'done'): void {
+    if (this.#end !== null) return;
+    this.#end = end;
+    const source = this.#source;
+    this.#source = null;
+    source?.close();
+    for (const { resolve, reject } of this.#waiting.splice(0)) {
+      if (end === 'done') resolve({ done: true, value: undefined });
+      else reject(end);
+    }
+    this.#world.ended(this);
+  }
+}

@@ -1,0 +1,61 @@
+// A member's signed statement of the application hash at one height, in its JSON form (docs/wire.md, "Certified state").
+
+import * as z from 'zod';
+import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import { asEpoch, asHash, asHeight } from '../../protocol/base/types.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { encodePayload, frameSigningBytes } from '../../protocol/wire/codec.ts';
+
+export const hexSchema = z.string().refine((text) => text.length % 2 === 0 && !/[^0-9a-f]/.test(text));
+export const stateSchema = z.object({
+  height: z.int().min(0),
+  blockHash: hexSchema.length(64),
+  hash: hexSchema.length(64),
+});
+export const statementSchema = stateSchema.extend({
+  epoch: z.int().min(0),
+  key: hexSchema.length(64),
+  signature: hexSchema.length(128),
+});
+export type State = z.output<typeof stateSchema>;
+export type Statement = z.output<typeof statementSchema>;
+
+/** Decodes text that `hexSchema` has accepted. */
+export const bytesOf = (hex: string): Bytes => fromHex(hex)!;
+
+/** Returns null if the text is not JSON of this form. */
+export function parseAs<Value>(schema: z.ZodType<Value>, text: string): Value | null {
+  try {
+    return schema.parse(JSON.parse(text));
+  } catch {
+    return null;
+  }
+}
+
+export const statementPayload = (epoch: number, { height, blockHash, hash }: State): Bytes =>
+  encodePayload({
+    kind: 'app-statement',
+    epoch: asEpoch(epoch),
+    height: asHeight(height),
+    blockHash: asHash(bytesOf(blockHash)),
+    hash: asHash(bytesOf(hash)),
+  });
+
+/** [APP-6] Returns the statements by which members of this epoch confirm the state, one for each member. */
+export function confirming(
+  crypto: Crypto,
+  document: EpochDocument,
+  state: State,
+  statements: readonly Statement[],
+): Statement[] {
+  const { chainId, epoch, members, start } = document;
+  if (state.height < start.height) return [];
+  const signed = frameSigningBytes(chainId, 'app-statement', statementPayload(epoch, state));
+  return members.flatMap(({ publicKey }) => {
+    const own = toHex(publicKey);
+    return (
+      statements.find(({ key, signature }) => key === own && crypto.verify(publicKey, signed, bytesOf(signature))) ?? []
+    );
+  });
+}

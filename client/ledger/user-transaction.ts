@@ -1,0 +1,38 @@
+// Reads the transactions that a UserKey signs. Ed25519 libraries disagree about some signatures, and that would split a ledger.
+// So this uses the rule of crypto/rule.ts, which gives the same verdict on every platform.
+
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { userSigningBytes } from '../../keys/user-key.ts';
+import { parseGenesis } from '../../protocol/chain/genesis.ts';
+import { ClientError } from '../errors.ts';
+import type { Refusal } from './application.ts';
+
+export interface Signed {
+  /** The user's public key in hex. */
+  readonly signer: string;
+  /** Untrusted: check the type of every field. */
+  readonly body: Readonly<Record<string, unknown>>;
+}
+
+const decoder = new TextDecoder('utf-8', { fatal: true });
+
+/** [MAP-3] Returns the signer and the body, or a refusal. Anybody can submit a transaction again, so the ledger must refuse repeats. */
+export function readSigned(transaction: Bytes, chainId: Bytes): Signed | Refusal {
+  const [key, signature, bytes] = [transaction.subarray(0, 32), transaction.subarray(32, 96), transaction.subarray(96)];
+  if (!native.verify(key, userSigningBytes(chainId, bytes), signature)) return { refused: 'bad-signature' };
+  // Only an object begins with a brace.
+  if (bytes[0] !== 0x7b) return { refused: 'malformed' };
+  try {
+    return { signer: toHex(key), body: JSON.parse(decoder.decode(bytes)) };
+  } catch {
+    return { refused: 'malformed' };
+  }
+}
+
+/** Returns the chain id for the bytes of a genesis document. */
+export function chainIdOf(genesisBytes: Bytes): Bytes {
+  const genesis = parseGenesis(native, genesisBytes, new TextDecoder().decode(genesisBytes));
+  if ('refused' in genesis) throw new ClientError('genesis-invalid', { code: genesis.refused });
+  return genesis.chainId;
+}

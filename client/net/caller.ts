@@ -1,0 +1,79 @@
+// The client's end of one connection: chooses the key to prove, runs the handshake, and signs the frames (docs/wire.md, "Binding").
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { thisBuild, WIRE_BOUND } from '../../protocol/base/versions.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
+import { encodeFrame, encodePayload, type Frame } from '../../protocol/wire/codec.ts';
+import { Handshake, type HandshakeMessage, type HandshakeStep } from '../../protocol/wire/handshake.ts';
+import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
+import { type SignedPart, signedPartsOf } from '../../protocol/wire/signed-part.ts';
+import { randomBytes } from '../runtime.ts';
+
+export interface CallerOptions {
+  readonly crypto: Crypto;
+  /** The latest epoch that the client knows. */
+  readonly document: EpochDocument;
+  /** The client's key. If absent, the connection uses a temporary key, which may read only what is public. */
+  readonly signer: ClientSigner | undefined;
+  /** The key of the node that the client means. Null accepts any node. */
+  readonly expected: Bytes | null;
+  /** The TLS exporter of the socket, if the socket has one. */
+  readonly binding: Bytes | null;
+  readonly send: (frame: Bytes) => void;
+}
+
+export type Query = Exclude<ClientMessage, { kind: 'submit' }>;
+
+export class Caller {
+  /** Null until the handshake has succeeded. */
+  keys: ConnectionKeys | null = null;
+  readonly #options: CallerOptions;
+  readonly #signer: ClientSigner;
+  readonly #handshake: Handshake;
+  readonly #own;
+  #signedPart: SignedPart = (payload) => payload;
+
+  constructor(options: CallerOptions) {
+    const { crypto, document, expected, binding } = options;
+    const { chainId, epoch, issuers = [] } = document;
+    // [AUTH-10] Without TLS or an expected key, the dialled host could pass the whole connection on to another node, and read along.
+    const signer = binding !== null || expected !== null ? options.signer : undefined;
+    this.#options = options;
+    this.#signer = signer ?? clientSigner(SecretKey.generate(), chainId);
+    this.#own = { crypto, chainId, epoch, side: 'initiator', key: this.#signer.publicKey } as const;
+    this.#handshake = new Handshake({
+      ...this.#own,
+      // [AUTH-11] A node of an earlier format binds nothing.
+      build: signer !== undefined && issuers.length > 0 ? { ...thisBuild, wireMin: WIRE_BOUND } : thisBuild,
+      members: null,
+      role: 'client',
+      nonce: randomBytes(32),
+      expected,
+      binding,
+      bindsQueries: true,
+    });
+    for (const message of this.#handshake.start()) this.send(message);
+  }
+
+  /** Takes a frame of the handshake, and sends the answer. */
+  greet(frame: Frame): HandshakeStep {
+    const step = this.#handshake.receive(frame);
+    if ('refused' in step) return step;
+    for (const message of step.send) this.send(message);
+    if (step.peer !== null) {
+      this.keys = new ConnectionKeys(this.#own, step.peer);
+      this.#signedPart = signedPartsOf(step.peer);
+    }
+    return step;
+  }
+
+  send(message: Query | HandshakeMessage): void {
+    const payload = encodePayload(message);
+    const signature = this.#signer.signStatement(message.kind, this.#signedPart(payload));
+    this.#options.send(encodeFrame({ kind: message.kind, payload, sender: this.#signer.publicKey, signature }));
+  }
+}

@@ -1,0 +1,82 @@
+// Fetches a certified checkpoint and its state from any node. The certificate proves the digest, and each chunk is checked against the
+// digest.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
+import type { Height } from '../../protocol/base/types.ts';
+import { STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
+import type { CertifiedState } from '../../protocol/engine/observer.ts';
+import { verifyCheckpointProof } from '../../protocol/verify/verify.ts';
+import type { CheckpointHere, StateHere } from '../../protocol/wire/client-messages.ts';
+import { Conversation, type ConversationRequest } from './conversation.ts';
+
+/** Chunks requested at once. Each may have almost a megabyte. */
+const CHUNKS_IN_FLIGHT_MAX = 4;
+
+export interface CheckpointRequest extends ConversationRequest {
+  /** The checkpoint must be above this height. */
+  readonly above: Height;
+}
+
+/** [EPO-20] [WIRE-36] Returns the state at the node's newest stable checkpoint, or a refusal. Never rejects. */
+export function fetchCheckpoint(request: CheckpointRequest): Promise<CertifiedState | { readonly refused: string }> {
+  return new Promise((resolve) => {
+    const { crypto, epochs, above } = request;
+    let proof: CheckpointHere['proof'] = null;
+    const chunks = new Map<number, Bytes>();
+    let next = 0;
+    const askMore = () => {
+      for (; proof !== null && next < STATE_CHUNKS && next - chunks.size < CHUNKS_IN_FLIGHT_MAX; next++)
+        talk.ask({ kind: 'query-state', height: proof.checkpoint.height, chunk: next });
+    };
+    /** Returns an error code if the proof is not valid. */
+    const took = (given: CheckpointHere['proof']): string | undefined => {
+      if (given === null) return 'checkpoint-none';
+      const { checkpoint } = given;
+      if (checkpoint.height <= above) return 'checkpoint-below';
+      const signers = epochs.signersOf(checkpoint.epoch);
+      const document = epochs.at(checkpoint.epoch);
+      if (signers === undefined || document === undefined) return 'certificate-epoch';
+      const problem = verifyCheckpointProof(
+        { kind: 'checkpoint-proof', ...given },
+        { ...signers, parameters: document.parameters, document },
+      );
+      proof = given;
+      return problem?.refused;
+    };
+    const tookChunk = ({ height, chunk, found }: StateHere): string | undefined => {
+      if (proof === null || height !== proof.checkpoint.height || chunk >= next || chunks.has(chunk))
+        return 'state-unasked';
+      // A newer checkpoint has replaced this one meanwhile.
+      if (found === null) return 'state-gone';
+      const leaf = leafHash(crypto.sha256, found.bytes);
+      const place = { leaf, index: chunk, size: STATE_CHUNKS, proof: found.proof, root: proof.checkpoint.stateDigest };
+      if (!verifyInclusion({ sha256: crypto.sha256, ...place })) return 'state-chunk-proof';
+      chunks.set(chunk, found.bytes);
+      return undefined;
+    };
+    const talk = new Conversation(request, {
+      ready: () => talk.ask({ kind: 'query-checkpoint' }),
+      message: (message) => {
+        // An epoch has begun meanwhile, and the node notifies every client.
+        if (message.kind === 'epochs') return;
+        const problem =
+          message.kind === 'checkpoint-here' && proof === null
+            ? took(message.proof)
+            : message.kind === 'state-here'
+              ? tookChunk(message)
+              : 'frame-kind';
+        if (problem !== undefined) return talk.end(problem);
+        if (chunks.size === STATE_CHUNKS) talk.end(null);
+        else askMore();
+      },
+      ended: (code) => {
+        if (code !== null || proof === null) return resolve({ refused: code ?? 'closed' });
+        const { checkpoint: certificate, headerBytes } = proof;
+        // [EPO-30] The client may have learned the end of this epoch during the download.
+        const isOver = epochs.endOf(certificate.epoch) !== undefined;
+        resolve(isOver ? { refused: 'certificate-span' } : { certificate, headerBytes, chunks });
+      },
+    });
+  });
+}

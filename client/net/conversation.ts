@@ -1,0 +1,106 @@
+// A short exchange with the node at one address, for data that carries its own proof.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import type { ClientSigner } from '../../keys/client-key.ts';
+import type { Hash } from '../../protocol/base/types.ts';
+import type { Build } from '../../protocol/base/versions.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { GatewayMessage } from '../../protocol/wire/client-messages.ts';
+import { decodeFrame, decodePayload, type Frame, isGatewayKind, isRefusal } from '../../protocol/wire/codec.ts';
+import { Caller, type Query } from './caller.ts';
+import type { MessageSocket, OpenSocket } from './socket.ts';
+
+export interface ConversationRequest {
+  readonly url: string;
+  readonly chainId: Hash;
+  /** The epochs that the caller knows. */
+  readonly epochs: EpochChain;
+  readonly crypto: Crypto;
+  /** Default: a temporary key, which is enough for epoch proofs. */
+  readonly signer?: ClientSigner | undefined;
+  /** The key that must answer. Default: any. */
+  readonly expected?: Bytes | undefined;
+  readonly openSocket: OpenSocket;
+  /** For each step: the connection with its handshake, and each answer. */
+  readonly timeoutMs: number;
+}
+
+export interface ConversationEvents {
+  /** The node is ready for queries. */
+  ready(): void;
+  message(message: GatewayMessage, frame: Frame): void;
+  /** Called once, as the last event. `code` is the caller's argument to `end`, or the reason why the node or the connection failed. */
+  ended(code: string | null): void;
+}
+
+export class Conversation {
+  /** The build that the node named in the handshake, even if the builds refused each other. */
+  build: Build | null = null;
+  readonly #request: ConversationRequest;
+  readonly #events: ConversationEvents;
+  readonly #socket: MessageSocket;
+  #caller: Caller | null = null;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  #over = false;
+
+  constructor(request: ConversationRequest, events: ConversationEvents) {
+    this.#request = request;
+    this.#events = events;
+    this.#restartTimer();
+    this.#socket = request.openSocket(request.url, {
+      open: (binding) => this.#greet(binding ?? null),
+      message: (bytes) => this.#received(bytes),
+      closed: (reason) => this.end(reason === '' ? 'closed' : reason),
+    });
+  }
+
+  /** Signs and sends a query, and restarts the timeout. */
+  ask(question: Query): void {
+    this.#restartTimer();
+    this.#caller?.send(question);
+  }
+
+  end(code: string | null): void {
+    if (this.#over) return;
+    this.#over = true;
+    clearTimeout(this.#timer);
+    this.#socket.close();
+    this.#events.ended(code);
+  }
+
+  #greet(binding: Bytes | null): void {
+    const { crypto, epochs, signer, expected = null } = this.#request;
+    const send = (frame: Bytes) => this.#socket.send(frame);
+    this.#caller = new Caller({ crypto, document: epochs.last, signer, expected, binding, send });
+  }
+
+  #received(bytes: Bytes): void {
+    if (this.#over) return;
+    const frame = decodeFrame(bytes);
+    if (isRefusal(frame)) return this.end(frame.refused);
+    if (this.#caller?.keys === null) {
+      const step = this.#caller.greet(frame);
+      this.build = ('refused' in step ? step.proved : step)?.peer?.build ?? null;
+      if ('refused' in step) return this.end(step.refused);
+      if (step.peer !== null) this.#events.ready();
+      return;
+    }
+    const { kind, payload } = frame;
+    // The node that proved its key may continue under any other.
+    if (kind === 'rekey') return;
+    if (!isGatewayKind(kind)) return this.end('frame-kind');
+    const { crypto, epochs } = this.#request;
+    // Most answers carry their own proofs. For the others, the caller checks the frame's signature.
+    const message = decodePayload(kind, payload, { sha256: crypto.sha256, parameters: epochs.last.parameters });
+    if (isRefusal(message)) return this.end(message.refused);
+    // Ignore heads: after a view change the node sends one to every client.
+    // The cast is safe: isGatewayKind was checked above.
+    if (kind !== 'head') this.#events.message(message as GatewayMessage, frame);
+  }
+
+  #restartTimer(): void {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.end('silent'), this.#request.timeoutMs);
+  }
+}

@@ -1,0 +1,147 @@
+// How a client learns later epochs. Each epoch proof can be verified with the epoch before it (EPO-11). So the client may ask any node with
+// any key, and trusts only the proofs.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
+import { decodeHeader } from '../../protocol/chain/block.ts';
+import { decodeEpochProof, type EpochChain } from '../../protocol/verify/verify.ts';
+import { ClientError } from '../errors.ts';
+import type { Settings } from '../options.ts';
+import { Conversation, type ConversationRequest } from './conversation.ts';
+
+/** Learned epochs are added to the request's `epochs`. */
+export type LearnRequest = ConversationRequest;
+
+export interface Learnt {
+  /** The number of epochs learned. */
+  readonly epochs: number;
+  /** Why the exchange ended early; null if it was complete. The epochs learned until then are still proved. */
+  readonly code: string | null;
+  /** The node has a valid proof of a different epoch with this number. */
+  readonly fork: Epoch | null;
+}
+
+/**
+ * [EPO-18] Asks one node for epoch proofs until it has no more. Never rejects.
+ * [EPO-31] The first query is for the last proof already known, to detect a node with a different history.
+ */
+export function learnEpochs(request: LearnRequest): Promise<Learnt> {
+  const { epochs } = request;
+  const before = epochs.last.epoch;
+  return new Promise((resolve) => {
+    let from = Math.max(1, before);
+    let fork: Epoch | null = null;
+    let isFirst = before > 1;
+    const ask = (next: number) => {
+      from = next;
+      talk.ask({ kind: 'query-epochs', from: asEpoch(from) });
+    };
+    const talk = new Conversation(request, {
+      ready: () => ask(from),
+      message: (message) => {
+        // [WIRE-35] An epoch proof needs no signature of its sender.
+        if (message.kind !== 'epochs') return talk.end('frame-kind');
+        const { epoch } = epochs.last;
+        const refused = learnProofs(epochs, message.links);
+        // The histories may have forked earlier. The first epoch proof that differs shows that.
+        const isUnclear = isFirst && (message.links.length === 0 || refused?.code === 'certificate-epoch');
+        isFirst = false;
+        if (isUnclear) return ask(1);
+        if (refused?.code === 'epoch-fork') fork = refused.epoch;
+        if (refused !== null) return talk.end(refused.code);
+        const next = from + message.links.length;
+        if (epochs.last.epoch > epoch) ask(epochs.last.epoch + 1);
+        else if (next > from && next <= epoch) ask(next);
+        else talk.end(null);
+      },
+      ended: (code) => resolve({ epochs: epochs.last.epoch - before, code, fork }),
+    });
+  });
+}
+
+export interface RefusedProof {
+  readonly code: string;
+  /** The epoch that the proof would lead to. */
+  readonly epoch: Epoch | null;
+}
+
+/** Adds the proofs in order, and stops at the first invalid one. Returns that one, or null. Skips known proofs, since every replica sends them. */
+export function learnProofs(epochs: EpochChain, links: readonly Bytes[]): RefusedProof | null {
+  for (const bytes of links) {
+    if (epochs.knows(bytes)) continue;
+    const known = epochs.add(bytes);
+    if (!('refused' in known)) continue;
+    const link = decodeEpochProof(bytes);
+    const header = 'refused' in link ? undefined : decodeHeader(link.headerBytes);
+    return { code: known.refused, epoch: header === undefined ? null : asEpoch(header.epoch + 1) };
+  }
+  return null;
+}
+
+/** The timeout of each step, within the time for a whole `connect`. */
+export const learnTimeoutMs = ({ connectTimeoutMs }: Settings): number => Math.min(5_000, connectTimeoutMs);
+
+/** Addresses whose last query time is kept: enough for a few epochs of the largest network. */
+const addressesMax = 1_024;
+
+type Target = Pick<LearnRequest, 'url' | 'signer' | 'expected'>;
+
+export interface LearnerWorld extends Omit<LearnRequest, keyof Target> {
+  /** The pause between two queries to one address. */
+  readonly pauseMs: number;
+  /** More epochs are known, or one with unknown rules. */
+  readonly grown: () => void;
+  /** A node gave an answer that no honest node sends. */
+  readonly refused: (name: string, code: string) => void;
+}
+
+/** Sends one query at a time, and none to an address that was asked a moment ago. */
+export class EpochLearner {
+  readonly #world: LearnerWorld;
+  readonly #askedAt = new Map<string, number>();
+  readonly #waiting = new Map<string, { readonly name: string; readonly target: Target }>();
+  #busy = false;
+  #closed = false;
+
+  constructor(world: LearnerWorld) {
+    this.#world = world;
+  }
+
+  /** Asks the node at this address for later epochs. */
+  ask(name: string, target: Target): void {
+    const { url } = target;
+    const now = performance.now();
+    const before = this.#askedAt.get(url);
+    if (this.#closed || (before !== undefined && now - before < this.#world.pauseMs)) return;
+    if (this.#askedAt.size >= addressesMax) this.#askedAt.clear();
+    this.#askedAt.set(url, now);
+    this.#waiting.set(url, { name, target });
+    void this.#next();
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#waiting.clear();
+  }
+
+  async #next(): Promise<void> {
+    if (this.#busy) return;
+    this.#busy = true;
+    for (const [url, { name, target }] of this.#waiting) {
+      this.#waiting.delete(url);
+      const { epochs, code } = await learnEpochs({ ...this.#world, ...target });
+      if (this.#closed) return;
+      if (epochs > 0 || code === 'rules-unknown') this.#world.grown();
+      if (code !== null && isLie(code)) this.#world.refused(name, code);
+    }
+    this.#busy = false;
+  }
+}
+
+/** True for invalid epoch proofs. False if the node is only unreachable or behind. */
+const isLie = (code: string): boolean =>
+  code === 'epoch-control' || code === 'epoch-fork' || code.startsWith('certificate-') || code.startsWith('payload-');
+
+/** [VER-8] Returns the error of a closed client. A client closes by itself at an epoch whose rules it does not know. */
+export const closedError = ({ beyond }: EpochChain): ClientError =>
+  new ClientError(beyond === null ? 'closed' : 'rules-unknown');

@@ -1,0 +1,431 @@
+// The connection to one replica: opened, authenticated on both sides, kept alive, and opened again with growing pauses.
+//
+// Each message is decoded once. The frame's signature is checked only if the message has no proof of its own. Blocks and receipts carry
+// certificates, and the check would cost more than all their other processing.
+
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import type { ClientSigner } from '../../keys/client-key.ts';
+import { asReplicaId, type Height, type Member, type ReplicaId, type View } from '../../protocol/base/types.ts';
+import { storedParameters } from '../../protocol/chain/genesis.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { type GatewayMessage, type Head, provesItself } from '../../protocol/wire/client-messages.ts';
+import {
+  decodeFrame,
+  decodeMessage,
+  type Frame,
+  frameSigningBytes,
+  isGatewayKind,
+  isRefusal,
+  MEMBERS_MAX,
+} from '../../protocol/wire/codec.ts';
+import type { Settings } from '../options.ts';
+import { randomBytes } from '../runtime.ts';
+import { Caller, type Query } from './caller.ts';
+import { knockFor } from './knock.ts';
+import type { MessageSocket, SocketEvents } from './socket.ts';
+
+export type ConnectionState = 'connecting' | 'handshake' | 'open' | 'waiting' | 'closed';
+
+export interface ConnectionEvents {
+  opened(link: ReplicaConnection): void;
+  /** An open connection has ended. */
+  ended(link: ReplicaConnection, code: string): void;
+  /** The connection never opened: the node is not the expected replica, or belongs to another chain. */
+  refused(link: ReplicaConnection, code: string): void;
+  suspected(link: ReplicaConnection, code: string): void;
+  message(link: ReplicaConnection, message: GatewayMessage): void;
+  /** The node reports a later epoch, or is not the expected member. It may have new epoch proofs. */
+  outdated(link: ReplicaConnection): void;
+}
+
+export interface ReplicaStatus {
+  readonly name: string;
+  readonly url: string;
+  readonly state: ConnectionState;
+  readonly suspected: boolean;
+  /** As reported by the replica on the current connection. */
+  readonly claimedHeight: Height | null;
+  readonly claimedView: View | null;
+  readonly lowest: Height | null;
+  /** True if the replica reports that it does not vote, because it has lost the record of its votes. */
+  readonly quarantined: boolean | null;
+  /** Measured with the last query for the head. Null before the first answer. */
+  readonly roundTripMs: number | null;
+  /** Why the last connection ended. */
+  readonly lastCode: string | null;
+}
+
+export interface ConnectionOptions {
+  /** Called at each use, since the epoch changes. */
+  readonly epoch: () => EpochDocument;
+  readonly settings: Settings;
+  readonly crypto: Crypto;
+  /** If absent, each connection uses a temporary key. */
+  readonly signer: ClientSigner | undefined;
+  /** The member that must answer. Null for a source, whose `name` is only a label. */
+  readonly member: Member | null;
+  /** The key that must answer if `member` is null. Default: any. */
+  readonly publicKey?: Bytes | undefined;
+  readonly name: string;
+  readonly url: string;
+  readonly events: ConnectionEvents;
+}
+
+/** Timeout of the handshake. Later, the answers to query-head show that the connection is alive. */
+const handshakeMsMax = 5_000;
+/** The time that the other end has to prove the member's new key. */
+const rekeyMsMax = 2_000;
+
+/** Key changes allowed on one connection within one epoch. */
+const rekeysMax = 8;
+
+const noKey = new Uint8Array(0);
+
+let connections = 0;
+let strangers = 0;
+
+export class ReplicaConnection {
+  readonly name: string;
+  readonly url: string;
+  readonly #options: ConnectionOptions;
+  #member: Member | null;
+  /** The key to trust: the member's key in the current epoch, or the key that a non-member has proved on this connection. */
+  #key: Bytes | null;
+  readonly #stranger: ReplicaId;
+  #state: ConnectionState = 'closed';
+  #socket: MessageSocket | null = null;
+  #caller: Caller | null = null;
+  /** [EPO-23] When the client began to wait for a proof of #key. Null if the key is proved. */
+  #unprovedSince: number | null = null;
+  /** Key changes since the connection or the epoch began. */
+  #rekeys = 0;
+  #connection = 0;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  /** Attempts since the last successful connection. */
+  #attempts = 0;
+  #suspectedUntil = Number.NEGATIVE_INFINITY;
+  #claim: Head | null = null;
+  #askedAt: number | null = null;
+  #lastAskedAt = Number.NEGATIVE_INFINITY;
+  #roundTripMs: number | null = null;
+  #lastCode: string | null = null;
+
+  constructor(options: ConnectionOptions) {
+    this.#options = options;
+    this.#member = options.member;
+    this.#key = options.member?.publicKey ?? null;
+    this.name = options.name;
+    this.url = options.url;
+    strangers += 1;
+    this.#stranger = asReplicaId(MEMBERS_MAX + strangers);
+  }
+
+  /** The member's number in the current epoch. A non-member gets a number that no member has. */
+  get id(): ReplicaId {
+    return this.#member?.id ?? this.#stranger;
+  }
+  get member(): Member | null {
+    return this.#member;
+  }
+  /** The key that must answer. Undefined for a source whose key the caller did not give. */
+  get expected(): Bytes | undefined {
+    return this.#member?.publicKey ?? this.#options.publicKey;
+  }
+  /**
+   * [EPO-22] [EPO-23] Updates the member's number and key for the next epoch. An open connection continues as soon as the other end has
+   * proved that key. Returns true if this object can still be used.
+   */
+  enter(member: Member): boolean {
+    const isSameKey = equalBytes(this.#key ?? noKey, member.publicKey);
+    if (!isSameKey && this.#state !== 'open') return false;
+    this.#member = member;
+    this.#key = member.publicKey;
+    this.#rekeys = 0;
+    if (!isSameKey) this.#believe();
+    return true;
+  }
+
+  get state(): ConnectionState {
+    return this.#state;
+  }
+  /** Rises with each new socket, and is unique in this process. */
+  get connection(): number {
+    return this.#connection;
+  }
+  get open(): boolean {
+    return this.#state === 'open' && this.#unprovedSince === null;
+  }
+  get suspected(): boolean {
+    return performance.now() < this.#suspectedUntil;
+  }
+  /** True if the connection is open and the replica has not lied recently. */
+  get trusted(): boolean {
+    return this.open && !this.suspected;
+  }
+  /** The head that the replica last reported on the current connection. Only its certificate can be verified. */
+  get claim(): Head | null {
+    return this.#claim;
+  }
+  get roundTripMs(): number | null {
+    return this.#roundTripMs;
+  }
+  /** Why the last connection ended or was refused. */
+  get lastCode(): string | null {
+    return this.#lastCode;
+  }
+  get status(): ReplicaStatus {
+    const { name, url, state, suspected, claim, roundTripMs, lastCode } = this;
+    return {
+      name,
+      url,
+      state,
+      suspected,
+      claimedHeight: claim?.height ?? null,
+      claimedView: claim?.view ?? null,
+      lowest: claim?.lowest ?? null,
+      quarantined: claim?.quarantined ?? null,
+      roundTripMs,
+      lastCode,
+    };
+  }
+  get unsentBytes(): number {
+    return this.#socket?.bufferedBytes ?? 0;
+  }
+
+  start(): void {
+    if (this.#state === 'closed') this.#dial();
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#state = 'closed';
+    this.#drop();
+  }
+
+  /** Gives the replica the lowest priority for a while. Keeps the connection, since the replica may only be slow. */
+  distrust(code: string): void {
+    const { settings, events } = this.#options;
+    this.#suspectedUntil = performance.now() + settings.suspicionMs;
+    events.suspected(this, code);
+  }
+
+  /** Distrusts the replica and ends the connection. For behaviour that an honest replica never shows. */
+  suspect(code: string): void {
+    this.distrust(code);
+    this.end(code);
+  }
+
+  /** Ends the present connection; the next one is tried after a pause. */
+  end(code: string): void {
+    if (this.#state === 'closed' || this.#state === 'waiting') return;
+    const wasOpen = this.#state === 'open';
+    this.#lastCode = code;
+    this.#drop();
+    this.#wait();
+    if (wasOpen) this.#options.events.ended(this, code);
+  }
+
+  /** Signs and sends a message. A submit has its own signature and uses sendFrame. */
+  send(message: Query): void {
+    this.#caller?.send(message);
+  }
+
+  sendFrame(frame: Bytes): void {
+    this.#socket?.send(frame);
+  }
+
+  /** Asks for the head, unless such a query is still unanswered. */
+  queryHead(now: number): void {
+    if (!this.open || this.#askedAt !== null) return;
+    this.#askedAt = now;
+    this.#lastAskedAt = now;
+    this.send({ kind: 'query-head' });
+  }
+
+  /** Called every few milliseconds. Polls the head, and ends a silent connection. */
+  tick(now: number, headIntervalMs = this.#options.settings.headIntervalMs): void {
+    if (this.#unprovedSince !== null && now - this.#unprovedSince > rekeyMsMax) return this.end('rekey-missing');
+    if (!this.open) return;
+    if (this.#askedAt !== null && now - this.#askedAt > this.#options.settings.silenceMsMax) {
+      this.end('silent');
+      return;
+    }
+    if (now >= this.#lastAskedAt + headIntervalMs) this.queryHead(now);
+  }
+
+  #dial(): void {
+    const { settings, epoch, crypto, signer } = this.#options;
+    this.#state = 'connecting';
+    connections += 1;
+    const connection = connections;
+    this.#connection = connection;
+    // Ignore the events of an abandoned socket.
+    const current = (then: () => void) => {
+      if (this.#connection === connection && this.#state !== 'closed' && this.#state !== 'waiting') then();
+    };
+    this.#timer = setTimeout(() => this.#fail('handshake-timeout'), handshakeMsMax);
+    const events: SocketEvents = {
+      open: (binding = null) =>
+        current(() => {
+          this.#state = 'handshake';
+          const send = (frame: Bytes) => this.sendFrame(frame);
+          this.#caller = new Caller({
+            crypto,
+            document: epoch(),
+            signer,
+            expected: this.expected ?? null,
+            binding,
+            send,
+          });
+        }),
+      message: (bytes) => current(() => this.#received(bytes)),
+      closed: (reason) => current(() => this.end(reason === '' ? 'closed' : reason)),
+    };
+    this.#socket = settings.openSocket(this.url, events, this.#knock());
+  }
+
+  /** [NET-3] Returns a knock if an earlier attempt has ended. The first attempt has none, because a knock shows the client's key to the path. */
+  #knock(): string | undefined {
+    const { signer } = this.#options;
+    if (this.#attempts === 0 || signer === undefined || this.expected === undefined) return undefined;
+    const signStatement = (kind: string, payload: Bytes) => signer.signStatement(kind, payload);
+    return knockFor(this.expected, { key: signer.publicKey, nonce: () => randomBytes(32), signStatement });
+  }
+
+  #received(bytes: Bytes): void {
+    const frame = decodeFrame(bytes);
+    if (isRefusal(frame)) {
+      this.#fail(frame.refused);
+      return;
+    }
+    if (this.#caller?.keys === null) {
+      this.#greet(this.#caller, frame);
+      return;
+    }
+    if (frame.kind === 'rekey') return this.#rekeyed(frame);
+    const { epoch, crypto } = this.#options;
+    if (!equalBytes(frame.sender, this.#caller?.keys?.peer.key ?? noKey)) {
+      this.suspect('frame-sender');
+      return;
+    }
+    // A kind of a later version, or one that is not for clients.
+    if (!isGatewayKind(frame.kind)) {
+      this.suspect('frame-kind');
+      return;
+    }
+    // Blocks of a stream may belong to earlier epochs. The follower checks the limits of those epochs.
+    const message = decodeMessage(frame, { sha256: crypto.sha256, parameters: storedParameters(epoch().parameters) });
+    if (isRefusal(message)) {
+      this.suspect(message.refused);
+      return;
+    }
+    if (!isGatewayMessage(message)) {
+      this.suspect('frame-kind');
+      return;
+    }
+    // [EPO-23] Until the member's key is proved, accept only epoch proofs and other messages that need no signature.
+    if (!this.open && message.kind !== 'epochs' && !provesItself(message)) return;
+    if (!provesItself(message) && !this.#signed(frame)) {
+      this.end('frame-signature');
+      return;
+    }
+    if (message.kind === 'head') {
+      if (this.#askedAt !== null) this.#roundTripMs = performance.now() - this.#askedAt;
+      this.#askedAt = null;
+      this.#claim = message;
+      if (message.epoch > epoch().epoch) this.#options.events.outdated(this);
+    }
+    this.#options.events.message(this, message);
+  }
+
+  #signed({ kind, payload, signature, sender }: Frame): boolean {
+    const { crypto, epoch } = this.#options;
+    return crypto.verify(sender, frameSigningBytes(epoch().chainId, kind, payload), signature);
+  }
+
+  /** [EPO-23] Handles the proof of a new key. Only the epoch proofs, which follow, show that the key is the member's. */
+  #rekeyed(frame: Frame): void {
+    // Do not suspect the member: somebody else may hold its replaced key.
+    const refusal = this.#caller?.keys?.receive(frame) ?? null;
+    if (refusal !== null) return this.end(refusal.refused);
+    this.#rekeys += 1;
+    if (this.#rekeys > rekeysMax) return this.end('rekeys-max');
+    // A non-member may use any key that it proves.
+    if (this.#member === null) this.#key = this.#caller?.keys?.peer.key ?? null;
+    this.#believe();
+  }
+
+  /** Compares the expected key with the proved key, after one of them has changed. */
+  #believe(): void {
+    const wasOpen = this.open;
+    const isProved = equalBytes(this.#caller?.keys?.peer.key ?? noKey, this.#key ?? noKey);
+    this.#unprovedSince = isProved ? null : (this.#unprovedSince ?? performance.now());
+    if (!isProved || wasOpen) return;
+    // Answers that arrived meanwhile may have been dropped.
+    this.#askedAt = null;
+    this.queryHead(performance.now());
+  }
+
+  #greet(caller: Caller, frame: Frame): void {
+    const step = caller.greet(frame);
+    if ('refused' in step) {
+      this.#fail(step.refused);
+      // The member may have a new key, or another node may have its address.
+      if (step.refused === 'handshake-unexpected-peer') this.#options.events.outdated(this);
+      return;
+    }
+    if (step.peer === null) return;
+    this.#key = step.peer.key;
+    clearTimeout(this.#timer);
+    this.#state = 'open';
+    this.#attempts = 0;
+    this.#lastCode = null;
+    this.#options.events.opened(this);
+    this.queryHead(performance.now());
+    if (step.peer.epoch > this.#options.epoch().epoch) this.#options.events.outdated(this);
+  }
+
+  /** Ends the connection. If it was not open yet, reports a refusal and pauses longer. */
+  #fail(code: string): void {
+    const refused = this.#state !== 'open';
+    if (refused) this.#attempts += 3;
+    this.end(code);
+    if (refused) this.#options.events.refused(this, code);
+  }
+
+  #drop(): void {
+    clearTimeout(this.#timer);
+    const socket = this.#socket;
+    this.#socket = null;
+    this.#caller = null;
+    this.#unprovedSince = null;
+    this.#rekeys = 0;
+    this.#claim = null;
+    this.#askedAt = null;
+    this.#lastAskedAt = Number.NEGATIVE_INFINITY;
+    socket?.close();
+  }
+
+  #wait(): void {
+    const { reconnectMs, reconnectMsMax } = this.#options.settings;
+    this.#state = 'waiting';
+    const pause = Math.min(reconnectMsMax, reconnectMs * 2 ** Math.min(this.#attempts, 20));
+    this.#attempts += 1;
+    // Jitter: clients that lost the same replica must not come back in one moment.
+    this.#timer = setTimeout(() => this.#dial(), (this.suspected ? reconnectMsMax : pause) * (0.5 + Math.random() / 2));
+  }
+}
+
+function isGatewayMessage(message: { readonly kind: string }): message is GatewayMessage {
+  return (
+    message.kind === 'admissions' ||
+    message.kind === 'receipts' ||
+    message.kind === 'follow-blocks' ||
+    message.kind === 'follow-end' ||
+    message.kind === 'epochs' ||
+    message.kind === 'checkpoint-here' ||
+    message.kind === 'state-here' ||
+    message.kind === 'head'
+  );
+}

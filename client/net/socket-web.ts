@@ -1,0 +1,47 @@
+// Replaces socket.ts in a browser ("browser" in package.json).
+
+import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
+import type { OpenSocket } from './socket.ts';
+
+const handshakeTimeoutMs = 5_000;
+
+export const openWebSocket: OpenSocket = (url, events) => {
+  let socket: WebSocket;
+  try {
+    socket = new WebSocket(url);
+  } catch (error) {
+    queueMicrotask(() => events.closed(error instanceof Error ? error.message : 'address'));
+    return { send: () => undefined, bufferedBytes: 0, close: () => undefined };
+  }
+  let ended = false;
+  // Do not wait for the closing handshake, since a faulty replica may never answer.
+  const end = (reason: string) => {
+    if (ended) return;
+    ended = true;
+    clearTimeout(timer);
+    socket.close();
+    queueMicrotask(() => events.closed(reason));
+  };
+  const timer = setTimeout(() => end('the handshake timed out'), handshakeTimeoutMs);
+  socket.binaryType = 'arraybuffer';
+  socket.onopen = () => {
+    clearTimeout(timer);
+    if (!ended) events.open();
+  };
+  socket.onmessage = ({ data }) => {
+    if (ended) return;
+    if (data instanceof ArrayBuffer && data.byteLength <= FRAME_BYTES_MAX) events.message(new Uint8Array(data));
+    else end('the message is no frame');
+  };
+  // [AUTH-7] Take no other reason from the node, or it could pass one off as a finding of this client.
+  socket.onclose = ({ reason }) => end(reason === 'read-refused' ? reason : 'closed');
+  return {
+    send(bytes) {
+      if (socket.readyState === WebSocket.OPEN) socket.send(bytes);
+    },
+    get bufferedBytes() {
+      return socket.bufferedAmount;
+    },
+    close: () => end('closed'),
+  };
+};

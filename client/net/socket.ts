@@ -1,0 +1,123 @@
+// The client's transport: a message socket, small enough that a browser's WebSocket can replace ws.
+
+import WebSocket from 'ws';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
+import { lookupUntil } from './lookup.ts';
+import { bindingOf, directTls, isProxied, tlsUrl } from './tls.ts';
+
+export interface SocketEvents {
+  /** `binding` is the TLS exporter (RFC 9266), if the node itself ends the socket's TLS. Without it, queries are bound to the session. */
+  open(binding?: Bytes | null): void;
+  /** One whole message; the memory belongs to the receiver. */
+  message(bytes: Bytes): void;
+  /** Called once, as the last event, even if the connection never opened. */
+  closed(reason: string): void;
+}
+
+export interface MessageSocket {
+  /** Never throws; drops the message once the socket is closing. */
+  send(bytes: Bytes): void;
+  /** Bytes handed to `send` that have not left yet. */
+  readonly bufferedBytes: number;
+  /** Ends the connection now; `closed` follows. */
+  close(): void;
+}
+
+/** Never throws. A bad address is reported through `closed`. */
+/** `knock` may be offered as an ALPN protocol, or ignored (NET-3). */
+export type OpenSocket = (url: string, events: SocketEvents, knock?: string) => MessageSocket;
+
+/** In milliseconds. */
+const handshakeTimeoutMs = 5_000;
+
+/** [AUTH-9] Dials with TLS, also at a `ws://` address, and never falls back to plain text. */
+export const openWebSocket: OpenSocket = (url, events, knock) => {
+  let ended = false;
+  const end = (reason: string) => {
+    if (ended) return;
+    ended = true;
+    events.closed(reason);
+  };
+  const closing = new AbortController();
+  let socket: WebSocket;
+  let binding: Bytes | null = null;
+  try {
+    const isDirect = !isProxied(url);
+    socket = new WebSocket(tlsUrl(url), [], {
+      ...(isDirect && directTls),
+      ...(isDirect && knock !== undefined && { ALPNProtocols: ['http/1.1', knock] }),
+      perMessageDeflate: false,
+      maxPayload: FRAME_BYTES_MAX,
+      followRedirects: false,
+      lookup: lookupUntil(closing.signal),
+      handshakeTimeout: handshakeTimeoutMs,
+      // A mask of zeros: masking guards against proxies that a script in a browser could deceive, and costs a copy of every frame.
+      generateMask: () => undefined,
+      ...boundedReceiver,
+    });
+    socket.once('upgrade', (response) => {
+      if (isDirect) binding = bindingOf(response.socket);
+    });
+  } catch (error) {
+    queueMicrotask(() => end(error instanceof Error ? error.message : 'address'));
+    return { send: () => undefined, bufferedBytes: 0, close: () => undefined };
+  }
+  socket.binaryType = 'nodebuffer';
+  let reason = 'closed';
+  socket.on('open', () => {
+    if (!ended) events.open(binding);
+  });
+  socket.on('message', (data, isBinary) => {
+    if (ended) return;
+    // With this binaryType, data is never a list or an ArrayBuffer. The protocol has no text messages.
+    if (isBinary && data instanceof Uint8Array) events.message(data);
+    else socket.terminate();
+  });
+  socket.on('error', (error) => {
+    reason = error.message;
+  });
+  // [AUTH-7] Take no other reason from the node, or it could pass one off as a finding of this client.
+  socket.on('close', (_, said) => end(String(said) === 'read-refused' ? 'read-refused' : reason));
+  // Frames that are sent in the same task share one write.
+  let corked = false;
+  return {
+    send(bytes) {
+      if (socket.readyState !== WebSocket.OPEN) return;
+      if (!corked) {
+        corked = true;
+        const raw = rawSocketOf(socket);
+        raw?.cork();
+        queueMicrotask(() => {
+          corked = false;
+          raw?.uncork();
+        });
+      }
+      socket.send(bytes, { binary: true, compress: false, fin: true });
+    },
+    get bufferedBytes() {
+      return socket.bufferedAmount;
+    },
+    close() {
+      // After a failure the lookup goes on, because the last good address may be out of date.
+      if (!ended) closing.abort();
+      if (socket.readyState === WebSocket.CONNECTING || socket.readyState === WebSocket.OPEN) socket.terminate();
+    },
+  };
+};
+
+/** Options of ws 8.23 that its type definitions do not know yet. */
+const boundedReceiver: object = { maxFragments: 16, maxBufferedChunks: 1024 };
+
+interface Corkable {
+  cork(): void;
+  uncork(): void;
+}
+
+/** Returns the underlying socket, since ws has no cork. If it is missing, the only effect is one write for each frame. */
+function rawSocketOf(socket: WebSocket): Corkable | undefined {
+  // The cast reads an undocumented field of ws, so the field is checked before use.
+  const raw = (socket as unknown as { _socket?: Partial<Corkable> })._socket;
+  if (typeof raw?.cork !== 'function' || typeof raw.uncork !== 'function') return undefined;
+  return { cork: () => raw.cork?.(), uncork: () => raw.uncork?.() };
+}

@@ -1,0 +1,144 @@
+// Verifies the receipts that replicas send for bundles. A block's certificate is checked once, even if the block holds many bundles of this
+// client.
+
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { BoundedCache } from '../../crypto/cache.ts';
+import { leafHash, verifyRange } from '../../crypto/merkle.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import type { Epoch, Hash } from '../../protocol/base/types.ts';
+import { type BlockHeader, blockHash } from '../../protocol/chain/block.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { type EpochChain, type VerifyCode, verifyDecided } from '../../protocol/verify/verify.ts';
+import type { BundleReceipt } from '../../protocol/wire/client-messages.ts';
+import type { ChainView } from '../net/chain-view.ts';
+import { keyOf } from './in-flight.ts';
+
+/** A decided block, proved by a commit certificate for it or for a descendant. */
+export interface CertifiedHeader {
+  readonly header: BlockHeader;
+  readonly headerBytes: Bytes;
+  readonly hash: Hash;
+  /** The headers above the block, up to the certified one. */
+  readonly links: readonly Bytes[];
+  readonly certificate: Certificate;
+}
+
+/** A bundle in a decided block, with its proof. The receipts of its transactions share this object. */
+export interface CommittedBundle {
+  readonly genesis: Genesis;
+  readonly crypto: Crypto;
+  readonly epochs?: EpochChain | undefined;
+  readonly block: CertifiedHeader;
+  readonly receipt: BundleReceipt;
+  readonly transactions: readonly Bytes[];
+}
+
+export interface BundleClaim {
+  readonly receipt: BundleReceipt;
+  /** The digest of the bundle that the client sent. */
+  readonly digest: Hash;
+  /** The head that was proven when the bundle was signed. */
+  readonly signedAt: number;
+  /** As the caller gave them. */
+  readonly transactions: readonly Bytes[];
+  /** Returns the transactions as signed. Called only if `transactions` do not fit the proof, since the caller may have changed them. */
+  readonly signed: () => readonly Bytes[];
+}
+
+/** Why a receipt is refused. An honest replica sends no such receipt. */
+export type ReceiptRefusal = VerifyCode | 'receipt-other-bundle' | 'receipt-proof';
+
+/** Decided blocks kept: about 2 KiB each. */
+const blocksMax = 512;
+
+export class BlockTrust {
+  readonly #genesis: Genesis;
+  readonly #crypto: Crypto;
+  readonly #chain: ChainView;
+  readonly #epochs: EpochChain | undefined;
+  #blocks = new BoundedCache<CertifiedHeader>(blocksMax);
+  #last: CertifiedHeader | null = null;
+  /** The last epoch that was known when these blocks were proven. */
+  #epoch: Epoch | undefined;
+
+  constructor(genesis: Genesis, crypto: Crypto, chain: ChainView, epochs?: EpochChain) {
+    this.#epochs = epochs;
+    this.#epoch = epochs?.last.epoch;
+    this.#genesis = genesis;
+    this.#crypto = crypto;
+    this.#chain = chain;
+  }
+
+  /** Returns the bundle with its fully verified proof, or a refusal. */
+  committed({
+    receipt,
+    digest,
+    transactions,
+    signed,
+    signedAt,
+  }: BundleClaim): CommittedBundle | { readonly refused: ReceiptRefusal } {
+    if (!equalBytes(receipt.digest, digest) || receipt.transactionCount !== transactions.length)
+      return { refused: 'receipt-other-bundle' };
+    const block = this.#block(receipt);
+    if ('refused' in block) return block;
+    // The proof covers only the transactions' bytes, which an earlier bundle may have had too.
+    if (block.header.height <= signedAt) return { refused: 'receipt-other-bundle' };
+    const common = { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs, block, receipt };
+    if (this.#proves(receipt, block, transactions)) return { ...common, transactions };
+    const original = signed();
+    return this.#proves(receipt, block, original)
+      ? { ...common, transactions: original }
+      : { refused: 'receipt-proof' };
+  }
+
+  #proves(
+    { firstTransaction, proof }: BundleReceipt,
+    { header }: CertifiedHeader,
+    transactions: readonly Bytes[],
+  ): boolean {
+    const { sha256 } = this.#crypto;
+    const leaves = transactions.map((transaction) => leafHash(sha256, transaction));
+    const { transactionCount: size, transactionRoot: root } = header;
+    return verifyRange({ sha256, leaves, start: firstTransaction, size, proof, root });
+  }
+
+  #block({
+    headerBytes,
+    links,
+    certificate,
+    place,
+  }: BundleReceipt): CertifiedHeader | { readonly refused: ReceiptRefusal } {
+    this.#forget();
+    // Bundles of one block come one after the other.
+    if (this.#last !== null && equalBytes(this.#last.headerBytes, headerBytes)) return this.#last;
+    const { sha256 } = this.#crypto;
+    const hash = blockHash(sha256, headerBytes);
+    const key = keyOf(hash);
+    const known = this.#blocks.get(key);
+    if (known !== undefined) {
+      this.#last = known;
+      return known;
+    }
+    const decided = verifyDecided(
+      { headerBytes, links, certificate, place },
+      { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs },
+    );
+    if ('refused' in decided) return { refused: decided.refused };
+    const { header } = decided;
+    this.#chain.certified(certificate);
+    const block: CertifiedHeader = { header, headerBytes, hash, links, certificate };
+    this.#blocks.set(key, block);
+    this.#last = block;
+    return block;
+  }
+
+  /** [EPO-30] Clears the cache when an epoch has ended: then a certificate alone no longer proves a block. */
+  #forget(): void {
+    const epoch = this.#epochs?.last.epoch;
+    if (epoch === this.#epoch) return;
+    this.#epoch = epoch;
+    this.#last = null;
+    this.#blocks = new BoundedCache(blocksMax);
+  }
+}

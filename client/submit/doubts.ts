@@ -1,0 +1,156 @@
+// Decides when it is certain that a bundle will never be ordered: f+1 replicas must show this, so that one of them is honest. Each replica
+// signs an answer to a query with a fresh random number, so nobody can replay an older answer or another client's. The answer names the
+// blocks that the replica searched, and counts only for those.
+
+import { equalBytes } from '../../crypto/bytes.ts';
+import { asHeight, type ReplicaId } from '../../protocol/base/types.ts';
+import type { QueryAnswer } from '../../protocol/wire/client-messages.ts';
+import type { ChainView } from '../net/chain-view.ts';
+import type { ReplicaConnection } from '../net/replica-connection.ts';
+import { randomQuestion } from '../runtime.ts';
+import type { Doubt, DoubtCode, InFlight } from './in-flight.ts';
+import { isForbidden } from './session-rules.ts';
+
+const codes: readonly DoubtCode[] = [
+  'bundle-invalid',
+  'app-refused',
+  'not-granted',
+  'grant-refused',
+  'expired',
+  'sequence-passed',
+  'outcome-unknown',
+];
+
+export interface DoubtsWorld {
+  readonly chain: ChainView;
+  readonly links: readonly ReplicaConnection[];
+  /** The pause before a replica is asked about a bundle again, if its answer was inconclusive. */
+  readonly askAgainMs: () => number;
+  /** After this time an unanswered query is abandoned, and another may be sent. */
+  readonly answerMsMax: number;
+  readonly reject: (bundle: InFlight, code: DoubtCode) => void;
+}
+
+interface Question {
+  readonly number: number;
+  readonly connection: number;
+  readonly bundle: InFlight;
+  readonly askedAt: number;
+}
+
+export class Doubts {
+  readonly #world: DoubtsWorld;
+  /** Bundles in flight that, according to some replica, can never be ordered. */
+  readonly #doubted = new Set<InFlight>();
+  /** The one open question of each replica. */
+  readonly #questions = new Map<ReplicaId, Question>();
+
+  constructor(world: DoubtsWorld) {
+    this.#world = world;
+  }
+
+  /** Records a replica's claim, made at its own `height`, that the bundle can never be ordered. True if this is the first such claim. */
+  claim(link: ReplicaConnection, bundle: InFlight, { code, height }: Pick<Doubt, 'code' | 'height'>): boolean {
+    bundle.doubts ??= new Map();
+    const before = bundle.doubts.get(link.id);
+    if (before === undefined) bundle.doubts.set(link.id, { code, height, askAt: 0, verdict: null });
+    else if (isOpen(before)) Object.assign(before, { code, height });
+    if (this.#doubted.has(bundle)) return false;
+    this.#doubted.add(bundle);
+    return true;
+  }
+
+  /** Called once the certified head has reached valid-until. Every replica that has reached it too knows the outcome. */
+  expire(bundle: InFlight): void {
+    for (const link of this.#world.links) {
+      const height = link.claim?.height ?? asHeight(0);
+      if (link.open && height >= bundle.lastHeight && bundle.doubts?.has(link.id) !== true)
+        this.claim(link, bundle, { code: 'expired', height });
+    }
+  }
+
+  /** Called every few milliseconds. */
+  tick(now: number): void {
+    for (const bundle of this.#doubted) {
+      for (const link of this.#world.links) {
+        const doubt = bundle.doubts?.get(link.id);
+        if (doubt !== undefined && isOpen(doubt) && now >= doubt.askAt) this.ask(link, bundle, now);
+      }
+    }
+  }
+
+  /** Asks for the stored receipt, unless another question is open on this connection. */
+  ask(link: ReplicaConnection, bundle: InFlight, now: number): void {
+    const open = this.#questions.get(link.id);
+    const waits = open?.connection === link.connection && now - open.askedAt < this.#world.answerMsMax;
+    if (!link.open || waits) return;
+    const number = randomQuestion();
+    this.#questions.set(link.id, { number, connection: link.connection, bundle, askedAt: now });
+    const doubt = bundle.doubts?.get(link.id);
+    if (doubt !== undefined) doubt.askAt = now + this.#world.askAgainMs();
+    link.send({ kind: 'query-bundle', question: number, digest: bundle.digest });
+  }
+
+  /** Closes the query, because the replica sent a receipt. The caller verifies the receipt. */
+  answered(link: ReplicaConnection, bundle: InFlight): void {
+    if (this.#questions.get(link.id)?.bundle === bundle) this.#questions.delete(link.id);
+  }
+
+  /** Handles a replica's signed answer that it has no receipt. */
+  denied(link: ReplicaConnection, answer: QueryAnswer): void {
+    const open = this.#questions.get(link.id);
+    // Ignore a replay of an old answer, or of an answer to another client.
+    if (open?.number !== answer.question || !equalBytes(open.bundle.digest, answer.digest)) return;
+    this.#questions.delete(link.id);
+    const { bundle } = open;
+    const doubt = bundle.doubts?.get(link.id);
+    if (doubt === undefined || !isOpen(doubt) || !this.#doubted.has(bundle)) return;
+    doubt.verdict = verdictOf(bundle, doubt, answer) ?? doubt.verdict;
+    const code = this.#shown(bundle);
+    if (code !== null) this.#world.reject(bundle, code);
+  }
+
+  /** Returns the verdict that f+1 replicas share, and so at least one honest replica. Null if there is none. */
+  #shown({ doubts }: InFlight): DoubtCode | null {
+    const verdicts = [...(doubts?.values() ?? [])].map(({ verdict }) => verdict);
+    const { oneHonest } = this.#world.chain.quorums;
+    const enough = (code: DoubtCode) => verdicts.filter((verdict) => verdict === code).length >= oneHonest;
+    return codes.find(enough) ?? null;
+  }
+
+  /** Forgets all verdicts when an epoch begins. Members and their numbers may differ, so the client must ask again. */
+  enter(): void {
+    for (const bundle of this.#doubted) bundle.doubts = null;
+    this.#doubted.clear();
+    this.#questions.clear();
+  }
+
+  /** Forgets a bundle whose outcome is known. */
+  drop(bundle: InFlight): void {
+    this.#doubted.delete(bundle);
+  }
+}
+
+/**
+ * [WIRE-28] Returns what an honest replica's answer proves, or null if nothing yet. The replica has decided every block up to `height`, and
+ * those from `lowest` on do not hold the bundle. Blocks decided before the bundle was signed cannot hold it either.
+ */
+function verdictOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryAnswer): DoubtCode | null {
+  // No honest replica calls a bundle of this client invalid, so this verdict needs no blocks.
+  if (doubt.code === 'bundle-invalid') return 'bundle-invalid';
+  if (doubt.code === 'app-refused') return 'app-refused';
+  const over = height >= bundle.lastHeight;
+  // If the session had passed the sequence, the block that advanced it is at or below `doubt.height`. A replica that is behind may mean an
+  // earlier session with the same number, which was forgotten since.
+  const passed = doubt.code === 'sequence-passed' && doubt.height >= bundle.signedAt && height >= doubt.height;
+  const forbidden = isForbidden(doubt.code) && height >= doubt.height;
+  if (!passed && !over && !forbidden) return null;
+  // The replica cannot know the content of blocks that it has pruned or never had.
+  if (lowest > bundle.signedAt + 1) return 'outcome-unknown';
+  return over ? 'expired' : doubt.code;
+}
+
+/** True if another query may change the verdict. A session past the sequence may still be forgotten, but expiry is final. */
+function isOpen({ verdict }: Doubt): boolean {
+  return verdict === null || verdict === 'sequence-passed';
+}

@@ -1,0 +1,137 @@
+// Bundles that are signed before they are sent, and the search for their outcome. Only verified blocks count: a receipt proves the bytes
+// of a transaction, but not its bundle, so a lying replica could show the receipt of an equal transaction.
+
+import { fromHex, toHex } from '../../crypto/bytes.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import type { BundleAdmission } from '../../protocol/wire/client-messages.ts';
+import type { Client } from '../client.ts';
+import { ClientError } from '../errors.ts';
+import type { ReplicaConnection } from '../net/replica-connection.ts';
+import { isForbidden } from './session-rules.ts';
+
+/** Only blocks above `signedAt`, up to `validUntil`, can hold the bundle. */
+export interface Validity {
+  readonly signedAt: number;
+  readonly validUntil: number;
+}
+
+/** A signed bundle of one transaction, in its own session. Bytes are in hex, so the value can be stored as JSON. */
+export interface Prepared extends Validity {
+  readonly digest: string;
+  readonly frame: string;
+}
+
+export interface Ordered {
+  readonly status: 'ordered';
+  readonly height: number;
+  /** The index in the block of the bundle's first transaction. */
+  readonly index: number;
+}
+
+export type Outcome = Ordered | { readonly status: 'never' | 'pending' | 'outcome-unknown' };
+
+/** Sends prepared bundles, and counts the replicas that refuse them. */
+export class Sender {
+  readonly #listeners = new Set<Sender['admission']>();
+
+  admission(link: ReplicaConnection, admission: BundleAdmission): void {
+    for (const listener of this.#listeners) listener(link, admission);
+  }
+
+  /** [APP-4] Retransmits the bundle to all replicas until the search ends, or f+1 of them refuse the bundle. */
+  async send(
+    client: Client,
+    prepared: Prepared,
+    links: readonly ReplicaConnection[],
+    retryMs: number,
+  ): Promise<Outcome> {
+    const { digest, validUntil } = prepared;
+    check(digest, prepared);
+    const frame = fromHex(String(prepared.frame));
+    if (frame === undefined) throw new ClientError('option-invalid', { option: 'frame' });
+    const answers = new Map<ReplicaConnection, BundleAdmission>();
+    const refusal = new AbortController();
+    let refusedAt = 0;
+    const listener: Sender['admission'] = (link, admission) => {
+      const { code } = admission;
+      if (isForbidden(code) && admission.height < prepared.signedAt) return;
+      if (
+        (code !== 'app-refused' && code !== 'bundle-invalid' && !isForbidden(code)) ||
+        toHex(admission.digest) !== digest
+      )
+        return;
+      answers.set(link, admission);
+      const equal = links.flatMap((each) => answers.get(each) ?? []).filter((each) => each.code === code);
+      if (equal.length < quorumsOf(client.epochs.last).oneHonest) return;
+      // An honest replica has reached the lowest of these heights.
+      refusedAt = Math.min(...equal.map(({ height }) => height));
+      refusal.abort(new ClientError(code, { digest, validUntil }));
+    };
+    const transmit = () => {
+      for (const link of links) if (link.open) link.sendFrame(frame);
+    };
+    this.#listeners.add(listener);
+    const timer = setInterval(transmit, retryMs);
+    try {
+      transmit();
+      return await search(client, digest, prepared, validUntil, refusal.signal);
+    } catch (error) {
+      if (error !== refusal.signal.reason) throw error;
+    } finally {
+      clearInterval(timer);
+      this.#listeners.delete(listener);
+    }
+    // Replicas also refuse a bundle that is already in the log. A refusal is never the outcome `never`: a faulty primary may ignore it.
+    const outcome = await search(client, digest, prepared, Math.max(refusedAt, client.head().height));
+    if (outcome.status === 'pending') throw refusal.signal.reason;
+    return outcome;
+  }
+}
+
+/** A database may return heights as text. Arithmetic on those would skip blocks, and end in a false `never`. */
+function check(digest: string, { signedAt, validUntil }: Validity): void {
+  if (!/^[0-9a-f]{64}$/.test(digest)) throw new ClientError('option-invalid', { option: 'digest' });
+  if (!Number.isSafeInteger(signedAt) || signedAt < 0) throw new ClientError('option-invalid', { option: 'signedAt' });
+  if (typeof validUntil !== 'number' || !(signedAt < validUntil))
+    throw new ClientError('option-invalid', { option: 'validUntil' });
+}
+
+/** [SES-9] Searches the blocks up to `height`, and waits for those that are not decided yet. */
+export async function search(
+  client: Client,
+  digest: string,
+  { signedAt, validUntil }: Validity,
+  height: number,
+  signal?: AbortSignal,
+): Promise<Outcome> {
+  check(digest, { signedAt, validUntil });
+  const to = Math.min(height, validUntil);
+  let from = signedAt + 1;
+  while (from <= to) {
+    signal?.throwIfAborted();
+    const stream = client.follow({ from, to });
+    signal?.addEventListener('abort', () => stream.fail(signal.reason));
+    try {
+      for await (const { header, bundles } of stream) {
+        let index = 0;
+        for (const bundle of bundles ?? []) {
+          if (toHex(bundle.digest) === digest) return { status: 'ordered', height: header.height, index };
+          index += bundle.transactions.length;
+        }
+      }
+      break;
+    } catch (error) {
+      if (!(error instanceof ClientError) || error.code !== 'pruned') throw error;
+      const { lowest } = error.details;
+      from = Math.max(from + 1, Number(lowest));
+      // The bundle may be in a pruned block, so waiting for new blocks might never end.
+      const last = Math.min(to, client.head().height);
+      if (last < to) {
+        const rest = from > last ? null : await search(client, digest, { signedAt: from - 1, validUntil }, last);
+        return rest?.status === 'ordered' ? rest : { status: 'outcome-unknown' };
+      }
+    }
+  }
+  if (from > signedAt + 1) return { status: 'outcome-unknown' };
+  return { status: to === validUntil ? 'never' : 'pending' };
+}

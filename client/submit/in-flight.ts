@@ -1,0 +1,111 @@
+// A signed bundle in flight: its bytes, its recipients, and the replicas that claim that it can never be ordered.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import type { ClientSigner } from '../../keys/client-key.ts';
+import { asHash, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
+import {
+  decodeFrame,
+  decodeMessage,
+  encodeBundlePayload,
+  encodeFrame,
+  isRefusal,
+  type WireContext,
+} from '../../protocol/wire/codec.ts';
+import type { Batch } from './queue.ts';
+
+/** Why a bundle can never be ordered; `outcome-unknown`: nobody can tell any more whether it was. */
+export type DoubtCode =
+  | 'expired'
+  | 'sequence-passed'
+  | 'bundle-invalid'
+  | 'app-refused'
+  | 'not-granted'
+  | 'grant-refused'
+  | 'outcome-unknown';
+
+/** One replica's claim that a bundle can never be ordered, and what it has shown since. */
+export interface Doubt {
+  code: Exclude<DoubtCode, 'outcome-unknown'>;
+  /** The height that the replica reported with the claim. */
+  height: Height;
+  /** The earliest time for the next query, on the client's clock. */
+  askAt: number;
+  /** The result of the replica's answer to a query. Null if there is none yet. */
+  verdict: DoubtCode | null;
+}
+
+export interface InFlight {
+  readonly batch: Batch;
+  readonly session: number;
+  readonly sequence: number;
+  readonly validUntil: Height;
+  /** The highest block that can hold the bundle. May be below `validUntil` for a change of epoch, which must happen in time and only once. */
+  lastHeight: Height;
+  /** The known head at signing. No block up to this height holds the bundle. */
+  readonly signedAt: Height;
+  /** On the clock of performance.now(). */
+  readonly sentAt: number;
+  readonly digest: Hash;
+  readonly key: string;
+  /** The whole frame, retransmitted unchanged. */
+  readonly frame: Bytes;
+  /** Connections on which the bundle was sent and not refused since. At most one for each replica. */
+  sentOn: number[];
+  /** True if an answer may have been lost at the end of an epoch. Then `sentOn` does not say who holds the bundle. */
+  mayBeLost: boolean;
+  /** At most one for each replica. Null until the first claim. */
+  doubts: Map<ReplicaId, Doubt> | null;
+}
+
+export interface SignRequest {
+  readonly batch: Batch;
+  readonly session: number;
+  readonly sequence: number;
+  readonly validUntil: Height;
+  /** The known head at signing. No block up to this height holds the bundle. */
+  readonly signedAt: Height;
+  /** On the clock of performance.now(). */
+  readonly sentAt: number;
+}
+
+/** Encodes, hashes and signs. One signature and one hash of the payload. */
+export function signBundle(
+  { batch, session, sequence, validUntil, signedAt, sentAt }: SignRequest,
+  signer: ClientSigner,
+  { sha256 }: Crypto,
+): InFlight {
+  const { transactions } = batch;
+  const client = signer.publicKey;
+  const payload = encodeBundlePayload({ client, session, sequence, validUntil, transactions });
+  const digest = asHash(sha256(payload));
+  const frame = encodeFrame({ kind: 'submit', payload, sender: client, signature: signer.signBundle(digest) });
+  return {
+    batch,
+    session,
+    sequence,
+    validUntil,
+    lastHeight: validUntil,
+    signedAt,
+    sentAt,
+    digest,
+    key: keyOf(digest),
+    frame,
+    sentOn: [],
+    mayBeLost: false,
+    doubts: null,
+  };
+}
+
+/** Returns the signed transactions from the frame, since the caller may have changed its own bytes. */
+export function signedTransactions({ frame }: InFlight, context: WireContext): readonly Bytes[] {
+  const decoded = decodeFrame(frame);
+  if (isRefusal(decoded)) return [];
+  const message = decodeMessage(decoded, context);
+  return !isRefusal(message) && message.kind === 'submit' ? message.bundle.transactions : [];
+}
+
+/** A digest as a map key: one character for each byte, a tenth of the price of hex. */
+export function keyOf(digest: Bytes): string {
+  return String.fromCharCode(...digest);
+}

@@ -1,0 +1,78 @@
+// An outbox's storage in an append-only file, for Node. The kernel orders appends, and the first whole record of a key wins.
+// A record is a newline, a checksum, a JSON pair, a tab and a newline. The first newline ends a torn record of any process.
+
+import { createHash } from 'node:crypto';
+import { open } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
+import { ClientError } from '../errors.ts';
+import type { OutboxStorage } from './outbox.ts';
+
+const checksum = (text: string) => createHash('sha256').update(text).digest('hex');
+
+export class FileStorage implements OutboxStorage {
+  readonly #path: string;
+  readonly #values = new Map<string, string>();
+  #offset = 0;
+  #last: Promise<unknown> = Promise.resolve();
+
+  constructor(path: string) {
+    this.#path = resolve(path);
+  }
+
+  async get(key: string): Promise<string | undefined> {
+    await this.#enqueue('');
+    return this.#values.get(key);
+  }
+
+  async putIfAbsent(key: string, value: string): Promise<string> {
+    const pair = JSON.stringify([key, value]);
+    await this.#enqueue(`\n${checksum(pair)}${pair}\t\n`);
+    const first = this.#values.get(key);
+    if (first === undefined) throw this.#error('incomplete write');
+    return first;
+  }
+
+  #error(problem: string): ClientError {
+    return new ClientError('outbox-storage', { path: this.#path, problem });
+  }
+
+  /** A failure is permanent: after a failed sync, a later sync may succeed without the data. */
+  #enqueue(record: string): Promise<unknown> {
+    this.#last = this.#last.then(() => this.#update(record));
+    return this.#last.catch((error: unknown) => Promise.reject(this.#error(String(error))));
+  }
+
+  async #update(record: string): Promise<void> {
+    const file = await open(this.#path, 'a+', 0o600);
+    try {
+      if (record !== '') await file.write(record);
+      const { size } = await file.stat();
+      if (size < this.#offset) throw new Error('the file has shrunk');
+      if (size === this.#offset) return;
+      // Another writer may have died before its sync.
+      await file.datasync();
+      if (this.#offset === 0 && process.platform !== 'win32') {
+        const directory = await open(dirname(this.#path));
+        await directory.sync().finally(() => directory.close());
+      }
+      const bytes = Buffer.alloc(size - this.#offset);
+      await file.read(bytes, 0, bytes.length, this.#offset);
+      let start = 0;
+      for (let end = bytes.indexOf('\n'); end >= 0; end = bytes.indexOf('\n', start)) {
+        this.#take(bytes.toString('utf8', start, end));
+        start = end + 1;
+      }
+      this.#offset += start;
+    } finally {
+      await file.close();
+    }
+  }
+
+  #take(line: string): void {
+    const pair = line.slice(64, -1);
+    if (checksum(pair) === line.slice(0, 64)) {
+      const [key, value]: [string, string] = JSON.parse(pair);
+      if (!this.#values.has(key)) this.#values.set(key, value);
+    } else if (line.includes('\t')) throw new Error('a whole record is damaged');
+  }
+}

@@ -1,0 +1,58 @@
+// Submits each transaction exactly once, across crashes. Records are written once and never change, so processes need no lock.
+
+import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
+import { portable } from '../../crypto/portable.ts';
+import type { Client } from '../client.ts';
+import { ClientError } from '../errors.ts';
+import type { Ordered, Prepared } from './find.ts';
+
+/** A write-once map. Both methods return only values that are durable. */
+export interface OutboxStorage {
+  get(key: string): Promise<string | undefined>;
+  /** Stores the value unless the key has one, atomically among all users. Returns the key's value. */
+  putIfAbsent(key: string, value: string): Promise<string>;
+}
+
+export class Outbox {
+  readonly #client: Client;
+  readonly #storage: OutboxStorage;
+  #last: Promise<unknown> = Promise.resolve();
+
+  constructor(client: Client, storage: OutboxStorage) {
+    this.#client = client;
+    this.#storage = storage;
+  }
+
+  /** Returns the transaction's position, which is the same for every call with this id. Calls run one at a time, in order. */
+  submit(id: string, transaction: Bytes): Promise<Ordered> {
+    const copy = new Uint8Array(transaction);
+    const result = this.#last.then(() => this.#submit(id, copy));
+    this.#last = result.catch(() => undefined);
+    return result;
+  }
+
+  /** [SES-9] An attempt is durable before it is sent. The next one exists only if this one can never be ordered. */
+  async #submit(id: string, transaction: Bytes): Promise<Ordered> {
+    if (typeof id !== 'string' || id === '') throw new ClientError('option-invalid', { option: 'id' });
+    const [client, storage] = [this.#client, this.#storage];
+    const content = toHex(portable.sha256(concat(client.genesis.chainId, transaction)));
+    const read = <T>(text: string): T => {
+      const record: { content: string; value: T } = JSON.parse(text);
+      if (record.content !== content) throw new ClientError('outbox-id-reused', { id });
+      return record.value;
+    };
+    const put = (key: string, value: Prepared | Ordered) =>
+      storage.putIfAbsent(key, JSON.stringify({ content, value }));
+    for (let attempt = 0; ; attempt++) {
+      const done = await storage.get(`done:${id}`);
+      if (done !== undefined) return read(done);
+      if ((await storage.get(`${attempt + 1}:${id}`)) !== undefined) continue;
+      const key = `${attempt}:${id}`;
+      const prepared = read<Prepared>((await storage.get(key)) ?? (await put(key, client.prepare(transaction))));
+      const outcome = await client.send(prepared);
+      if (outcome.status === 'ordered') return read(await put(`done:${id}`, outcome));
+      const { digest, signedAt, validUntil } = prepared;
+      if (outcome.status !== 'never') throw new ClientError('outcome-unknown', { id, digest, signedAt, validUntil });
+    }
+  }
+}

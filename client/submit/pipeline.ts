@@ -1,0 +1,459 @@
+// The submitting side of a client: signs bundles in order, keeps several in flight, and tracks each until its outcome is certain.
+//
+// The outcome is certain with a valid receipt, or when f+1 replicas answer that the bundle can never be ordered (doubts.ts). One of any f+1
+// replicas is honest. In all other cases the client asks again.
+
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import type { ClientSigner } from '../../keys/client-key.ts';
+import { asHeight, type Height, plus } from '../../protocol/base/types.ts';
+import { storedParameters } from '../../protocol/chain/genesis.ts';
+import { controlVerdict, decodeControl, isControl } from '../../protocol/verify/verify.ts';
+import type { BundleAdmission, Receipts } from '../../protocol/wire/client-messages.ts';
+import type { WireContext } from '../../protocol/wire/codec.ts';
+import { ClientError } from '../errors.ts';
+import type { ChainView } from '../net/chain-view.ts';
+import type { ReplicaConnection } from '../net/replica-connection.ts';
+import type { Settings } from '../options.ts';
+import { randomSession, soon } from '../runtime.ts';
+import type { BlockTrust } from './committed.ts';
+import { Doubts } from './doubts.ts';
+import type { Prepared } from './find.ts';
+import { type Doubt, type DoubtCode, type InFlight, keyOf, signBundle, signedTransactions } from './in-flight.ts';
+import { Latency } from './latency.ts';
+import { SubmitQueue } from './queue.ts';
+import { isForbidden, isSoonForgotten, lacksRoom, validBlocksOf } from './session-rules.ts';
+
+/** Bundles retransmitted while there is no progress. The rest follows when progress resumes. */
+const retryBundlesMax = 16;
+/** Unsent bytes on a connection above which no new bundle is signed for it. */
+const unsentBytesMax = 8 << 20;
+/** Pause after a refusal for lack of room: doubles from the first to the second, with jitter. */
+const pauseMsMin = 5;
+const pauseMsMax = 1_000;
+/** The pause between retries doubles this often at most. */
+const retryDoublingsMax = 4;
+/** One in so many retries without progress also goes to replicas that should hold the bundle: a refusal may have been lost. */
+const fullRetryEvery = 3;
+
+export interface PipelineWorld {
+  readonly settings: Settings;
+  readonly crypto: Crypto;
+  readonly signer: ClientSigner;
+  readonly chain: ChainView;
+  readonly trust: BlockTrust;
+  /** All given replicas, in the order of the member list. */
+  readonly links: readonly ReplicaConnection[];
+  readonly newSession: (session: number) => void;
+  /** Reports a receipt of an unknown epoch. */
+  readonly outdated: (link: ReplicaConnection) => void;
+}
+
+export class Pipeline {
+  readonly queue: SubmitQueue;
+  /** When the last valid receipt came. */
+  receiptAt = Number.NEGATIVE_INFINITY;
+  readonly #world: PipelineWorld;
+  /** By digest, in the order of their sequences; at most bundlesInFlightMax. */
+  readonly #flight = new Map<string, InFlight>();
+  readonly #doubts: Doubts;
+  readonly #latency = new Latency();
+  /** `used` is true once this client has signed a bundle in the session. `validUntil` is that of the last bundle. */
+  #session: { readonly id: number; next: number; validUntil: Height; used: boolean };
+  /** Bundles that may be in flight now: halved when replicas lack room, grown by one with each receipt. */
+  #window: number;
+  /** Set while nothing is sent, since a replica has no room. */
+  #pauseTimer: ReturnType<typeof setTimeout> | undefined;
+  #pauseMs = pauseMsMin;
+  /** The time of the next check of the oldest bundle, and the oldest bundle at the last check. */
+  #witnessAt = 0;
+  #watched: InFlight | undefined;
+  /** When the oldest bundles are sent again; each time without progress doubles the wait. */
+  #retryAt = Number.POSITIVE_INFINITY;
+  #retries = 0;
+  #pumping = false;
+  #closed = false;
+
+  constructor(world: PipelineWorld) {
+    this.#world = world;
+    const { settings, chain, links } = world;
+    this.#doubts = new Doubts({
+      chain,
+      links,
+      askAgainMs: () => chain.parameters.viewTimeoutMs,
+      answerMsMax: settings.silenceMsMax,
+      reject: (bundle, code) => this.#reject(bundle, code),
+    });
+    const { id, firstSequence } = settings.session ?? { id: randomSession(), firstSequence: 1 };
+    this.#session = { id, next: firstSequence, validUntil: chain.height, used: false };
+    this.#window = settings.bundlesInFlightMax;
+    this.queue = new SubmitQueue(chain.parameters, settings, () => this.schedule());
+  }
+
+  /** Switches to the members and limits of a new epoch. Bundles in flight go to the new members unchanged. */
+  enter(): void {
+    const { chain } = this.#world;
+    this.queue.enter(chain.parameters);
+    // [EPO-2] A control transaction for the finished epoch cannot be in any later block.
+    for (const bundle of this.#flight.values())
+      if (bundle.batch.transactions.some(isControl)) bundle.lastHeight = lower(bundle.lastHeight, chain.height);
+    for (const bundle of this.#flight.values()) bundle.mayBeLost = true;
+    this.#doubts.enter();
+    this.#progress(performance.now());
+    this.retarget();
+  }
+
+  get session(): number {
+    return this.#session.id;
+  }
+
+  get inFlight(): number {
+    return this.#flight.size;
+  }
+
+  /** Signs and sends at the end of this turn, so that all submissions of the turn go together. */
+  schedule(): void {
+    if (this.#pumping || this.#closed) return;
+    this.#pumping = true;
+    soon(() => {
+      this.#pumping = false;
+      this.#pump();
+    });
+  }
+
+  /** Signs a bundle in its own session, so that its outcome depends on no other bundle. */
+  prepare(transaction: Bytes): Prepared {
+    this.queue.check(transaction);
+    if (isControl(transaction)) throw new ClientError('control-refused');
+    const { chain, signer, crypto } = this.#world;
+    const validity = { signedAt: chain.height, validUntil: plus.height(chain.height, this.#validBlocks(1)) };
+    const batch = { transactions: [transaction], waiters: [], bytes: transaction.length };
+    const { digest, frame } = signBundle(
+      { batch, session: randomSession(), sequence: 1, sentAt: 0, ...validity },
+      signer,
+      crypto,
+    );
+    return { digest: toHex(digest), frame: toHex(frame), ...validity };
+  }
+
+  #pump(): void {
+    const now = performance.now();
+    const targets = this.#targets();
+    if (this.#closed || targets.length === 0 || this.#pauseTimer !== undefined) return;
+    while (
+      this.#flight.size < Math.floor(this.#window) &&
+      targets.every((link) => link.unsentBytes <= unsentBytesMax)
+    ) {
+      const batch = this.queue.take(this.#flight.size === 0);
+      if (batch === undefined) return;
+      const lastHeight = this.#lastHeight(batch.transactions);
+      if (lastHeight === null) {
+        for (const waiter of batch.waiters) waiter.failed(new ClientError('control-refused'));
+        continue;
+      }
+      const { id, next } = this.#sessionFor();
+      const { chain, signer, crypto } = this.#world;
+      const validUntil = plus.height(chain.height, this.#validBlocks(next));
+      const bundle = signBundle(
+        { batch, session: id, sequence: next, validUntil, signedAt: chain.height, sentAt: now },
+        signer,
+        crypto,
+      );
+      bundle.lastHeight = lower(lastHeight, validUntil);
+      this.#session.next += 1;
+      this.#session.validUntil = validUntil;
+      this.#session.used = true;
+      if (this.#flight.size === 0) this.#progress(now);
+      this.#flight.set(bundle.key, bundle);
+      for (const link of targets) this.#send(link, bundle);
+    }
+  }
+
+  /**
+   * [EPO-7] Returns the last height at which these transactions can be ordered. Null if they contain an invalid control transaction. Such a
+   * bundle must get no sequence number: replicas would always refuse it, and order nothing after it.
+   */
+  #lastHeight(transactions: readonly Bytes[]): Height | null {
+    const control = transactions.find(isControl);
+    if (control === undefined) return asHeight(Number.MAX_SAFE_INTEGER);
+    const { crypto, chain } = this.#world;
+    if (controlVerdict({ transactions }, crypto, chain.document, plus.height(chain.height, 1)) !== 'sound') return null;
+    const decoded = decodeControl(crypto.sha256, control);
+    return 'refused' in decoded ? null : decoded.body.validUntil;
+  }
+
+  #sessionFor(): { readonly id: number; readonly next: number } {
+    const { validUntil, next } = this.#session;
+    const soonForgotten = isSoonForgotten(validUntil - this.#world.chain.height, this.#validBlocks(next - 1));
+    if (this.#session.used && this.#flight.size === 0 && soonForgotten) this.#begin();
+    return this.#session;
+  }
+
+  #validBlocks(sequence: number): number {
+    const { chain, settings } = this.#world;
+    return validBlocksOf(sequence, settings.validBlocks, chain.parameters);
+  }
+
+  #begin(): void {
+    this.#session = { id: randomSession(), next: 1, validUntil: this.#world.chain.height, used: false };
+    this.#world.newSession(this.#session.id);
+  }
+
+  /** Returns the primary. If that is unreachable or suspected, returns f+1 others, the next leaders first. */
+  #targets(): ReplicaConnection[] {
+    const { chain, links } = this.#world;
+    const primary = links.find(({ id }) => id === chain.primary);
+    if (primary?.trusted === true) return [primary];
+    return this.#others().slice(0, chain.quorums.oneHonest);
+  }
+
+  /** Returns the open connections to backups, in the order in which they would lead. Suspected ones come last. */
+  #others(): ReplicaConnection[] {
+    const { chain, links } = this.#world;
+    const turn = ({ id }: ReplicaConnection) => (id - chain.primary + chain.quorums.n) % chain.quorums.n;
+    return links
+      .filter((link) => link.open && link.id !== chain.primary)
+      .sort((a, b) => Number(b.trusted) - Number(a.trusted) || turn(a) - turn(b));
+  }
+
+  #send(link: ReplicaConnection, bundle: InFlight): void {
+    if (!bundle.sentOn.includes(link.connection)) bundle.sentOn.push(link.connection);
+    link.sendFrame(bundle.frame);
+  }
+
+  /** Sends each target, in order, the bundles in flight that were not sent on its current connection. */
+  #catchUp(targets: readonly ReplicaConnection[]): void {
+    for (const link of targets) {
+      for (const bundle of this.#flight.values())
+        if (!bundle.sentOn.includes(link.connection)) this.#send(link, bundle);
+    }
+  }
+
+  /** Restarts the retry timer after progress. */
+  #progress(now: number): void {
+    this.#retries = 0;
+    this.#retryAt = now + this.#patienceMs(this.#world.settings.retryMs);
+  }
+
+  /** Returns the larger of `leastMs` and the current latency of receipts. */
+  #patienceMs(leastMs: number): number {
+    return Math.max(leastMs, this.#latency.usualMs(this.#world.chain.parameters.viewTimeoutMs));
+  }
+
+  /** Updates the targets after a change of connections or of the leader. */
+  retarget(): void {
+    if (this.#closed) return;
+    if (this.#pauseTimer === undefined) this.#catchUp(this.#targets());
+    this.schedule();
+  }
+
+  /** Called by the client every few milliseconds. */
+  tick(now: number): void {
+    if (this.#flight.size === 0) return;
+    for (const bundle of this.#flight.values()) {
+      if (bundle.lastHeight > this.#world.chain.height) break;
+      this.#doubts.expire(bundle);
+    }
+    this.#doubts.tick(now);
+    if (now >= this.#retryAt) this.#retry(now);
+    else if (now >= this.#witnessAt) this.#witness(now);
+  }
+
+  /** Sends a bundle to backups, once, if it was also the oldest at the last check. Backups cannot time a bundle that only the primary has. */
+  #witness(now: number): void {
+    const { settings, chain } = this.#world;
+    this.#witnessAt = now + this.#patienceMs(settings.witnessMs);
+    const oldest = this.#flight.values().next().value;
+    if (oldest !== undefined && oldest === this.#watched)
+      for (const link of this.#others().slice(0, chain.quorums.oneHonest))
+        if (!oldest.sentOn.includes(link.connection)) this.#send(link, oldest);
+    this.#watched = oldest;
+  }
+
+  /** Retries after a short pause, since the replica must first decide the end of the epoch. */
+  #retrySoon(): void {
+    this.#retryAt = Math.min(this.#retryAt, performance.now() + this.#world.settings.witnessMs * 2 ** this.#retries);
+  }
+
+  /** [BUD-8] Sends the oldest bundles to replicas that lack them. A replica that drops a bundle reports that (REQ-3), or loses its connection. */
+  #retry(now: number): void {
+    const { settings, chain } = this.#world;
+    this.#retries += 1;
+    this.#retryAt = now + this.#patienceMs(settings.retryMs) * 2 ** Math.min(this.#retries, retryDoublingsMax);
+    const others = this.#others();
+    const primary = this.#world.links.filter((link) => link.open && link.id === chain.primary);
+    const told = [...primary, ...(this.#retries === 1 ? others.slice(0, chain.quorums.oneHonest) : others)];
+    let count = 0;
+    for (const bundle of this.#flight.values()) {
+      const isFull = bundle.mayBeLost || this.#retries % fullRetryEvery === 0;
+      const lacking = told.filter((link) => isFull || !bundle.sentOn.includes(link.connection));
+      if (count === 0) for (const link of lacking) this.#doubts.ask(link, bundle, now);
+      count += 1;
+      if (count > retryBundlesMax) return;
+      for (const link of lacking) this.#send(link, bundle);
+    }
+  }
+
+  // ---- answers of replicas -------------------------------------------------------------------------------------------
+
+  admission(link: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
+    const bundle = this.#flight.get(keyOf(digest));
+    if (bundle === undefined) return;
+    if (code === 'busy' || lacksRoom(code)) return this.#pause(link, bundle, true);
+    switch (code) {
+      case 'pooled':
+      case 'known':
+        for (const waiter of bundle.batch.waiters) {
+          waiter.accepted?.(link.name);
+          waiter.accepted = null;
+        }
+        return;
+      case 'sequence-gap':
+        // The replica lacks an earlier bundle, even if it admitted that one. Retransmit all in order, after a pause.
+        for (const earlier of this.#flight.values()) forget(earlier, link.connection);
+        this.#pause(link, bundle, false);
+        return;
+      case 'control-refused':
+        // This depends on the replica's epoch and height, so it is not final. Retries end at the bundle's valid-until at the latest.
+        this.#pause(link, bundle, false);
+        return;
+      case 'valid-until-too-far':
+        // The chain's head is certified, so this replica is far behind; others are not.
+        forget(bundle, link.connection);
+        return;
+      case 'sequence-taken':
+        // Somebody else signs with this key and session. Which of the two is ordered is not decided yet.
+        this.#pause(link, bundle, false);
+        return;
+      case 'expired':
+        // A replica below that height cannot know this.
+        if (height >= bundle.lastHeight) this.#doubt(link, bundle, { code, height });
+        return;
+      case 'not-granted':
+      case 'grant-refused':
+        // [GRANT-9] A replica that is behind may not know the grant yet.
+        if (height < bundle.signedAt) this.#pause(link, bundle, false);
+        else this.#doubt(link, bundle, { code, height });
+        return;
+      case 'sequence-passed':
+      case 'app-refused':
+      case 'bundle-invalid':
+        this.#doubt(link, bundle, { code, height });
+        return;
+    }
+  }
+
+  #pause(link: ReplicaConnection, bundle: InFlight, crowded: boolean): void {
+    forget(bundle, link.connection);
+    // Only a current target may slow the client down.
+    if (this.#pauseTimer !== undefined || !this.#targets().includes(link)) return;
+    this.#pauseTimer = setTimeout(
+      () => {
+        this.#pauseTimer = undefined;
+        this.retarget();
+      },
+      this.#pauseMs * (0.5 + Math.random()),
+    );
+    this.#pauseMs = Math.min(this.#pauseMs * 2, pauseMsMax);
+    if (crowded) this.#window = Math.max(1, this.#window / 2);
+  }
+
+  receipts(link: ReplicaConnection, { answer, receipts }: Receipts): void {
+    if (answer !== null && receipts.length === 0) {
+      this.#doubts.denied(link, answer);
+      return;
+    }
+    for (const receipt of receipts) {
+      const bundle = this.#flight.get(keyOf(receipt.digest));
+      // Usually another replica's receipt arrived first.
+      if (bundle === undefined) continue;
+      this.#doubts.answered(link, bundle);
+      const { batch, digest, signedAt } = bundle;
+      const { transactions } = batch;
+      const signed = () => signedTransactions(bundle, this.#wire());
+      const committed = this.#world.trust.committed({ receipt, digest, transactions, signed, signedAt });
+      if ('refused' in committed) {
+        bundle.mayBeLost = true;
+        // The signers are not known yet. The client asks again after it has learned their epoch.
+        if (committed.refused === 'certificate-epoch') return this.#world.outdated(link);
+        // [EPO-28] The replica has made the receipt before it knew the end of the epoch. It is asked again, and others too.
+        if (committed.refused === 'place-unproven') {
+          this.#retrySoon();
+          continue;
+        }
+        link.suspect(committed.refused);
+        return;
+      }
+      this.#settle(bundle);
+      const now = performance.now();
+      this.receiptAt = now;
+      this.#latency.add(now - bundle.sentAt);
+      this.#progress(now);
+      this.#window = Math.min(this.#window + 1, this.#world.settings.bundlesInFlightMax);
+      this.#pauseMs = pauseMsMin;
+      for (const [place, waiter] of batch.waiters.entries()) waiter.committed(committed, place);
+    }
+    this.schedule();
+  }
+
+  /** Returns lenient limits for decoding, since the bundle may have been signed in an earlier epoch. */
+  #wire(): WireContext {
+    const { crypto, chain } = this.#world;
+    return { sha256: crypto.sha256, parameters: storedParameters(chain.parameters) };
+  }
+
+  #settle(bundle: InFlight): void {
+    this.#flight.delete(bundle.key);
+    this.#doubts.drop(bundle);
+    if (this.#flight.size === 0) this.#retryAt = Number.POSITIVE_INFINITY;
+  }
+
+  // ---- final refusals ------------------------------------------------------------------------------------------------
+
+  #doubt(link: ReplicaConnection, bundle: InFlight, claim: Pick<Doubt, 'code' | 'height'>): void {
+    if (!this.#doubts.claim(link, bundle, claim)) return;
+    // One claim proves nothing. The other replicas either accept the bundle or confirm the claim.
+    for (const other of this.#others()) if (!bundle.sentOn.includes(other.connection)) this.#send(other, bundle);
+  }
+
+  #reject(bundle: InFlight, code: DoubtCode): void {
+    const { session, sequence, validUntil } = bundle;
+    const mayReturn = code === 'app-refused' || isForbidden(code);
+    const never = code === 'expired' || code === 'bundle-invalid' || mayReturn;
+    const later = !never
+      ? []
+      : [...this.#flight.values()].filter((other) => other.session === session && other.sequence > sequence);
+    this.#settle(bundle);
+    const error = new ClientError(code, { session, sequence, validUntil });
+    for (const waiter of bundle.batch.waiters) waiter.failed(error);
+    // If another bundle has this sequence, the session continues. If none ever will, no later bundle of the session can be ordered. Queued
+    // transactions were meant to follow this bundle, so they fail too, and the caller decides.
+    if (never) {
+      const ended = new ClientError('session-ended', { session, sequence, because: code });
+      for (const other of later) {
+        this.#settle(other);
+        // [APP-4] A faulty primary may still order a bundle that the application refuses, and then the later ones too.
+        for (const waiter of other.batch.waiters) waiter.failed(mayReturn ? error : ended);
+      }
+      this.queue.fail(ended);
+      if (this.#session.id === session) this.#begin();
+    }
+    this.schedule();
+  }
+
+  close(error: ClientError): void {
+    this.#closed = true;
+    clearTimeout(this.#pauseTimer);
+    for (const bundle of [...this.#flight.values()]) {
+      this.#settle(bundle);
+      for (const waiter of bundle.batch.waiters) waiter.failed(error);
+    }
+    this.queue.fail(error);
+  }
+}
+
+const lower = (a: Height, b: Height): Height => (a < b ? a : b);
+
+function forget(bundle: InFlight, connection: number): void {
+  bundle.sentOn = bundle.sentOn.filter((other) => other !== connection);
+}

@@ -1,0 +1,112 @@
+// The proof of a transaction's position in the chain. It is derived from the bundle's proof on demand, so that receipts stay cheap at high
+// rates.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import { assert } from '../../protocol/base/assert.ts';
+import type { Hash, Height, WallTime } from '../../protocol/base/types.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import {
+  EpochChain,
+  type ProvenTransaction,
+  type TransactionReceipt,
+  transactionReceipt,
+  type VerifyRefusal,
+  verifyTransactionReceipt,
+} from '../../protocol/verify/verify.ts';
+import type { CommittedBundle } from './committed.ts';
+
+export class Receipt {
+  readonly #bundle: CommittedBundle;
+  readonly #place: number;
+
+  constructor(bundle: CommittedBundle, place: number) {
+    this.#bundle = bundle;
+    this.#place = place;
+  }
+
+  /** Height of the block. */
+  get height(): Height {
+    return this.#bundle.block.header.height;
+  }
+  /** The block's time, by the members' clocks; never below that of a block before it. */
+  get time(): WallTime {
+    return this.#bundle.block.header.time;
+  }
+  get blockHash(): Hash {
+    return this.#bundle.block.hash;
+  }
+  /** Index in the block, from 0. (height, index) is the transaction's position in the chain. */
+  get index(): number {
+    return this.#bundle.receipt.firstTransaction + this.#place;
+  }
+  get transaction(): Bytes {
+    // The client chose an index within the bundle.
+    return this.#bundle.transactions[this.#place]!;
+  }
+
+  /**
+   * Returns the receipt as a file. Anyone with the genesis document can check it offline (`synod verify`, verifyReceiptFile). Costs a few
+   * hashes for each transaction of the bundle and a check of the certificate, so it is made on demand.
+   */
+  toJSON(): TransactionReceipt {
+    const { receipt, genesis, crypto, epochs, transactions } = this.#bundle;
+    const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#place);
+    // The receipt was verified on arrival. This fails only if the caller has changed the transaction's bytes since.
+    assert(!('refused' in file), 'a receipt was verified before it was handed out');
+    return file;
+  }
+
+  /** Verifies the file again, as a third party would. Returns undefined if it is invalid, which only changed bytes can cause. */
+  verify(): ProvenTransaction | undefined {
+    const { genesis, crypto, epochs, receipt, transactions } = this.#bundle;
+    const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#place);
+    if ('refused' in file) return undefined;
+    const proven = verifyTransactionReceipt(JSON.stringify(file), { genesis, crypto, epochs });
+    return 'refused' in proven ? undefined : proven;
+  }
+}
+
+/** The result of `submitBundle`. The transactions are next to each other in one block. */
+export class BundleReceipt {
+  readonly #bundle: CommittedBundle;
+
+  constructor(bundle: CommittedBundle) {
+    this.#bundle = bundle;
+  }
+
+  get height(): Height {
+    return this.#bundle.block.header.height;
+  }
+  get time(): WallTime {
+    return this.#bundle.block.header.time;
+  }
+  get blockHash(): Hash {
+    return this.#bundle.block.hash;
+  }
+  /** SHA-256 of the signed payload, which identifies the bundle. */
+  get digest(): Hash {
+    return this.#bundle.receipt.digest;
+  }
+  /** The index in the block of the bundle's first transaction. */
+  get firstIndex(): number {
+    return this.#bundle.receipt.firstTransaction;
+  }
+  get transactionCount(): number {
+    return this.#bundle.transactions.length;
+  }
+
+  /** The receipt of one of its transactions. Throws a RangeError unless 0 <= place < transactionCount. */
+  receipt(place: number): Receipt {
+    if (!Number.isInteger(place) || place < 0 || place >= this.transactionCount) throw new RangeError('receipt: place');
+    return new Receipt(this.#bundle, place);
+  }
+}
+
+/** Verifies a receipt file with only the genesis. Returns the proven transaction, or a refusal (docs/wire.md). Never throws. */
+export function verifyReceiptFile(
+  text: string,
+  { genesis, crypto }: { readonly genesis: Genesis; readonly crypto: Crypto },
+): ProvenTransaction | VerifyRefusal {
+  return verifyTransactionReceipt(text, { genesis, crypto, epochs: new EpochChain({ genesis, crypto }) });
+}

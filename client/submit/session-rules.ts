@@ -1,0 +1,26 @@
+// The rules of sessions for a sender of bundles. The SDK and the HTTP API's submitter both follow them.
+
+import type { Parameters } from '../../protocol/chain/genesis.ts';
+import { validBlocksMax } from '../../protocol/engine/client-sessions.ts';
+
+/**
+ * [SES-2] Returns for how many blocks the bundle with this sequence is valid.
+ * That is less than the session has earned, so that a replica that is a little behind accepts the bundle too.
+ */
+export const validBlocksOf = (sequence: number, wanted: number, parameters: Parameters): number =>
+  Math.min(wanted, Math.floor(0.875 * validBlocksMax(sequence, parameters)));
+
+/**
+ * Returns true if an idle session should be replaced: its last bundle has less than half of its validity left.
+ * Replicas forget a session when that validity ends (SES-3).
+ */
+export const isSoonForgotten = (blocksLeft: number, validBlocks: number): boolean => blocksLeft < validBlocks >> 1;
+
+const NO_ROOM = ['pool-full', 'disk-low', 'client-quota', 'sessions-full'] as const;
+export type NoRoom = (typeof NO_ROOM)[number];
+
+/** Returns true if the replica refused a bundle for lack of room. The sender may try the same sequence again later. */
+export const lacksRoom = (code: string): code is NoRoom => NO_ROOM.some((each) => each === code);
+
+/** [GRANT-9] True if the grants forbid the bundle. Only a replica that has reached the height of signing knows the client's grant. */
+export const isForbidden = (code: string) => code === 'not-granted' || code === 'grant-refused';

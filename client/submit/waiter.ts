@@ -1,0 +1,41 @@
+// Waiters pass the outcome of a transaction or a bundle to the caller.
+
+import type { ClientError } from '../errors.ts';
+import type { CommittedBundle } from './committed.ts';
+import { BundleReceipt, Receipt } from './receipt.ts';
+
+/** Exactly one of `committed` and `failed` is called, once. */
+export interface Waiter {
+  /** Called at most once, before `committed`. Null if the caller does not wait for acceptance. */
+  accepted: ((replica: string) => void) | null;
+  /** `place` is the waiter's index in its bundle. That is the transaction's index, unless the waiter is for the whole bundle. */
+  committed(bundle: CommittedBundle, place: number): void;
+  failed(error: ClientError): void;
+}
+
+/** Makes the caller's result from a committed bundle. */
+export type Shape<R> = (bundle: CommittedBundle, place: number) => R;
+export const receiptOf: Shape<Receipt> = (bundle, place) => new Receipt(bundle, place);
+export const bundleReceiptOf: Shape<BundleReceipt> = (bundle) => new BundleReceipt(bundle);
+
+/** A class instead of closures: each transaction in flight has one waiter, and fewer objects mean less garbage collection. */
+export class CommittedWaiter<R> implements Waiter {
+  accepted: ((replica: string) => void) | null = null;
+  readonly #view: Shape<R>;
+  readonly #resolve: (receipt: R) => void;
+  readonly #reject: (error: ClientError) => void;
+
+  constructor(view: Shape<R>, resolve: (receipt: R) => void, reject: (error: ClientError) => void) {
+    this.#view = view;
+    this.#resolve = resolve;
+    this.#reject = reject;
+  }
+
+  committed(bundle: CommittedBundle, place: number): void {
+    this.#resolve(this.#view(bundle, place));
+  }
+
+  failed(error: ClientError): void {
+    this.#reject(error);
+  }
+}

@@ -1,0 +1,38 @@
+// CRC-32 (as in zlib and Ethernet) over the log's data. It detects faults of disks and engines, not forgery: anyone who can write to the
+// directory could recompute any unkeyed hash. Measured on Node 20.20, 500 KB: crc32 100 us, SHA-256 290 us; 64 bytes: 0.2 and 1.4 us. The
+// journal's hash chain still uses SHA-256.
+
+import type { Bytes } from './bytes.ts';
+
+/** Returns the CRC-32 as an unsigned 32-bit integer. `seed` is the CRC-32 of the preceding bytes. */
+export type Crc32 = (bytes: Bytes, seed?: number) => number;
+
+const table = makeTable();
+
+/** Runs in every JavaScript engine (the simulator in a browser); a fifth or less of the native speed. */
+export const portableCrc32: Crc32 = (bytes, seed = 0) => {
+  let crc = ~seed;
+  for (let i = 0; i < bytes.length; i++) crc = table[(crc ^ bytes[i]!) & 0xff]! ^ (crc >>> 8);
+  return ~crc >>> 0;
+};
+
+/** Uses node:zlib if available (Node 20.15). Avoids an import, so that this file also loads in a browser. */
+export const crc32: Crc32 = nativeCrc32() ?? portableCrc32;
+
+function nativeCrc32(): Crc32 | undefined {
+  if (typeof process === 'undefined' || typeof process.getBuiltinModule !== 'function') return undefined;
+  const zlib = process.getBuiltinModule('node:zlib');
+  if (typeof zlib.crc32 !== 'function') return undefined;
+  // For an empty array without memory behind it, zlib returns 0 instead of the seed.
+  return (bytes, seed = 0) => (bytes.length === 0 ? seed : zlib.crc32(bytes, seed));
+}
+
+function makeTable(): Uint32Array {
+  const out = new Uint32Array(256);
+  for (let n = 0; n < 256; n++) {
+    let c = n;
+    for (let bit = 0; bit < 8; bit++) c = c & 1 ? 0xedb88320 ^ (c >>> 1) : c >>> 1;
+    out[n] = c >>> 0;
+  }
+  return out;
+}

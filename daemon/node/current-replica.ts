@@ -1,0 +1,160 @@
+// A process runs one replica for each epoch. This class presents them as one to the transport, the APIs and the metrics (EPO-12, ADR 10).
+
+import { toHex } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { Grant } from '../../protocol/chain/grant.ts';
+import type { EpochEnd } from '../../protocol/core.ts';
+import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../../protocol/explanation.ts';
+import type { LogStore } from '../../storage/log-store.ts';
+import type { Lane, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
+import type { EvidenceBook } from '../replica/evidence-book.ts';
+import type { Replica } from '../replica/replica.ts';
+import { Passage } from './passage.ts';
+
+export class CurrentReplica implements ReplicaPort, PeerEvents {
+  #now: Replica;
+  readonly #subscribers = new Set<ReplicaEvents>();
+  /** Bundles that are invalid in the next epoch are refused permanently, and their clients are told. */
+  readonly #passage = new Passage((digest, code) => {
+    for (const each of this.#subscribers) each.admission?.(digest, code);
+  });
+
+  readonly #evidence: Pick<EvidenceBook, 'guiltyAmong'>;
+
+  constructor(first: Replica, evidence: Pick<EvidenceBook, 'guiltyAmong'> = { guiltyAmong: () => [] }) {
+    this.#now = first;
+    this.#evidence = evidence;
+    this.#listen(first);
+  }
+
+  /**
+   * [EPO-15] [EPO-22] Switches to the next replica at once, with the connections, the pooled bundles, and all input since the epoch ended.
+   * A frame belongs to the member that has its key. [EPO-23] If that key is new, it must belong to the same member.
+   */
+  enter(next: Replica, transport: PeerTransport, waiting: readonly SignedBundle[]): void {
+    const { members, protocol } = this.#now.genesis;
+    const { bundles, frames } = this.#now.leave();
+    const memberOf = new Map(next.genesis.members.map((member) => [toHex(member.publicKey), member]));
+    this.#now = next;
+    this.#listen(next);
+    next.start(transport);
+    const destination = { to: next.document, crypto: next.crypto, submit: next.submit.bind(next) };
+    this.#passage.begin([...waiting, ...bundles], protocol, destination);
+    for (const { from, frame, key } of frames) {
+      const sender = members[from]!; // the transport knows only members
+      const member = memberOf.get(toHex(key ?? sender.publicKey));
+      if (member !== undefined && (key === undefined || member.name === sender.name)) next.frame(member.id, frame);
+    }
+  }
+
+  #listen(replica: Replica): void {
+    const all = this.#subscribers;
+    replica.subscribe({
+      decided: (blocks) => {
+        for (const each of all) each.decided?.(blocks);
+      },
+      admission: (digest, code) => {
+        for (const each of all) each.admission?.(digest, code);
+      },
+      event: (event) => {
+        for (const each of all) each.event?.(event);
+      },
+      fatal: (error) => {
+        for (const each of all) each.fatal?.(error);
+      },
+    });
+  }
+
+  /** The epoch has ended, and this process does not go on in the next one. */
+  over(end: EpochEnd): void {
+    for (const each of this.#subscribers) each.ended?.(end, Promise.resolve(true));
+  }
+
+  // ---- from the transport -------------------------------------------------------------------------------------------
+
+  frame(from: ReplicaId, bytes: Uint8Array, key?: Uint8Array): void {
+    this.#now.frame(from, bytes, key);
+  }
+  connected(peer: ReplicaId): void {
+    this.#now.connected(peer);
+  }
+  disconnected(peer: ReplicaId): void {
+    this.#now.disconnected(peer);
+  }
+  overloaded(peer: ReplicaId, lane: Lane): boolean {
+    return this.#now.overloaded(peer, lane);
+  }
+
+  // ---- for the APIs -------------------------------------------------------------------------------------------------
+
+  get genesis(): Genesis {
+    return this.#now.genesis;
+  }
+  get document(): EpochDocument {
+    return this.#now.document;
+  }
+  get self(): ReplicaId {
+    return this.#now.self;
+  }
+  get crypto(): Crypto {
+    return this.#now.crypto;
+  }
+  get log(): LogStore {
+    return this.#now.log;
+  }
+  submit(bundle: SignedBundle): boolean {
+    return this.#passage.isOpen ? this.#passage.follow(bundle, this.document.protocol) : this.#now.submit(bundle);
+  }
+  readPoint(): ReturnType<ReplicaPort['readPoint']> {
+    return this.#now.readPoint();
+  }
+  /** [WHY-9] Adds the culprits from the evidence on disk. A core knows only those that it has found itself. */
+  explain(): Explanation {
+    const explanation = this.#now.explain();
+    const kept = this.#evidence.guiltyAmong(this.genesis.members);
+    if (kept.length === 0) return explanation;
+    return { ...explanation, proven: [...new Set([...explanation.proven, ...kept])].sort((a, b) => a - b) };
+  }
+  grants(): Grants {
+    return this.#now.grants();
+  }
+
+  grantOf(key: Uint8Array): Grant | null {
+    return grantAt(this.grants(), key, Date.now());
+  }
+
+  explainHeight(height: Height): HeightExplanation {
+    return this.#now.explainHeight(height);
+  }
+  explainPool(): PoolExplanation {
+    return this.#now.explainPool();
+  }
+
+  explainBundle(digest: Hash): BundleExplanation {
+    return this.#now.explainBundle(digest);
+  }
+  heldBack(): ReplicaId[] {
+    return this.#now.heldBack();
+  }
+  writingMs(): number {
+    return this.#now.writingMs();
+  }
+  head(): ReturnType<ReplicaPort['head']> {
+    return this.#now.head();
+  }
+  queueDepths(): ReturnType<Replica['queueDepths']> {
+    return this.#now.queueDepths();
+  }
+  subscribe(events: ReplicaEvents): () => void {
+    this.#subscribers.add(events);
+    return () => this.#subscribers.delete(events);
+  }
+  drain(): Promise<void> {
+    return this.#now.drain();
+  }
+}

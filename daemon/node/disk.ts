@@ -1,0 +1,211 @@
+// Watches the volume of the data directory. When space runs out, the flight recorder gives its files up first; then the replica tells the others.
+
+import { statfs } from 'node:fs/promises';
+import type { BlockHeader } from '../../protocol/chain/block.ts';
+import type { Extent } from '../../protocol/chain/gaps.ts';
+import type { LogStore } from '../../storage/log-store.ts';
+import type { NodeConfig } from '../config.ts';
+import type { Meter } from '../ports.ts';
+import type { Recorder } from '../replica/recorder.ts';
+import { folderAt } from '../replica/segment-files.ts';
+import type { Log } from '../transport/log.ts';
+
+const MIB = 2 ** 20;
+const RESERVE_BYTES = 128 * MIB;
+const LOOK_MS = 1_000;
+const LOOKS_PER_MINUTE = 60_000 / LOOK_MS;
+const TREND_MINUTES = 60;
+/** Bytes that the log keeps beside the payloads: header, certificate, signatures and index. */
+const [BLOCK_BYTES, BUNDLE_BYTES] = [1_024, 160];
+/** The byte budget is accurate to 1/MARKS. */
+const MARKS = 256;
+
+type DiskConfig = Pick<NodeConfig, 'dataDir' | 'recorderDir' | 'retainMiB' | 'diskReserveMiB'>;
+
+export async function spaceOf({ dataDir, diskReserveMiB }: DiskConfig) {
+  const { bavail, blocks, bsize } = await statfs(dataDir);
+  const reserve = diskReserveMiB === undefined ? Math.min(RESERVE_BYTES, (blocks * bsize) / 10) : diskReserveMiB * MIB;
+  const free = bavail * bsize;
+  return { free, reserve, isShort: free < 2 * reserve };
+}
+
+/** [DISK-3] Deletes flight recordings, the oldest first, until twice the reserve is free. */
+export async function dropRecordings(config: DiskConfig, logger: Pick<Log, 'warn'>): Promise<void> {
+  const folder = folderAt(config.recorderDir);
+  while ((await spaceOf(config)).isShort) {
+    const [oldest] = await folder.list();
+    if (oldest === undefined) return;
+    await folder.remove(oldest.number);
+    logger.warn({ segment: oldest.number }, 'disk space is short: a flight recording was deleted');
+  }
+}
+
+type Sized = Pick<BlockHeader, 'height' | 'payloadBytes' | 'bundleCount'>;
+
+const bytesOf = ({ payloadBytes, bundleCount }: Sized): number =>
+  BLOCK_BYTES + payloadBytes + bundleCount * BUNDLE_BYTES;
+
+/** [DISK-1] Computes how many of the newest blocks fit into a byte limit. Counts written bytes, since files shrink long after a deletion. */
+export class BlockBudget {
+  readonly #bytesMax: number;
+  /** Bytes of all blocks up to a height, rising. */
+  #marks: { readonly height: number; readonly bytes: number }[];
+  #head: { readonly height: number; readonly bytes: number };
+
+  /** `found` is the log at the start. Its blocks are assumed to have equal sizes. */
+  constructor(bytesMax: number, found: Extent & { readonly head: number; readonly bytes: number }) {
+    const { lowest, head, bytes } = found;
+    const gaps = found.gaps.filter(({ from }) => from > lowest);
+    const blocksTo = (height: number) =>
+      gaps.reduce((sum, { from, to }) => (to <= height ? sum - (to - from + 1) : sum), height - lowest + 1);
+    const edges = gaps.flatMap(({ from, to }) => [from - 1, to]);
+    this.#bytesMax = bytesMax;
+    this.#head = { height: head, bytes };
+    this.#marks = [
+      { height: lowest - 1, bytes: 0 },
+      ...edges.map((height) => ({ height, bytes: (bytes * blocksTo(height)) / blocksTo(head) })),
+      this.#head,
+    ];
+  }
+
+  add(header: Sized): void {
+    // The heights that a checkpoint has skipped take no space.
+    if (header.height > this.#head.height + 1)
+      this.#marks.push(this.#head, { ...this.#head, height: header.height - 1 });
+    this.#head = { height: header.height, bytes: this.#head.bytes + bytesOf(header) };
+    if (this.#head.bytes - this.#marks.at(-1)!.bytes >= this.#bytesMax / MARKS) this.#marks.push(this.#head);
+  }
+
+  /** Counts consecutive blocks that have filled a gap. */
+  insert(headers: readonly Sized[]): void {
+    const bytes = headers.reduce((sum, header) => sum + bytesOf(header), 0);
+    const from = headers[0]?.height ?? 0;
+    if (from <= this.#marks[0]!.height) this.#marks.unshift({ ...this.#marks[0]!, height: from - 1 });
+    this.#marks = this.#marks.map((mark) => (mark.height < from ? mark : { ...mark, bytes: mark.bytes + bytes }));
+    this.#head = { height: Math.max(this.#head.height, from), bytes: this.#head.bytes + bytes };
+    if (this.#marks.at(-1)!.height < from) this.#marks.push(this.#head);
+  }
+
+  get blocksMax(): number {
+    const excess = this.#head.bytes - this.#bytesMax;
+    if (excess <= 0) return Number.POSITIVE_INFINITY;
+    while (this.#marks[1]!.bytes < excess) this.#marks.shift(); // the last mark is within the budget
+    const [below, above] = [this.#marks[0]!, this.#marks[1]!];
+    const part = (excess - below.bytes) / (above.bytes - below.bytes);
+    return Math.floor(this.#head.height - below.height - part * (above.height - below.height));
+  }
+}
+
+interface DiskParts {
+  readonly config: DiskConfig;
+  readonly log: Pick<LogStore, 'lowest' | 'gaps' | 'head' | 'sizeBytes' | 'retainAtMost' | 'prune' | 'reclaim'>;
+  readonly recorder: Pick<Recorder, 'rest'> | null;
+  readonly meter: Pick<Meter, 'gauge'>;
+  readonly logger: Pick<Log, 'warn' | 'info'>;
+}
+
+export class DiskWatch {
+  /** [DISK-2] Becomes true when less than the reserve is free, and false when 1.5 times the reserve is free. */
+  isLow = false;
+  /** True while less than twice the reserve is free. */
+  isShort = false;
+  /** For the console. `daysToFull` is null if the disk does not fill, or if the trend is too short. */
+  outlook: { freeBytes: number; daysToFull: number | null } | null = null;
+  readonly #parts: DiskParts;
+  readonly #blocks: BlockBudget | null;
+  /** Free bytes, once a minute. */
+  #trend: number[] = [];
+  #looks = 0;
+  #timer: NodeJS.Timeout | undefined;
+  #looking: Promise<void>;
+  #pruning: Promise<void> | null = null;
+  /** The log's head at the last look. */
+  #head = -1;
+
+  static async open(parts: DiskParts): Promise<DiskWatch> {
+    const { log, config } = parts;
+    const bytesMax = (config.retainMiB ?? Number.POSITIVE_INFINITY) * MIB;
+    let blocks: BlockBudget | null = null;
+    if (config.retainMiB !== undefined) {
+      // Blocks that are deleted already must not count against the others.
+      if ((await log.sizeBytes()) > bytesMax) await log.reclaim();
+      const { lowest, gaps, head } = log;
+      blocks = new BlockBudget(bytesMax, { lowest, gaps, head, bytes: await log.sizeBytes() });
+      log.retainAtMost(blocks.blocksMax);
+    }
+    const watch = new DiskWatch(parts, blocks);
+    await watch.#looking;
+    return watch;
+  }
+
+  private constructor(parts: DiskParts, blocks: BlockBudget | null) {
+    this.#parts = parts;
+    this.#blocks = blocks;
+    this.#looking = this.#keepLooking();
+  }
+
+  decided(blocks: readonly { readonly block: { readonly header: BlockHeader } }[]): void {
+    if (this.#blocks === null) return;
+    for (const { block } of blocks) this.#blocks.add(block.header);
+    this.#parts.log.retainAtMost(this.#blocks.blocksMax);
+  }
+
+  filled(headers: readonly BlockHeader[]): void {
+    if (this.#blocks === null) return;
+    this.#blocks.insert(headers);
+    this.#parts.log.retainAtMost(this.#blocks.blocksMax);
+  }
+
+  /** Does not wait for pruning, which ends when the log closes. */
+  async close(): Promise<void> {
+    await this.#looking;
+    clearTimeout(this.#timer);
+  }
+
+  async #keepLooking(): Promise<void> {
+    // If the volume fails, the next write reports that and stops the replica.
+    await this.#look().catch(() => undefined);
+    this.#timer = setTimeout(() => {
+      this.#looking = this.#keepLooking();
+    }, LOOK_MS).unref();
+  }
+
+  /** [DISK-4] Applies the retention without waiting for new blocks, whose writes usually carry the deletions. */
+  async #prune(): Promise<void> {
+    const { log } = this.#parts;
+    await log.prune();
+    if (this.isShort) await log.reclaim();
+  }
+
+  async #look(): Promise<void> {
+    const { config, log, recorder, meter, logger } = this.#parts;
+    if ((await spaceOf(config)).isShort) {
+      await recorder?.rest(60 * LOOK_MS);
+      await dropRecordings(config, logger);
+    }
+    const { free, reserve, isShort } = await spaceOf(config);
+    this.isShort = isShort;
+    if (isShort || log.head === this.#head)
+      this.#pruning ??= this.#prune()
+        .catch(() => undefined) // as in #keepLooking
+        .finally(() => {
+          this.#pruning = null;
+        });
+    this.#head = log.head;
+    const wasLow = this.isLow;
+    this.isLow = free < (wasLow ? 1.5 : 1) * reserve;
+    if (this.isLow && !wasLow)
+      logger.warn({ free, reserve }, 'the disk is nearly full: free some space, or enlarge the volume');
+    if (wasLow && !this.isLow) logger.info({ free }, 'the disk has room again');
+    meter.gauge('synod_disk_free_bytes', free);
+    meter.gauge('synod_disk_low', Number(this.isLow));
+    this.outlook = { freeBytes: free, daysToFull: this.outlook?.daysToFull ?? null };
+    if (this.#looks++ % LOOKS_PER_MINUTE !== 0) return;
+    const perMinute = ((this.#trend[0] ?? free) - free) / Math.max(1, this.#trend.length);
+    this.#trend = [...this.#trend, free].slice(-TREND_MINUTES);
+    const days = perMinute > 0 ? free / perMinute / (24 * 60) : Number.POSITIVE_INFINITY;
+    this.outlook.daysToFull = perMinute > 0 && this.#trend.length > TREND_MINUTES / 6 ? Math.ceil(days) : null;
+    meter.gauge('synod_disk_days_to_full', days);
+    meter.gauge('synod_log_bytes', await log.sizeBytes());
+  }
+}

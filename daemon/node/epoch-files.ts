@@ -1,0 +1,128 @@
+// A replica's epoch proofs on disk. Only the log determines the epoch in which the replica starts (EPO-12). The epochs file exists to serve
+// others, and is completed from the log at each start.
+
+import { readFile } from 'node:fs/promises';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { decodeEpochsFile, encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
+import { assert } from '../../protocol/base/assert.ts';
+import { asHeight, type Epoch, type Height } from '../../protocol/base/types.ts';
+import { decodeHeader } from '../../protocol/chain/block.ts';
+import { nextHeld } from '../../protocol/chain/gaps.ts';
+import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import type { EpochEnd } from '../../protocol/core.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { controlIn, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
+import { writeWhole } from '../../storage/files.ts';
+import type { LogStore } from '../../storage/log-store.ts';
+import type { Logger } from '../ports.ts';
+import { forkedHistory, unknownRules } from './history-error.ts';
+
+/** [EPO-32] The epoch of the log has ended. The replica follows the others to this one before it votes. */
+export class EpochOver extends Error {
+  override readonly name = 'EpochOver';
+  readonly latest: Epoch;
+
+  constructor(latest: Epoch) {
+    super(`the epoch of this log has ended; the latest is ${latest}`);
+    this.latest = latest;
+  }
+}
+
+export interface EpochsOptions {
+  readonly path: string;
+  readonly genesis: Genesis;
+  readonly log: LogStore;
+  /** The epoch that the replica starts in. */
+  readonly document: EpochDocument;
+  readonly logger: Logger;
+}
+
+/** [EPO-11] Returns the known epochs. Completes the file from the log, up to this epoch if possible. */
+export async function keepEpochs({ path, genesis, log, document, logger }: EpochsOptions): Promise<EpochChain> {
+  const chain = (await readEpochs(path, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
+  const before = chain.last.epoch;
+  // The file is written after the log, so it may be several epochs behind.
+  while (chain.last.epoch < document.epoch) {
+    const link = await linkOutOf(log, chain.last.epoch, genesis);
+    if (link === null || 'refused' in chain.add(link)) {
+      logger.warn(
+        { epoch: chain.last.epoch, path },
+        'the proof of the end of this epoch is missing: no later proofs are served',
+      );
+      break;
+    }
+  }
+  await checkHistory(log, chain);
+  if (chain.last.epoch > before) await writeEpochs(path, chain, genesis);
+  return chain;
+}
+
+/** [EPO-30] Throws if the log and a known epoch proof disagree about the last block of an epoch. */
+async function checkHistory(log: LogStore, { documents }: EpochChain): Promise<void> {
+  for (const { epoch, start } of documents) {
+    const { height, hash } = start;
+    if (height < Math.max(1, log.lowest) || height > log.head) continue;
+    const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 0, headersOnly: true });
+    const header = blocks[0]?.bytes.header;
+    if (header !== undefined && !equalBytes(native.sha256(header), hash)) throw forkedHistory(epoch - 1, height);
+  }
+}
+
+/** [EPO-11] Appends one epoch with its proof. */
+export function addEpoch(chain: EpochChain, { next, link: { certificate, ...link } }: EpochEnd, logger: Logger): void {
+  assert(certificate !== null, 'the caller of a core has put its proof in');
+  // If earlier epoch proofs are missing, this one proves nothing. keepEpochs has logged that.
+  if (!chain.append(next, { ...link, certificate }))
+    logger.warn({ epoch: next.epoch }, 'this epoch is not added to those that are served');
+}
+
+/** Returns null if the file is missing or invalid. @throws HistoryError rules-unknown */
+export async function readEpochs(path: string, genesis: Genesis, logger: Logger): Promise<EpochChain | null> {
+  let bytes: Bytes;
+  try {
+    bytes = await readFile(path);
+  } catch (error) {
+    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null;
+    throw error;
+  }
+  const chain = decodeEpochsFile(bytes, genesis);
+  if (chain instanceof EpochChain) return chain;
+  if (chain.beyond !== undefined) throw unknownRules(chain.beyond);
+  logger.warn({ path, code: chain.refused, problem: chain.problem }, 'the epochs file is invalid');
+  return null;
+}
+
+/** Builds an epoch proof from the epoch's last block, certificate and control transaction. Null if the log lacks them. */
+async function linkOutOf(log: LogStore, epoch: Epoch, genesis: Genesis): Promise<Bytes | null> {
+  const height = await lastOf(log, epoch);
+  const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 1 << 20 });
+  const stored = blocks[0];
+  if (stored === undefined || stored.certificate === null) return null;
+  const parameters = storedParameters(genesis.parameters);
+  const block = decodeStoredBlock(stored.bytes, { sha256: native.sha256, parameters });
+  const certificate = decodeCertificate(stored.certificate);
+  if (isRefusal(block) || isRefusal(certificate)) return null;
+  const control = controlIn(block.bundles);
+  return control === null ? null : encodeEpochProof({ headerBytes: block.headerBytes, certificate, control });
+}
+
+/** Returns the highest stored height in this epoch or an earlier one. Epochs rise with the height. */
+async function lastOf(log: LogStore, epoch: Epoch): Promise<Height> {
+  let [from, to]: [number, number] = [log.lowest, log.head];
+  while (from < to) {
+    const middle = Math.ceil((from + to) / 2);
+    const height = nextHeld(log, middle);
+    const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 0, headersOnly: true });
+    const header = blocks[0] === undefined ? undefined : decodeHeader(blocks[0].bytes.header);
+    if (header === undefined || header.epoch > epoch) to = middle - 1;
+    else from = height;
+  }
+  return asHeight(from);
+}
+
+/** Durably writes the epochs that are known now. */
+export const writeEpochs = (path: string, chain: EpochChain, { chainId }: Genesis): Promise<void> =>
+  writeWhole(path, encodeEpochsFile(chainId, chain.links));

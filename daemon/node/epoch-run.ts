@@ -1,0 +1,191 @@
+// One epoch of a replica: a core and its loop. The core starts from the log, or from the state of the previous core. A run begins when the
+// process starts and whenever an epoch ends. All runs share the log, the connections and the APIs (EPO-12, EPO-22).
+
+import { randomBytes } from 'node:crypto';
+import { equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { GuardError } from '../../keys/errors.ts';
+import type { Guard } from '../../keys/guard/guard.ts';
+import { certificateIn, recoveryOf } from '../../keys/guard/recovery.ts';
+import type { GuardState } from '../../keys/guard/rules.ts';
+import { isSealed } from '../../keys/guard/sign-state.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { asHash, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
+import { blockHash } from '../../protocol/chain/block.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { Core } from '../../protocol/core.ts';
+import { makeCore } from '../../protocol/cores.ts';
+import { Ledger } from '../../protocol/engine/ledger.ts';
+import type { Recovery } from '../../protocol/engine/start.ts';
+import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
+import { SeenSignatures, type VerifyContext } from '../../protocol/verify/verify.ts';
+import type { LogStore } from '../../storage/log-store.ts';
+import type { NodeConfig } from '../config.ts';
+import type { Logger, PeerTransport } from '../ports.ts';
+import type { Clock } from '../replica/clock.ts';
+import type { EvidenceBook } from '../replica/evidence-book.ts';
+import { Recorder } from '../replica/recorder.ts';
+import { Replica } from '../replica/replica.ts';
+import { folderAt } from '../replica/segment-files.ts';
+import type { Metrics } from '../telemetry/metrics.ts';
+import { version } from '../version.ts';
+
+/** Signatures remembered as valid: a few windows of votes of a large cluster. */
+const SEEN_SIGNATURES_MAX = 8_192;
+
+/** Hooks for tests that put an adversary around a real replica (test/support/lying-replica.ts). Only code can set them: no flag, file or message can. */
+export interface Between {
+  core?(core: Core, place: { readonly genesis: Genesis; readonly self: ReplicaId }): void;
+  peers?(transport: PeerTransport): PeerTransport;
+  /** [EPO-32] If true, the replica starts in its log's epoch even if that has ended, because no node could serve the missing blocks. */
+  readonly stays?: boolean;
+}
+
+/** The parts that outlive an epoch. */
+export interface Surroundings {
+  readonly config: NodeConfig;
+  /** With the members of epoch 0. */
+  readonly first: Genesis;
+  readonly log: LogStore;
+  readonly clock: Clock;
+  readonly disk: { readonly isLow: boolean };
+  readonly metrics: Metrics;
+  readonly evidence: EvidenceBook;
+  /** Null if recording is off. */
+  readonly recorder: Recorder | null;
+  readonly logger: Logger;
+  readonly between: Between;
+}
+
+export interface Beginning {
+  readonly own: EpochDocument;
+  /** The core's initial state, from the log or from the previous epoch run. */
+  readonly from: Pick<Recovery, 'log' | 'inherited' | 'connected'>;
+  /** The guard of this replica's key in this epoch. */
+  readonly guard: Guard;
+  /** The guard's state in this epoch. The guard need not enter the epoch until the replica starts. */
+  readonly marks: GuardState;
+  readonly self: ReplicaId;
+}
+
+export interface EpochRun {
+  readonly own: EpochDocument;
+  readonly genesis: Genesis;
+  readonly self: ReplicaId;
+  readonly core: Core;
+  readonly replica: Replica;
+}
+
+/**
+ * [EPO-12] Builds the run synchronously. It takes no turn until its replica is started.
+ * @throws GuardError guard-memory-lost
+ */
+export function beginEpochRun(
+  surroundings: Surroundings,
+  { own, from, guard, marks: state, self }: Beginning,
+): EpochRun {
+  const { config, first, log, clock, disk, metrics, evidence, recorder, logger, between } = surroundings;
+  const { sha256 } = native;
+  const { epoch } = own;
+  const genesis = genesisOf(first, own);
+  const { quarantined, abstained } = state;
+  if (isSealed(state)) throw new GuardError('guard-sealed', { member: config.member, epoch });
+  // [CFT-R-1] A forgotten promise or accepted value would be missing from every quorum that includes this replica.
+  if (!isByzantine(own.protocol) && (quarantined || abstained.view !== null))
+    throw new GuardError('guard-memory-lost', { member: config.member, epoch });
+  const core = makeCore(
+    { genesis, document: own, self, sha256 },
+    {
+      ...from,
+      guard: recoveryOf(state),
+      quarantine: quarantined ? { nonce: randomBytes(32), abstained } : null,
+    },
+    clock.now(),
+  );
+  between.core?.(core, { genesis, self });
+  recorder?.enter({ epoch: own, self }, core);
+  const verify: VerifyContext = {
+    crypto: native,
+    chainId: genesis.chainId,
+    epoch,
+    span: { start: own.start.height, end: null },
+    members: genesis.members,
+    quorum: quorumsOf(own).quorum,
+    protocol: own.protocol,
+    memberSetHash: own.hash,
+    document: own,
+    parameters: genesis.parameters,
+    seen: new SeenSignatures(SEEN_SIGNATURES_MAX),
+    // Bundles from this replica's clients are already decoded and checked.
+    knownBundle: (digest) => core.pooled(digest),
+    bundleVerified: (bundle) => {
+      const known = core.pooled(bundle.digest);
+      return known !== undefined && equalBytes(known.signature, bundle.signature);
+    },
+  };
+  log.retainAtLeast(genesis.parameters.retainBlocksMin);
+  const replica = new Replica({
+    core,
+    genesis,
+    self,
+    crypto: native,
+    verify,
+    log,
+    guard,
+    clock,
+    isDiskLow: () => disk.isLow,
+    meter: metrics,
+    logger,
+    evidence,
+    recorder,
+    witness: isByzantine(own.protocol) ? undefined : { self, epoch, sign: (place) => guard.signDecided(place) },
+    head: headOf(from, first),
+  });
+  return { own, genesis, self, core, replica };
+}
+
+/** Returns the recorder that all epochs share. Null if recording is off. */
+export function recorderOf(
+  { recorderMiB, recorderDir, member }: NodeConfig,
+  beginning: Pick<Surroundings, 'first' | 'metrics' | 'logger'> &
+    Pick<Beginning, 'own' | 'self'> & {
+      /** The genesis document. */
+      readonly document: Uint8Array;
+    },
+): Recorder | null {
+  if (recorderMiB === 0) return null;
+  const { first, document, own, self, metrics, logger } = beginning;
+  return new Recorder({
+    folder: folderAt(recorderDir),
+    bytesMax: recorderMiB * 2 ** 20,
+    chainId: first.chainId,
+    genesisDocument: document,
+    epoch: own,
+    self,
+    member,
+    software: version(),
+    startedAt: Date.now(),
+    sha256: native.sha256,
+    meter: metrics,
+    logger,
+  });
+}
+
+function headOf(
+  { log: recovered, inherited }: Beginning['from'],
+  genesis: Genesis,
+): { height: Height; hash: Hash; certificate: Certificate | null } {
+  const { head } = inherited?.ledger ?? new Ledger({ sha256: native.sha256, genesis });
+  const here = { height: head.header.height, hash: asHash(head.hash), certificate: null };
+  if (recovered === null) return here;
+  const certified = recovered.decided.findLast((block) => block.certificate !== null)?.certificate ?? null;
+  const certificate = certified === null ? null : certificateIn(certified);
+  const last = recovered.decided.at(-1);
+  if (last !== undefined) return { height: last.height, hash: last.hash, certificate };
+  if (recovered.checkpoint !== null) {
+    const { height, header } = recovered.checkpoint;
+    return { height, hash: blockHash(native.sha256, header), certificate };
+  }
+  return here;
+}

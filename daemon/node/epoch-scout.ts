@@ -1,0 +1,172 @@
+// If a replica reaches too few peers, the network may be in a later epoch with other members. The scout asks every known address for later
+// epoch proofs. Any node may answer, because the proofs are verified.
+
+import { mkdir } from 'node:fs/promises';
+import { type Learnt, learnEpochs } from '../../client/net/epochs.ts';
+import { openWebSocket } from '../../client/net/socket.ts';
+import { native } from '../../crypto/native.ts';
+import type { Hash, Height } from '../../protocol/base/types.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import type { NodeConfig } from '../config.ts';
+import type { Logger } from '../ports.ts';
+import { readEpochs, writeEpochs } from './epoch-files.ts';
+import { unknownRules } from './history-error.ts';
+
+/** The timeout for each step of a query. */
+const answerMsMax = 3_000;
+const pauseMsMin = 1_000;
+const pauseMsMax = 15_000;
+/** The interval between queries while enough peers are connected. All of those peers may be former members. */
+const compareEveryMs = 30_000;
+/** How long a replica with enough connected peers may take to leave an epoch whose end is known. */
+const leaveMsMax = 60_000;
+
+export interface ScoutParts {
+  /** The epoch that this replica is in. */
+  readonly own: EpochDocument;
+  /** The scout adds the epochs that it learns. */
+  readonly epochs: EpochChain;
+  /** Returns the addresses from the config and from every known epoch. */
+  readonly addresses: () => readonly string[];
+  /** True if too few peers are connected to be sure that one is honest. */
+  readonly isLonely: () => boolean;
+  /** The last decided block; at height 0 that of the genesis document. */
+  readonly head: () => { readonly height: Height; readonly hash: Hash };
+  /** Called when more epochs are known. */
+  readonly learnt: () => Promise<void>;
+  /** [EPO-19] Called once if the epoch has provably ended, and no peer helps this replica to reach the end. */
+  readonly behind: () => void;
+  /** [EPO-32] This replica has decided a block that is not in the history that ended the epoch. Called once. */
+  readonly forked: (height: Height) => void;
+  /** [VER-8] Called once if a later epoch is proved, and this build does not know its rules. */
+  readonly outgrown: (epoch: EpochDocument) => void;
+  readonly logger: Logger;
+}
+
+export class EpochScout {
+  readonly #parts: ScoutParts;
+  #timer: NodeJS.Timeout | undefined;
+  #pauseMs = pauseMsMin;
+  #next = 0;
+  /** The height at which this replica was last found to be behind, or null. */
+  #stuckAt: number | null = null;
+  #closed = false;
+  #compareAt = 0;
+  /** When the end of the epoch was first known while enough others were connected. */
+  #overSince: number | null = null;
+
+  constructor(parts: ScoutParts) {
+    this.#parts = parts;
+    this.#schedule(Math.max(pauseMsMin, 2 * parts.own.parameters.viewTimeoutMs));
+  }
+
+  close(): void {
+    this.#closed = true;
+    clearTimeout(this.#timer);
+  }
+
+  #schedule(ms: number): void {
+    if (this.#closed) return;
+    this.#timer = setTimeout(() => void this.#look(), ms);
+    this.#timer.unref();
+  }
+
+  async #look(): Promise<void> {
+    const { isLonely, own, epochs, head, behind, forked, logger } = this.#parts;
+    const { height, hash } = head();
+    if (epochs.rulesOut({ epoch: own.epoch, height, hash })) return forked(height);
+    if (epochs.beyond !== null) return this.#parts.outgrown(epochs.beyond);
+    if (!isLonely()) {
+      this.#pauseMs = pauseMsMin;
+      this.#stuckAt = null;
+      return this.#compare();
+    }
+    this.#overSince = null;
+    if (epochs.last.epoch === own.epoch) await this.#ask();
+    if (this.#closed) return;
+    if (epochs.last.epoch > own.epoch) {
+      // A peer may still be answering this replica's requests.
+      if (this.#stuckAt === head().height) {
+        logger.warn(
+          { epoch: own.epoch, latest: epochs.last.epoch },
+          'this epoch has ended, and no reachable peer serves its last blocks',
+        );
+        return behind();
+      }
+      this.#stuckAt = head().height;
+      return this.#schedule(pauseMsMin);
+    }
+    this.#pauseMs = Math.min(2 * this.#pauseMs, pauseMsMax);
+    this.#schedule(this.#pauseMs * (0.5 + Math.random() / 2));
+  }
+
+  /** [EPO-32] Checks for later epochs. Members of an ended epoch could keep a replica there, and sign any blocks for it. */
+  async #compare(): Promise<void> {
+    const { own, epochs, behind, logger } = this.#parts;
+    const now = performance.now();
+    if (epochs.last.epoch > own.epoch) {
+      this.#overSince ??= now;
+      if (now - this.#overSince > leaveMsMax) {
+        logger.warn(
+          { epoch: own.epoch, latest: epochs.last.epoch },
+          'this epoch has ended, and its members do not serve its last blocks',
+        );
+        return behind();
+      }
+    } else if (now >= this.#compareAt) {
+      this.#compareAt = now + compareEveryMs;
+      await this.#ask();
+    }
+    this.#schedule(pauseMsMin);
+  }
+
+  /** Asks one address per call. */
+  async #ask(): Promise<void> {
+    const { addresses, epochs, learnt, logger } = this.#parts;
+    const all = addresses();
+    const url = all[this.#next++ % Math.max(1, all.length)];
+    if (url === undefined) return;
+    const answer = await askAt(url, epochs);
+    if (answer.fork !== null) logger.error({ url, code: answer.code }, 'this node reports a different end of an epoch');
+    sayUnknownRecovery(url, answer, logger);
+    if (answer.epochs === 0) return logger.debug({ url, code: answer.code }, 'asked for later epochs');
+    logger.info({ url, latest: epochs.last.epoch }, 'later epochs are known');
+    await learnt();
+  }
+}
+
+function askAt(url: string, epochs: EpochChain): Promise<Learnt> {
+  const { chainId } = epochs.last;
+  return learnEpochs({ url, chainId, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: answerMsMax });
+}
+
+/** [REC-23] Logs a recovery that this replica does not follow until its own operator accepts it. */
+function sayUnknownRecovery(url: string, { code }: Learnt, logger: Logger): void {
+  if (code === 'recovery-unknown')
+    logger.error(
+      { url, code },
+      'operators have recovered this network: `synod recover accept`, or this replica stays behind',
+    );
+}
+
+/** [EPO-32] Asks every known address for later epochs before this replica trusts its peers. Stores the result in the epochs file. */
+export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logger: Logger): Promise<void> {
+  const epochs = (await readEpochs(config.epochsFile, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
+  const before = epochs.last.epoch;
+  const ask = async (url: string) => sayUnknownRecovery(url, await askAt(url, epochs), logger);
+  await Promise.all(knownAddresses(epochs, config.peers.values()).map(ask));
+  if (epochs.beyond !== null) throw unknownRules(epochs.beyond);
+  if (epochs.last.epoch === before) return;
+  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
+  await writeEpochs(config.epochsFile, epochs, genesis);
+}
+
+/** [DNS-1] Returns the configured addresses, then the last one of each present or former member. A member that often moves counts once. */
+export function knownAddresses(epochs: EpochChain, peers: Iterable<string>): string[] {
+  const addresses = new Map<string, string>();
+  for (const { members } of epochs.documents)
+    for (const { name, address } of members) if (address !== undefined) addresses.set(name, address);
+  return [...new Set([...peers, ...addresses.values()])];
+}

@@ -1,0 +1,413 @@
+// A member as a process. It has five phases: open the files, listen, run an epoch, enter the next epoch, stop.
+// daemon/node/services.ts opens the parts that observers have too. docs/architecture.md has the picture.
+
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { clientSigner } from '../../keys/client-key.ts';
+import type { Guard } from '../../keys/guard/guard.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { assert } from '../../protocol/base/assert.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
+import type { EpochEnd } from '../../protocol/core.ts';
+import { epochOf } from '../../protocol/engine/begin-epoch.ts';
+import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
+import { knowsRules } from '../../protocol/epoch/rules.ts';
+import { tracesIn } from '../../protocol/pbft/quarantine.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { keysBefore } from '../access/access.ts';
+import type { NodeConfig } from '../config.ts';
+import type { Logger, PeerTransport, ReplicaPort } from '../ports.ts';
+import { Clock } from '../replica/clock.ts';
+import { EvidenceBook } from '../replica/evidence-book.ts';
+import { submitFillers } from '../replica/filler.ts';
+import type { Replica } from '../replica/replica.ts';
+import type { TransportEpoch } from '../transport/peers.ts';
+import { CurrentReplica } from './current-replica.ts';
+import { DiskWatch, dropRecordings } from './disk.ts';
+import { addEpoch, EpochOver, keepEpochs, writeEpochs } from './epoch-files.ts';
+import {
+  type Beginning,
+  type Between,
+  beginEpochRun,
+  type EpochRun,
+  recorderOf,
+  type Surroundings,
+} from './epoch-run.ts';
+import { EpochScout, knownAddresses } from './epoch-scout.ts';
+import { forkedHistory, unknownRules } from './history-error.ts';
+import { guardOf, type OwnKey, openLatestGuard, openSpare, placeIn, readingKey } from './node-keys.ts';
+import { startBackfill } from './observer.ts';
+import { openNodeLog } from './own-log.ts';
+import { type NodeContext, openContext, openServices, type Services } from './services.ts';
+
+/** A number: the exit code of a fatal error. `ended`: not a member of the next epoch. `behind`: no peer helps it to finish its epoch (EPO-19). */
+export type NodeEnd = number | 'ended' | 'behind';
+
+/** After a fatal error, how long to wait until evidence and the recording are written. */
+const LAST_WORDS_MS_MAX = 2_000;
+
+/** The open vote guards. A change of the key replaces them. */
+interface Guards {
+  current: Guard;
+  /** The guard of the next key, opened ahead of time. */
+  spare: Guard | null;
+}
+
+/** The parts of a member that outlive an epoch. */
+interface Parts extends NodeContext, Surroundings {
+  readonly keys: readonly OwnKey[];
+  readonly guards: Guards;
+  readonly epochs: EpochChain;
+  readonly disk: DiskWatch;
+}
+
+/** An epoch run that is ready but has not begun. */
+interface Prepared {
+  readonly run: EpochRun;
+  readonly guard: Guard;
+  /** The peers that were connected when the core was made. */
+  readonly foreseen: readonly ReplicaId[];
+}
+
+export class MemberNode {
+  /** Resolves when the node ends by itself: stop it then. Rejects if the node cannot go on in the next epoch. */
+  readonly done: Promise<NodeEnd>;
+  readonly #parts: Parts;
+  readonly #replica: CurrentReplica;
+  readonly #stopping = new AbortController();
+  #end!: (end: NodeEnd) => void;
+  #fail!: (error: unknown) => void;
+  // `#listen` sets these two before `start` returns the node.
+  #services!: Services;
+  #peers!: PeerTransport;
+  #run: EpochRun;
+  /** The newest run, which may not have begun yet. */
+  #newest: EpochRun;
+  #scout: EpochScout | null = null;
+  #entering: Promise<void> = Promise.resolve();
+  #finishing: Promise<void> = Promise.resolve();
+
+  /** @throws EpochOver, KeyError, GuardError, StorageError, or a system error. Everything is closed again then. */
+  static async start(
+    config: NodeConfig,
+    keys: readonly OwnKey[],
+    logger: Logger,
+    between: Between = {},
+  ): Promise<MemberNode> {
+    const context = await openContext(config, logger);
+    try {
+      const node = await MemberNode.#open(context, keys, between);
+      await node.#listen();
+      node.#begin();
+      return node;
+    } catch (error) {
+      await context.resources.close();
+      throw error;
+    }
+  }
+
+  /** Opens the node's files, and makes the core from them. */
+  static async #open(context: NodeContext, keys: readonly OwnKey[], between: Between): Promise<MemberNode> {
+    const { config, genesis: first, document, metrics, logger, resources } = context;
+    // The guard gives the position that the log must have reached, and the log gives the guard's epoch.
+    const latest = await openLatestGuard(config, keys, first.chainId);
+    const guards: Guards = { current: latest, spare: null };
+    resources.defer(() => guards.current.close());
+    resources.defer(() => guards.spare?.close());
+    // Not every file system reports its free space.
+    await dropRecordings(config, logger).catch(() => undefined);
+    const { log, recovered } = await openNodeLog(context, latest.state.floor);
+
+    const own = epochOf(native.sha256, first, recovered);
+    const place = placeIn(own, config, keys);
+    if ('refused' in place) throw place.refused;
+    const guard = await guardOf([latest], place.key, config, own);
+    guards.current = guard;
+    if (latest !== guard) await latest.close();
+    // [GRD-10]
+    if (guard.state.epoch !== own.epoch) guard.beginEpoch(own.epoch);
+    const epochs = await keepEpochs({ path: config.epochsFile, genesis: first, log, document: own, logger });
+    if (epochs.last.epoch > own.epoch && between.stays !== true) throw new EpochOver(epochs.last.epoch);
+    // Record this key's votes from the log now, because following the chain overwrites them.
+    if (guard.state.quarantined) await guard.abstain(tracesIn(recovered, own.epoch));
+    guards.spare = await openSpare(guard, config, keys, first.chainId);
+
+    const evidence = await EvidenceBook.open({
+      directory: config.evidenceDir,
+      genesis: genesisOf(first, own),
+      epochs,
+      crypto: native,
+      meter: metrics,
+      logger,
+    });
+    resources.defer(() => evidence.settle());
+    const recorder = recorderOf(config, { first, document, own, self: place.self, metrics, logger });
+    const disk = resources.use(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
+    return new MemberNode(
+      { ...context, keys, guards, epochs, first, log, clock: new Clock(), disk, evidence, recorder, between },
+      { own, from: { log: recovered }, guard, marks: guard.state, self: place.self },
+    );
+  }
+
+  private constructor(parts: Parts, beginning: Beginning) {
+    this.#parts = parts;
+    this.#run = beginEpochRun(parts, beginning);
+    this.#newest = this.#run;
+    parts.resources.defer(() => parts.recorder?.close(this.#newest.core));
+    this.#replica = new CurrentReplica(this.#run.replica, parts.evidence);
+    this.done = new Promise((resolve, reject) => {
+      this.#end = resolve;
+      this.#fail = reject;
+    });
+  }
+
+  get replica(): ReplicaPort {
+    return this.#replica;
+  }
+
+  /** Opens the ports for peers and clients. */
+  async #listen(): Promise<void> {
+    const { first, guards, epochs, disk, evidence, between } = this.#parts;
+    const replica = this.#replica;
+    const transport = transportEpoch(this.#parts, this.#run);
+    this.#services = await openServices(this.#parts, {
+      replica,
+      epochs,
+      disk,
+      readingKey: () => readingKey(this.#parts.keys, epochs.last),
+      gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
+      transport: { ...transport, events: replica, overloaded: (peer, lane) => replica.overloaded(peer, lane) },
+      http: { signer: clientSigner(SecretKey.generate(), first.chainId), evidence },
+    });
+    this.#peers = between.peers?.(this.#services.transport) ?? this.#services.transport;
+  }
+
+  /** Starts the replica in the epoch of its log. */
+  #begin(): void {
+    const { config, first, guards, logger, resources } = this.#parts;
+    resources.defer(() => this.#scout?.close());
+    this.#replica.subscribe({ fatal: () => this.#endFatally() });
+    this.#watchEpoch();
+    if (guards.current.state.quarantined)
+      logger.warn(
+        { signState: config.signState },
+        'in quarantine: what this key has signed is not known, so it votes for nothing until the others have gone on far enough',
+      );
+    this.#run.replica.start(this.#peers);
+    resources.use(startBackfill(this.#parts));
+    const position = { chain: toHex(first.chainId), epoch: this.#run.own.epoch, height: this.#replica.head().height };
+    logger.info({ ...this.#services.addresses, member: config.member, ...position }, 'started');
+  }
+
+  /** Watches for the end of the current epoch, in this replica and among the other members. */
+  #watchEpoch(): void {
+    const { config, first, guards, epochs, logger } = this.#parts;
+    const { own, replica } = this.#run;
+    replica.subscribe({
+      ended: (end, written) => {
+        this.#scout?.close();
+        this.#entering = this.#enterEpoch(end, written).catch(this.#fail);
+      },
+    });
+    this.#scout = new EpochScout({
+      own,
+      epochs,
+      addresses: () => knownAddresses(epochs, config.peers.values()),
+      isLonely: () => this.#services.transport.connectedPeers().length < quorumsOf(own).oneHonest,
+      head: () => this.#replica.head(),
+      forked: (height) => this.#fail(forkedHistory(own.epoch, height)),
+      learnt: () => writeEpochs(config.epochsFile, epochs, first),
+      outgrown: (epoch) => this.#fail(unknownRules(epoch)),
+      behind: () => this.#end('behind'),
+      logger,
+    });
+    submitFillers(this.#run, guards.current, this.#stopping.signal);
+  }
+
+  /** [EPO-22] Enters the next epoch with the same log, connections and APIs. */
+  async #enterEpoch(end: EpochEnd, written: Promise<boolean>): Promise<void> {
+    const { config, keys, guards, epochs, logger } = this.#parts;
+    const { next } = end;
+    // [VER-8] A later build goes on from the last block, so wait until that is written.
+    if (!knowsRules(next)) {
+      if (await written) throw unknownRules(next);
+      return;
+    }
+    const place = placeIn(next, config, keys);
+    if ('refused' in place) {
+      if (!(await written)) return;
+      this.#replica.over(end);
+      return this.#end('ended');
+    }
+    const { current, spare } = guards;
+    addEpoch(epochs, end, logger);
+    // The file of a key that was replaced may still be open.
+    if (!equalBytes(current.publicKey, place.key.secret.publicKey)) await this.#finishing;
+    // [EPO-12] The next epoch is prepared while the end of the last one is written. Until then nothing is sent, signed or marked.
+    const guard = await guardOf([current, spare], place.key, config, next);
+    const isWritten = async () => {
+      if ((await written) && !this.#stopping.signal.aborted) return true;
+      if (guard !== current && guard !== spare) await guard.close();
+      return false;
+    };
+    let recovered: RecoveredLog | null = null;
+    if (marksIn(guard, next.epoch).quarantined) {
+      if (!(await isWritten())) return;
+      recovered = await this.#carryQuarantine(guard, end);
+    }
+    const prepared = this.#prepareEpoch(next, place.self, guard, recovered);
+    if (!(await isWritten())) return;
+    this.#switchEpoch(prepared, end);
+    this.#watchEpoch();
+    this.#finishSwitch(current);
+  }
+
+  /** Takes a guard in quarantine into the epoch. Returns the log if that had to be read for the votes that the guard has forgotten. */
+  async #carryQuarantine(guard: Guard, { next: { epoch }, endsQuarantine }: EpochEnd): Promise<RecoveredLog | null> {
+    if (guard.state.epoch !== epoch) guard.beginEpoch(epoch);
+    if (endsQuarantine === true) {
+      guard.rules.endQuarantine(); // REC-14
+      await guard.settle();
+    }
+    // The last write may have ended the quarantine (REC-4).
+    if (!guard.state.quarantined) return null;
+    const recovered = await this.#parts.log.recover();
+    await guard.abstain(tracesIn(recovered, epoch));
+    return recovered;
+  }
+
+  /** Makes the next core from the log if that was read, and otherwise from the state of the current core. */
+  #prepareEpoch(own: EpochDocument, self: ReplicaId, guard: Guard, log: RecoveredLog | null): Prepared {
+    const ledger = this.#run.core.successor;
+    assert(
+      ledger !== null && equalBytes(ledger.document.hash, own.hash),
+      'the core before leaves the state of this epoch',
+    );
+    const connected = numbersIn(own, this.#run, this.#services.transport.connectedPeers());
+    const from =
+      log === null
+        ? { log, inherited: { ledger, lowest: contiguousFrom(this.#parts.log) }, connected }
+        : { log, connected };
+    this.#newest = beginEpochRun(this.#parts, { own, from, guard, marks: marksIn(guard, own.epoch), self });
+    return { run: this.#newest, guard, foreseen: connected };
+  }
+
+  /** Moves all parts to the next epoch. This must stay synchronous, so that no message finds them in different epochs. */
+  #switchEpoch({ run, guard, foreseen }: Prepared, { next, waiting }: EpochEnd): void {
+    const { guards, evidence } = this.#parts;
+    const { transport, gateway } = this.#services;
+    if (guard.state.epoch !== next.epoch) guard.beginEpoch(next.epoch);
+    guards.current = guard;
+    if (guard === guards.spare) guards.spare = null;
+    transport.enter(transportEpoch(this.#parts, run));
+    evidence.enter(run.genesis);
+    this.#run = run;
+    this.#replica.enter(run.replica, this.#peers, waiting);
+    // Peers may have come or gone since the core was made.
+    const connected = transport.connectedPeers();
+    for (const peer of connected) if (!foreseen.includes(peer)) this.#replica.connected(peer);
+    for (const peer of foreseen) if (!connected.includes(peer)) this.#replica.disconnected(peer);
+    gateway.enter(next.epoch);
+  }
+
+  /** Schedules the work that can wait for the first block of the epoch. */
+  #finishSwitch(before: Guard): void {
+    const { config, first, guards, epochs, logger } = this.#parts;
+    const { transport } = this.#services;
+    const { own, replica } = this.#run;
+    const decided = firstBlock(replica, this.#stopping.signal);
+    // [EPO-24] Without newcomers there may be no block.
+    if (transport.connectedPeers().length + 1 < quorumsOf(own).quorum) transport.meet();
+    else void decided.then(() => transport.meet());
+    this.#finishing = Promise.all([this.#finishing, decided]).then(async () => {
+      logger.info({ epoch: own.epoch, height: own.start.height }, 'the next epoch has begun');
+      await writeEpochs(config.epochsFile, epochs, first);
+      if (before !== guards.current) await before.close();
+    });
+    this.#finishing.catch(this.#fail);
+  }
+
+  /** Ends after a short wait for evidence and the recording. A disk that hangs must not keep the process alive. */
+  #endFatally(): void {
+    const { evidence, recorder } = this.#parts;
+    const kept = Promise.allSettled([evidence.settle(), recorder?.close(this.#newest.core)]);
+    void Promise.race([kept, later(LAST_WORDS_MS_MAX)]).finally(() => this.#end(1));
+  }
+
+  /** Drains and closes. Resolves when everything is on disk and every port is free. */
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    await this.#services.drain(async () => {
+      await this.#entering;
+      await this.#finishing;
+      await this.#replica.drain();
+    });
+    await this.#parts.resources.close();
+    this.#parts.logger.info({ height: this.#replica.head().height }, 'stopped');
+  }
+}
+
+const marksIn = (guard: Guard, epoch: Epoch) => (guard.state.epoch === epoch ? guard.state : guard.stateIn(epoch));
+
+function transportEpoch({ config, first, guards, epochs, logger }: Parts, { own, self }: EpochRun): TransportEpoch {
+  const former = keysBefore(epochs, own.epoch);
+  return {
+    self,
+    credentials: {
+      crypto: native,
+      chainId: first.chainId,
+      epoch: () => own.epoch,
+      members: () => own.members,
+      isRetired: (other) => former.has(toHex(other)),
+      key: guards.current.publicKey,
+      signStatement: (kind, payload) => guards.current.signStatement(kind, payload),
+    },
+    peers: addressesOf(config, epochs, own.members, self, logger),
+  };
+}
+
+/** Maps peers of the previous epoch run to their numbers in this epoch. Omits peers whose keys are no longer members' keys. */
+function numbersIn({ members }: EpochDocument, { genesis }: EpochRun, peers: readonly ReplicaId[]): ReplicaId[] {
+  const keys = new Set(peers.map((peer) => toHex(genesis.members[peer]!.publicKey)));
+  return members.filter(({ publicKey }) => keys.has(toHex(publicKey))).map(({ id }) => id);
+}
+
+/** Resolves when this replica decides its next block, after one view timeout, or on abort. */
+function firstBlock(replica: Replica, ended: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const done = () => {
+      clearTimeout(timer);
+      unsubscribe();
+      ended.removeEventListener('abort', done);
+      resolve();
+    };
+    const timer = setTimeout(done, replica.genesis.parameters.viewTimeoutMs);
+    const unsubscribe = replica.subscribe({ decided: done });
+    ended.addEventListener('abort', done);
+  });
+}
+
+const later = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms).unref());
+
+/** [EPO-25] */
+function addressesOf(
+  { peers }: NodeConfig,
+  epochs: EpochChain,
+  members: Genesis['members'],
+  self: ReplicaId,
+  logger: Logger,
+): Map<ReplicaId, string> {
+  const addresses = new Map<ReplicaId, string>();
+  for (const { id, name, address } of members) {
+    const url = addressOf(address, givenByConfig(epochs, name, peers.get(name)));
+    if (url !== undefined) addresses.set(id, url);
+    else if (id !== self) logger.warn({ peer: name }, 'this member has no address: it must dial this replica');
+  }
+  addresses.delete(self);
+  return addresses;
+}

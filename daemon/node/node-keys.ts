@@ -1,0 +1,154 @@
+// The keys of a node and their vote guards: which key is a member's in an epoch, and which guard has signed last.
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { equalBytes } from '../../crypto/bytes.ts';
+import { KeyError } from '../../keys/errors.ts';
+import { type Guard, openGuard } from '../../keys/guard/guard.ts';
+import { assertAtHome } from '../../keys/guard/home.ts';
+import { bindSignState } from '../../keys/guard/sign-state-file.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import { loadKey } from '../../keys/keystore.ts';
+import { readOnce } from '../../keys/passphrase.ts';
+import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { checkpointSigningBytes } from '../../protocol/verify/verify.ts';
+import { type NodeConfig, passphraseSource } from '../config.ts';
+import type { Logger } from '../ports.ts';
+
+export interface OwnKey {
+  readonly path: string;
+  readonly secret: SecretKey;
+}
+
+/** [KEY-8] Loads the key and the next key. Call it once per process, because the passphrase may be gone later. */
+export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, logger: Logger): Promise<OwnKey[]> {
+  const keys: OwnKey[] = [];
+  const passphrase = readOnce(passphraseSource(passphraseFile));
+  for (const path of [key, nextKey]) {
+    if (path === null) continue;
+    const { secret, sealed } = await loadKey({ path, passphrase });
+    if (!sealed) logger.warn({ key: path }, 'the key is not sealed: anyone who reads the file can vote with it');
+    keys.push({ path, secret });
+  }
+  return keys;
+}
+
+/** A key that came after the network was made has its sign-state file beside it (`synod keys generate --sign-state`). */
+function signStateOf({ signState }: NodeConfig, keyPath: string): string {
+  const beside = `${keyPath}.sign-state`;
+  return existsSync(beside) ? beside : signState;
+}
+
+export const hasRun = ({ logDir }: NodeConfig): boolean => existsSync(join(logDir, 'BACKEND'));
+
+/** [FND-4] Binds a founder's sign-state at its first start, if the genesis document gives the key to this member. Returns true if it did. */
+export async function bindFounder(
+  config: NodeConfig,
+  keys: readonly OwnKey[],
+  { members, chainId }: Genesis,
+): Promise<boolean> {
+  const member = members.find(({ name }) => name === config.member);
+  const key = member && keys.find(({ secret }) => equalBytes(secret.publicKey, member.publicKey));
+  if (key === undefined) return false;
+  const owner = { publicKey: key.secret.publicKey, chainId };
+  return bindSignState({ path: signStateOf(config, key.path), owner }, hasRun(config));
+}
+
+/** [FND-5] Never creates the file. Otherwise deleting it would let the key vote twice. */
+async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey, chainId: Hash): Promise<Guard> {
+  const path = signStateOf(config, keyPath);
+  const guard = await openGuard({
+    path,
+    secret,
+    chainId,
+    epoch: null,
+    create: false,
+    checkpointSigningBytes: (place) => checkpointSigningBytes(chainId, place),
+  });
+  try {
+    await assertAtHome(path);
+  } catch (error) {
+    await guard.close();
+    throw error;
+  }
+  return guard;
+}
+
+/** [KEY-8] False if this key has no sign-state. If the guard cannot be opened, throws now, before the key becomes a member's key. */
+export async function hasGuard(config: NodeConfig, key: OwnKey, chainId: Hash): Promise<boolean> {
+  if (!existsSync(signStateOf(config, key.path))) return false;
+  await (await openGuardOf(config, key, chainId)).close();
+  return true;
+}
+
+/**
+ * Opens the guard of the key that signed last, which knows the latest log position. The guard of a replaced key names a position that the
+ * log may have dropped long ago.
+ */
+export async function openLatestGuard(config: NodeConfig, keys: readonly OwnKey[], chainId: Hash): Promise<Guard> {
+  const paths = keys.map(({ path }) => signStateOf(config, path));
+  const used = keys.filter((_, index) => existsSync(paths[index]!) && paths.indexOf(paths[index]!) === index);
+  const [first = keys[0]!, ...others] = used;
+  let latest = await openGuardOf(config, first, chainId);
+  for (const key of others) {
+    const guard = await openGuardOf(config, key, chainId);
+    const isLater = guard.state.floor.sequence > latest.state.floor.sequence;
+    await (isLater ? latest : guard).close();
+    if (isLater) latest = guard;
+  }
+  return latest;
+}
+
+interface Place {
+  readonly self: ReplicaId;
+  readonly key: OwnKey;
+}
+
+/** Returns this replica's number and key in an epoch, or why it has none. */
+export function placeIn(
+  { epoch, members }: EpochDocument,
+  config: NodeConfig,
+  keys: readonly OwnKey[],
+): Place | { readonly refused: KeyError } {
+  const { member: name, key: path } = config;
+  const member = members.find((each) => each.name === name);
+  if (member === undefined) return { refused: new KeyError('not-a-member', { member: name, epoch }) };
+  const key = keys.find(({ secret }) => equalBytes(secret.publicKey, member.publicKey));
+  if (key === undefined) return { refused: new KeyError('key-not-member', { path, member: name, epoch }) };
+  return { self: member.id, key };
+}
+
+/** [AUTH-6] Returns the key with which this node reads from others: its member's key in this epoch, or else its newest key. */
+export function readingKey(keys: readonly OwnKey[], { members }: EpochDocument): SecretKey {
+  const own = keys.find(({ secret }) => members.some(({ publicKey }) => equalBytes(publicKey, secret.publicKey)));
+  return (own ?? keys.at(-1)!).secret; // never empty
+}
+
+/** Returns the open guard for this key, or opens it. Closes none. */
+export async function guardOf(
+  open: readonly (Guard | null)[],
+  key: OwnKey,
+  config: NodeConfig,
+  { chainId }: EpochDocument,
+): Promise<Guard> {
+  const found = open.find((guard) => guard !== null && equalBytes(guard.publicKey, key.secret.publicKey));
+  return found ?? openGuardOf(config, key, chainId);
+}
+
+/**
+ * [EPO-23] Opens the guard of the next key early; null if there is none. Otherwise all members would wait for this disk at the switch.
+ * [KEY-8] Also, a guard that cannot be opened would stop this replica at the switch.
+ */
+export async function openSpare(
+  guard: Guard,
+  config: NodeConfig,
+  [key, next]: readonly OwnKey[],
+  chainId: Hash,
+): Promise<Guard | null> {
+  if (next === undefined || key === undefined || !equalBytes(guard.publicKey, key.secret.publicKey)) return null;
+  if (signStateOf(config, key.path) === signStateOf(config, next.path))
+    throw new KeyError('key-without-sign-state', { path: next.path });
+  return openGuardOf(config, next, chainId);
+}

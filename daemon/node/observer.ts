@@ -1,0 +1,428 @@
+// Runs a node that is not a member, or whose epoch has ended without it. The node follows members or other observers, verifies their blocks
+// as a client does, and stores and serves them. If an epoch change makes the node a member, it starts from that log.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Client, ClientError, connect, type ReplicaAddress } from '../../client/index.ts';
+import { fetchCheckpoint } from '../../client/net/checkpoint.ts';
+import { learnEpochs } from '../../client/net/epochs.ts';
+import { openWebSocket } from '../../client/net/socket.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { clientSigner } from '../../keys/client-key.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import type { Epoch } from '../../protocol/base/types.ts';
+import type { Block } from '../../protocol/chain/block.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { LogRecord } from '../../protocol/chain/log-records.ts';
+import { Observer } from '../../protocol/engine/observer.ts';
+import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { bulkBytesMin } from '../../storage/bulk.ts';
+import { expectedKey, type NodeConfig } from '../config.ts';
+import type { Logger } from '../ports.ts';
+import { SpentBytes } from '../transport/minor-gc.ts';
+import { Backfill, type BackfillParts } from './backfill.ts';
+import { DiskWatch } from './disk.ts';
+import { keepEpochs, writeEpochs } from './epoch-files.ts';
+import { forkedHistory, unknownHistory, unknownRules } from './history-error.ts';
+import { hasGuard, type OwnKey, readingKey } from './node-keys.ts';
+import { monotonicNow, ObserverPort } from './observer-port.ts';
+import { openNodeLog } from './own-log.ts';
+import { type NodeContext, openContext, openServices } from './services.ts';
+
+/** The interval between progress messages. */
+const progressMs = 2_000;
+/** Records that wait for a disk that does not keep up. */
+const HELD_RECORDS_MAX = 1_024;
+/** Payload bytes of the blocks among them. */
+const HELD_BYTES_MAX = 16 << 20;
+/** The size of a write while the observer is far behind. Small writes are slow, because each step waits for a busy thread. */
+const BULK_BYTES = 4 * bulkBytesMin;
+const BULK_RECORDS = HELD_RECORDS_MAX / 2;
+/** The pause before a retry, if no node is reachable or none has usable data. */
+const pauseMs = 1_000;
+/** The timeout for each step of a query for epochs. */
+const learnMsMax = 3_000;
+/** The interval for comparing epochs again. Nodes with a different history may have been unreachable before. */
+const compareEveryMs = 60_000;
+/** The timeout for each step of a checkpoint download. */
+const answerMsMax = 10_000;
+
+export interface ObserveOptions {
+  readonly config: NodeConfig;
+  readonly keys: readonly OwnKey[];
+  /** When to stop. `member`: once this node is a member. `latest`: in the last known epoch. An epoch: like `latest`, but not before that epoch. */
+  readonly until: 'member' | 'latest' | Epoch;
+  readonly logger: Logger;
+  /** Stops the observer early. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * [EPO-17] [EPO-19] Resolves to true when `until` is reached, and to false if aborted. [EPO-32] Also false if a member is catching up, and
+ * no reachable node has the next blocks.
+ */
+export async function observe(options: ObserveOptions): Promise<boolean> {
+  const { config, keys, until, logger, signal } = options;
+  const context = await openContext(config, logger);
+  const { genesis, resources } = context;
+  const { sha256 } = native;
+  try {
+    // Use the next key, if there is one.
+    const key = keys.at(-1)!; // never empty
+    if (until === 'member' && !(await hasGuard(config, key, genesis.chainId)))
+      logger.warn({ key: key.path }, 'this key has no sign-state: it can observe, but never be the key of a member');
+    const { log, recovered } = await openNodeLog(context, null);
+    const observer = new Observer({ sha256, genesis }, recovered);
+    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: observer.document, logger });
+    const publicKeys = keys.map(({ secret }) => toHex(secret.publicKey));
+    const isMember = ({ members }: EpochDocument) =>
+      members.some((member) => member.name === config.member && publicKeys.includes(toHex(member.publicKey)));
+    const isThere = () =>
+      observer.document.epoch >= Math.max(epochs.last.epoch, typeof until === 'number' ? until : 0) &&
+      (until !== 'member' || isMember(observer.document));
+    if (isThere()) return true;
+    const port = new ObserverPort({ observer, genesis, log, now: monotonicNow });
+    await serveReaders(context, port, epochs, keys, key.secret);
+    const following: Following = {
+      observer,
+      port,
+      write: (records) => {
+        log.retainAtLeast(observer.document.parameters.retainBlocksMin);
+        return log.write(records);
+      },
+      learnt: () => writeEpochs(config.epochsFile, epochs, genesis),
+      isThere,
+      givesUp: until !== 'member',
+      config,
+      genesis,
+      epochs,
+      keys,
+      logger,
+      signal,
+    };
+    while (!signal.aborted && !isThere()) {
+      const { height } = observer;
+      const isIdle = await follow(following);
+      if (isIdle && observer.height === height) return false;
+    }
+    return !signal.aborted;
+  } finally {
+    await resources.close();
+  }
+}
+
+/** [EPO-21] Opens the same APIs as a member has, for reading only. */
+async function serveReaders(
+  context: NodeContext,
+  port: ObserverPort,
+  epochs: EpochChain,
+  keys: readonly OwnKey[],
+  secret: SecretKey,
+): Promise<void> {
+  const { config, metrics, logger, resources } = context;
+  const { chainId } = context.genesis;
+  const disk = resources.use(await DiskWatch.open({ config, log: port.log, recorder: null, meter: metrics, logger }));
+  // An observer signs no vote, so this key needs no guard here (GRD-11 still holds).
+  const { signStatement } = clientSigner(secret, chainId);
+  const services = await openServices(context, {
+    replica: port,
+    epochs,
+    disk,
+    readingKey: () => readingKey(keys, epochs.last),
+    gateway: { publicKey: () => secret.publicKey, signStatement },
+    transport: {
+      self: null,
+      credentials: {
+        crypto: native,
+        chainId,
+        epoch: () => port.explain().epoch,
+        members: () => port.genesis.members,
+        key: secret.publicKey,
+        signStatement,
+      },
+      peers: new Map(),
+      events: { frame: () => {}, connected: () => {}, disconnected: () => {} },
+      overloaded: () => false,
+    },
+    http: { signer: null },
+  });
+  resources.defer(() => services.drain());
+  resources.use(startBackfill({ ...context, log: port.log, epochs, keys, disk }));
+  const { height, epoch } = port.explain();
+  logger.info({ listen: services.addresses.listen, epoch, height }, 'observing');
+}
+
+interface Following {
+  readonly observer: Observer;
+  readonly port: ObserverPort;
+  readonly write: (records: readonly LogRecord[]) => Promise<unknown>;
+  /** Called when more epochs are known. */
+  readonly learnt: () => Promise<void>;
+  /** True if the goal is reached. */
+  readonly isThere: () => boolean;
+  /** [EPO-32] If true, stop following when no blocks arrive. */
+  readonly givesUp: boolean;
+  readonly config: NodeConfig;
+  readonly genesis: Genesis;
+  readonly epochs: EpochChain;
+  readonly keys: readonly OwnKey[];
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+/** [EPO-25] Returns the addresses of the last known epoch's members, and of former members that the config lists. */
+export function addressesOf(
+  { peers, member: own }: Pick<NodeConfig, 'peers' | 'member'>,
+  epochs: EpochChain,
+): ReplicaAddress[] {
+  const { documents, last } = epochs;
+  const names = new Set(documents.flatMap(({ members }) => members.map(({ name }) => name)));
+  return [...names].flatMap((name) => {
+    const member = last.members.find((each) => each.name === name);
+    const url = addressOf(member?.address, givenByConfig(epochs, name, peers.get(name)));
+    return url === undefined || name === own ? [] : [{ name, url }];
+  });
+}
+
+/** [LOG-18] Fills the gaps of a member's or an observer's log, from the members and the sources. */
+export function startBackfill(
+  parts: NodeContext & Pick<BackfillParts, 'log' | 'epochs' | 'disk'> & { readonly keys: readonly OwnKey[] },
+): Backfill {
+  const { config, epochs, keys } = parts;
+  const members = () =>
+    addressesOf(config, epochs).map(({ name, url }) => {
+      const member = epochs.last.members.find((each) => each.name === name);
+      return { name, url, publicKey: member && toHex(member.publicKey) };
+    });
+  const nodes = () => [...members(), ...config.sources];
+  return new Backfill({ ...parts, nodes, key: () => readingKey(keys, epochs.last) });
+}
+
+/**
+ * Connects to the members and the sources. If fewer than f+1 members answer at the configured addresses, tries the epoch's addresses, and
+ * then only the sources.
+ */
+async function reach({ keys, config, genesis, epochs, logger }: Following): Promise<Client | null> {
+  const { sources } = config;
+  const given = addressesOf(config, epochs);
+  const named = addressesOf({ peers: new Map(), member: config.member }, epochs);
+  const choices = [given];
+  if (!named.every(({ url }) => given.some((each) => each.url === url))) choices.push(named);
+  if (sources.length > 0) choices.push([]);
+  for (const replicas of choices) {
+    if (replicas.length + sources.length === 0) continue;
+    try {
+      return await connect({ genesis, epochs, replicas, sources, key: readingKey(keys, epochs.last) });
+    } catch (error) {
+      logger.warn({ error: String(error) }, 'too few members can be reached');
+    }
+  }
+  return null;
+}
+
+const warnOfFork = (logger: Logger, source: string): void =>
+  logger.error(
+    { source, code: 'epoch-fork' },
+    'two ends of one epoch are signed: more than f of its members are faulty',
+  );
+
+/**
+ * [EPO-30] Asks all nodes for their epochs before trusting any block, because the keys of an ended epoch can sign any history of it. Throws
+ * if nodes report different ends and this node cannot choose. That is so if it has stored nothing yet, or [EPO-31] if at least as many
+ * configured nodes disagree as agree.
+ */
+async function learnAll({ observer, learnt, config, genesis, epochs, logger }: Following): Promise<void> {
+  const asked = new Set<string>();
+  const before = epochs.last.epoch;
+  const sources = config.sources.map(({ url }) => url);
+  const named = new Set([...config.peers.values(), ...sources]);
+  let [same, other] = [0, 0];
+  for (;;) {
+    const known = [...addressesOf(config, epochs).map(({ url }) => url), ...sources];
+    const urls = [...new Set(known)].filter((url) => !asked.has(url));
+    if (urls.length === 0) break;
+    const ask = async (url: string) => {
+      asked.add(url);
+      const talk = { url, chainId: genesis.chainId, epochs, crypto: native, openSocket: openWebSocket };
+      const { code, fork } = await learnEpochs({ ...talk, timeoutMs: learnMsMax });
+      if (fork !== null) warnOfFork(logger, url);
+      if (named.has(url) && fork !== null) other += 1;
+      if (named.has(url) && code === null) same += 1;
+      return fork;
+    };
+    const forks = await Promise.all(urls.map(ask));
+    if (forks.some((fork) => fork !== null) && observer.height === 0 && before === 0)
+      throw unknownHistory(config.epochsFile);
+  }
+  if (epochs.beyond !== null) throw unknownRules(epochs.beyond);
+  if (other > 0 && other >= same) throw unknownHistory(config.epochsFile);
+  if (epochs.last.epoch > before) await learnt();
+}
+
+/** [DNS-1] Returns null at once if the observer is stopped, because dead nodes use up every timeout. A client that comes later is closed. */
+function reachUnlessStopped(following: Following): Promise<Client | null> {
+  const { signal } = following;
+  return new Promise((resolve, reject) => {
+    const stop = () => resolve(null);
+    signal.addEventListener('abort', stop);
+    learnAll(following)
+      .then(() => (signal.aborted ? null : reach(following)))
+      .then((client) => (signal.aborted ? client?.close() : resolve(client)))
+      .catch(reject)
+      .finally(() => signal.removeEventListener('abort', stop));
+  });
+}
+
+/**
+ * Follows the chain across epochs; the client finds new members by itself. Returns true if the caller may give up, because no node is
+ * reachable or nothing arrived for a minute.
+ */
+async function follow(following: Following): Promise<boolean> {
+  const { observer, port, write, learnt, isThere, givesUp, config, epochs, logger, signal } = following;
+  const client = await reachUnlessStopped(following);
+  if (client === null) {
+    await later(pauseMs, signal);
+    return givesUp;
+  }
+  client.on('suspected', ({ replica, code }) => {
+    if (code === 'epoch-fork') warnOfFork(logger, replica);
+  });
+  const end = () => void client.close();
+  signal.addEventListener('abort', end);
+  let doubt: unknown = null;
+  let reached = -1;
+  let isIdle = false;
+  const comparing = setInterval(() => {
+    isIdle = givesUp && observer.height === reached;
+    reached = observer.height;
+    if (isIdle) return end();
+    learnAll(following).catch((error: unknown) => {
+      doubt = error;
+      end();
+    });
+  }, compareEveryMs);
+  const held: LogRecord[] = [];
+  /** Payload bytes of the blocks that are held or being written. */
+  let bytes = 0;
+  const spent = new SpentBytes();
+  let writing: Promise<unknown> | null = null;
+  const start = () => {
+    port.writes(true);
+    const taken = bytes;
+    writing = write(held.splice(0)).finally(() => {
+      bytes -= taken;
+      writing = null;
+      port.writes(false);
+      pump();
+    });
+  };
+  // Blocks that arrive during a write share the next write. When far behind, wait until the blocks are worth their own files.
+  const pump = () => {
+    if (writing !== null || held.length === 0) return;
+    const isBehind = client.head().height > observer.height + observer.document.parameters.window;
+    if (!isBehind || bytes >= BULK_BYTES || held.length > BULK_RECORDS) start();
+  };
+  const flush = async () => {
+    for (;;) {
+      if (writing === null && held.length > 0) start();
+      if (writing === null) return;
+      await writing;
+    }
+  };
+  const isFull = () => held.length > HELD_RECORDS_MAX || bytes > HELD_BYTES_MAX;
+  let saidAt = performance.now();
+  /** Set when the goal is reached. */
+  let leaving: NodeJS.Timeout | null = null;
+  try {
+    // The listener misses a stop that came while the client was connecting.
+    if (signal.aborted) return false;
+    port.saw(client.head().height);
+    const least = observer.document.parameters.retainBlocksMin;
+    const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
+    // Skip blocks that would be pruned at once, unless an application needs them.
+    if (config.app === undefined && client.head().height - observer.height > retain)
+      await takeCheckpoint(following, client);
+    for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({
+      from: observer.height + 1,
+      after: observer.head,
+    })) {
+      if (bundles === null) throw new Error('a stream of whole blocks has bodies');
+      const block: Block = { header, headerBytes, hash, bundles };
+      const { epoch } = observer.document;
+      held.push(...observer.take(block, certificate, epochs.recoveredAt(epoch, { height: header.height, hash })));
+      bytes += header.payloadBytes;
+      // The frame arrived in chunks, which are garbage now.
+      spent.add(header.payloadBytes);
+      port.saw(client.head().height);
+      port.took({ block, certificate });
+      pump();
+      // Blocks stay in memory until they are written. Wait only until there is room, so that disk and processor work in parallel.
+      while (writing !== null && isFull()) await writing;
+      if (performance.now() - saidAt > progressMs) {
+        saidAt = performance.now();
+        logger.info({ height: observer.height, known: client.head().height }, 'following');
+      }
+      if (observer.document.epoch === epoch) {
+        if (leaving !== null) break;
+        continue;
+      }
+      logger.info({ epoch: observer.document.epoch, height: observer.height }, 'the epoch has ended');
+      await flush();
+      await learnt();
+      // [EPO-24] The other members begin the epoch before they connect to newcomers. If they cannot begin without this node, join after a
+      // timeout.
+      clearTimeout(leaving ?? undefined);
+      leaving = isThere() ? setTimeout(end, observer.document.parameters.viewTimeoutMs) : null;
+    }
+    await flush();
+  } catch (error) {
+    await flush();
+    if (doubt !== null) throw doubt;
+    if (signal.aborted || isThere() || isIdle) return isIdle;
+    if (!(error instanceof ClientError)) throw error;
+    if (error.code === 'history-fork') throw forkedHistory(observer.head.epoch ?? 0, observer.height);
+    logger.warn({ height: observer.height, code: error.code, error: error.message }, 'cannot follow from here');
+    if (error.code !== 'pruned' || !(await takeCheckpoint(following, client))) await later(pauseMs, signal);
+  } finally {
+    clearInterval(comparing);
+    clearTimeout(leaving ?? undefined);
+    signal.removeEventListener('abort', end);
+    await client.close();
+  }
+  return isIdle;
+}
+
+/** [EPO-20] Installs a checkpoint above the head, from any node. False if no node has one. */
+async function takeCheckpoint(following: Following, client: Client): Promise<boolean> {
+  const { observer, port, write, learnt, config, genesis, epochs, keys, logger } = following;
+  const signer = clientSigner(readingKey(keys, epochs.last), genesis.chainId);
+  for (const { name, url } of client.status()) {
+    const state = await fetchCheckpoint({
+      url,
+      above: observer.height,
+      chainId: genesis.chainId,
+      epochs,
+      crypto: native,
+      signer,
+      expected: expectedKey({ name, url }, config, epochs.last),
+      openSocket: openWebSocket,
+      timeoutMs: answerMsMax,
+    });
+    if ('refused' in state) {
+      logger.debug({ name, code: state.refused }, 'no checkpoint from this node');
+      continue;
+    }
+    // Store the earlier epoch proofs first, because this log will not have their blocks.
+    await learnt();
+    const { height, epoch } = state.certificate;
+    await write(observer.install(state));
+    port.installed(height);
+    logger.info({ name, height, epoch }, 'a certified checkpoint was taken');
+    return true;
+  }
+  return false;
+}
+
+const later = (ms: number, signal: AbortSignal): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {});

@@ -1,0 +1,93 @@
+// Opens the log that a node starts from. If a recovery has ended its epoch (docs/adr/0013-recovery.md), this file moves the log to the next
+// epoch, without a core.
+
+import { native } from '../../crypto/native.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { LogPosition, RecoveredLog } from '../../protocol/chain/log-records.ts';
+import { epochOf } from '../../protocol/engine/begin-epoch.ts';
+import { Observer } from '../../protocol/engine/observer.ts';
+import { knowsRules } from '../../protocol/epoch/rules.ts';
+import { decodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
+import { isRefusal } from '../../protocol/wire/codec.ts';
+import type { KeyValueStore } from '../../storage/kv.ts';
+import { type LogStore, openLogStore } from '../../storage/log-store.ts';
+import { openStore } from '../../storage/open.ts';
+import type { NodeConfig } from '../config.ts';
+import type { Logger } from '../ports.ts';
+import { blocksUpTo } from './accepted-chain.ts';
+import { readEpochs } from './epoch-files.ts';
+import { forkedHistory, unknownRules } from './history-error.ts';
+import type { NodeContext } from './services.ts';
+
+/** The log keeps this many bytes of decided blocks in memory, for nodes that are slightly behind. */
+const RECENT_BYTES_MAX = 16 << 20;
+
+export interface OwnLogOptions {
+  readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks' | 'app'>;
+  readonly genesis: Genesis;
+  /** The position that the log must have reached. Null or sequence 0 allows any. */
+  readonly floor: LogPosition | null;
+  readonly logger: Logger;
+}
+
+export interface OwnLog {
+  readonly log: LogStore;
+  readonly recovered: RecoveredLog;
+}
+
+/** Opens the log in the node's data directory. The node's resources close it. */
+export async function openNodeLog(context: NodeContext, floor: LogPosition | null): Promise<OwnLog> {
+  const kv = context.resources.use(await openStore(context.config.logDir));
+  const own = await openOwnLog(kv, { ...context, floor });
+  context.resources.use(own.log);
+  return own;
+}
+
+/** @throws StorageError; HistoryError history-fork if a recovery has left out a block that is decided here */
+export async function openOwnLog(
+  kv: KeyValueStore,
+  { config, genesis, floor, logger }: OwnLogOptions,
+): Promise<OwnLog> {
+  const opened = await openLogStore(kv, {
+    sha256: native.sha256,
+    chainId: genesis.chainId,
+    floor: floor?.sequence === 0 ? null : floor,
+    retainBlocks: config.retainBlocks,
+    // [APP-2] The application's height is not known yet.
+    ...(config.app === undefined ? {} : { retainFrom: 0 }),
+    recentBytesMax: RECENT_BYTES_MAX,
+  });
+  return recoverEpoch(opened, { config, genesis, logger });
+}
+
+/**
+ * [REC-24] If an accepted recovery has ended this log's epoch, decides the blocks up to the end and writes the next epoch's state. If a
+ * block is missing, the log stays unchanged, and the node fetches the blocks from others (EPO-19). A crash is harmless, because the next
+ * start repeats this.
+ */
+async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLogOptions, 'floor'>): Promise<OwnLog> {
+  const { log, recovered } = own;
+  const { sha256 } = native;
+  const document = epochOf(sha256, genesis, recovered);
+  if (!knowsRules(document)) throw unknownRules(document);
+  log.retainAtLeast(document.parameters.retainBlocksMin);
+  const { epoch } = document;
+  const epochs = await readEpochs(config.epochsFile, genesis, logger);
+  const end = epochs?.endOf(epoch);
+  if (epochs === null || end?.recovery === undefined) return own;
+  const observer = new Observer({ sha256, genesis }, recovered);
+  const { height, hash } = observer;
+  if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);
+  const blocks = blocksUpTo(end, own, genesis);
+  const link = decodeEpochProof(epochs.links[epoch]!); // `end` came from this proof
+  if (blocks === null || isRefusal(link)) return own;
+  for (const block of blocks) {
+    const next = epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash });
+    await log.write(observer.take(block, next === null ? null : link.certificate, next));
+  }
+  const next = epochs.recoveredAt(epoch, { height, hash });
+  if (next !== null) await log.write(observer.recover(next));
+  log.retainAtLeast(observer.document.parameters.retainBlocksMin);
+  logger.warn({ epoch: observer.document.epoch, height: end.height }, 'a recovery has ended the epoch of this log');
+  return { log, recovered: await log.recover() };
+}

@@ -1,0 +1,181 @@
+// The parts that members and observers both have: metrics, the disk watch, the client API, the listening socket and the HTTP API.
+// Attach a part that every node needs in `openServices`, and give it to `resources` for closing.
+
+import { mkdir } from 'node:fs/promises';
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import type { Duplicate } from '../../inspect/why/duplicates.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import type { Epoch } from '../../protocol/base/types.ts';
+import { agreedOf } from '../../protocol/epoch/document.ts';
+import { rulesOf, rulesPayload } from '../../protocol/epoch/rules.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { Access } from '../access/access.ts';
+import { AppService } from '../app/app-service.ts';
+import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
+import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
+import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
+import type { RulesStatus } from '../http/status.ts';
+import type { Logger, ReplicaPort } from '../ports.ts';
+import { Metrics } from '../telemetry/metrics.ts';
+import { Reporter } from '../telemetry/reporter.ts';
+import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
+import { formats, version } from '../version.ts';
+import type { DiskWatch } from './disk.ts';
+import { Resources } from './resources.ts';
+import { socketLimits } from './sockets.ts';
+
+/** The things that a node has before it opens its log. */
+export interface NodeContext extends LoadedGenesis {
+  readonly config: NodeConfig;
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+  readonly resources: Resources;
+}
+
+/** Reads the genesis document and creates the data directory. The caller must close `resources`. */
+export async function openContext(config: NodeConfig, logger: Logger): Promise<NodeContext> {
+  const loaded = loadGenesis(native, config.genesis);
+  if ('refused' in loaded) throw new Error(`${loaded.file}: ${loaded.field}: ${loaded.problem}`);
+  await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
+  const resources = new Resources();
+  return { ...loaded, config, logger, resources, metrics: resources.use(new Metrics()) };
+}
+
+/** The parts that a member or an observer brings. */
+export interface Role {
+  readonly replica: ReplicaPort;
+  readonly epochs: EpochChain;
+  readonly disk: DiskWatch;
+  readonly readingKey: () => SecretKey;
+  readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
+  readonly transport: TransportEpoch & Pick<TransportConfig, 'events' | 'overloaded'>;
+  readonly http: Pick<HttpApiOptions, 'signer' | 'evidence'>;
+}
+
+export interface Services {
+  readonly gateway: Gateway;
+  readonly transport: Transport;
+  readonly addresses: { readonly listen: string; readonly http: string | null };
+  /** Refuses new requests, waits for `finish`, and then disconnects the clients. The ports stay open until `resources` closes. */
+  drain(finish?: () => Promise<void>): Promise<void>;
+}
+
+export async function openServices(context: NodeContext, role: Role): Promise<Services> {
+  const { config, logger, metrics, resources } = context;
+  const { replica, epochs, disk } = role;
+  if (replica.document.issuers === undefined)
+    logger.info({}, 'the chain is open: anybody who reaches a replica may write; `synod param issuers` closes it');
+  metrics.watch(replica, config.member);
+  metrics.gauge('synod_build_info', 1, {
+    version: version(),
+    wire_min: String(formats.wireMin),
+    wire_max: String(formats.wireMax),
+    log: String(formats.log),
+    rules: String(formats.rules),
+  });
+  replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
+  const limits = socketLimits(config, replica.genesis.members.length, logger);
+  const app =
+    config.app === undefined
+      ? undefined
+      : resources.use(
+          new AppService({
+            ...role.gateway,
+            readingKey: role.readingKey,
+            module: config.app,
+            config,
+            replica,
+            epochs,
+            meter: metrics,
+            logger,
+          }),
+        );
+  const access = new Access(config, replica, epochs);
+  const duplicates = (): Duplicate[] => transport.duplicates();
+  const reporter = resources.use(
+    new Reporter({ replica, epochs, disk, app, duplicates, name: config.member, version: version() }),
+  );
+  const gateway = resources.use(
+    new Gateway({
+      ...role.gateway,
+      app,
+      replica,
+      meter: metrics,
+      epochs,
+      report: () => reporter.encoded(),
+      mayRead: (reader) => access.mayRead(reader),
+      named: new Set(Object.values(config.clients)),
+      limits: limits.gateway,
+    }),
+  );
+  const transport = resources.use(
+    await Transport.open({
+      ...role.transport,
+      listen: config.listen,
+      onClient: (socket) => gateway.accept(socket),
+      budget: gateway.budget,
+      options: limits.transport,
+      meter: metrics,
+      log: logger,
+    }),
+  );
+  const observer = role.transport.self === null ? { observer: config.member } : {};
+  const http =
+    config.http &&
+    resources.use(
+      await HttpApi.listen({
+        ...role.http,
+        access,
+        app,
+        listen: config.http,
+        feed: reporter,
+        duplicates,
+        limits: limits.http,
+        replica,
+        gateway,
+        meter: metrics,
+        metrics,
+        genesisDocument: context.document,
+        epochs,
+        node: {
+          version: version(),
+          startedAt: Date.now(),
+          ...observer,
+          rules: rulesStatus(role),
+          mismatches: () => transport.mismatches(),
+        },
+        onError: (error, route) => logger.error({ route, error: String(error) }, 'the HTTP API failed to answer'),
+      }),
+    );
+  return {
+    gateway,
+    transport,
+    addresses: {
+      listen: `ws://${config.listen.host}:${transport.port}`,
+      http: http === null ? null : `http://${config.http?.host}:${http.port}`,
+    },
+    async drain(finish) {
+      reporter.draining = true;
+      gateway.drain();
+      http?.drain();
+      await finish?.();
+      gateway.close();
+    },
+  };
+}
+
+/** [VER-6] Signs once in each epoch, for the last agreed one, so that requests for the status cost no signatures. */
+function rulesStatus({ gateway, epochs }: Role): (epoch: Epoch) => RulesStatus {
+  let last: { readonly epoch: Epoch; readonly statement: RulesStatus['statement'] } | undefined;
+  return (epoch) => {
+    const document = epochs.at(epoch);
+    if (last?.epoch !== epoch) {
+      const known = formats.rules;
+      const payload = rulesPayload(document === undefined ? epoch : agreedOf(document).epoch, known);
+      const signature = toHex(gateway.signStatement('hello', payload));
+      last = { epoch, statement: { publicKey: toHex(gateway.publicKey()), known, signature } };
+    }
+    return { active: document === undefined ? null : rulesOf(document), statement: last.statement };
+  };
+}

@@ -1,0 +1,311 @@
+// Stores evidence against other replicas, one witness file for each piece. Each new-view that this replica entered also gets a file, which
+// an audit needs if the chain forked across a view change. No vote waits for these writes. A disk error is only logged here, because the
+// log's own writes will stop the replica.
+
+import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import {
+  decodeWitness,
+  encodeProvenWitness,
+  encodeWitness,
+  readWitness,
+  WITNESS_BYTES_MAX,
+} from '../../inspect/proofs/witness-file.ts';
+import type { Epoch, ReplicaId, View } from '../../protocol/base/types.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { LogRecord } from '../../protocol/chain/log-records.ts';
+import type { Evidence } from '../../protocol/core.ts';
+import { decodeHardState } from '../../protocol/pbft/hard-state.ts';
+import { EpochChain } from '../../protocol/verify/epoch-chain.ts';
+import { type Conflict, encodeEvidence, evidenceOf, verifyEvidence } from '../../protocol/verify/verify.ts';
+import { encodeFrame } from '../../protocol/wire/codec.ts';
+import { writeWhole } from '../../storage/files.ts';
+import type { Logger, Meter } from '../ports.ts';
+
+/** [ACC-2] The oldest pieces are kept, because later offences prove nothing more. Of the new-views, the newest are kept. */
+export const EVIDENCE_LIMITS = {
+  piecesPerMemberMax: 16,
+  bytesPerMemberMax: 4 << 20,
+  newViewsMax: 64,
+  newViewBytesMax: 16 << 20,
+} as const;
+
+export interface KeptPiece {
+  /** Names the piece and its file: the first 16 bytes of its SHA-256, in hex. */
+  readonly id: string;
+  /** The culprit's number in the epoch of the conflict. */
+  readonly culprit: ReplicaId;
+  /** The culprit's name. In another epoch the number may belong to another member. */
+  readonly name: string;
+  /** The key that signed both statements. */
+  readonly publicKey: Bytes;
+  readonly conflict: Conflict;
+  /** The size of the file. */
+  readonly bytes: number;
+  /** When the piece was stored, in milliseconds since 1970. */
+  readonly keptAt: number;
+}
+
+export interface KeptNewView {
+  readonly id: string;
+  readonly epoch: Epoch;
+  readonly view: View;
+  readonly bytes: number;
+}
+
+/** The evidence that the HTTP API serves. */
+export interface EvidenceSource {
+  readonly pieces: readonly KeptPiece[];
+  readonly newViews: readonly KeptNewView[];
+  /** Returns the witness file with this id, or null. */
+  read(id: string): Promise<Bytes | null>;
+}
+
+export interface EvidenceOptions {
+  readonly directory: string;
+  /** With the members of the current epoch (genesisOf). */
+  readonly genesis: Genesis;
+  /** Needed to verify evidence from earlier epochs. */
+  readonly epochs?: EpochChain | undefined;
+  readonly crypto: Crypto;
+  readonly meter: Meter;
+  readonly logger: Logger;
+}
+
+/** Only completely written files have this suffix. */
+export const WITNESS_SUFFIX = '.witness';
+/** View numbers restart in each epoch. */
+const newViewId = (epoch: number, view: View): string => `new-view-${epoch === 0 ? '' : `${epoch}-`}${view}`;
+
+export class EvidenceBook implements EvidenceSource {
+  #options: EvidenceOptions;
+  readonly #pieces = new Map<string, KeptPiece>();
+  /** The offences that are already proven. One piece is kept for each member, offence and place. */
+  readonly #places = new Set<string>();
+  /** By id. */
+  readonly #newViews = new Map<string, KeptNewView>();
+  #writes: Promise<void> = Promise.resolve();
+
+  private constructor(options: EvidenceOptions) {
+    this.#options = options;
+  }
+
+  /** Loads the stored files. An invalid file is logged and left unchanged. @throws a system error if the directory is not accessible */
+  static async open(options: EvidenceOptions): Promise<EvidenceBook> {
+    const book = new EvidenceBook(options);
+    await mkdir(options.directory, { recursive: true, mode: 0o700 });
+    await book.#load();
+    return book;
+  }
+
+  /** Enters the next epoch. New evidence refers to its members. */
+  enter(genesis: Genesis): void {
+    this.#options = { ...this.#options, genesis };
+  }
+
+  get pieces(): readonly KeptPiece[] {
+    return [...this.#pieces.values()];
+  }
+
+  /** [WHY-9] Returns the members against whose current key evidence is stored. */
+  guiltyAmong(members: Genesis['members']): ReplicaId[] {
+    const keys = new Set(this.pieces.map(({ publicKey }) => toHex(publicKey)));
+    return keys.size === 0 ? [] : members.flatMap(({ id, publicKey }) => (keys.has(toHex(publicKey)) ? [id] : []));
+  }
+
+  get newViews(): readonly KeptNewView[] {
+    return [...this.#newViews.values()].sort((a, b) => a.epoch - b.epoch || a.view - b.view);
+  }
+
+  /** [ACC-2] Stores a pair of conflicting statements. If the offence is already proven or there is no room, only counts it. */
+  found({ culprit, first, second }: Evidence): void {
+    const { genesis, epochs, crypto, meter, logger } = this.#options;
+    const peer = genesis.members[culprit]?.name ?? String(culprit);
+    meter.count('synod_evidence_total', { peer });
+    const piece = encodeEvidence(evidenceOf(genesis, first, second));
+    const proven = verifyEvidence(piece, { genesis, crypto, epochs });
+    if ('refused' in proven) {
+      // This is our own bug, but no reason to stop a working replica.
+      logger.error({ peer, code: proven.refused, field: proven.field }, 'invalid evidence was reported');
+      return;
+    }
+    const fields = { peer, ...proven.conflict };
+    if (this.#places.has(nameOf(culprit, proven.conflict))) return logger.debug(fields, 'the same evidence again');
+    const content = encodeWitness(genesis.chainId, [{ sort: 'evidence', bytes: piece }]);
+    const id = toHex(crypto.sha256(piece).subarray(0, 16));
+    const { publicKey } = proven.culprit;
+    const bytes = content.length;
+    const kept = { id, culprit, name: peer, publicKey, conflict: proven.conflict, bytes, keptAt: Date.now() };
+    if (!this.#hasRoom(kept)) return logger.warn(fields, 'more evidence against this replica than is kept');
+    logger.error({ ...fields, id }, `a replica ${offenceInWords(proven.conflict)}`);
+    this.#add(kept);
+    this.#write({ id, content, at: kept.keptAt, onFailure: () => this.#drop(kept) });
+  }
+
+  /** Stores each new-view with which this replica entered a view. Takes them from the log records. */
+  entered(records: readonly LogRecord[]): void {
+    const { genesis } = this.#options;
+    for (const record of records) {
+      const state = record.type === 'hard-state' ? decodeHardState(record.bytes) : undefined;
+      if (state?.mode !== 'active' || state.newView === null) continue;
+      const { epoch, view } = state;
+      const id = newViewId(epoch, view);
+      if (this.#newViews.has(id)) continue;
+      const { sender, payload, signature } = state.newView;
+      const frame = encodeFrame({ kind: 'new-view', payload, sender: genesis.members[sender]!.publicKey, signature });
+      const content = encodeWitness(genesis.chainId, [{ sort: 'frame', bytes: frame }]);
+      this.#newViews.set(id, { id, epoch, view, bytes: content.length });
+      this.#write({ id, content, at: Date.now(), onFailure: () => this.#newViews.delete(id) });
+      this.#dropOldNewViews();
+    }
+  }
+
+  async read(id: string): Promise<Bytes | null> {
+    const isKnown = this.#pieces.has(id) || this.newViews.some((kept) => kept.id === id);
+    if (!isKnown) return null;
+    await this.#writes;
+    const bytes = await readFile(this.#pathOf(id)).catch(() => null);
+    return bytes === null ? null : this.#proven(bytes);
+  }
+
+  /** [WIRE-37] Adds the epoch proofs, for a reader that has only the genesis document. On disk they are stored once, in the epochs file. */
+  #proven(bytes: Bytes): Bytes {
+    const { genesis, epochs, crypto } = this.#options;
+    const records = epochs === undefined ? [] : decodeWitness(bytes, genesis.chainId);
+    if (epochs === undefined || 'refused' in records) return bytes;
+    return encodeProvenWitness(genesis, records, { epochs, crypto });
+  }
+
+  /** Resolves when everything found until now is on disk. */
+  async settle(): Promise<void> {
+    await this.#writes;
+  }
+
+  // ---- bounds -----------------------------------------------------------------------------------------------------
+
+  #hasRoom({ name, bytes }: KeptPiece): boolean {
+    const { piecesPerMemberMax, bytesPerMemberMax } = EVIDENCE_LIMITS;
+    const theirs = this.pieces.filter((kept) => kept.name === name);
+    return (
+      theirs.length < piecesPerMemberMax && theirs.reduce((sum, kept) => sum + kept.bytes, bytes) <= bytesPerMemberMax
+    );
+  }
+
+  #add(kept: KeptPiece): void {
+    this.#pieces.set(kept.id, kept);
+    this.#places.add(nameOf(kept.culprit, kept.conflict));
+    this.#report(kept.name);
+  }
+
+  #drop(kept: KeptPiece): void {
+    this.#pieces.delete(kept.id);
+    this.#places.delete(nameOf(kept.culprit, kept.conflict));
+    this.#report(kept.name);
+  }
+
+  #report(peer: string): void {
+    const count = this.pieces.filter(({ name }) => name === peer).length;
+    this.#options.meter.gauge('synod_evidence_kept', count, { peer });
+  }
+
+  #dropOldNewViews(): void {
+    const { newViewsMax, newViewBytesMax } = EVIDENCE_LIMITS;
+    const kept = this.newViews;
+    let bytes = kept.reduce((sum, each) => sum + each.bytes, 0);
+    // The newest stays, however large.
+    for (const [index, oldest] of kept.slice(0, -1).entries()) {
+      if (kept.length - index <= newViewsMax && bytes <= newViewBytesMax) return;
+      bytes -= oldest.bytes;
+      this.#newViews.delete(oldest.id);
+      this.#writes = this.#writes.then(() => rm(this.#pathOf(oldest.id), { force: true })).catch(() => undefined);
+    }
+  }
+
+  // ---- files ------------------------------------------------------------------------------------------------------
+
+  #pathOf(id: string): string {
+    return join(this.#options.directory, `${id}${WITNESS_SUFFIX}`);
+  }
+
+  #write({ id, content, at, onFailure }: Write): void {
+    this.#writes = this.#writes
+      .then(() => writeWhole(this.#pathOf(id), content, new Date(at)))
+      .catch((error: unknown) => {
+        onFailure();
+        this.#options.logger.error({ id, error: String(error) }, 'evidence could not be written');
+      });
+  }
+
+  async #load(): Promise<void> {
+    const { directory, genesis, epochs, crypto, logger } = this.#options;
+    for (const { id, bytes, at } of await filesIn(directory)) {
+      const witness = readWitness(bytes, genesis, crypto, epochs);
+      const problem = 'refused' in witness ? witness : null;
+      if (problem !== null || 'refused' in witness) {
+        logger.warn({ id, code: problem?.refused, problem: problem?.problem }, 'this evidence file is invalid');
+        continue;
+      }
+      for (const { proven } of witness.pieces) {
+        const { culprit, conflict } = proven;
+        const { id: number, name, publicKey } = culprit;
+        this.#add({ id, culprit: number, name, publicKey, conflict, bytes: bytes.length, keptAt: at });
+      }
+      for (const { signed } of witness.statements) {
+        if (signed.message.kind !== 'new-view') continue;
+        const { epoch, view } = signed.message;
+        if (id === newViewId(epoch, view)) this.#newViews.set(id, { id, epoch, view, bytes: bytes.length });
+      }
+    }
+  }
+}
+
+const nameOf = (culprit: ReplicaId, { offence, epoch, view, height }: Conflict): string =>
+  `${culprit} ${offence} ${epoch} ${view ?? '-'} ${height ?? '-'}`;
+
+interface Write {
+  readonly id: string;
+  readonly content: Bytes;
+  /** The modification time to give the file, in milliseconds since 1970. */
+  readonly at: number;
+  readonly onFailure: () => void;
+}
+
+interface StoredFile {
+  readonly id: string;
+  readonly bytes: Bytes;
+  readonly at: number;
+}
+
+/** Returns the witness files of a directory, oldest first. Skips temporary files that a crash has left. */
+async function filesIn(directory: string): Promise<readonly StoredFile[]> {
+  const found: StoredFile[] = [];
+  for (const name of await readdir(directory)) {
+    if (!name.endsWith(WITNESS_SUFFIX)) continue;
+    const path = join(directory, name);
+    const { mtimeMs, size } = await stat(path);
+    if (size > WITNESS_BYTES_MAX) continue;
+    found.push({ id: name.slice(0, -WITNESS_SUFFIX.length), bytes: await readFile(path), at: Math.round(mtimeMs) });
+  }
+  return found.sort((a, b) => a.at - b.at || (a.id < b.id ? -1 : 1));
+}
+
+/** Returns all of a replica's evidence as one witness file, or null if there is none. The replica may be running. */
+export async function collectWitness(
+  directory: string,
+  genesis: Genesis,
+  epochs: EpochChain = new EpochChain({ genesis, crypto: native }),
+): Promise<Bytes | null> {
+  const files = await filesIn(directory).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return []; // never started, or by an older version
+    throw error;
+  });
+  const records = files.flatMap(({ bytes }) => {
+    const decoded = decodeWitness(bytes, genesis.chainId);
+    return 'refused' in decoded ? [] : decoded;
+  });
+  return records.length === 0 ? null : encodeProvenWitness(genesis, records, { epochs, crypto: native });
+}

@@ -1,0 +1,403 @@
+// The flight recorder writes the inputs of every core step to a ring of segments, so that `synod replay` can repeat the steps
+// (docs/adr/0007-flight-recorder.md). The loop never waits for it: it buffers in memory, writes in the background, and never syncs. A
+// failure is counted and logged, and recording continues in a new segment.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import {
+  END_BYTES_MAX,
+  type Ending,
+  encodeEnd,
+  encodeHead,
+  encodeState,
+  encodeStepRecord,
+  encodeThrew,
+  type Gap,
+  lengthOf,
+  SEGMENT_BYTES_MAX,
+  type SegmentHead,
+  STATE_BYTES_MAX,
+  STEPS_MAX,
+  stepRecordBytes,
+} from '../../inspect/replay/format.ts';
+import type { Hash, Millis, ReplicaId } from '../../protocol/base/types.ts';
+import type { Core, Input } from '../../protocol/core.ts';
+import { type EpochDocument, encodeEpoch } from '../../protocol/epoch/document.ts';
+import { type AnyReady, digestOf, encodeStep } from '../../protocol/recording/recording.ts';
+import type { Logger, Meter } from '../ports.ts';
+import type { SegmentFile, SegmentFolder } from './segment-files.ts';
+
+type RecordedCore = Pick<Core, 'snapshot'>;
+
+/** The loop calls these around each step of the core. They never throw or wait. */
+export interface StepRecorder {
+  before(core: RecordedCore, inputs: readonly Input[], now: Millis): void;
+  after(ready: AnyReady): void;
+  /** Records that the core threw, and ends the recording. This case is the main purpose of the recorder. */
+  threw(error: unknown): void;
+}
+
+/** [FLR-6] No secret key is here. A recording holds only the core's inputs, and a core has no secret key. */
+export interface RecorderOptions {
+  readonly folder: SegmentFolder;
+  /** The limit for all files together. */
+  readonly bytesMax: number;
+  readonly chainId: Hash;
+  readonly genesisDocument: Bytes;
+  /** The core's current epoch. */
+  readonly epoch: EpochDocument;
+  readonly self: ReplicaId;
+  readonly member: string;
+  /** The version of synod. */
+  readonly software: string;
+  /** When this process began, in milliseconds since 1970. */
+  readonly startedAt: number;
+  readonly sha256: (bytes: Bytes) => Bytes;
+  readonly meter: Meter;
+  readonly logger: Pick<Logger, 'info' | 'warn'>;
+  /** A monotonic clock, in milliseconds. */
+  readonly monotonic?: () => number;
+}
+
+export const RECORDER_LIMITS = {
+  /** A new segment replaces the oldest, so three quarters of the ring always remain. */
+  segments: 4,
+  /** The file limit, which allows for small segments that ended early. A ring of many GiB may have twice the files that fill it. */
+  filesMin: 64,
+  /** If more bytes wait for the disk, the segment ends early. Its initial state does not count. */
+  waitingBytesMax: 16 << 20,
+  /** A write starts when this many bytes wait, or after flushMs. */
+  flushBytes: 1 << 20,
+  flushMs: 100,
+  /** Snapshots take at most 1/pace of the time. At full load a small ring gets gaps, and does not slow the replica. */
+  pace: 50,
+  /** The pause between a failure and the next segment. */
+  pauseMs: 5_000,
+} as const;
+
+/** Bytes of one segment of a ring. */
+export const segmentBytesOf = (bytesMax: number): number =>
+  Math.min(SEGMENT_BYTES_MAX, Math.floor(bytesMax / RECORDER_LIMITS.segments));
+
+/** Files of one ring, at most. */
+export const filesMaxOf = (bytesMax: number): number =>
+  Math.max(RECORDER_LIMITS.filesMin, Math.ceil((2 * bytesMax) / segmentBytesOf(bytesMax)));
+
+interface OpenSegment {
+  bytes: number;
+  steps: number;
+  /** Bytes of its head and its state. */
+  readonly start: number;
+}
+
+/** Disk operations, which run in order. */
+type Work =
+  | { readonly type: 'begin'; readonly head: Omit<SegmentHead, 'number'>; readonly parts: readonly Bytes[] }
+  | { readonly type: 'append'; readonly parts: readonly Bytes[] };
+
+export class Recorder implements StepRecorder {
+  #options: RecorderOptions;
+  readonly #segmentBytesMax: number;
+  readonly #monotonic: () => number;
+  #segment: OpenSegment | null = null;
+  /** The inputs of the running step. Null if it is not recorded. */
+  #running: readonly Bytes[] | null = null;
+  #missed = 0;
+  #gap: Gap = 'start';
+  #resumeAt = Number.NEGATIVE_INFINITY;
+  #snapshotAt = Number.NEGATIVE_INFINITY;
+  #snapshotMs = 0;
+  /** True if a warning was logged since the last successful write. */
+  #complained = false;
+  #closed = false;
+
+  // ---- not yet written
+  #parts: Bytes[] = [];
+  #partBytes = 0;
+  #work: Work[] = [];
+  /** Bytes of `#parts`, `#work` and the current write. */
+  #waiting = 0;
+  #timer: NodeJS.Timeout | null = null;
+  #writing: Promise<void> | null = null;
+  #file: SegmentFile | null = null;
+
+  constructor(options: RecorderOptions) {
+    this.#options = options;
+    this.#segmentBytesMax = segmentBytesOf(options.bytesMax);
+    this.#monotonic = options.monotonic ?? (() => performance.now());
+  }
+
+  // ---- what the loop calls ----------------------------------------------------------------------------------------
+
+  /** [FLR-2] */
+  before(core: RecordedCore, inputs: readonly Input[], now: Millis): void {
+    this.#running = null;
+    if (this.#closed) return;
+    try {
+      if (this.#segment === null && this.#monotonic() < this.#resumeAt) return this.#miss();
+      const step = encodeStep({ now, inputs });
+      if (this.#hasPlaceFor(core, stepRecordBytes(step))) this.#running = step;
+      else this.#miss();
+    } catch (error) {
+      this.#failed(error);
+    }
+  }
+
+  after(ready: AnyReady): void {
+    const step = this.#running;
+    this.#running = null;
+    if (step === null || this.#segment === null) return;
+    try {
+      this.#append(encodeStepRecord(digestOf(ready), step));
+      this.#segment.steps += 1;
+    } catch (error) {
+      this.#failed(error);
+    }
+  }
+
+  threw(error: unknown): void {
+    const step = this.#running;
+    this.#running = null;
+    if (step === null || this.#segment === null) return;
+    this.#append(encodeThrew(error, step));
+    this.#segment = null;
+    this.#closed = true;
+    this.#flush();
+  }
+
+  /** Starts a new segment for this core. Writes it later, because peers wait for the core's first messages. */
+  enter(place: Pick<RecorderOptions, 'epoch' | 'self'>, core: RecordedCore): void {
+    if (this.#closed) return;
+    try {
+      if (this.#segment !== null) this.#end('stopped', null);
+      this.#options = { ...this.#options, ...place };
+      this.#snapshotAt = Number.NEGATIVE_INFINITY;
+      this.#resumeAt = Number.NEGATIVE_INFINITY;
+      if (this.#gap === 'none') this.#gap = 'start';
+      // Take the snapshot now, because peers wait for the first step.
+      this.#hasPlaceFor(core, 0);
+    } catch (error) {
+      this.#failed(error);
+    }
+  }
+
+  /** Ends the segment with a hash of the core's final state. Resolves when all writes have finished or failed. */
+  async close(core: RecordedCore): Promise<void> {
+    if (this.#segment !== null && !this.#closed) {
+      try {
+        this.#end('stopped', this.#snapshot(core));
+      } catch (error) {
+        this.#failed(error);
+      }
+    }
+    this.#closed = true;
+    this.#flush();
+    await this.#writing;
+    await this.#closeFile();
+  }
+
+  /** [DISK-3] Pauses recording for `ms` and closes the file, so that deleting the file frees its space. */
+  async rest(ms: number): Promise<void> {
+    if (this.#segment !== null) this.#end('disk-slow', null);
+    this.#pause('disk-slow', ms);
+    this.#flush();
+    await this.#writing;
+    if (this.#segment === null) await this.#closeFile();
+  }
+
+  /** Bytes that are not written yet. */
+  get waitingBytes(): number {
+    return this.#waiting;
+  }
+
+  // ---- segments ---------------------------------------------------------------------------------------------------
+
+  #miss(): void {
+    this.#missed += 1;
+    this.#options.meter.count('synod_recorder_missed_total', { why: this.#gap });
+  }
+
+  /** [FLR-4] True if a record of this size can be written. Starts the next segment if necessary. */
+  #hasPlaceFor(core: RecordedCore, bytes: number): boolean {
+    const segment = this.#segment;
+    if (segment !== null && this.#waiting + bytes > RECORDER_LIMITS.waitingBytesMax + segment.start) {
+      this.#end('disk-slow', null);
+      return this.#pause('disk-slow', RECORDER_LIMITS.pauseMs);
+    }
+    const hasRoom = segment !== null && segment.bytes + bytes + END_BYTES_MAX <= this.#segmentBytesMax;
+    if (hasRoom && segment.steps < STEPS_MAX) return true;
+    // Earlier writes are still pending.
+    if (segment === null && this.#waiting > RECORDER_LIMITS.waitingBytesMax / 2)
+      return this.#pause('disk-slow', RECORDER_LIMITS.pauseMs);
+    const readyAt = this.#snapshotAt + RECORDER_LIMITS.pace * this.#snapshotMs;
+    const wait = readyAt - this.#monotonic();
+    if (wait > 0) {
+      if (segment !== null) this.#end('paced', null);
+      return this.#pause('paced', wait);
+    }
+    const snapshot = this.#snapshot(core);
+    if (segment !== null) this.#end('full', snapshot);
+    return snapshot === null ? this.#tooLarge('state-too-large') : this.#begin(snapshot, bytes);
+  }
+
+  #tooLarge(why: 'state-too-large' | 'step-too-large'): false {
+    this.#complain({ segmentBytes: this.#segmentBytesMax }, why);
+    return this.#pause(why, RECORDER_LIMITS.pauseMs);
+  }
+
+  /** Returns null if the snapshot would fill more than half a segment, or take too long. */
+  #snapshot(core: RecordedCore): Bytes | null {
+    const began = this.#monotonic();
+    const snapshot = core.snapshot(Math.min(STATE_BYTES_MAX, this.#segmentBytesMax / 2));
+    this.#snapshotAt = this.#monotonic();
+    this.#snapshotMs = this.#snapshotAt - began;
+    this.#options.meter.observe('synod_recorder_snapshot_ms', this.#snapshotMs);
+    return snapshot;
+  }
+
+  #begin(snapshot: Bytes, bytes: number): boolean {
+    const { chainId, self, member, software, startedAt, genesisDocument: genesis, epoch: own } = this.#options;
+    const epoch = own.epoch === 0 ? null : encodeEpoch(own);
+    const head = { chainId, replica: self, member, software, startedAt, genesis, epoch };
+    const state = encodeState(snapshot);
+    const gap = { gap: this.#gap, missed: this.#missed };
+    // The number is not known until the folder is listed, so reserve room for the largest.
+    const start = encodeHead({ ...head, ...gap, number: Number.MAX_SAFE_INTEGER }).length + lengthOf(state);
+    if (start + bytes + END_BYTES_MAX > this.#segmentBytesMax) return this.#tooLarge('step-too-large');
+    this.#segment = { bytes: start, steps: 0, start };
+    this.#work.push({ type: 'begin', head: { ...head, ...gap }, parts: state });
+    this.#waiting += lengthOf(state);
+    this.#missed = 0;
+    this.#gap = 'none';
+    this.#flushSoon();
+    return true;
+  }
+
+  #end(why: Ending, snapshot: Bytes | null): void {
+    const { steps } = this.#segment!; // a segment is open
+    const state = snapshot === null ? null : this.#options.sha256(snapshot);
+    this.#append(encodeEnd({ why, steps, state }));
+    this.#hold();
+    this.#segment = null;
+  }
+
+  #pause(gap: Gap, ms: number): false {
+    this.#gap = gap;
+    this.#resumeAt = this.#monotonic() + ms;
+    return false;
+  }
+
+  /** [FLR-4] Counts the error and logs it once. Recording continues with the next segment. */
+  #failed(error: unknown): void {
+    const code = error instanceof Error && 'code' in error ? String(error.code) : 'internal';
+    this.#options.meter.count('synod_recorder_errors_total', { code });
+    this.#complain({ error: String(error) }, 'write-failed');
+    this.#segment = null;
+    this.#running = null;
+    this.#parts = [];
+    this.#work = [];
+    this.#partBytes = 0;
+    this.#waiting = 0;
+    this.#pause('write-failed', RECORDER_LIMITS.pauseMs);
+    this.#miss();
+  }
+
+  #complain(fields: object, why: Gap): void {
+    if (this.#complained) return;
+    this.#complained = true;
+    this.#options.logger.warn({ ...fields, why }, 'the flight recorder leaves out steps; the replica goes on');
+  }
+
+  // ---- writing ----------------------------------------------------------------------------------------------------
+
+  #append(parts: readonly Bytes[]): void {
+    const bytes = lengthOf(parts);
+    this.#parts.push(...parts);
+    this.#partBytes += bytes;
+    this.#waiting += bytes;
+    this.#segment!.bytes += bytes; // a segment is open
+    if (this.#partBytes >= RECORDER_LIMITS.flushBytes) this.#flush();
+    else this.#flushSoon();
+  }
+
+  #flushSoon(): void {
+    this.#timer ??= setTimeout(() => this.#flush(), RECORDER_LIMITS.flushMs).unref();
+  }
+
+  #flush(): void {
+    if (this.#timer !== null) clearTimeout(this.#timer);
+    this.#timer = null;
+    this.#hold();
+    if (this.#work.length > 0) this.#write();
+  }
+
+  /** Moves the appended parts to the work queue. */
+  #hold(): void {
+    if (this.#partBytes === 0) return;
+    this.#work.push({ type: 'append', parts: this.#parts });
+    this.#parts = [];
+    this.#partBytes = 0;
+  }
+
+  #write(): void {
+    this.#writing ??= this.#writeAll()
+      .catch((error: unknown) => {
+        this.#failed(error);
+        return this.#closeFile();
+      })
+      .finally(() => {
+        this.#writing = null;
+        if (this.#work.length > 0) this.#write();
+      });
+  }
+
+  async #writeAll(): Promise<void> {
+    for (let work = this.#work.shift(); work !== undefined; work = this.#work.shift()) {
+      const waited = lengthOf(work.parts);
+      const parts = work.type === 'begin' ? await this.#beginFile(work) : work.parts;
+      // The file is null if an earlier write of this segment failed.
+      if (work.type === 'append') await this.#file?.append(parts);
+      this.#options.meter.count('synod_recorder_bytes_total', {}, lengthOf(parts));
+      this.#waiting = Math.max(0, this.#waiting - waited);
+      this.#complained = false;
+    }
+  }
+
+  /** Returns what was written. */
+  async #beginFile({ head, parts: state }: Extract<Work, { readonly type: 'begin' }>): Promise<readonly Bytes[]> {
+    const { folder } = this.#options;
+    await this.#closeFile();
+    const number = await this.#makeRoom();
+    const parts = [encodeHead({ ...head, number }), ...state];
+    this.#file = await folder.create(number);
+    try {
+      await this.#file.append(parts);
+    } catch (error) {
+      // A segment without its state is useless.
+      await this.#closeFile();
+      await folder.remove(number).catch(() => undefined);
+      throw error;
+    }
+    return parts;
+  }
+
+  /** [FLR-4] Deletes the oldest segments until a full new one fits. Returns the new segment's number. */
+  async #makeRoom(): Promise<number> {
+    const { folder, bytesMax } = this.#options;
+    const segments = await folder.list();
+    let bytes = segments.reduce((sum, segment) => sum + segment.bytes, 0);
+    for (const [index, { number, bytes: freed }] of segments.entries()) {
+      const isFew = segments.length - index < filesMaxOf(bytesMax);
+      if (isFew && bytes + this.#segmentBytesMax <= bytesMax) break;
+      await folder.remove(number);
+      bytes -= freed;
+    }
+    return (segments.at(-1)?.number ?? 0) + 1;
+  }
+
+  async #closeFile(): Promise<void> {
+    const file = this.#file;
+    this.#file = null;
+    // The writes have already reported any error.
+    await file?.close().catch(() => undefined);
+  }
+}

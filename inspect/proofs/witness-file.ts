@@ -1,0 +1,167 @@
+// A witness file holds signed messages for `synod verify` and `synod audit`. It has a 16-byte tag, the chain id, and then records. A record
+// is a type byte, a 4-byte big-endian length, and an epoch proof, a piece of evidence or a frame (docs/wire.md, "Witness files"). A file is
+// small enough to be read whole.
+
+import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import type { Crypto } from '../../crypto/provider.ts';
+import { domainTag, LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
+import { asEpoch, type Epoch, type Hash } from '../../protocol/base/types.ts';
+import { type Genesis, type Parameters, storedParameters } from '../../protocol/chain/genesis.ts';
+import { signersOf } from '../../protocol/verify/epoch-chain.ts';
+import {
+  decodeEvidence,
+  EpochChain,
+  type ProvenEvidence,
+  type VerifyContext,
+  verifyEvidence,
+  verifyFrame,
+} from '../../protocol/verify/verify.ts';
+import { decodeFrame, decodeMessage, isRefusal } from '../../protocol/wire/codec.ts';
+import type { ReplicaMessage, Verified } from '../../protocol/wire/replica-messages.ts';
+import { LeadingProofs } from './file-proofs.ts';
+
+const tag = domainTag('synod-v1:witness');
+const PREFIX_BYTES = 16 + 32;
+const SIGNATURE_BYTES = 64;
+const HEAD_BYTES = 1 + 4;
+/** The size limit of one file. */
+export const WITNESS_BYTES_MAX = 256 << 20;
+
+/** Epoch proofs (`link`) come first in a file, because the other records depend on them. */
+const SORTS = { evidence: 1, frame: 2, link: 3 } as const;
+
+export interface WitnessRecord {
+  readonly sort: keyof typeof SORTS;
+  readonly bytes: Bytes;
+}
+
+/** The verified content of a file. Every piece is valid, and every statement is valid and signed by its sender. */
+export interface Witness {
+  readonly pieces: readonly { readonly bytes: Bytes; readonly proven: ProvenEvidence }[];
+  readonly statements: readonly { readonly frame: Bytes; readonly signed: Verified<ReplicaMessage> }[];
+}
+
+export interface WitnessProblem {
+  readonly refused: string;
+  readonly problem: string;
+}
+
+/** True if these bytes start with the tag of a witness file. */
+export const isWitnessFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
+
+export function encodeWitness(chainId: Hash, records: readonly WitnessRecord[]): Bytes {
+  const parts = records.flatMap(({ sort, bytes }) => [
+    new LayoutWriter(HEAD_BYTES).u8(SORTS[sort]).u32(bytes.length).done(),
+    bytes,
+  ]);
+  return concat(tag, chainId, ...parts);
+}
+
+/** [EVD-4] Returns the records of a file. Checks only the format and the chain id. */
+export function decodeWitness(bytes: Bytes, chainId: Hash): readonly WitnessRecord[] | WitnessProblem {
+  const malformed = (problem: string): WitnessProblem => ({ refused: 'witness-file-malformed', problem });
+  if (bytes.length < PREFIX_BYTES || !isWitnessFile(bytes)) return malformed('not a witness file');
+  if (!equalBytes(bytes.subarray(16, PREFIX_BYTES), chainId))
+    return { refused: 'chain-mismatch', problem: 'the file is of another chain than the genesis document' };
+  const records: WitnessRecord[] = [];
+  for (let at = PREFIX_BYTES; at < bytes.length; ) {
+    const left = bytes.length - at - HEAD_BYTES;
+    if (left < 0) return malformed(`it ends in the middle of record ${records.length + 1}`);
+    const head = new LayoutReader(bytes.subarray(at, at + HEAD_BYTES));
+    const number = head.u8();
+    const length = head.u32();
+    const sort = sortOf(number);
+    if (sort === undefined) return malformed(`record ${records.length + 1} has an unknown type`);
+    if (length > left) return malformed(`it ends in the middle of record ${records.length + 1}`);
+    // Millions of empty records would take far more memory than their file.
+    if (length < SIGNATURE_BYTES) return malformed(`record ${records.length + 1} is too short to hold a signature`);
+    at += HEAD_BYTES;
+    records.push({ sort, bytes: bytes.subarray(at, at + length) });
+    at += length;
+  }
+  return records.length === 0 ? malformed('nothing is in it') : records;
+}
+
+const sortOf = (number: number): WitnessRecord['sort'] | undefined =>
+  (['evidence', 'frame', 'link'] as const).find((sort) => SORTS[sort] === number);
+
+/** Returns the epoch of a piece or a statement. Null if the record has none or is malformed. */
+export function epochOfRecord(
+  { sort, bytes }: WitnessRecord,
+  parameters: Parameters,
+  { sha256 }: Crypto,
+): Epoch | null {
+  if (sort === 'link') return null;
+  if (sort === 'evidence') {
+    const piece = decodeEvidence(bytes);
+    return isRefusal(piece) ? null : piece.epoch;
+  }
+  const frame = decodeFrame(bytes);
+  if (isRefusal(frame)) return null;
+  const message = decodeMessage(frame, { sha256, parameters: storedParameters(parameters) });
+  return !isRefusal(message) && 'epoch' in message ? message.epoch : null;
+}
+
+/** [WIRE-37] Encodes the records together with the epoch proofs that they need, as far as those are known. */
+export function encodeProvenWitness(
+  { chainId, parameters }: Pick<Genesis, 'chainId' | 'parameters'>,
+  records: readonly WitnessRecord[],
+  { epochs, crypto }: { readonly epochs: EpochChain; readonly crypto: Crypto },
+): Bytes {
+  const others = records.filter(({ sort }) => sort !== 'link');
+  const last = Math.max(0, ...others.map((record) => epochOfRecord(record, parameters, crypto) ?? 0));
+  const links = epochs.links.slice(0, last).map((link): WitnessRecord => ({ sort: 'link', bytes: link }));
+  return encodeWitness(chainId, [...links, ...others]);
+}
+
+/**
+ * [EVD-4] Verifies every record. Returns the content, or the problem of the first invalid record.
+ * @param epochs the known epochs; those that the file proves are added
+ */
+export function readWitness(
+  bytes: Bytes,
+  genesis: Genesis,
+  crypto: Crypto,
+  epochs: EpochChain = new EpochChain({ genesis, crypto }),
+): Witness | WitnessProblem {
+  const records = decodeWitness(bytes, genesis.chainId);
+  if ('refused' in records) return records;
+  const pieces: Witness['pieces'][number][] = [];
+  const statements: Witness['statements'][number][] = [];
+  const links = new LeadingProofs(epochs);
+  for (const [index, record] of records.entries()) {
+    const refuse = ({ refused, field }: { readonly refused: string; readonly field: string }): WitnessProblem => ({
+      refused,
+      problem: `record ${index + 1}${field === '' ? '' : `: ${field}`}`,
+    });
+    if (record.sort === 'link') {
+      if (index > links.count)
+        return refuse({ refused: 'witness-file-malformed', field: 'an epoch proof after other records' });
+      const problem = links.take(record.bytes);
+      if (problem !== null) return refuse({ refused: problem.refused, field: problem.problem });
+      continue;
+    }
+    if (record.sort === 'evidence') {
+      const proven = verifyEvidence(record.bytes, { genesis, crypto, epochs });
+      if ('refused' in proven) return refuse(proven);
+      pieces.push({ bytes: record.bytes, proven });
+      continue;
+    }
+    const frame = decodeFrame(record.bytes);
+    if (isRefusal(frame)) return refuse(frame);
+    const signed = verifyFrame(frame, contextOf(record, { genesis, crypto, epochs }));
+    if (isRefusal(signed)) return refuse(signed);
+    statements.push({ frame: record.bytes, signed });
+  }
+  return { pieces, statements };
+}
+
+/** Returns the context of the statement's epoch. If that is unknown, returns the first epoch's, which refuses the statement. */
+function contextOf(
+  record: WitnessRecord,
+  { genesis, crypto, epochs }: { readonly genesis: Genesis; readonly crypto: Crypto; readonly epochs: EpochChain },
+): VerifyContext {
+  const epoch = epochOfRecord(record, genesis.parameters, crypto);
+  const document = (epoch === null ? epochs.last : epochs.at(epoch)) ?? epochs.at(asEpoch(0))!; // always known
+  return { ...signersOf(document, crypto), parameters: document.parameters, document };
+}

@@ -1,0 +1,505 @@
+// Finds what blocks one replica, from its own explain(). No I/O. A cause has a stable code, the members concerned and a start time. Causes
+// that only follow from another are omitted. words.ts makes the sentences; network.ts combines several diagnoses.
+
+import { asMillis, type Height, type Millis, plus, type ReplicaId, type View } from '../../protocol/base/types.ts';
+import type { Explanation, PeerView, Wait } from '../../protocol/explanation.ts';
+import type { AppTrouble } from './application.ts';
+import type { Duplicate } from './duplicates.ts';
+import { type DuplicateCause, duplicatesOf } from './duplicates.ts';
+import { type Margin, marginOf, voteless } from './margin.ts';
+
+/** A replica's explain(), and whether it is shutting down. */
+export interface Report {
+  readonly explanation: Explanation;
+  readonly draining: boolean;
+  /** The age of the synced write in progress, in ms; 0 if there is none. */
+  readonly writingMs: number;
+  readonly app?: AppTrouble | null | undefined;
+  readonly duplicates?: readonly Duplicate[] | undefined;
+  readonly heldBack?: readonly number[] | undefined;
+}
+
+export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
+
+/** `who`: the members concerned, by ascending id. `since`: null if unknown. Codes are stable (docs/operations.md). */
+export type Cause = ReplicaCause | NetworkCause;
+
+/** Causes that one replica can detect alone. */
+export type ReplicaCause =
+  | About<'draining'>
+  | DuplicateCause
+  /** [SHARE-6] These peers ask for more than their share of this replica's time. */
+  | About<'held-back'>
+  | (About<'application'> & AppTrouble)
+  /**
+   * This replica (`who`) does not vote, because it may have forgotten votes (REC-1). Standing: `have` of `need` peers have answered, and
+   * `from` have not. Readmission: a block at `height` or above must be decided. View: the others must enter `view`.
+   */
+  | (About<'quarantine'> & {
+      readonly stage: 'standing' | 'readmission' | 'view';
+      readonly height: Height;
+      readonly view: View;
+      readonly have: number;
+      readonly need: number;
+      readonly from: readonly ReplicaId[];
+    })
+  /** Too few members answer for a quorum. `who`: the silent ones. */
+  | (About<'no-quorum'> & Counted)
+  /**
+   * No view is active. `who` is empty at first. Asked: too few request the view. Opening: its primary (`who`) has not opened it.
+   * In crash-fault mode: Leader: `have` replicas hear no leader; `who` is this replica, if others hear one. Promise, vote: an election is
+   * running. Noted: the leader's working set is not noted yet. In the remaining stages `who` are reachable members that have not acted.
+   */
+  | (About<'view-change'> & Counted & { readonly view: View; readonly stage: ElectionStage | 'asked' | 'opening' })
+  /**
+   * Cheap Paxos: a new leader needs a promise from one member of the latest working set, `who` (CHP-2). `from`: its reachable members that
+   * have not promised; empty if all are down.
+   */
+  | (About<'working-set'> & { readonly from: readonly ReplicaId[] })
+  /** This replica (`who`) is behind and makes progress. `from`: the peers that it has asked. */
+  | (About<'catching-up'> & Behind)
+  /** This replica (`who`) is behind and has made no progress for a while. `from`: reachable peers that are ahead. */
+  | (About<'behind'> & Behind)
+  /** This replica (`who`) lacks a certified block. `from`: the reachable signers. */
+  | (About<'block-missing'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
+  /** This replica (`who`) cannot send its vote, which is not durable yet. */
+  | (About<'disk-slow'> & { readonly height: Height; readonly view: View; readonly what: Wait['what'] | 'write' })
+  /** These members say that their disks are nearly full. Up to `lowMax` of them are only a warning. */
+  | (About<'disk-low'> & { readonly lowMax: number })
+  /** [WHY-6] The wall clock of this replica (`who`) is `offMs` ahead (negative: behind). The other clocks date the blocks meanwhile (BLK-9). */
+  | (About<'clock-off'> & { readonly offMs: number })
+  /** The next block's time is `offMs` ahead of the clocks (negative: behind), so it gets no votes. `who`: the primary. */
+  | (About<'proposal-misdated'> & { readonly height: Height; readonly offMs: number })
+  /** An accepted block is short of votes; who: those that answer and have not voted. */
+  | (About<'votes-missing'> & Counted & { readonly height: Height; readonly phase: 'prepare' | 'promise' | 'commit' })
+  /** Bundles wait and nothing is proposed; who: the primary. */
+  | (About<'proposal-missing'> & { readonly height: Height; readonly bundles: number })
+  /** The window is used up until a checkpoint is signed by a quorum; who: those that answer and have not signed it. */
+  | (About<'checkpoint-missing'> & Counted & { readonly height: Height })
+  | (About<'primary-silent'> & { readonly view: View })
+  /** The primary (`who`) proposes late. `percent`: the share of its busy time in which it was not late. */
+  | (About<'primary-slow'> & {
+      readonly view: View;
+      readonly percent: number;
+      readonly lateMs: number;
+      readonly lateMsMax: number;
+    })
+  /** The event loop or disk of this replica (`who`) stalled. `since`: the end of the stall. */
+  | (About<'stalled'> & { readonly what: 'loop' | 'disk'; readonly ms: number })
+  /** [WHY-9] The primary (`who`) has proposed two blocks for one height. `from`: the peers that vote for the other block. */
+  | (About<'two-proposals'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
+  /** [WHY-9] These have signed two statements that contradict each other. The proof is kept, and they are still members. */
+  | About<'proven-faulty'>
+  /** [WHY-8] These members answer, but their votes do not arrive. */
+  | About<'not-voting'>
+  /** A quorum answers without these. */
+  | (About<'member-away'> & Counted);
+
+/** The kinds of Wait in an election. */
+type ElectionStage = 'leader' | 'promise' | 'vote' | 'noted';
+
+/** Causes that appear only when several replicas are asked. */
+export type NetworkCause =
+  /** The replica's HTTP API does not answer, but its peers receive its messages. */
+  | About<'door-silent'>
+  /** These replicas run but reach no quorum. The others continue without them. */
+  | (About<'cut-off'> & Counted)
+  /** Enough replicas run, but no quorum of them is connected. */
+  | (About<'split'> & Counted & { readonly groups: readonly (readonly ReplicaId[])[] })
+  /** Both replicas reach a quorum, but not each other. */
+  | (About<'link-down'> & { readonly pairs: readonly (readonly [ReplicaId, ReplicaId])[] })
+  /** None of those that were asked answers. */
+  | About<'unreachable'>;
+
+export type CauseCode = Cause['code'];
+
+interface About<Code extends string> {
+  readonly code: Code;
+  readonly who: readonly ReplicaId[];
+  readonly since: Millis | null;
+}
+
+/** `have` out of `of` members are reachable, have voted or have asked; `need` are required. */
+interface Counted {
+  readonly have: number;
+  readonly need: number;
+  readonly of: number;
+}
+
+interface Behind {
+  readonly height: Height;
+  readonly to: Height;
+  readonly from: readonly ReplicaId[];
+  readonly chunks: { readonly have: number; readonly need: number } | null;
+}
+
+/** The smallest fix, applied to any `count` of `who`. `wait`: the problem resolves itself. */
+export interface Action {
+  readonly code: 'start' | 'connect' | 'look' | 'disk' | 'free' | 'clock' | 'submit' | 'replace' | 'stop' | 'wait';
+  readonly who: readonly ReplicaId[];
+  readonly count: number;
+}
+
+export interface Diagnosis {
+  readonly state: ReplicaState;
+  /** The most urgent cause comes first. Empty if nothing is wrong. */
+  readonly causes: readonly ReplicaCause[];
+  /** True if this replica can serve: caught up, in an active view, with a quorum. /readyz returns this. */
+  readonly ready: boolean;
+  readonly action: Action | null;
+  /** [WHY-8] */
+  readonly margin: Margin;
+}
+
+/** Causes that make a replica not ready. The others affect the whole network, so a load balancer cannot avoid them. */
+const notReadyCodes: readonly CauseCode[] = [
+  'draining',
+  'quarantine',
+  'no-quorum',
+  'working-set',
+  'view-change',
+  'catching-up',
+  'behind',
+  'block-missing',
+];
+
+export function diagnose(report: Report): Diagnosis {
+  const { explanation, draining } = report;
+  const causes = draining ? [drainingOf(explanation)] : [...duplicatesOf(report), ...causesOf(report)];
+  const held = explanation.peers.flatMap(({ replica }) => (report.heldBack?.includes(replica) ? replica : []));
+  if (held.length > 0) causes.push({ code: 'held-back', who: held, since: null });
+  if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
+  const answering = explanation.peers.filter((peer) => answers(explanation, peer));
+  return {
+    state: stateOf(explanation, causes),
+    causes,
+    ready: !causes.some(({ code }) => notReadyCodes.includes(code)),
+    action: actionOf(causes),
+    margin: marginOf(explanation, answering, causes),
+  };
+}
+
+/** [WHY-2] True if the peer is connected and sent a message within two view timeouts. A dead connection may still look open. */
+export function answers({ at, baseTimeoutMs }: Explanation, { connected, heardAt }: PeerView): boolean {
+  return connected && heardAt !== null && at - heardAt <= 2 * baseTimeoutMs;
+}
+
+/** Longer waits are reported, because the view may be abandoned after a whole timeout. */
+const patienceMs = ({ baseTimeoutMs }: Explanation): number => baseTimeoutMs / 2;
+
+const betweenViews: readonly Wait['what'][] = ['view-change', 'new-view', 'leader', 'promise', 'vote'];
+
+/** Returns the wait of a replica without an active view. Its view is the requested one, whose primary does not lead yet. */
+export const waitBetweenViews = ({ phase, waits }: Explanation): Wait | undefined =>
+  phase === 'quarantine' ? undefined : waits.find(({ what }) => betweenViews.includes(what));
+
+export const isBetweenViews = (explanation: Explanation): boolean => waitBetweenViews(explanation) !== undefined;
+
+function stateOf({ phase }: Explanation, causes: readonly Cause[]): ReplicaState {
+  const has = (code: CauseCode) => causes.some((cause) => cause.code === code);
+  if (has('draining')) return 'draining';
+  if (phase === 'quarantine') return 'quarantine';
+  if (has('no-quorum')) return 'cut-off';
+  if (phase === 'view-change') return 'view-change';
+  if (has('catching-up') || has('behind')) return 'catching-up';
+  // A checkpoint that is being fetched although nobody is believed to be ahead: no reason for an alarm.
+  return phase === 'catching-up' ? 'ordering' : phase;
+}
+
+const drainingOf = ({ self }: Explanation): ReplicaCause => ({ code: 'draining', who: [self], since: null });
+
+function causesOf(report: Report): ReplicaCause[] {
+  const { explanation } = report;
+  const { at, self, waits, peers } = explanation;
+  const away = peers.filter((peer) => !answers(explanation, peer)).map(({ replica }) => replica);
+  // [REC-1] A quarantine comes first: no other repair lets the replica vote.
+  let causes: ReplicaCause[] = quarantineOf(explanation);
+  const noQuorum = noQuorumOf(explanation, away);
+  // [WHY-3] The local disk comes next, unless a quorum or a working set is missing.
+  const ownDisk = ownDiskOf(report);
+  if (noQuorum !== null) return [...causes, noQuorum, ...(ownDisk === null ? [] : [ownDisk])];
+  if (ownDisk !== null) causes.push(ownDisk);
+  const stalled = ownDisk === null ? stalledOf(explanation) : null;
+  if (stalled !== null) causes.push(stalled);
+  const misdated = explanation.clock?.misdated ?? null;
+  if (misdated !== null)
+    causes.push({ code: 'proposal-misdated', who: [explanation.primary], since: null, ...misdated });
+  const slow = primarySlowOf(explanation);
+  if (slow !== null) causes.push(slow);
+  const present = (who: readonly ReplicaId[]) => who.filter((id) => id !== self && !away.includes(id));
+  for (const wait of explanation.phase === 'quarantine' ? [] : waits) {
+    const late = at - wait.since > patienceMs(explanation);
+    const { missing, otherwise = [] } = wait;
+    // [WHY-9] Those that voted for another block are honest, or liars that another cause names.
+    const silent = missing.filter((id) => !otherwise.includes(id));
+    const cause = twoProposalsOf(explanation, wait) ?? causeOf(explanation, wait, present(silent), late);
+    // One block in flight represents all, because they wait for the same thing.
+    if (cause !== null && !causes.some(({ code }) => code === cause.code)) causes.push(cause);
+  }
+  // [CHP-2] No election succeeds without the working set.
+  const set = causes.find(({ code }) => code === 'working-set');
+  if (set !== undefined) causes = [set, ...causes.filter((each) => each !== set && each.code !== 'view-change')];
+  // A missing block is a more precise cause than being behind.
+  const behind = causes.some(({ code }) => code === 'block-missing') ? null : behindOf(explanation, away);
+  if (behind !== null) causes.push(behind);
+  const isBlamed = (id: ReplicaId) => causes.some(({ code, who }) => code !== 'clock-off' && who.includes(id));
+  const silent = voteless(
+    explanation,
+    peers.filter(({ replica }) => !away.includes(replica) && !isBlamed(replica)),
+  );
+  if (silent.length > 0) {
+    const since = earliestOf(silent.flatMap(({ votes }) => votes?.silentSince ?? []));
+    causes.push({ code: 'not-voting', who: silent.map(({ replica }) => replica), since });
+  }
+  if (explanation.proven.length > 0) causes.push({ code: 'proven-faulty', who: explanation.proven, since: null });
+  const clockOff = clockOffOf(explanation);
+  if (clockOff !== null) causes.push(clockOff);
+  const isNamed = ({ code, who }: ReplicaCause, id: ReplicaId) =>
+    (code === 'primary-silent' || code === 'working-set') && who.includes(id);
+  const gone = away.filter((id) => !causes.some((cause) => isNamed(cause, id)));
+  if (gone.length > 0)
+    causes.push({ code: 'member-away', who: gone, since: lastHeard(explanation, gone), ...counted(explanation, away) });
+  return withLowDisks(explanation, causes);
+}
+
+/** [WHY-11] True if so many disks are low that only control and grant transactions are ordered. */
+export const isDiskStop = (cause: Cause): boolean => cause.code === 'disk-low' && cause.who.length > cause.lowMax;
+
+/** Adds low disks as the last cause. If they stop the chain, they come first, since even a quarantine ends only with new blocks. */
+function withLowDisks({ disks: { low, lowMax } }: Explanation, causes: ReplicaCause[]): ReplicaCause[] {
+  if (low.length === 0) return causes;
+  const cause: ReplicaCause = { code: 'disk-low', who: low, since: null, lowMax };
+  return isDiskStop(cause) ? [cause, ...causes.filter(({ code }) => code !== 'proposal-missing')] : [...causes, cause];
+}
+
+/** [WHY-9] More than f votes for another block: one of them is honest, and votes for what the primary has signed. */
+function twoProposalsOf(
+  { primary, peers }: Explanation,
+  { otherwise = [], need, height, since }: Wait,
+): ReplicaCause | null {
+  const faultyMax = peers.length + 1 - need;
+  return otherwise.length > faultyMax
+    ? { code: 'two-proposals', who: [primary], since, height, from: otherwise }
+    : null;
+}
+
+function quarantineOf({ self, phase, waits }: Explanation): ReplicaCause[] {
+  if (phase !== 'quarantine') return [];
+  return waits.map(({ what, since, height, view, have, need, missing: from }) => {
+    const stage = what === 'standing' || what === 'readmission' ? what : 'view';
+    return { code: 'quarantine', stage, who: [self], since, height, view, have, need, from };
+  });
+}
+
+const counted = ({ peers, quorum }: Explanation, away: readonly ReplicaId[]): Counted => ({
+  have: peers.length + 1 - away.length,
+  need: quorum,
+  of: peers.length + 1,
+});
+
+function noQuorumOf(explanation: Explanation, away: readonly ReplicaId[]): ReplicaCause | null {
+  const count = counted(explanation, away);
+  if (count.have >= count.need) return null;
+  return { code: 'no-quorum', who: away, since: quorumLostAt(explanation, away), ...count };
+}
+
+/** Returns the time at which too many peers had become silent for a quorum. */
+function quorumLostAt({ peers, quorum }: Explanation, away: readonly ReplicaId[]): Millis | null {
+  const times = peers.filter(({ replica }) => away.includes(replica)).map(({ heardAt }) => heardAt);
+  const short = quorum - (peers.length + 1 - away.length);
+  return times.sort((a, b) => (b ?? 0) - (a ?? 0))[short - 1] ?? null;
+}
+
+function lastHeard({ peers }: Explanation, who: readonly ReplicaId[]): Millis | null {
+  const times = peers.flatMap(({ replica, heardAt }) => (who.includes(replica) && heardAt !== null ? [heardAt] : []));
+  return latestOf(times);
+}
+
+export const latestOf = (times: readonly Millis[]): Millis | null =>
+  times.length === 0 ? null : asMillis(Math.max(...times));
+export const earliestOf = (times: readonly Millis[]): Millis | null =>
+  times.length === 0 ? null : asMillis(Math.min(...times));
+
+function ownDiskOf({ explanation, writingMs }: Report): ReplicaCause | null {
+  const { at, self, waits, height: head, view: current } = explanation;
+  const patience = patienceMs(explanation);
+  const wait = waits.find(({ missing, since }) => missing.includes(self) && at - since > patience);
+  if (wait === undefined) {
+    // The others may order without its votes, so that nothing waits for them.
+    if (writingMs <= patience) return null;
+    const since = plus.millis(at, -writingMs);
+    return { code: 'disk-slow', who: [self], since, height: head, view: current, what: 'write' };
+  }
+  const { what, height, view, since } = wait;
+  return { code: 'disk-slow', who: [self], since, height, view, what };
+}
+
+/** Returns the longer of the loop and disk stalls, if it lasted half a timeout and ended less than two timeouts ago. */
+function stalledOf(explanation: Explanation): ReplicaCause | null {
+  const { at, self, stalls, baseTimeoutMs } = explanation;
+  let longest: ReplicaCause | null = null;
+  let most = patienceMs(explanation);
+  for (const what of ['loop', 'disk'] as const) {
+    const last = stalls[what];
+    if (last === null || last.ms <= most || at - last.at > 2 * baseTimeoutMs) continue;
+    most = last.ms;
+    longest = { code: 'stalled', who: [self], since: last.at, what, ms: last.ms };
+  }
+  return longest;
+}
+
+/** [WHY-6] */
+function clockOffOf({ self, clock }: Explanation): ReplicaCause | null {
+  const offMs = clock?.offMs ?? 0;
+  return clock === null || Math.abs(offMs) <= clock.driftMsMax
+    ? null
+    : { code: 'clock-off', who: [self], since: null, offMs };
+}
+
+/** Reports a slow primary at half the delay that causes a view change. A shorter delay may be temporary. */
+function primarySlowOf({ pace, primary, view }: Explanation): ReplicaCause | null {
+  if (pace === null || pace.lateMs <= pace.lateMsMax / 2) return null;
+  const { percent, lateMs, lateMsMax, owedSince } = pace;
+  return { code: 'primary-slow', who: [primary], since: owedSince, view, percent, lateMs, lateMsMax };
+}
+
+/** The tolerated time without progress. Peers are asked in turn, each for one timeout. */
+const GAIN_TIMEOUTS_MAX = 4;
+
+function behindOf(explanation: Explanation, away: readonly ReplicaId[]): ReplicaCause | null {
+  const { at, self, phase, height, highestSeen: to, catchUp, baseTimeoutMs, window, peers } = explanation;
+  if (to <= height) return null;
+  const since = catchUp?.since ?? null;
+  const chunks = catchUp?.chunks ?? null;
+  if (since !== null && at - since > GAIN_TIMEOUTS_MAX * baseTimeoutMs) {
+    const ahead = peers.filter((peer) => peer.height > height && !away.includes(peer.replica));
+    const from = ahead.map(({ replica }) => replica);
+    return { code: 'behind', who: [self], from, since, height, to, chunks };
+  }
+  // Blocks within the window arrive through voting. A larger gap needs catch-up.
+  const near = to <= height + window && (since === null || at - since <= baseTimeoutMs);
+  if (phase !== 'catching-up' && near) return null;
+  return { code: 'catching-up', who: [self], from: catchUp?.asked ?? [], since, height, to, chunks };
+}
+
+/** `who`: the reachable members of `wait.missing`. Returns null if nothing is wrong yet, or if another cause explains the wait. */
+function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[], late: boolean): ReplicaCause | null {
+  const { at, self, view, pool, peers, baseTimeoutMs } = explanation;
+  const { what, height, since, have, need } = wait;
+  const count = { have, need, of: peers.length + 1 };
+  switch (what) {
+    case 'view-change':
+      return { code: 'view-change', stage: 'asked', who: late ? who : [], since, view: wait.view, ...count };
+    case 'new-view':
+      return { code: 'view-change', stage: 'opening', who: late ? who : [], since, view: wait.view, ...count };
+    case 'leader': {
+      // If too few others miss the leader, blame this replica, once the others have had time to notice.
+      const isAlone = have < need && who.length > 0 && at - since > 2 * baseTimeoutMs;
+      const cause = { code: 'view-change', stage: what, since, view: wait.view, ...count } as const;
+      return late ? { ...cause, who: isAlone ? [self] : [] } : null;
+    }
+    // A leader may move to another view by itself, which takes only a moment.
+    case 'promise':
+    case 'vote':
+    case 'noted':
+      return late ? { code: 'view-change', stage: what, who, since, view: wait.view, ...count } : null;
+    case 'phase-1':
+      return late && who.length > 0 ? { code: 'votes-missing', phase: 'promise', who, since, height, ...count } : null;
+    case 'heartbeat':
+      return { code: 'primary-silent', who: wait.missing, since, view };
+    case 'lead':
+      return null; // its own disk
+    case 'working-set': {
+      // A member that has returned is late only if it was asked long enough ago.
+      const run = explanation.waits.find((each) => each.what === 'promise');
+      const isLate = run !== undefined && at - run.since > patienceMs(explanation);
+      return isLate || who.length === 0 ? { code: what, who: wait.missing, since, from: who } : null;
+    }
+    case 'standing':
+    case 'readmission':
+      return null; // its quarantine
+    case 'prepare':
+    case 'commit':
+      return late && who.length > 0 ? { code: 'votes-missing', phase: what, who, since, height, ...count } : null;
+    case 'checkpoint':
+      return late && who.length > 0 ? { code: 'checkpoint-missing', who, since, height, ...count } : null;
+    case 'block':
+      return late ? { code: 'block-missing', who: [self], from: who, since, height } : null;
+    case 'pre-prepare':
+      return late && !wait.missing.includes(self) && who.length > 0
+        ? { code: 'proposal-missing', who, since, height, bundles: pool.bundles }
+        : null;
+  }
+}
+
+/** Returns the fix for the first cause, which often removes the others. A quarantine needs answers, which absent members cannot give. */
+export function actionOf(causes: readonly Cause[]): Action | null {
+  const [first, ...others] = causes;
+  if (first === undefined) return null;
+  const isWaiting = first.code === 'quarantine' && first.stage === 'standing';
+  const away = others.find(({ code }) => code === 'no-quorum' || code === 'member-away');
+  return actionFor(isWaiting && away !== undefined ? away : first);
+}
+
+export function actionFor(cause: Cause): Action | null {
+  const { code, who } = cause;
+  switch (code) {
+    case 'draining':
+      return null;
+    case 'no-quorum':
+      return { code: 'start', who, count: cause.need - cause.have };
+    case 'working-set':
+      return {
+        code: cause.from.length === 0 ? 'start' : 'look',
+        who: cause.from.length === 0 ? who : cause.from,
+        count: 1,
+      };
+    case 'unreachable':
+    case 'member-away':
+      return { code: 'start', who, count: who.length };
+    case 'split':
+    case 'cut-off':
+    case 'link-down':
+      return { code: 'connect', who, count: who.length };
+    case 'quarantine':
+      if (cause.stage === 'view') return { code: 'wait', who, count: 0 };
+      return cause.stage === 'readmission'
+        ? { code: 'submit', who, count: 0 }
+        : { code: 'look', who: cause.from, count: Math.min(cause.from.length, cause.need - cause.have) };
+    case 'view-change':
+      if (cause.stage === 'leader' && who.length > 0) return { code: 'connect', who, count: who.length };
+      return cause.stage !== 'opening' && who.length > 0
+        ? { code: 'look', who, count: Math.min(who.length, cause.need - cause.have) }
+        : { code: 'wait', who, count: 0 };
+    case 'votes-missing':
+    case 'checkpoint-missing':
+      return { code: 'look', who, count: Math.min(who.length, cause.need - cause.have) };
+    case 'behind':
+    case 'block-missing':
+      return { code: 'look', who, count: Math.min(who.length, 1) };
+    case 'application':
+    case 'held-back':
+    case 'not-voting':
+    case 'door-silent':
+      return { code: 'look', who, count: who.length };
+    case 'disk-slow':
+      return { code: 'disk', who, count: who.length };
+    case 'disk-low':
+      return { code: 'free', who, count: who.length - (isDiskStop(cause) ? cause.lowMax : 0) };
+    case 'stalled':
+      return { code: cause.what === 'disk' ? 'disk' : 'look', who, count: who.length };
+    case 'clock-off':
+      return { code: 'clock', who, count: who.length };
+    case 'duplicate-process':
+      return { code: 'stop', who, count: who.length };
+    case 'proven-faulty':
+      return { code: 'replace', who, count: who.length };
+    case 'catching-up':
+    case 'two-proposals':
+    case 'proposal-missing':
+    case 'proposal-misdated':
+    case 'primary-silent':
+    case 'primary-slow':
+      return { code: 'wait', who, count: 0 };
+  }
+}

@@ -1,0 +1,49 @@
+// Turns the reports of two processes with one key into causes. No I/O.
+
+import type { Millis, ReplicaId } from '../../protocol/base/types.ts';
+import type { Cause, Diagnosis, Report } from './diagnosis.ts';
+
+/** A member whose key is used by several processes at once, and their IP addresses. */
+export interface Duplicate {
+  readonly replica: number;
+  readonly addresses: string[];
+}
+
+export interface DuplicateCause {
+  readonly code: 'duplicate-process';
+  readonly who: readonly ReplicaId[];
+  readonly since: Millis | null;
+  readonly addresses: readonly string[];
+}
+
+const causeOf = (id: ReplicaId, addresses: readonly string[]): DuplicateCause => ({
+  code: 'duplicate-process',
+  who: [id],
+  since: null,
+  addresses,
+});
+
+export const duplicatesOf = ({ explanation, duplicates = [] }: Report): DuplicateCause[] =>
+  explanation.peers.flatMap(({ replica }) => {
+    const found = duplicates.find((each) => each.replica === replica);
+    return found === undefined ? [] : [causeOf(replica, found.addresses)];
+  });
+
+/** [OPS-2] Returns only the members and addresses that more than `liarsMax` replicas report. */
+export function confirmedDuplicates(
+  witnesses: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis }[],
+  liarsMax: number,
+): { cause: Cause; by: ReplicaId[] }[] {
+  const claims = witnesses.flatMap(({ replica, diagnosis }) =>
+    diagnosis.causes.flatMap((cause) => (cause.code === 'duplicate-process' ? [{ ...cause, replica }] : [])),
+  );
+  const sources = (some: typeof claims) => [...new Set(some.map(({ replica }) => replica))];
+  return [...new Set(claims.flatMap(({ who }) => who))].flatMap((id) => {
+    const about = claims.filter(({ who }) => who.includes(id));
+    const addresses = [...new Set(about.flatMap((claim) => claim.addresses))].filter(
+      (address) => sources(about.filter((claim) => claim.addresses.includes(address))).length > liarsMax,
+    );
+    const by = sources(about);
+    return by.length > liarsMax ? [{ cause: causeOf(id, addresses), by }] : [];
+  });
+}

@@ -1,0 +1,181 @@
+// Describes the progress of one height or bundle and what it waits for, for `synod explain` and /v1/explain. No I/O.
+
+import { printable } from '../../protocol/base/printable.ts';
+import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
+import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
+import { type Gap, lackInWords } from '../../protocol/chain/gaps.ts';
+import type { Candidate, HeightExplanation, Pooled } from '../../protocol/explanation.ts';
+import type { Diagnosis } from './diagnosis.ts';
+import { age, causeWords, counted, named, type Speech } from './words.ts';
+
+/** A decided block, as read from the log. */
+export interface DecidedFacts {
+  readonly hash: Hash;
+  /** By the proposer's clock. */
+  readonly time: Millis;
+  readonly proposer: ReplicaId;
+  readonly bundles: number;
+  readonly transactions: number;
+  /** The commit certificate that covers it: its own, or that of a later block. */
+  readonly certified: { readonly height: Height; readonly view: number; readonly signers: readonly ReplicaId[] };
+}
+
+export interface HeightFacts {
+  readonly explanation: HeightExplanation;
+  /** Null: not decided, not kept, or not yet in the log. */
+  readonly decided: DecidedFacts | null;
+  readonly head: Height;
+  readonly lowest: Height;
+  readonly gaps?: readonly Gap[];
+  readonly quorum: number;
+  readonly members: number;
+  /** True in crash-fault mode. Values are then "accepted", and two rival values prove no fault. */
+  readonly trusted: boolean;
+  /** The diagnosis of the answering replica, which explains why a block is undecided. */
+  readonly diagnosis: Diagnosis;
+}
+
+export interface BundleFacts {
+  readonly stage: BundleStage;
+  /** The transaction's index in the bundle, if the query was a transaction's digest. */
+  readonly transaction: number | null;
+  /** The height of the bundle's block. `index` is the position there of the requested transaction, or of the bundle's first. */
+  readonly height: Height | null;
+  readonly index: number | null;
+  readonly pool: Pooled | null;
+  /** The last verdict on it at this replica, and when. */
+  readonly refused: { readonly code: AdmissionCode | 'bundle-invalid'; readonly at: Millis } | null;
+  /** How far its block has come. */
+  readonly block: HeightFacts | null;
+  readonly diagnosis: Diagnosis;
+  /** Null: no view is active here. */
+  readonly primary: ReplicaId | null;
+  readonly self: ReplicaId;
+}
+
+export type BundleStage =
+  | 'unknown'
+  | 'refused'
+  | 'expired'
+  | 'pooled'
+  | 'proposed'
+  | 'prepared'
+  | 'committed'
+  | 'decided';
+
+export function heightWords(facts: HeightFacts, speech: Speech): string {
+  const { explanation, decided, head, lowest, gaps = [], trusted } = facts;
+  const { height, stage, candidates, view } = explanation;
+  switch (stage) {
+    case 'pruned':
+      return `block ${height} is decided, but no longer stored: ${lackInWords({ lowest, gaps }, height)}`;
+    case 'decided':
+      return decided === null ? `block ${height} is decided` : decidedWords(height, decided, speech);
+    case 'committed':
+      return `block ${height} ${trusted ? 'is accepted by a majority' : 'has a commit certificate'}, and is not decided here: it, or a block below it, has not come; the last decided one is ${head}${because(facts, speech)}`;
+    case 'unknown':
+      return `block ${height} is not proposed in view ${view}: the last decided one is ${head}${because(facts, speech)}`;
+    case 'proposed':
+    case 'prepared': {
+      const each = candidates.map((candidate) => candidateWords(facts, candidate, speech));
+      const faulty = trusted ? '' : ', a replica is faulty';
+      const rivals = candidates.length > 1 ? `${candidates.length} rival blocks were seen${faulty}: ` : '';
+      return `block ${height} is ${stage}, not decided: ${rivals}${each.join('; ')}${because(facts, speech)}`;
+    }
+  }
+}
+
+function decidedWords(
+  height: Height,
+  { bundles, transactions, time, proposer, certified }: DecidedFacts,
+  speech: Speech,
+) {
+  const own = certified.height === height ? '' : `, by the certificate of block ${certified.height}`;
+  const contents = `${counted(transactions, 'transaction')} in ${counted(bundles, 'bundle')}`;
+  return `block ${height} is decided${own}: ${named(certified.signers, speech)} signed in view ${certified.view}; ${contents}, proposed by ${speech.nameOf(proposer)} at ${new Date(time).toISOString()}`;
+}
+
+function candidateWords(
+  { quorum, members, explanation, trusted }: HeightFacts,
+  candidate: Candidate,
+  speech: Speech,
+): string {
+  const { prepares, commits, acceptedAt, preparedAt, block } = candidate;
+  const all = Array.from({ length: members }, (_, id) => id as ReplicaId); // members are numbered from 0
+  const votes = (phase: string, voted: readonly ReplicaId[], since: Millis | null) => {
+    const missing = all.filter((id) => !voted.includes(id));
+    const lasting = since === null ? '' : ` for ${age(speech.at - since)}`;
+    const who = voted.length === 0 ? '' : ` (${named(voted, speech)})`;
+    return `${voted.length} of ${members} ${phase}s${who}, ${quorum} are needed, missing ${named(missing, speech)}${lasting}`;
+  };
+  const here = block === null ? 'the block itself is not here, ' : '';
+  if (trusted) return `${here}${votes('acceptance', commits, acceptedAt)}`;
+  return explanation.stage === 'prepared' && (preparedAt !== null || prepares.length >= quorum)
+    ? `${here}${votes('commit', commits, preparedAt)}`
+    : `${here}${votes('prepare', prepares, acceptedAt)}`;
+}
+
+export function bundleWords(facts: BundleFacts, speech: Speech): string {
+  const { stage, transaction, height, index, pool, refused, block } = facts;
+  const it = transaction === null ? 'this bundle' : `this transaction, number ${transaction} of its bundle,`;
+  switch (stage) {
+    case 'unknown':
+      return 'neither a bundle nor a transaction of this digest waits here, is in an undecided block or among the searched blocks, or was refused recently';
+    case 'expired':
+      return `${it} has expired${ago(refused, speech)}: its last height has passed, and no block that is kept here holds it`;
+    case 'refused':
+      return `${it} was refused${ago(refused, speech)}: ${refused === null ? '' : refusals[refused.code]}`;
+    case 'decided':
+      return `${it} is decided: block ${height}, index ${index}`;
+    case 'pooled':
+      return pool === null ? `${it} waits` : `${it} ${pooledWords(facts, pool, speech)}`;
+    default:
+      return `${it} is in a block that is not decided yet: ${block === null ? `block ${height}` : heightWords(block, speech)}`;
+  }
+}
+
+function pooledWords(facts: BundleFacts, pool: Pooled, speech: Speech): string {
+  const { primary, self } = facts;
+  const waits = `waits in the pool for ${age(speech.at - pool.since)}, behind ${counted(pool.ahead, 'bundle')}, valid until block ${pool.validUntil}`;
+  const first =
+    pool.sequence > pool.nextSequence
+      ? `; its session needs number ${pool.nextSequence} first, this is ${pool.sequence}`
+      : '';
+  const handed =
+    primary === null
+      ? '; no view is active, so there is no primary'
+      : primary === self
+        ? `; ${speech.nameOf(self)} is the primary and has not proposed it`
+        : pool.forwardedAt === null
+          ? `; not forwarded to ${speech.nameOf(primary)}, the primary`
+          : `; forwarded to ${speech.nameOf(primary)}, the primary, ${age(speech.at - pool.forwardedAt)} ago`;
+  return `${waits}${first}${handed}${because(facts, speech)}`;
+}
+
+const ago = (refused: BundleFacts['refused'], speech: Speech): string =>
+  refused === null ? '' : ` ${age(speech.at - refused.at)} ago`;
+
+/** Returns the cause that blocks this replica, if any. */
+function because({ diagnosis }: { readonly diagnosis: Diagnosis }, speech: Speech): string {
+  const cause = diagnosis.causes.find(({ code }) => code !== 'member-away');
+  return cause === undefined ? '' : `. Why not yet: ${causeWords(cause, speech)} [${printable(cause.code)}]`;
+}
+
+/** Verdicts in words. Those that are not refusals are listed only for completeness. */
+export const refusals: Record<AdmissionCode | 'bundle-invalid', string> = {
+  pooled: 'it was accepted',
+  known: 'it is already in the pool',
+  'disk-low': 'the disks of too many members were nearly full; it may be sent again',
+  'pool-full': 'too many bundles waited; it may be sent again',
+  'client-quota': 'too many bundles of this client waited; it may be sent again',
+  'sequence-passed': 'its session has passed this number: another bundle has its place',
+  'sequence-gap': 'the bundle before it in its session is neither decided nor waiting here',
+  'sequence-taken': 'another bundle of its session with this number waits',
+  expired: 'its last height has passed',
+  'valid-until-too-far': 'it would be valid for longer than the chain allows',
+  'not-granted': 'the chain is closed, and its client has no grant',
+  'grant-refused': 'its grant transaction is outdated, or its issuer is unknown or has a full list',
+  'sessions-full': 'the chain has no room for another session',
+  'control-refused': 'it would change the epoch, and this change is not valid in this epoch',
+  'bundle-invalid': 'it was made under limits of an earlier epoch, and goes beyond those of this one',
+};

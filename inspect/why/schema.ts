@@ -1,0 +1,108 @@
+// Checks the JSON form of a replica's report.
+
+import { z } from 'zod';
+import { phases, waitKinds } from '../../protocol/explanation.ts';
+import { appStages } from './application.ts';
+
+const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
+/** Leaves room to shift the times of one replica to the clock of another. */
+const time = z
+  .int()
+  .min(-(2 ** 50))
+  .max(2 ** 50);
+export const id = z.int().min(0).max(127);
+const ids = z.array(id).max(128);
+export const word = z.string().max(64);
+const progress = z.object({ have: count, need: count }).nullable();
+
+/** The schemas mirror Explanation, with hashes in hex. The input is untrusted, so every list and string is bounded. */
+const stall = z.object({ at: time, ms: count }).nullable();
+
+const explanationSchema = z.object({
+  at: time,
+  epoch: count,
+  view: count,
+  primary: id,
+  self: id,
+  phase: z.enum(phases),
+  height: count,
+  hash: z.string().regex(/^[0-9a-f]{64}$/),
+  stable: count,
+  highestSeen: count,
+  pool: z.object({ bundles: count, bytes: count }),
+  inFlight: count,
+  waits: z
+    .array(
+      z.object({
+        what: z.enum(waitKinds),
+        height: count,
+        view: count,
+        have: count,
+        need: count,
+        missing: ids,
+        otherwise: ids.optional(),
+        since: time,
+      }),
+    )
+    .max(512),
+  viewChanges: count,
+  timeoutMs: count,
+  baseTimeoutMs: count,
+  quorum: count,
+  window: count,
+  catchUp: z
+    .object({
+      since: time,
+      what: z.enum(['blocks', 'checkpoint', 'state']),
+      asked: ids,
+      passedOver: ids,
+      chunks: progress,
+    })
+    .nullable(),
+  clock: z
+    .object({
+      offMs: time.nullable(),
+      chainAheadMs: count,
+      driftMsMax: count,
+      misdated: z.object({ height: count, offMs: time }).nullable(),
+    })
+    .nullable(),
+  pace: z
+    .object({
+      percent: count.max(100),
+      lateMs: count,
+      lateMsMax: count,
+      allowedMs: count,
+      roundMs: count.nullable(),
+      owedSince: time.nullable(),
+    })
+    .nullable(),
+  proven: ids,
+  disks: z.object({ low: ids, lowMax: count }),
+  stalls: z.object({ ms: count, msMax: count, loop: stall, disk: stall, loopMs: count, diskMs: count }),
+  peers: z
+    .array(
+      z.object({
+        replica: id,
+        connected: z.boolean(),
+        height: count,
+        view: count,
+        heardAt: time.nullable(),
+        heard: word.nullable(),
+        votes: z.object({ heard: count, of: count, silentSince: time.nullable() }).nullable(),
+      }),
+    )
+    .max(127),
+});
+
+export const reportSchema = z.object({
+  draining: z.boolean(),
+  writingMs: count,
+  app: z.object({ stage: z.enum(appStages), height: count }).optional(),
+  duplicates: z
+    .array(z.object({ replica: id, addresses: z.array(word).max(8) }))
+    .max(127)
+    .optional(),
+  heldBack: z.array(id).max(127).optional(),
+  explanation: explanationSchema,
+});

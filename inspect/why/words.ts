@@ -1,0 +1,387 @@
+// Turns a diagnosis into text: one sentence for each cause and action, without the full stop. Programs read the codes instead. [WHY-5]
+// Untrusted names and kinds are made printable here.
+
+import { printable } from '../../protocol/base/printable.ts';
+import { asReplicaId, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
+import type { Explanation, PeerView } from '../../protocol/explanation.ts';
+import { troubleWords } from './application.ts';
+import type { Action, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
+import { isBetweenViews, isDiskStop, waitBetweenViews } from './diagnosis.ts';
+import type { Margin } from './margin.ts';
+
+/** The context for building sentences. */
+export interface Speech {
+  nameOf(replica: ReplicaId): string;
+  /** Ages are counted from here. */
+  readonly at: Millis;
+  /** Returns when the last message from this replica arrived; null if none has. */
+  heardAt(replica: ReplicaId): Millis | null;
+}
+
+export function speechOf(explanation: Explanation, names: readonly string[]): Speech {
+  const { at, self, peers } = explanation;
+  return {
+    at,
+    nameOf: (replica) => printable(names[replica] ?? `replica ${replica}`),
+    heardAt: (replica) => (replica === self ? at : (peers.find((peer) => peer.replica === replica)?.heardAt ?? null)),
+  };
+}
+
+const states: Record<ReplicaState, string> = {
+  idle: 'idle',
+  ordering: 'ordering',
+  'view-change': 'between views',
+  'catching-up': 'catching up',
+  quarantine: 'in quarantine',
+  'cut-off': 'cut off',
+  draining: 'shutting down',
+};
+
+export const stateWords = (state: ReplicaState): string => states[state];
+
+/** The one line that says how a replica is: `healthy`, or its first cause and what to do. */
+export function headline(diagnosis: Diagnosis, explanation: Explanation, speech: Speech): string {
+  const { state, causes, margin } = diagnosis;
+  const first = causes[0];
+  const isAtWork = state === 'idle' || state === 'ordering';
+  if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${causeWords(first, speech)}`;
+  if (first !== undefined)
+    return isAtWork && goesOn(first)
+      ? `degraded: ${causeWords(first, speech)}; ${mayFailWords(margin)}`
+      : `${states[state]}: ${causeWords(first, speech)}`;
+  const votes = explanation.peers.length === 0 ? '' : `${marginWords(margin)}; `; // empty for a non-member
+  return `healthy: ${votes}${states[state]} ${standingWords(explanation, speech)}${aheadWords(explanation)}`;
+}
+
+/** True if blocks are ordered in spite of this cause, and it is the margin that matters. */
+const goesOn = ({ code }: Cause): boolean => degradedCodes.includes(code);
+
+const degradedCodes: readonly Cause['code'][] = [
+  'member-away',
+  'not-voting',
+  'proven-faulty',
+  'duplicate-process',
+  'held-back',
+  'quarantine',
+  'cut-off',
+  'catching-up',
+  'behind',
+  'door-silent',
+  'link-down',
+  'clock-off',
+  'stalled',
+  'disk-slow',
+  'disk-low',
+  'application',
+  'draining',
+];
+
+/** [WHY-8] `4 of 4 vote; 1 more may fail`. */
+export function marginWords(margin: Margin): string {
+  const { voting, members, votesCounted } = margin;
+  return `${voting.length} of ${members} ${votesCounted ? 'vote' : 'answer'}; ${mayFailWords(margin)}`;
+}
+
+const mayFailWords = ({ mayFail }: Margin): string =>
+  mayFail === 0 ? 'no further replica may fail' : `${mayFail} more may fail`;
+
+/** [WHY-7] An addition to a headline while blocks are ordered; empty if the chain is not ahead. */
+function aheadWords(explanation: Explanation | null): string {
+  const aheadMs = explanation?.clock?.chainAheadMs ?? 0;
+  return aheadMs === 0 ? '' : `; the chain is ${age(aheadMs)} ahead of the clocks, and goes on`;
+}
+
+/** Returns the replica's position: `at height 9 in view 2 under east`. */
+export function standingWords(explanation: Explanation, speech: Speech): string {
+  const { height, view, primary } = explanation;
+  const between = waitBetweenViews(explanation);
+  if (between === undefined) return `at height ${height} in view ${view} under ${speech.nameOf(primary)}`;
+  return between.what === 'leader'
+    ? `at height ${height}, without a leader`
+    : `at height ${height}, asking for view ${between.view}`;
+}
+
+export function causeWords(cause: Cause, speech: Speech): string {
+  const who = () => named(cause.who, speech);
+  const lasting = cause.since === null ? '' : ` for ${age(speech.at - cause.since)}`;
+  switch (cause.code) {
+    case 'draining':
+      return `${who()} is shutting down`;
+    case 'quarantine': {
+      const lost = `${who()} has not voted${lasting}, because it does not know what its key has signed`;
+      if (cause.stage === 'view') return `${lost}; it votes again when the others have entered view ${cause.view}`;
+      return cause.stage === 'readmission'
+        ? `${lost}; it votes again when block ${cause.height} is decided`
+        : `${lost}; ${cause.have} of the ${cause.need} required replicas have reported their progress, missing ${named(cause.from, speech)}`;
+    }
+    case 'no-quorum':
+      return `${cause.have} of ${cause.of} replicas answer, ${cause.need} are needed; ${lastHeard(cause.who, speech)}`;
+    case 'working-set': {
+      const any = named(cause.who, speech, 'or');
+      const why = 'only the latest working set knows what was chosen';
+      return cause.from.length === 0
+        ? `nothing can be ordered${lasting} until ${any} is back: ${why}`
+        : `nothing can be ordered${lasting} until ${any} promises: ${why}; ${named(cause.from, speech)} ${answer(cause.from)} and ${has(cause.from)} not promised`;
+    }
+    case 'view-change': {
+      if (cause.stage === 'opening')
+        return cause.who.length === 0
+          ? `no view is active: view ${cause.view} is being opened${lasting}`
+          : `no view is active: ${who()} has not opened view ${cause.view}${lasting}`;
+      if (cause.stage !== 'asked') return electionWords(cause, lasting, speech);
+      const short = `no view is active${lasting}: ${cause.have} of ${cause.of} replicas ask for view ${cause.view}, ${cause.need} are needed`;
+      return cause.who.length === 0 ? short : `${short}; ${who()} ${answer(cause.who)} and ${has(cause.who)} not asked`;
+    }
+    case 'catching-up': {
+      const asks = cause.from.length === 0 ? '' : `, asks ${named(cause.from, speech)}`;
+      const gained = cause.since === null ? '' : `, last made progress ${age(speech.at - cause.since)} ago`;
+      return `${who()} is catching up: at height ${cause.height} of ${cause.to}${chunksOf(cause)}${asks}${gained}`;
+    }
+    case 'behind': {
+      const stuck = `${who()} is behind: at height ${cause.height} of ${cause.to}${chunksOf(cause)}, and nothing has come${lasting}`;
+      const ahead = `${answer(cause.from)} and ${cause.from.length === 1 ? 'is' : 'are'} ahead`;
+      return cause.from.length === 0
+        ? `${stuck}; no replica that is ahead answers`
+        : `${stuck}; ${named(cause.from, speech)} ${ahead}`;
+    }
+    case 'block-missing': {
+      const signed = cause.from.length === 0 ? '' : `; ${named(cause.from, speech)} signed for it`;
+      return `${who()} lacks the certified block ${cause.height}${lasting}${signed}`;
+    }
+    case 'application':
+      return `the application of ${cause.who.map(speech.nameOf).join(', ')} ${troubleWords(cause)}`;
+    case 'disk-slow':
+      return cause.who.length === 1
+        ? `the disk of ${who()} is slow: its ${own(cause)} is not durable${lasting}`
+        : `the disks of ${who()} are slow: their votes are not durable${lasting}`;
+    case 'disk-low': {
+      const disks = cause.who.length === 1 ? `the disk of ${who()} is` : `the disks of ${who()} are`;
+      return isDiskStop(cause)
+        ? `${disks} nearly full, so all but control and grant transactions are refused`
+        : `${disks} nearly full; with ${cause.lowMax + 1} such disks, submissions are refused`;
+    }
+    case 'clock-off': {
+      const blocks = 'blocks are dated by the others';
+      return cause.who.length === 1
+        ? `the clock of ${who()} is ${apart(cause.offMs)} those of the others; ${blocks}`
+        : `the clocks of ${who()} differ from those of the others; ${blocks}`;
+    }
+    case 'proposal-misdated':
+      return `block ${cause.height}, as ${who()} proposes it, is ${apart(cause.offMs)} the clocks, so nobody votes for it`;
+    case 'votes-missing':
+      return `block ${cause.height} has ${cause.have} of ${cause.of} ${cause.phase}s${lasting}, ${cause.need} are needed; ${who()} ${answer(cause.who)} and ${has(cause.who)} not ${cause.phase === 'promise' ? 'promised' : 'voted'}`;
+    case 'proposal-missing':
+      return `${counted(cause.bundles, 'bundle')} ${cause.bundles === 1 ? 'waits' : 'wait'}, and block ${cause.height} has not come from ${who()}, the primary,${lasting}`;
+    case 'checkpoint-missing':
+      return `nothing is proposed before the checkpoint at ${cause.height}, which has ${cause.have} of ${cause.of} signatures${lasting}, ${cause.need} are needed; ${who()} ${answer(cause.who)} and ${has(cause.who)} not signed`;
+    case 'primary-silent':
+      return `${who()}, the primary of view ${cause.view}, has not been heard${lasting}`;
+    case 'primary-slow':
+      return `${who()}, the primary of view ${cause.view}, orders ${cause.percent} % of what it could: it was late for ${age(cause.lateMs)}, and after ${age(cause.lateMsMax)} a view change is requested`;
+    case 'stalled':
+      return cause.what === 'disk'
+        ? `the disk of ${who()} itself took ${age(cause.ms)}${ago(cause.since, speech)}: it blames nobody for that time`
+        : `${who()} itself stalled for ${age(cause.ms)}${ago(cause.since, speech)} (event loop): it blames nobody for that time`;
+    case 'two-proposals':
+      return `${who()}, the primary, has proposed two blocks for height ${cause.height}: ${named(cause.from, speech)} ${cause.from.length === 1 ? 'votes' : 'vote'} for another one`;
+    case 'proven-faulty':
+      return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} proven faulty: the proof is two signed statements that contradict each other (\`synod evidence\`)`;
+    case 'duplicate-process': {
+      const at = cause.addresses.map(printable).join(' and ') || 'addresses that the replicas see differently';
+      return `two processes use the key of ${who()}, at ${at}`;
+    }
+    case 'held-back':
+      return `the messages of ${who()} cost more than a member's share, and are held back`;
+    case 'not-voting':
+      return `${who()} ${answer(cause.who)} and ${cause.who.length === 1 ? 'does' : 'do'} not vote${lasting}`;
+    case 'member-away':
+      return `${lastHeard(cause.who, speech)}; ${cause.have} of ${cause.of} answer, ${cause.need} are needed`;
+    case 'door-silent':
+      return `the HTTP API of ${who()} does not answer, and the peers hear ${cause.who.length === 1 ? 'it' : 'them'}`;
+    case 'cut-off':
+      return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not hear a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
+    case 'split': {
+      const groups = cause.groups.map((group) => `{${named(group, speech)}}`).join(' ');
+      return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them hear each other${lasting}: ${groups}`;
+    }
+    case 'link-down':
+      return cause.pairs
+        .map(([a, b]) => `${speech.nameOf(a)} and ${speech.nameOf(b)} do not hear each other`)
+        .join(', ');
+    case 'unreachable':
+      return `${who()} cannot be reached, so nothing is known of the network`;
+  }
+}
+
+/** Describes what a leader or candidate waits for, in crash-fault mode. */
+function electionWords(
+  { stage, who, view, have, need, of }: Extract<Cause, { code: 'view-change' }>,
+  lasting: string,
+  speech: Speech,
+): string {
+  const lack = (done: string) =>
+    who.length === 0 ? '' : `; ${named(who, speech)} ${answer(who)} and ${has(who)} not ${done}`;
+  const owner = speech.nameOf(asReplicaId(view % of));
+  if (stage === 'noted')
+    return `nothing new is ordered before the working set of view ${view} is noted by all its members, and by ${need} of ${of} replicas${lasting}: ${have} ${have === 1 ? 'has' : 'have'} done so${lack('noted it')}`;
+  if (stage === 'leader') {
+    const said = `${have} of ${of} replicas ${have === 1 ? 'says' : 'say'}`;
+    if (who.length > 0)
+      return `${named(who, speech)} hears no leader${lasting}, and others do: ${said} so, ${need} must for another to be elected`;
+    const next = have >= need ? 'enough to start an election' : `${need} must for one to be elected`;
+    return `no leader is heard${lasting}: ${said} so, ${next}`;
+  }
+  const [votes, done] = stage === 'vote' ? ['votes', 'voted'] : ['promises', 'promised'];
+  return `no leader is elected: ${owner} is a candidate in view ${view} and has ${have} of ${of} ${votes}${lasting}, ${need} are needed${lack(done)}`;
+}
+
+function own({ what, height, view }: Extract<Cause, { code: 'disk-slow' }>): string {
+  switch (what) {
+    case 'view-change':
+      return `request for view ${view}`;
+    case 'new-view':
+      return `new-view for view ${view}`;
+    case 'promise':
+    case 'vote':
+      return `${what} for view ${view}`;
+    case 'phase-1':
+      return `promise for block ${height}`;
+    case 'noted':
+      return `note of the working set of view ${view}`;
+    case 'lead':
+      return `mark that it leads view ${view}`;
+    case 'write':
+      return 'synced write';
+    case 'checkpoint':
+      return `signature on the checkpoint at ${height}`;
+    default:
+      return `${what} for block ${height}`;
+  }
+}
+
+const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>): string =>
+  chunks === null ? '' : ` (${chunks.have} of ${chunks.need} chunks of a checkpoint)`;
+
+export function actionWords({ code, who, count }: Action, speech: Speech): string {
+  const all = named(who, speech);
+  const anyOf = count >= who.length ? all : count === 1 ? named(who, speech, 'or') : `any ${count} of ${all}`;
+  switch (code) {
+    case 'start':
+      return `start ${anyOf}; if one is already running, it hangs or its network is broken`;
+    case 'connect':
+      return `repair the network between ${anyOf} and the others`;
+    case 'look':
+      return `look at the log of ${anyOf}`;
+    case 'disk':
+      return `look at the disk of ${all}: a vote is sent only when it is durable`;
+    case 'free':
+      return `free some space on ${anyOf}: enlarge the volume, delete other files, or lower \`retainMiB\``;
+    case 'clock':
+      return `set the clock of ${all} (NTP)`;
+    case 'replace':
+      return `replace ${all}: add another member first, then remove ${who.length === 1 ? 'this one' : 'these'} (\`synod member add\`, \`synod member remove\`)`;
+    case 'stop':
+      return `stop the second process of ${all}; if its operator did not start it, replace the key (\`synod member rotate\`)`;
+    case 'submit':
+      return 'submit transactions if the network is idle: new blocks end the quarantine';
+    case 'wait':
+      return 'nothing yet: this will resolve itself, or another cause will appear';
+  }
+}
+
+/** Returns the headline for a network. `first`: the most severe cause, or null. `margin`: null if unknown. */
+export function networkHeadline(
+  state: 'idle' | 'ordering' | 'view-change' | 'stopped' | 'unreachable',
+  first: Cause | null,
+  /** From the most advanced replica; null if none answered. */
+  explanation: Explanation | null,
+  speech: Speech,
+  margin: Margin | null = null,
+): string {
+  if (first === null) {
+    const where = explanation === null ? '' : ` ${standingWords(explanation, speech)}`;
+    const members = margin === null ? '' : `${marginWords(margin)}; `;
+    return `healthy: ${members}${state === 'ordering' ? 'ordering' : 'idle'}${where}${aheadWords(explanation)}`;
+  }
+  const isLed = (state === 'idle' || state === 'ordering') && explanation !== null && !isBetweenViews(explanation);
+  const cause = isLed ? ledWords(first, explanation.primary, speech) : causeWords(first, speech);
+  if (state === 'unreachable' || first.code === 'working-set') return cause;
+  if ((state === 'idle' || state === 'ordering') && goesOn(first))
+    return `degraded: ${cause}${margin === null ? '' : `; ${mayFailWords(margin)}`}${aheadWords(explanation)}`;
+  return state === 'stopped'
+    ? `nothing is ordered: ${cause}`
+    : `${states[state]}, not healthy: ${cause}${state === 'view-change' ? '' : aheadWords(explanation)}`;
+}
+
+/** Describes a cause, and says so if the absent member is the primary. */
+function ledWords(cause: Cause, primary: ReplicaId, speech: Speech): string {
+  if (cause.code !== 'member-away' || !cause.who.includes(primary)) return causeWords(cause, speech);
+  const nameOf = (id: ReplicaId) => `${speech.nameOf(id)}${id === primary ? ', the primary,' : ''}`;
+  return `${causeWords(cause, { ...speech, nameOf })}; ordering waits for a new primary`;
+}
+
+/** Describes a peer's last message, and [WHY-8] how many of its recent votes arrived. */
+export function peerWords(peer: PeerView, speech: Speech): string {
+  const { replica, connected, heardAt, heard, height, view, votes } = peer;
+  const share = votes === null || votes.of === 0 ? '' : `, ${votes.heard} of ${votes.of} votes heard`;
+  const link = connected ? share : ', not connected';
+  if (heardAt === null) return `${speech.nameOf(replica)}: nothing was ever heard${link}`;
+  const kind = printable(heard ?? 'a message');
+  return `${speech.nameOf(replica)}: ${kind} ${age(speech.at - heardAt)} ago, at height ${height} in view ${view}${link}`;
+}
+
+const ofView: readonly string[] = ['view-change', 'new-view', 'lead', 'promise', 'vote', 'noted'];
+
+export function waitWords(
+  { what, height, view, have, need, missing, since }: Explanation['waits'][number],
+  speech: Speech,
+): string {
+  const lasting = `for ${age(speech.at - since)}`;
+  if (what === 'readmission') return `readmission: until block ${height} is decided, ${lasting}`;
+  if (what === 'standing')
+    return `standing: ${have} of ${need} answers needed, missing ${named(missing, speech)}, ${lasting}`;
+  if (what === 'leader')
+    return `leader: none is heard, as ${have} say and ${need} must, missing ${named(missing, speech)}, ${lasting}`;
+  const where = ofView.includes(what) ? `view ${view}` : `block ${height}`;
+  return `${what} for ${where}: ${have} of ${need} needed, missing ${named(missing, speech)}, ${lasting}`;
+}
+
+/** At most this many names are listed. */
+const NAMES_MAX = 12;
+
+export function named(
+  who: readonly ReplicaId[],
+  { nameOf }: Pick<Speech, 'nameOf'>,
+  last: 'and' | 'or' = 'and',
+): string {
+  const names = who.slice(0, NAMES_MAX).map(nameOf);
+  if (who.length > NAMES_MAX) names.push(`${who.length - NAMES_MAX} more`);
+  const end = names.pop() ?? 'nobody';
+  return names.length === 0 ? end : `${names.join(', ')} ${last} ${end}`;
+}
+
+function lastHeard(who: readonly ReplicaId[], speech: Speech): string {
+  const texts = who.slice(0, NAMES_MAX).map((id) => {
+    const at = speech.heardAt(id);
+    return at === null
+      ? `${speech.nameOf(id)} was never heard`
+      : `${speech.nameOf(id)} was last heard ${age(speech.at - at)} ago`;
+  });
+  if (who.length > NAMES_MAX) texts.push(`${who.length - NAMES_MAX} more are away`);
+  return texts.join(', ');
+}
+
+/** Formats a duration, rounded for people. */
+export function age(ms: number): string {
+  if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`;
+  if (ms < 120_000) return `${(ms / 1_000).toFixed(1)} s`;
+  if (ms < 7_200_000) return `${Math.round(ms / 60_000)} min`;
+  if (ms < 172_800_000) return `${Math.round(ms / 3_600_000)} h`;
+  return `${Math.round(ms / 86_400_000)} days`;
+}
+
+const ago = (at: Millis | null, speech: Speech): string => (at === null ? '' : `, ${age(speech.at - at)} ago`);
+const apart = (offMs: number): string => `${age(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'}`;
+const answer = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'answers' : 'answer');
+const has = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : 'have');
+export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;

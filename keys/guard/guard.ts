@@ -1,0 +1,274 @@
+// The vote guard: the only way to get a replica's signature. It never signs two different statements at one place, despite crashes,
+// restarts and protocol bugs. rules.ts and marks.ts hold the rules, without I/O; slots.ts and slot-file.ts handle the file.
+// docs/adr/0004-vote-guard.md explains why the guard has its own file.
+//
+// For a pledge, call `remember` (checks, then persists), then `sign`. For proposals, call `lead` (persists, once per view), then
+// `signProposal` for each block, without waiting for the disk. A refusal changes nothing. After a failed write the guard signs nothing
+// more.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { asEpoch, type Epoch, type Hash, type Height, type View } from '../../protocol/base/types.ts';
+import type { LogPosition } from '../../protocol/chain/log-records.ts';
+import type { FillerCause } from '../../protocol/engine/filler.ts';
+import { frameSigningBytes } from '../../protocol/wire/frame.ts';
+import type { CheckpointPlace, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
+import { GuardError } from '../errors.ts';
+import { type SecretKey, signBytes } from '../keypair.ts';
+import type { FrameSigningBytes } from '../statement.ts';
+import type { PledgeLayouts } from './pledges.ts';
+import { type GivenUp, type GuardState, type PledgeBatch, type ProposalPlace, VoteGuard } from './rules.ts';
+import { beginEpoch, encodeSignState, firstState, isBound, type SignState } from './sign-state.ts';
+import { openSignState } from './sign-state-file.ts';
+import { SlotFile } from './slot-file.ts';
+
+export interface GuardOptions {
+  /** The sign-state file, in an existing directory. */
+  readonly path: string;
+  readonly secret: SecretKey;
+  readonly chainId: Hash;
+  /** An epoch later than the file's keeps only the marks of checkpoints. An earlier one is refused. Null means the file's epoch. */
+  readonly epoch: Epoch | null;
+  /** Creates the file if it is missing. Only for a key that has never signed. An existing file is opened unchanged. */
+  readonly create: boolean;
+  /** The UTF-8 text of the checkpoint note, its final newline included. */
+  readonly checkpointSigningBytes: (place: CheckpointPlace) => Bytes;
+  /** Returns the signed bytes of a frame of this chain. Default: the layout of protocol/wire/frame.ts. */
+  readonly frameSigningBytes?: FrameSigningBytes;
+}
+
+export interface Guard {
+  /** 32 bytes. */
+  readonly publicKey: Bytes;
+  /** Rebuilt at each access. For recovery and tests. */
+  readonly state: GuardState;
+  /** The position that the log must have reached at the next start. As durable as the marks. */
+  readonly floor: LogPosition;
+  /** For the loop, which records pledges first and then waits for `settle`. @throws GuardError guard-poisoned, guard-closed */
+  readonly rules: Pick<VoteGuard, 'rememberAllowed' | 'leadIfAllowed' | 'readmit' | 'endQuarantine'>;
+  /** Resolves when every change until now is durable. @throws GuardError guard-poisoned */
+  settle(): Promise<void>;
+  /**
+   * All or nothing: checks every pledge, then makes the marks durable with one write and one data sync. Calls may overlap; the waiting
+   * calls share the next write.
+   * @throws GuardRefusal (nothing has changed), GuardError guard-poisoned or guard-closed
+   */
+  remember(batch: PledgeBatch): Promise<void>;
+  /**
+   * Returns the signature, 64 bytes. May be repeated: the same pledge has the same signature.
+   * @throws GuardRefusal guard-not-promised unless exactly this pledge was remembered since the start, and is durable
+   */
+  sign(pledge: ReplicaPledge, payload: Bytes): Bytes;
+  /** Records durably that this replica leads `view`. It may propose in that view until it restarts. @throws GuardRefusal */
+  lead(view: View): Promise<void>;
+  /** Signs at once (64 bytes). No mark is needed, because the view is burned at the next start. @throws GuardRefusal */
+  signProposal(place: ProposalPlace): Bytes;
+  /**
+   * Signs at once (64 bytes) that a block is decided, in crash-fault mode (CFT-PR-1). Signs only one block per height since the process
+   * started.
+   * @throws GuardRefusal guard-conflict
+   */
+  signDecided(place: Omit<ProposalPlace, 'view'>): Bytes;
+  /** Signs this key's filler bundle for a height (64 bytes). A filler binds nobody, so a quarantine allows it. */
+  signFiller(height: Height, cause?: FillerCause): Bytes;
+  /** Signs a non-binding message (64 bytes). @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
+  signStatement(kind: string, payload: Bytes): Bytes;
+  /**
+   * Records durably that nothing is signed at or below `view` or `height`. For a replica that has lost its memory. Repair passes the
+   * highest view and height that any peer has seen from this key. @throws GuardError
+   */
+  abstain(options: { readonly view: View; readonly height: Height }): Promise<void>;
+  /**
+   * [REC-4] Like `abstain`. The same write also forbids a view-change for the next view, ends the quarantine and sets the lock.
+   * @throws GuardError; GuardRefusal guard-lock-too-large
+   */
+  readmit(options: { readonly view: View; readonly height: Height; readonly lock: Bytes }): Promise<void>;
+  /**
+   * [GRD-10] Moves to a later epoch. Drops the lock, the led view, and all marks except those of checkpoints. The change becomes durable
+   * with the epoch's first mark. Until then nothing binding is signed, and opening the file for that epoch gives the same state. Only
+   * statements may be in progress during the call.
+   * @throws GuardError guard-epoch-passed if the guard is already in that epoch or a later one
+   */
+  beginEpoch(epoch: Epoch): void;
+  /** Returns the `state` that `beginEpoch` would produce now. Changes nothing. @throws GuardError guard-epoch-passed */
+  stateIn(epoch: Epoch): GuardState;
+  /** Replaces the floor after a repair of the log. Otherwise the floor only rises. @throws GuardError */
+  resetFloor(log: LogPosition): Promise<void>;
+  /** Waits for pending writes, then closes and unlocks the file. The guard signs nothing more. */
+  close(): Promise<void>;
+}
+
+/** @throws GuardError guard-missing, guard-damaged, guard-wrong-owner, guard-epoch-passed, guard-locked, guard-lock-unavailable; a system error */
+export async function openGuard(options: GuardOptions): Promise<Guard> {
+  const { path, create, chainId } = options;
+  const owner = { publicKey: options.secret.publicKey, chainId };
+  let opened = await openSignState(path, owner);
+  if (opened === undefined && create) {
+    await SlotFile.create(path, encodeSignState(firstState(owner, options.epoch ?? asEpoch(0), false)));
+    opened = await openSignState(path, owner);
+  }
+  if (opened === undefined) throw new GuardError('guard-missing', { path });
+  const { file, state } = opened;
+  try {
+    if (!isBound(state)) throw new GuardError('guard-unbound', { path });
+    const epoch = options.epoch ?? state.marks.epoch;
+    if (epoch < state.marks.epoch) throw new GuardError('guard-epoch-passed', { path, epoch, file: state.marks.epoch });
+    const guard = new FileGuard(options, file, epoch === state.marks.epoch ? state : beginEpoch(state, epoch));
+    await guard.settle();
+    return guard;
+  } catch (error) {
+    await file.close();
+    throw error;
+  }
+}
+
+/** The rules of rules.ts over the sign-state file. */
+class FileGuard implements Guard {
+  readonly publicKey: Bytes;
+  readonly #options: GuardOptions;
+  readonly #rules: VoteGuard;
+  readonly #file: SlotFile;
+  #writing: Promise<void> | null = null;
+  /** The next write. It includes all changes made until it begins. */
+  #waiting: Promise<void> | null = null;
+  /** Set once; from then on nothing is signed. */
+  #ended: 'guard-poisoned' | 'guard-closed' | null = null;
+  #cause: unknown;
+
+  constructor(options: GuardOptions, file: SlotFile, state: SignState) {
+    this.publicKey = options.secret.publicKey;
+    this.#options = options;
+    const { chainId, checkpointSigningBytes, frameSigningBytes: frameBytes } = options;
+    const layouts = {
+      chainId,
+      checkpointSigningBytes,
+      frameSigningBytes: frameBytes ?? ((kind, payload) => frameSigningBytes(chainId, kind, payload)),
+    } satisfies PledgeLayouts;
+    this.#rules = new VoteGuard(layouts, state);
+    this.#file = file;
+  }
+
+  get state(): GuardState {
+    return this.#rules.state;
+  }
+
+  stateIn(epoch: Epoch): GuardState {
+    this.#assertLater(epoch);
+    return this.#rules.stateIn(epoch);
+  }
+
+  get floor(): LogPosition {
+    return this.#rules.floor;
+  }
+
+  get rules(): VoteGuard {
+    return this.#alive;
+  }
+
+  async remember(batch: PledgeBatch): Promise<void> {
+    this.#alive.remember(batch);
+    await this.settle();
+  }
+
+  sign(pledge: ReplicaPledge, payload: Bytes): Bytes {
+    return this.#signed(this.#alive.pledgeBytes(pledge, payload));
+  }
+
+  async lead(view: View): Promise<void> {
+    this.#alive.lead(view);
+    await this.settle();
+  }
+
+  signProposal(place: ProposalPlace): Bytes {
+    return this.#signed(this.#alive.proposalBytes(place));
+  }
+
+  signDecided(place: Omit<ProposalPlace, 'view'>): Bytes {
+    return this.#signed(this.#alive.decidedBytes(place));
+  }
+
+  signStatement(kind: string, payload: Bytes): Bytes {
+    return this.#signed(this.#alive.statementBytes(kind, payload));
+  }
+
+  signFiller(height: Height, cause?: FillerCause): Bytes {
+    return this.#signed(this.#alive.fillerBytes(height, this.publicKey, cause));
+  }
+
+  async abstain(givenUp: GivenUp): Promise<void> {
+    this.#alive.abstain(givenUp);
+    await this.settle();
+  }
+
+  async readmit(terms: Parameters<Guard['readmit']>[0]): Promise<void> {
+    this.#alive.readmit(terms);
+    await this.settle();
+  }
+
+  beginEpoch(epoch: Epoch): void {
+    const rules = this.#alive;
+    this.#assertLater(epoch);
+    rules.beginEpoch(epoch);
+  }
+
+  async resetFloor(log: LogPosition): Promise<void> {
+    this.#alive.resetFloor(log);
+    await this.settle();
+  }
+
+  async close(): Promise<void> {
+    if (this.#ended === 'guard-closed') return;
+    this.#ended = 'guard-closed';
+    // A failed write is reported to its own caller.
+    await Promise.allSettled([this.#writing, this.#waiting]);
+    await this.#file.close();
+  }
+
+  /** Also called at the start, since the content read may come from a write whose sync failed. */
+  settle(): Promise<void> {
+    if (!this.#rules.isWriteDue) return this.#writing ?? Promise.resolve();
+    return this.#flush();
+  }
+
+  /** Writes never overlap: the slots take turns. */
+  #flush(): Promise<void> {
+    if (this.#waiting !== null) return this.#waiting;
+    if (this.#writing === null) return this.#write();
+    this.#waiting = this.#writing.then(() => {
+      this.#waiting = null;
+      return this.#write();
+    });
+    return this.#waiting;
+  }
+
+  /** [GRD-14] A failed write may or may not have reached the disk. The guard then does not know its durable state, and signs nothing. */
+  #write(): Promise<void> {
+    this.#writing = this.#file.write(encodeSignState(this.#rules.beginWrite())).then(
+      () => {
+        this.#writing = null;
+        this.#rules.written();
+      },
+      (cause: unknown) => {
+        this.#ended ??= 'guard-poisoned';
+        this.#cause = cause;
+        throw new GuardError('guard-poisoned', { path: this.#options.path }, cause);
+      },
+    );
+    return this.#writing;
+  }
+
+  #signed(bytes: Bytes): Bytes {
+    return signBytes(this.#options.secret, bytes);
+  }
+
+  #assertLater(epoch: Epoch): void {
+    const { path } = this.#options;
+    const file = this.#rules.content.marks.epoch;
+    if (epoch <= file) throw new GuardError('guard-epoch-passed', { path, epoch, file });
+  }
+
+  /** Returns the rules if this guard may still sign. @throws GuardError guard-poisoned, guard-closed */
+  get #alive(): VoteGuard {
+    if (this.#ended !== null) throw new GuardError(this.#ended, { path: this.#options.path }, this.#cause);
+    return this.#rules;
+  }
+}

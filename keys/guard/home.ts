@@ -1,0 +1,81 @@
+// Detects a sign-state file that was copied or restored from a backup. Its marks are valid but old, and its bytes do not show that. So the
+// first start records the file's birth time and inode in a note, and a file that differs does not open. This is a safety net, not a proof:
+// a disk that is cloned or rolled back as a whole keeps both numbers.
+
+import { chmod, open, readFile, rm, stat } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { errnoOf, GuardError } from '../errors.ts';
+import { nameFirst } from '../first-file.ts';
+import { syncDirectory } from './slot-file.ts';
+
+/** The note is beside the file, so that a copy of the directory includes it. */
+export const homeFileOf = (path: string): string => `${path}.home`;
+
+const bytesMax = 256;
+/** Longer than one step of the kernel's clock for file times. */
+const clockTickMs = 20;
+
+/**
+ * [REC-8] Records the file's identity, or checks that it is unchanged. The caller holds the file's lock.
+ * @throws GuardError guard-copied if the file was copied or restored
+ */
+export async function assertAtHome(path: string): Promise<void> {
+  const home = homeFileOf(path);
+  const here = await placeOf(path);
+  const noted = await readNote(home);
+  if (noted === undefined) return note(home, here);
+  const [inode, born] = noted.trim().split(' ');
+  // Prefer the birth time, in nanoseconds. Inodes are reused, and some file systems assign new ones at each mount.
+  const isKnown = born !== '0' && here.born !== '0';
+  if (isKnown ? born !== here.born : inode !== here.inode) throw new GuardError('guard-copied', { path });
+}
+
+/** [REC-8] Accepts this file as the original; the operator guarantees that no newer one exists. Needs the file's lock, or a stopped replica. */
+export async function settleHere(path: string): Promise<void> {
+  await rm(homeFileOf(path), { force: true });
+  await note(homeFileOf(path), await placeOf(path));
+}
+
+interface Place {
+  readonly inode: string;
+  /** Nanoseconds since 1970; 0: not known. */
+  readonly born: string;
+}
+
+async function placeOf(path: string): Promise<Place> {
+  const first = await stat(path, { bigint: true });
+  // A new file or copy has equal times too, and may reuse the original's inode. A later change reveals a true birth time.
+  if (first.birthtimeNs === first.ctimeNs) {
+    await sleep(clockTickMs);
+    await chmod(path, Number(first.mode) & 0o7777).catch(() => undefined); // then the inode decides
+  }
+  const { ino, birthtimeNs, ctimeNs } = await stat(path, { bigint: true });
+  // A file system without birth times reports the time of the last change instead, which moves with every write.
+  return { inode: String(ino), born: birthtimeNs === ctimeNs ? '0' : String(birthtimeNs) };
+}
+
+async function readNote(home: string): Promise<string | undefined> {
+  try {
+    const text = await readFile(home, 'utf8');
+    return text.length > bytesMax ? '' : text;
+  } catch (error) {
+    if (errnoOf(error) === 'ENOENT') return undefined;
+    throw error;
+  }
+}
+
+/** Writes the note atomically. */
+async function note(home: string, { inode, born }: Place): Promise<void> {
+  const draft = `${home}.${process.pid}.new`;
+  const file = await open(draft, 'w', 0o600);
+  try {
+    await file.writeFile(`${inode} ${born}\n`);
+    await file.sync();
+    await nameFirst(draft, home);
+  } finally {
+    await file.close();
+    await rm(draft, { force: true });
+  }
+  await syncDirectory(dirname(home));
+}

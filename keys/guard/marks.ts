@@ -1,0 +1,443 @@
+// The marks record what a replica's key may have signed. This file has the rules for adding marks. Pure: no file, no key.
+//
+// The places are PBFT's (Castro and Liskov 1999, section 4). A protocol with other places (a Paxos promise, a Raft vote) adds a field here,
+// a case to `mark`, and its bytes to sign-state.ts. In doubt every rule refuses: a refused vote costs only time.
+
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { assert, unreachable } from '../../protocol/base/assert.ts';
+import { GUARDED_HEIGHTS_MAX } from '../../protocol/base/bounds.ts';
+import type { VotePhase, VotePlace } from '../../protocol/base/certificate.ts';
+import {
+  asHeight,
+  asView,
+  type Epoch,
+  type Hash,
+  type Height,
+  type ReplicaId,
+  type View,
+} from '../../protocol/base/types.ts';
+import { GuardRefusal } from '../errors.ts';
+
+/** Heights of one view that are remembered. Beyond it the floor rises (GRD-5). */
+export const heightsMax = GUARDED_HEIGHTS_MAX;
+export const checkpointsMax = 8;
+
+/** The place of a pledge, and the digest of its content. A key signs only one digest at each place. */
+export type Place =
+  | {
+      readonly kind: VotePhase;
+      readonly epoch: Epoch;
+      readonly view: View;
+      readonly height: Height;
+      readonly digest: Bytes;
+    }
+  | { readonly kind: 'checkpoint'; readonly epoch: Epoch; readonly height: Height; readonly digest: Bytes }
+  | {
+      readonly kind: 'view-change' | 'new-view';
+      readonly epoch: Epoch;
+      readonly view: View;
+      readonly digest: Bytes;
+      readonly payload: Bytes;
+    }
+  /** Raft: this key's vote in a term. The digest encodes the candidate's number. */
+  | { readonly kind: 'vote'; readonly epoch: Epoch; readonly view: View; readonly digest: Bytes }
+  /** Paxos: a ballot, whose number names its one owner; Raft: an append in a term, which has one leader. The digest is PROMISED. */
+  | {
+      readonly kind: BallotKind;
+      readonly epoch: Epoch;
+      readonly view: View;
+      readonly digest: Bytes;
+    };
+
+type ViewPlace = Extract<Place, { readonly kind: 'view-change' | 'new-view' | 'vote' }>;
+
+/** Pledges that mark only their ballot or term (GRD-19). */
+export type BallotKind = 'promise' | 'accepted' | 'configured' | 'fast-accepted' | 'appended';
+
+/** A ballot belongs to one proposer, so all promises for it share one digest. */
+export const PROMISED: Bytes = new Uint8Array(32);
+
+/** Returns the digest that identifies a vote's candidate. */
+export const votedDigest = (candidate: ReplicaId): Bytes => new Uint8Array(32).fill(candidate + 1);
+
+/** The hashes voted for at one height of the highest view; null: no vote of that phase. */
+export type HeightMarks = Readonly<Record<VotePhase, Bytes | null>>;
+
+export interface ViewMark {
+  readonly view: View;
+  /** SHA-256 of the payload. */
+  readonly digest: Bytes;
+}
+
+export interface CheckpointMark {
+  readonly height: Height;
+  /** SHA-256 of the signed text. */
+  readonly digest: Bytes;
+}
+
+export interface Marks {
+  /** The epoch of the views and heights below. Checkpoints may be older. */
+  readonly epoch: Epoch;
+  /** The highest view of any mark. Only rises; votes below it are refused for ever. */
+  readonly view: View;
+  /** The highest view this key has led; null: none. Only rises. */
+  readonly led: View | null;
+  /** Nothing is signed at or below this view (null: no such view) or at or below this height (0: no such height). Only rise. */
+  readonly abstainedView: View | null;
+  readonly abstainedHeight: Height;
+  /** Votes of `view` at or below this height are no longer remembered. Rises within a view. */
+  readonly heightFloor: Height;
+  /** Votes of `view`, in no particular order, at most `heightsMax`. */
+  readonly votes: ReadonlyMap<Height, HeightMarks>;
+  /** The highest of each; null: none. */
+  readonly viewChange: ViewMark | null;
+  readonly newView: ViewMark | null;
+  /**
+   * The payload of the view-change for `view`. If the log loses it, the replica retransmits it instead of asking for yet another view
+   * (GRD-18). Null after the first vote, lead or new-view in `view`.
+   */
+  readonly request: Bytes | null;
+  /** By rising height, at most `checkpointsMax`. */
+  readonly checkpoints: readonly CheckpointMark[];
+}
+
+/** State beside the marks that lasts only until the process restarts. */
+export interface Incarnation {
+  /** No vote at or below this view; -1: none is burned. */
+  readonly burned: number;
+  /** The proposals signed without a mark since the start. */
+  readonly proposals: Proposals;
+}
+
+export function emptyMarks(epoch: Epoch, view: View): Marks {
+  return {
+    epoch,
+    view,
+    led: null,
+    abstainedView: null,
+    abstainedHeight: asHeight(0),
+    heightFloor: asHeight(0),
+    votes: new Map(),
+    viewChange: null,
+    newView: null,
+    request: null,
+    checkpoints: [],
+  };
+}
+
+/** A copy of the marks for trying a batch. If one pledge is refused, the copy is dropped and nothing has changed (GRD-1). */
+export class MarksDraft {
+  #marks: Marks;
+  readonly #incarnation: Incarnation;
+  #votesCopied = false;
+  #votes: Map<Height, HeightMarks> = new Map();
+
+  constructor(marks: Marks, incarnation: Incarnation) {
+    this.#marks = marks;
+    this.#incarnation = incarnation;
+  }
+
+  get marks(): Marks {
+    return this.#marks;
+  }
+
+  /** Marks the place, unless it is already marked with the same digest. Copies the digest. @throws GuardRefusal */
+  mark(place: Place): void {
+    assertEpoch(this.#marks, place.epoch);
+    assert(place.digest.length === 32, 'a place is taken for a digest of 32 bytes');
+    if ('view' in place) assertCount(place.view, 'view');
+    if ('height' in place) assertCount(place.height, 'height');
+    switch (place.kind) {
+      case 'prepare':
+      case 'commit':
+        this.#vote(place.kind, place.view, place.height, place.digest);
+        break;
+      case 'checkpoint':
+        this.#checkpoint(place.height, place.digest);
+        break;
+      case 'view-change':
+        this.#viewMark('viewChange', place, place.payload);
+        break;
+      // [GRD-19] A Raft vote uses the view-change mark: one per term, in rising order. The log records the candidate (RAFT-E-2).
+      case 'vote':
+        this.#viewMark('viewChange', place, null);
+        break;
+      case 'new-view':
+        this.#viewMark('newView', place, null);
+        break;
+      case 'promise':
+      case 'accepted':
+      case 'configured':
+      case 'fast-accepted':
+      case 'appended':
+        this.#ballot(place.kind, place.view);
+        break;
+      default:
+        unreachable(place);
+    }
+  }
+
+  /** [GRD-6] Records that this key leads the view. The next start burns the view. @throws GuardRefusal */
+  lead(view: View): void {
+    assertCount(view, 'view');
+    assertVotable(this.#marks, this.#incarnation, view);
+    this.#raiseView(view);
+    if (this.#marks.led !== view) this.#marks = { ...this.#marks, led: view, request: null };
+  }
+
+  /** [GRD-12] Gives up every place at or below the view or the height. */
+  abstain(view: View, height: Height): void {
+    assertCount(view, 'view');
+    assertCount(height, 'height');
+    const { abstainedView, abstainedHeight } = this.#marks;
+    this.#marks = {
+      ...this.#marks,
+      abstainedView: abstainedView === null || view > abstainedView ? view : abstainedView,
+      abstainedHeight: height > abstainedHeight ? height : abstainedHeight,
+    };
+  }
+
+  /** [REC-4] Like `abstain`, and also forbids a view-change for the next view: a forgotten one may be in transit. */
+  readmit(view: View, height: Height): void {
+    this.abstain(view, height);
+    const entered = asView(view + 1);
+    if (entered <= this.#marks.view) return;
+    this.#raiseView(entered);
+    this.#marks = { ...this.#marks, viewChange: { view: entered, digest: new Uint8Array(32) } };
+  }
+
+  #vote(phase: VotePhase, view: View, height: Height, digest: Bytes): void {
+    assertVotable(this.#marks, this.#incarnation, view);
+    // Check the marks first: a prepare that contradicts a mark must count as a conflict, and burn the view (GRD-17).
+    if (assertVoteFree(this.#marks, phase, view, height, digest) === 'held') return;
+    if (phase === 'prepare') this.#incarnation.proposals.assertAgrees(view, height, digest);
+    this.#raiseView(view);
+    this.#copyVotes();
+    if (this.#marks.request !== null) this.#marks = { ...this.#marks, request: null };
+    const held = this.#votes.get(height) ?? { prepare: null, commit: null };
+    const other = phase === 'prepare' ? held.commit : held.prepare;
+    // If both phases have the same hash, share one array, so that sign-state.ts writes it once.
+    const kept = other !== null && equalBytes(other, digest) ? other : new Uint8Array(digest);
+    this.#votes.set(height, phase === 'prepare' ? { ...held, prepare: kept } : { ...held, commit: kept });
+    this.#dropLowestHeights();
+  }
+
+  /**
+   * [GRD-5] Drops the marks of heights that the log holds as decided, and refuses further votes there. So a write contains only the window.
+   * Ballots and terms have no such marks: then nothing changes, and no write is needed (GRD-19).
+   */
+  forget(decided: Height): void {
+    if (decided <= this.#marks.heightFloor || this.#marks.votes.size === 0) return;
+    this.#copyVotes();
+    for (const height of this.#votes.keys()) if (height <= decided) this.#votes.delete(height);
+    this.#marks = { ...this.#marks, heightFloor: decided };
+  }
+
+  #copyVotes(): void {
+    if (this.#votesCopied) return;
+    this.#votes = new Map(this.#marks.votes);
+    this.#votesCopied = true;
+    this.#marks = { ...this.#marks, votes: this.#votes };
+  }
+
+  /** [GRD-5] Bounds the marks. Votes at dropped heights are refused. */
+  #dropLowestHeights(): void {
+    while (this.#votes.size > heightsMax) {
+      let lowest = Number.POSITIVE_INFINITY;
+      for (const height of this.#votes.keys()) if (height < lowest) lowest = height;
+      this.#votes.delete(asHeight(lowest));
+      this.#marks = { ...this.#marks, heightFloor: asHeight(lowest) };
+    }
+  }
+
+  /** [GRD-8] Allows one digest per height, in rising order. A lower height is signed again only if its mark is still held. */
+  #checkpoint(height: Height, digest: Bytes): void {
+    const { checkpoints, abstainedHeight } = this.#marks;
+    const held = checkpoints.find((mark) => mark.height === height);
+    if (held !== undefined && !equalBytes(held.digest, digest))
+      throw new GuardRefusal('guard-conflict', { kind: 'checkpoint', height });
+    const highest = checkpoints.at(-1)?.height ?? -1;
+    if (height <= abstainedHeight || (held === undefined && height <= highest)) {
+      throw new GuardRefusal('guard-height-passed', { kind: 'checkpoint', height });
+    }
+    if (held !== undefined) return;
+    const risen = [...checkpoints, { height, digest: new Uint8Array(digest) }];
+    this.#marks = { ...this.#marks, checkpoints: risen.slice(-checkpointsMax) };
+  }
+
+  /** [GRD-9] [GRD-18] Allows one payload per view. Below the highest marked view, allows only the payload that is already marked. */
+  /** @param request the payload to retransmit after a restart (GRD-18) */
+  #viewMark(field: 'viewChange' | 'newView', { kind, view, digest }: ViewPlace, request: Bytes | null): void {
+    const held = this.#marks[field];
+    const { abstainedView } = this.#marks;
+    if (abstainedView !== null && view <= abstainedView) throw new GuardRefusal('guard-view-burned', { kind, view });
+    if (held !== null && held.view === view) {
+      if (equalBytes(held.digest, digest)) return;
+      throw new GuardRefusal('guard-conflict', { kind, view });
+    }
+    if (view < this.#marks.view) throw new GuardRefusal('guard-view-passed', { kind, view, marked: this.#marks.view });
+    this.#raiseView(view);
+    const kept = request === null ? null : new Uint8Array(request);
+    this.#marks = { ...this.#marks, [field]: { view, digest: new Uint8Array(digest) }, request: kept };
+  }
+
+  /**
+   * [GRD-19] Refuses ballots below the highest marked one. Only the log holds the accepted values, so only the first acceptance of a ballot
+   * needs a write here.
+   */
+  #ballot(kind: BallotKind, view: View): void {
+    const { abstainedView } = this.#marks;
+    if (abstainedView !== null && view <= abstainedView) throw new GuardRefusal('guard-view-burned', { kind, view });
+    if (view < this.#marks.view) throw new GuardRefusal('guard-view-passed', { kind, view, marked: this.#marks.view });
+    this.#raiseView(view);
+  }
+
+  /** [GRD-3] Keeps votes only for the highest view, since votes below it are refused. */
+  #raiseView(view: View): void {
+    assert(view >= this.#marks.view, 'the view of the marks only rises');
+    if (view === this.#marks.view) return;
+    this.#votes = new Map();
+    this.#votesCopied = true;
+    this.#marks = { ...this.#marks, view, heightFloor: asHeight(0), votes: this.#votes, request: null };
+  }
+}
+
+/** [GRD-7] The proposals signed without a mark, in the view that this process leads. A restart loses them and burns the view. */
+export class Proposals {
+  #view: View | null = null;
+  #lowest = Number.POSITIVE_INFINITY;
+  #highest = -1;
+  readonly #hashes = new Map<Height, Bytes>();
+
+  /** The view this incarnation may propose in; null: none. */
+  get view(): View | null {
+    return this.#view;
+  }
+
+  start(view: View): void {
+    if (this.#view === view) return;
+    this.#view = view;
+    this.#lowest = Number.POSITIVE_INFINITY;
+    this.#highest = -1;
+    this.#hashes.clear();
+  }
+
+  /**
+   * Checks that a prepare in the led view matches the proposal. Heights below the first proposal are free: the primary prepares the view's
+   * base like every replica (PBFT-NV-3), often after proposing on top. @throws GuardRefusal
+   */
+  assertAgrees(view: View, height: Height, hash: Bytes): void {
+    if (view !== this.#view) return;
+    const proposed = this.#hashes.get(height);
+    if (proposed !== undefined && !equalBytes(proposed, hash))
+      throw new GuardRefusal('guard-conflict', { kind: 'proposal', view, height });
+    if (proposed === undefined && height >= this.#lowest && height <= this.#highest)
+      throw new GuardRefusal('guard-height-passed', { kind: 'proposal', view, height });
+  }
+
+  /** Checks that a new proposal is above all others. @throws GuardRefusal */
+  assertRises(view: View, height: Height): void {
+    if (view === this.#view && !this.#hashes.has(height) && height <= this.#highest)
+      throw new GuardRefusal('guard-height-passed', { kind: 'proposal', view, height });
+  }
+
+  /** Call after `assertAgrees` and `assertRises`. Copies the hash. */
+  add(height: Height, hash: Bytes): void {
+    if (this.#hashes.has(height)) return;
+    assert(height > this.#highest, 'the heights of proposals rise');
+    this.#lowest = Math.min(this.#lowest, height);
+    this.#highest = height;
+    this.#hashes.set(height, new Uint8Array(hash));
+    // Heights are inserted in rising order, so the first key is the lowest. Dropped heights are refused.
+    for (const lowest of this.#hashes.keys()) {
+      if (this.#hashes.size <= heightsMax) break;
+      this.#hashes.delete(lowest);
+    }
+  }
+}
+
+/** [GRD-20] The blocks that this replica has signed as decided since its start: one for each recent height. */
+export class DecidedWords {
+  readonly #hashes = new Map<Height, Bytes>();
+
+  /** The hash is copied. @throws GuardRefusal guard-conflict */
+  say(height: Height, hash: Bytes): void {
+    const said = this.#hashes.get(height);
+    if (said !== undefined && !equalBytes(said, hash))
+      throw new GuardRefusal('guard-conflict', { kind: 'decided', height });
+    if (said === undefined) this.#hashes.set(height, new Uint8Array(hash));
+    for (const oldest of this.#hashes.keys()) {
+      if (this.#hashes.size <= heightsMax) break;
+      this.#hashes.delete(oldest);
+    }
+  }
+}
+
+/** Returns a name for the place, without the digest. If a place allows several pledges, `of` distinguishes them. */
+export function placeName(place: Place, of: Bytes | undefined): string {
+  switch (place.kind) {
+    case 'prepare':
+    case 'commit':
+      return `${place.kind} ${place.view} ${place.height}`;
+    case 'checkpoint':
+      return `${place.kind} ${place.height}`;
+    case 'view-change':
+    case 'new-view':
+    case 'promise':
+    case 'accepted':
+    case 'configured':
+    case 'fast-accepted':
+    case 'vote':
+    case 'appended':
+      return `${place.kind} ${place.view}${of === undefined ? '' : ` ${toHex(of)}`}`;
+  }
+}
+
+/** Asserts that the file can hold this number. */
+export function assertCount(value: number, what: string): void {
+  assert(Number.isSafeInteger(value) && value >= 0, `a ${what} is an integer from 0 to 2^53 - 1`);
+}
+
+/** [GRD-10] Views and heights are valid only within one epoch. @throws GuardRefusal */
+export function assertEpoch(marks: Marks, epoch: Epoch): void {
+  if (epoch !== marks.epoch) throw new GuardRefusal('guard-wrong-epoch', { epoch, opened: marks.epoch });
+}
+
+/** [GRD-4] No vote below the highest view, [GRD-7] nor in a view led before the start. @throws GuardRefusal */
+export function assertVotable(marks: Marks, { burned }: Incarnation, view: View): void {
+  if (view <= burned) throw new GuardRefusal('guard-view-burned', { view, burned });
+  if (view < marks.view) throw new GuardRefusal('guard-view-passed', { view, marked: marks.view });
+}
+
+/** [GRD-2] Allows one hash per view, height and phase. At or below the floor, allows only votes that are still marked. @throws GuardRefusal */
+export function assertVoteFree(
+  marks: Marks,
+  phase: VotePhase,
+  view: View,
+  height: Height,
+  hash: Bytes,
+): 'free' | 'held' {
+  const fields = { kind: phase, view, height };
+  if (height <= marks.abstainedHeight) throw new GuardRefusal('guard-height-passed', fields);
+  if (view !== marks.view) return 'free';
+  const held = marks.votes.get(height)?.[phase] ?? null;
+  if (held !== null) {
+    if (equalBytes(held, hash)) return 'held';
+    throw new GuardRefusal('guard-conflict', fields);
+  }
+  if (height <= marks.heightFloor) throw new GuardRefusal('guard-height-passed', fields);
+  return 'free';
+}
+
+/** Returns the marked votes as places, by rising height. */
+export function votesOf({ view, votes }: Marks): Omit<VotePlace, 'epoch'>[] {
+  const marks: Omit<VotePlace, 'epoch'>[] = [];
+  for (const [height, held] of [...votes].sort(([a], [b]) => a - b)) {
+    for (const phase of ['prepare', 'commit'] as const) {
+      const hash = held[phase];
+      // The marks of votes are the hashes of blocks; the brand was lost on the way through the file.
+      if (hash !== null) marks.push({ phase, view, height, hash: hash as Hash });
+    }
+  }
+  return marks;
+}

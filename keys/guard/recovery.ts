@@ -1,0 +1,26 @@
+// The guard's state as a core needs it at the start: where the key may vote, and the certificate that the core must keep.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import { asHeight, asView } from '../../protocol/base/types.ts';
+import type { Recovery } from '../../protocol/engine/start.ts';
+import { decodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
+import type { GuardState } from './rules.ts';
+
+export function recoveryOf({ view, led, lock, request, abstained, marks }: GuardState): Recovery['guard'] {
+  return {
+    view: asView(Math.max(view, abstained.view ?? 0)),
+    led,
+    lock: lock === null ? null : certificateIn(lock),
+    request,
+    abstained: abstained.view,
+    height: marks.at(-1)?.height ?? asHeight(0),
+  };
+}
+
+/** Decodes a certificate from a file of this replica. A digest protects the file, so a failure means a bug. */
+export function certificateIn(bytes: Bytes): Certificate {
+  const certificate = decodeCertificate(bytes);
+  if (isRefusal(certificate)) throw new Error(`a file holds a malformed certificate: ${certificate.refused}`);
+  return certificate;
+}

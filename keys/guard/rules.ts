@@ -1,0 +1,419 @@
+// The rules of the vote guard as a state machine: no file, no key, no clock. guard.ts runs it over the sign-state file, the simulator over
+// a simulated one. If a signature is allowed, the guard returns the bytes to sign.
+//
+// A transition (`remember`, `lead`, `abstain` ...) changes `content`. The caller then writes the result of `beginWrite`, and calls
+// `written` when that is durable. A change made after `beginWrite` is not part of that write (GRD-1).
+
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { assert } from '../../protocol/base/assert.ts';
+import { GUARDED_HEIGHTS_MAX } from '../../protocol/base/bounds.ts';
+import { decidedSigningBytes, type VotePlace, voteSigningBytes } from '../../protocol/base/certificate.ts';
+import { asHash, asView, type Epoch, type Height, type View } from '../../protocol/base/types.ts';
+import { bundleSigningBytes } from '../../protocol/chain/bundle.ts';
+import type { LogPosition } from '../../protocol/chain/log-records.ts';
+import { type FillerCause, fillerAt } from '../../protocol/engine/filler.ts';
+import { encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
+import type { ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
+import { GuardRefusal } from '../errors.ts';
+import { statementBytes } from '../statement.ts';
+import {
+  assertCount,
+  assertEpoch,
+  assertVotable,
+  assertVoteFree,
+  DecidedWords,
+  MarksDraft,
+  Proposals,
+  placeName,
+  type ViewMark,
+  votesOf,
+} from './marks.ts';
+import { type PledgeLayouts, readPledge } from './pledges.ts';
+import { beginEpoch, fits, lockBytesMax, type SignState } from './sign-state.ts';
+
+/** A pledge with its encoded message. Prepares, commits and checkpoints ignore the payload; other pledges are signed over it. */
+export interface PledgePayload {
+  readonly pledge: ReplicaPledge;
+  readonly payload: Bytes;
+}
+
+export interface PledgeBatch<P extends PledgePayload = PledgePayload> {
+  /** In the core's order: a commit may come before the view-change that ends its view, but not after it. */
+  readonly pledges: readonly P[];
+  /** The highest prepared certificate, opaque, at most `lockBytesMax` bytes; null: unchanged. */
+  readonly lock: Bytes | null;
+  /** The log's last position confirmed durable before this batch. Never decreases. */
+  readonly log: LogPosition;
+  /** The highest height that the log holds as decided at `log`. Votes up to it are given up (GRD-5). Default: none. */
+  readonly decided?: Height;
+}
+
+/** A proposal: its signature is the primary's prepare vote. */
+export type ProposalPlace = Omit<VotePlace, 'phase'>;
+
+/** The guard's memory, for recovery. Never needed to decide whether to sign. */
+export interface GuardState {
+  readonly epoch: Epoch;
+  /** The highest view of any mark: the core must not start below it. */
+  readonly view: View;
+  /** The highest view this key has led; null: none. */
+  readonly led: View | null;
+  /** No vote is signed at or below this view in this incarnation; null: no such view. */
+  readonly burned: View | null;
+  /** Nothing is signed at or below these, ever (GRD-12); null and 0: no such place. */
+  readonly abstained: { readonly view: View | null; readonly height: Height };
+  /** True if the key's earlier signatures are unknown. No pledge is signed until `readmit`. */
+  readonly quarantined: boolean;
+  readonly lock: Bytes | null;
+  readonly floor: LogPosition;
+  readonly viewChange: ViewMark | null;
+  readonly newView: ViewMark | null;
+  /** The payload of the view-change for `view` (GRD-18). Null if there is none, or if the key has signed anything else in that view. */
+  readonly request: Bytes | null;
+  /** Votes of `view`, by rising height. */
+  readonly marks: readonly Omit<VotePlace, 'epoch'>[];
+}
+
+/** If the log is this many batches ahead of the floor, the floor is written even without another change. */
+export const floorLagMax = 64;
+
+/** The maximum number of signable pledges, unless one batch has more. Older ones are dropped, and then refused. */
+const promisedMax = 4 * GUARDED_HEIGHTS_MAX;
+
+interface Promised {
+  readonly digest: Bytes;
+  readonly signingBytes: Bytes;
+  /** The number of the state change that records the pledge. */
+  readonly change: number;
+}
+
+/** A place to give up: nothing is signed at or below either. */
+export interface GivenUp {
+  readonly view: View;
+  readonly height: Height;
+}
+
+export class VoteGuard {
+  readonly #layouts: PledgeLayouts;
+  /** Ahead of the disk while a write is under way. Replaced, never changed in place. */
+  #state: SignState;
+  /** [GRD-7] The highest view led before the start, or abstained from. Only rises. */
+  #burned: number;
+  #proposals = new Proposals();
+  /** The pledges remembered since the start, by place. Older ones must be remembered again, which checks them against the marks. */
+  readonly #promised = new Map<string, Promised>();
+  readonly #decided = new DecidedWords();
+  /** Counts changes of `#state`: how many there were, and how many are durable. */
+  #changes = 1;
+  #durable = 0;
+  /** The number of changes in the latest write, and that write's floor. */
+  #carried = 0;
+  #carriedFloor: LogPosition;
+  /** The floor on disk. */
+  #floor: LogPosition;
+  /** The change that recorded the lead of `#proposals.view`. */
+  #leadChange = 0;
+
+  /** `state` is the file's content. Its last write may not have been synced, so the first write is due at once. */
+  constructor(layouts: PledgeLayouts, state: SignState) {
+    this.#layouts = layouts;
+    this.#state = state;
+    this.#floor = state.floor;
+    this.#carriedFloor = state.floor;
+    this.#burned = burnedAtFirst(state);
+  }
+
+  /** All that this guard knows, durable or not. */
+  get content(): SignState {
+    return this.#state;
+  }
+
+  get state(): GuardState {
+    return shown(this.#state, this.#burned);
+  }
+
+  /** Returns the `state` that `beginEpoch` would produce. Changes nothing. */
+  stateIn(epoch: Epoch): GuardState {
+    const state = beginEpoch(this.#state, epoch);
+    return shown(state, burnedAtFirst(state));
+  }
+
+  /** As durable as the marks. */
+  get floor(): LogPosition {
+    return this.#floor;
+  }
+
+  // ---- durability -------------------------------------------------------------------------------------------------
+
+  /** True if something has changed since the latest write began. */
+  get isWriteDue(): boolean {
+    return this.#carried !== this.#changes;
+  }
+
+  /** Returns what to write. One write at a time: call `written` when it is durable, before the next one begins. */
+  beginWrite(): SignState {
+    assert(this.#carried === this.#durable, 'writes of the guard never overlap');
+    this.#carried = this.#changes;
+    this.#carriedFloor = this.#state.floor;
+    return this.#state;
+  }
+
+  /** [GRD-1] Reports that the latest write is durable, with all changes made before it began. */
+  written(): void {
+    this.#durable = this.#carried;
+    this.#floor = this.#carriedFloor;
+  }
+
+  // ---- pledges and proposals --------------------------------------------------------------------------------------
+
+  /** [GRD-1] All or nothing. At least the last `keep` pledges stay signable. @throws GuardRefusal: nothing has changed */
+  remember({ pledges, lock, log, decided }: PledgeBatch, keep = pledges.length): void {
+    this.#assertRemembers();
+    const floor = this.#risenFloor(log);
+    if (lock !== null && lock.length > lockBytesMax)
+      throw new GuardRefusal('guard-lock-too-large', { bytes: lock.length });
+    const draft = this.#draft();
+    if (decided !== undefined) draft.forget(decided);
+    const promised: [string, Omit<Promised, 'change'>][] = [];
+    for (const { pledge, payload } of pledges) {
+      const read = readPledge(pledge, payload, this.#layouts);
+      const { place, signingBytes } = read;
+      try {
+        draft.mark(place);
+      } catch (error) {
+        if (place.kind === 'prepare' || place.kind === 'commit') this.#burnOnConflict(place.view, error);
+        throw error;
+      }
+      promised.push([placeName(read.place, read.of), { digest: new Uint8Array(place.digest), signingBytes }]);
+    }
+    if (!fits({ marks: draft.marks, lock: lock ?? this.#state.lock })) throw new GuardRefusal('guard-lock-too-large');
+    // The batch is accepted. Existing marks need no write. The floor still needs an occasional write, since it protects the log records on
+    // which earlier pledges depend.
+    const isLockNew = lock !== null && (this.#state.lock === null || !equalBytes(lock, this.#state.lock));
+    // [GRD-19] With a floor of 0, a lost log would look like a new one.
+    const isFloorFar = floor.sequence - this.#floor.sequence >= (this.#floor.sequence === 0 ? 1 : floorLagMax);
+    if (draft.marks !== this.#state.marks || isLockNew || isFloorFar) this.#changes += 1;
+    // No spread: a copy of a copy takes V8's slow path, and this runs for every vote.
+    const { publicKey, chainId, quarantined, replaced } = this.#state;
+    const kept = isLockNew ? new Uint8Array(lock) : this.#state.lock;
+    this.#state = { publicKey, chainId, marks: draft.marks, floor, lock: kept, quarantined, replaced };
+    for (const [key, { digest, signingBytes }] of promised)
+      this.#keepSignable(key, { digest, signingBytes, change: this.#changes });
+    while (this.#promised.size > Math.max(promisedMax, keep))
+      this.#promised.delete(this.#promised.keys().next().value!); // not empty
+  }
+
+  /**
+   * Remembers and returns the pledges that the rules allow. A refused pledge changes nothing, but may burn its view (GRD-17). The lock is
+   * kept in any case. @throws GuardRefusal guard-lock-too-large
+   */
+  rememberAllowed<P extends PledgePayload>(
+    batch: PledgeBatch<P>,
+    refused: (pledge: P, why: GuardRefusal) => void,
+    keep = batch.pledges.length,
+  ): readonly P[] {
+    const { pledges, lock } = batch;
+    if (pledges.length === 0 && lock === null) return [];
+    try {
+      this.remember(batch, keep);
+      return pledges;
+    } catch (error) {
+      if (!(error instanceof GuardRefusal) || pledges.length === 0) throw error;
+      if (pledges.length === 1 && lock === null) {
+        refused(pledges[0]!, error);
+        return [];
+      }
+    }
+    if (lock !== null) this.remember({ ...batch, pledges: [] });
+    return pledges.filter(
+      (one) => this.rememberAllowed({ ...batch, pledges: [one], lock: null }, refused, keep).length > 0,
+    );
+  }
+
+  /**
+   * [GRD-17] Refuses all further votes in the view after a conflict. A core that contradicts a mark has forgotten what it accepted in this
+   * view. A vote also covers the blocks below it, so even a vote at a free height could contradict the forgotten ones.
+   */
+  #burnOnConflict(view: View, error: unknown): void {
+    if (error instanceof GuardRefusal && error.code === 'guard-conflict') this.#burned = Math.max(this.#burned, view);
+  }
+
+  /**
+   * Returns the bytes to sign. May be repeated: the same pledge has the same bytes.
+   * @throws GuardRefusal guard-not-promised unless exactly this pledge was remembered since the start, and is durable
+   */
+  pledgeBytes(pledge: ReplicaPledge, payload: Bytes): Bytes {
+    const read = readPledge(pledge, payload, this.#layouts);
+    const { place, signingBytes } = read;
+    const promised = this.#promised.get(placeName(read.place, read.of));
+    const isPromised =
+      promised !== undefined &&
+      promised.change <= this.#durable &&
+      equalBytes(promised.digest, place.digest) &&
+      equalBytes(promised.signingBytes, signingBytes);
+    if (!isPromised) throw new GuardRefusal('guard-not-promised', { kind: place.kind });
+    return promised.signingBytes;
+  }
+
+  /** [GRD-6] Allows proposals in `view`, from when this change is durable until the next restart. @throws GuardRefusal */
+  lead(view: View): void {
+    this.#assertRemembers();
+    const draft = this.#draft();
+    draft.lead(view);
+    if (this.#proposals.view !== view) {
+      this.#changes += 1;
+      this.#leadChange = this.#changes;
+      this.#proposals.start(view);
+      this.#state = { ...this.#state, marks: draft.marks };
+    }
+  }
+
+  /** True if this replica leads `view` once that is durable. False if the view has passed, or was led before the start. */
+  leadIfAllowed(view: View, refused: (why: GuardRefusal) => void): boolean {
+    try {
+      this.lead(view);
+      return true;
+    } catch (error) {
+      if (!(error instanceof GuardRefusal)) throw error;
+      refused(error);
+      return false;
+    }
+  }
+
+  /** Returns the bytes to sign. A proposal needs no mark, because its view is burned at the next start. @throws GuardRefusal */
+  proposalBytes({ epoch, view, height, hash }: ProposalPlace): Bytes {
+    const { marks } = this.#state;
+    assertEpoch(marks, epoch);
+    assertVotable(marks, { burned: this.#burned, proposals: this.#proposals }, view);
+    if (this.#proposals.view !== view || this.#leadChange > this.#durable) {
+      throw new GuardRefusal('guard-not-leading', { view });
+    }
+    try {
+      assertVoteFree(marks, 'prepare', view, height, hash);
+      this.#proposals.assertAgrees(view, height, hash);
+    } catch (error) {
+      // A proposal is its primary's prepare (PBFT-PP-5). The next proposal on top would also cover the conflicting block.
+      this.#burnOnConflict(view, error);
+      throw error;
+    }
+    this.#proposals.assertRises(view, height);
+    this.#proposals.add(height, hash);
+    const place = { phase: 'prepare', epoch, view, height, hash } as const;
+    return voteSigningBytes(this.#layouts.chainId, place);
+  }
+
+  /** [GRD-20] Returns the bytes to sign. @throws GuardRefusal guard-conflict */
+  decidedBytes({ epoch, height, hash }: Omit<ProposalPlace, 'view'>): Bytes {
+    assertEpoch(this.#state.marks, epoch);
+    this.#decided.say(height, hash);
+    return decidedSigningBytes(this.#layouts.chainId, { epoch, height, hash });
+  }
+
+  /** Returns the bytes to sign for a non-binding message. @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
+  statementBytes(kind: string, payload: Bytes): Bytes {
+    return statementBytes(this.#layouts.frameSigningBytes, kind, payload);
+  }
+
+  /** [GRANT-6] Builds the bundle itself, so that no caller can get another bundle signed. */
+  fillerBytes(height: Height, publicKey: Bytes, cause?: FillerCause): Bytes {
+    const payload = encodeBundlePayload(fillerAt(height, publicKey, cause));
+    return bundleSigningBytes(this.#layouts.chainId, asHash(native.sha256(payload)));
+  }
+
+  // ---- abstaining -------------------------------------------------------------------------------------------------
+
+  /** [GRD-12] */
+  abstain({ view, height }: GivenUp): void {
+    this.#giveUp((draft) => draft.abstain(view, height), view, {});
+  }
+
+  /** [REC-4] @throws GuardRefusal guard-lock-too-large */
+  readmit({ view, height, lock }: GivenUp & { readonly lock: Bytes }): void {
+    if (lock.length > lockBytesMax) throw new GuardRefusal('guard-lock-too-large', { bytes: lock.length });
+    this.#giveUp((draft) => draft.readmit(view, height), view, { lock: new Uint8Array(lock), quarantined: false });
+  }
+
+  /** [REC-14] Ends the quarantine in an epoch that began after the loss of memory, so that nothing is given up. */
+  endQuarantine(): void {
+    this.#changes += 1;
+    this.#state = { ...this.#state, quarantined: false };
+  }
+
+  #giveUp(
+    mark: (draft: MarksDraft) => void,
+    view: View,
+    changes: Partial<Pick<SignState, 'lock' | 'quarantined'>>,
+  ): void {
+    const draft = this.#draft();
+    mark(draft);
+    this.#burned = Math.max(this.#burned, view);
+    this.#promised.clear();
+    this.#changes += 1;
+    this.#state = { ...this.#state, ...changes, marks: draft.marks };
+  }
+
+  /** [GRD-10] `epoch` must be later than the current one. */
+  beginEpoch(epoch: Epoch): void {
+    assert(epoch > this.#state.marks.epoch, 'epochs of the guard rise');
+    this.#state = beginEpoch(this.#state, epoch);
+    this.#burned = burnedAtFirst(this.#state);
+    this.#proposals = new Proposals();
+    this.#promised.clear();
+    this.#changes += 1;
+  }
+
+  resetFloor(log: LogPosition): void {
+    this.#changes += 1;
+    this.#state = { ...this.#state, floor: copyOf(log) };
+  }
+
+  #draft(): MarksDraft {
+    return new MarksDraft(this.#state.marks, { burned: this.#burned, proposals: this.#proposals });
+  }
+
+  #keepSignable(key: string, promised: Promised): void {
+    // Delete first, so that the map keeps the order in which the pledges were remembered.
+    this.#promised.delete(key);
+    this.#promised.set(key, promised);
+  }
+
+  /** [GRD-13] Returns the new floor. Earlier signatures depend on the log up to the floor, so a shorter log must be repaired first. */
+  #risenFloor(log: LogPosition): LogPosition {
+    const { floor } = this.#state;
+    if (log.sequence === floor.sequence && equalBytes(log.hash, floor.hash)) return floor;
+    if (log.sequence <= floor.sequence) {
+      throw new GuardRefusal('guard-log-behind', { sequence: log.sequence, floor: floor.sequence });
+    }
+    return copyOf(log);
+  }
+
+  /** [REC-1] Refuses pledges, leads and so proposals during a quarantine. Statements are non-binding and stay allowed. */
+  #assertRemembers(): void {
+    if (this.#state.quarantined) throw new GuardRefusal('guard-quarantined');
+  }
+}
+
+/** [GRD-7] Returns the view at or below which a newly opened guard signs no vote. */
+const burnedAtFirst = ({ marks }: SignState): number => Math.max(marks.led ?? -1, marks.abstainedView ?? -1);
+
+const shown = ({ marks, floor, lock, quarantined }: SignState, burned: number): GuardState => ({
+  epoch: marks.epoch,
+  view: marks.view,
+  led: marks.led,
+  burned: burned < 0 ? null : asView(burned),
+  abstained: { view: marks.abstainedView, height: marks.abstainedHeight },
+  quarantined,
+  lock,
+  floor,
+  viewChange: marks.viewChange,
+  newView: marks.newView,
+  request: marks.request,
+  marks: votesOf(marks),
+});
+
+function copyOf({ sequence, hash }: LogPosition): LogPosition {
+  assertCount(sequence, 'sequence');
+  assert(hash.length === 32, 'a log position has a hash of 32 bytes');
+  return { sequence, hash: new Uint8Array(hash) };
+}

@@ -1,0 +1,226 @@
+// Locks and reads the sign-state file, and checks that it belongs to this key and chain. guard.ts uses it for signing. The functions at the
+// end repair the file, and need no secret (docs/adr/0006-amnesia.md).
+
+import { hash } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
+import type { LogPosition } from '../../protocol/chain/log-records.ts';
+import { GuardError } from '../errors.ts';
+import { assertAtHome, homeFileOf } from './home.ts';
+import {
+  decodeSignState,
+  encodeSignState,
+  firstState,
+  hasSigned,
+  isBound,
+  isSealed,
+  NO_CHAIN,
+  type SignState,
+  type SignStateOwner,
+  sealed,
+  withoutLog,
+} from './sign-state.ts';
+import { SlotFile } from './slot-file.ts';
+
+/** Returns undefined if there is no such file. The lock is held until `file` is closed. @throws GuardError */
+export async function openSignState(
+  path: string,
+  { publicKey, chainId }: SignStateOwner,
+): Promise<{ readonly file: SlotFile; readonly state: SignState } | undefined> {
+  const opened = await SlotFile.open(path);
+  if (opened === undefined) return undefined;
+  const { file, content } = opened;
+  try {
+    const state = decodeSignState(content);
+    if (state === undefined) throw new GuardError('guard-damaged', { path });
+    if (!equalBytes(state.publicKey, publicKey) || (isBound(state) && !equalBytes(state.chainId, chainId)))
+      throw new GuardError('guard-wrong-owner', { path });
+    return { file, state };
+  } catch (error) {
+    await file.close();
+    throw error;
+  }
+}
+
+/**
+ * [REC-1] Creates a file in quarantine. Never replaces an existing file.
+ * @param replaced the digest of the previous file (REC-12); null if that was missing or damaged
+ * @returns false if the file already exists
+ */
+export function createQuarantined(
+  path: string,
+  owner: SignStateOwner,
+  epoch: Epoch,
+  replaced: Bytes | null = null,
+): Promise<boolean> {
+  return SlotFile.create(path, encodeSignState({ ...firstState(owner, epoch, true), replaced }));
+}
+
+/** [FND-4] Creates an empty file that belongs to no chain yet. This is safe only for a key that was just generated. */
+export async function createUnbound(path: string, publicKey: Bytes): Promise<void> {
+  await SlotFile.create(path, encodeSignState(firstState({ publicKey, chainId: NO_CHAIN }, asEpoch(0), false)));
+  // Without the note, two copies of the new directory could both start.
+  await assertAtHome(path);
+}
+
+/**
+ * [FND-4] Binds an unbound file to the owner's chain, in one write under its lock.
+ * @param hasRun true if the replica has run before, so that an unbound file must be an old copy
+ * @returns false, without a change, if the file is missing or already bound to this chain
+ * @throws GuardError as `inspectSignState`; guard-copied
+ */
+export async function bindSignState({ path, owner }: SignStatePlace, hasRun: boolean): Promise<boolean> {
+  const opened = await openSignState(path, owner);
+  if (opened === undefined) return false;
+  const { file, state } = opened;
+  try {
+    if (isBound(state)) return false;
+    if (hasRun) throw new GuardError('guard-copied', { path });
+    await assertAtHome(path);
+    await file.write(encodeSignState({ ...state, chainId: owner.chainId }));
+    return true;
+  } finally {
+    await file.close();
+  }
+}
+
+const digestOf = (state: SignState): Bytes => hash('sha256', encodeSignState(state), 'buffer');
+
+/** A summary of an intact file, for operators. */
+export interface SignStateSummary {
+  /** [FND-4] False for a founder's file from before the first start. */
+  readonly bound: boolean;
+  readonly quarantined: boolean;
+  /** [REC-20] True if the key no longer votes in this epoch. */
+  readonly sealed: boolean;
+  /** True if the key has signed anything binding. */
+  readonly hasSigned: boolean;
+  readonly view: number;
+  readonly epoch: number;
+  /** The position that the log must have reached. Sequence 0 accepts any log. */
+  readonly floor: LogPosition;
+  /** The digest of the whole content. */
+  readonly digest: Bytes;
+}
+
+/** Returns undefined if there is no file. @throws GuardError guard-damaged, guard-wrong-owner, guard-locked, guard-lock-unavailable */
+export async function inspectSignState(path: string, owner: SignStateOwner): Promise<SignStateSummary | undefined> {
+  const opened = await openSignState(path, owner);
+  if (opened === undefined) return undefined;
+  const { file, state } = opened;
+  await file.close();
+  const { quarantined, marks, floor } = state;
+  const digest = digestOf(state);
+  const abstained = { view: marks.abstainedView };
+  return {
+    bound: isBound(state),
+    quarantined,
+    sealed: isSealed({ abstained }),
+    hasSigned: hasSigned(state),
+    view: marks.view,
+    epoch: marks.epoch,
+    floor,
+    digest,
+  };
+}
+
+/**
+ * [REC-12] Ends a mistaken quarantine: writes the replaced state back into the quarantined file, in one write and under its lock. A key in
+ * quarantine signs nothing binding, so the earlier state is still the newest. The log has changed meanwhile, so the votes that depended on
+ * it are given up, as after a lost log (REC-6).
+ * @param aside files that may hold the earlier state; the digest identifies the right one
+ * @returns false, without a change, if the file is not in quarantine or no other file holds the replaced state
+ * @throws GuardError as `inspectSignState`; guard-missing; guard-copied if one of the two files is a copy
+ */
+export async function undoQuarantine({ path, owner }: SignStatePlace, aside: readonly string[]): Promise<boolean> {
+  const opened = await openSignState(path, owner);
+  if (opened === undefined) throw new GuardError('guard-missing', { path });
+  const { file, state } = opened;
+  try {
+    const { quarantined, replaced } = state;
+    if (!quarantined || replaced === null) return false;
+    await assertAtHome(path);
+    for (const candidate of aside) {
+      const earlier = await memoryIn(candidate, owner, replaced);
+      if (earlier === null) continue;
+      await file.write(encodeSignState(withoutLog(earlier)));
+      return true;
+    }
+    return false;
+  } finally {
+    await file.close();
+  }
+}
+
+/** Returns the file's state, or null if it is unreadable or has another digest. @throws GuardError guard-copied, guard-locked (still in use) */
+async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Promise<SignState | null> {
+  let opened: Awaited<ReturnType<typeof openSignState>>;
+  try {
+    opened = await openSignState(path, owner);
+  } catch (error) {
+    if (error instanceof GuardError && (error.code === 'guard-damaged' || error.code === 'guard-wrong-owner'))
+      return null;
+    throw error;
+  }
+  if (opened === undefined) return null;
+  const { file, state } = opened;
+  try {
+    if (!equalBytes(digestOf(state), digest)) return null;
+    // The note was written at the first start, or when the file was replaced. Without it, the file may be a copy.
+    if (!existsSync(homeFileOf(path))) throw new GuardError('guard-copied', { path });
+    await assertAtHome(path);
+    return state;
+  } finally {
+    await file.close();
+  }
+}
+
+/**
+ * [REC-6] Lets a replica that has lost its log, but not its marks, start with an empty log. The votes of the marked view depended on the
+ * old log, so the key signs no more votes at or below that view. `moveAside` runs first, under the locks of all files. In the other order,
+ * a crash could leave a damaged log without the floor that reveals the damage. Missing files have no floor and are skipped.
+ * @throws GuardError as `inspectSignState`; guard-missing if none of the files exists
+ */
+export async function giveUpLog(files: readonly SignStatePlace[], moveAside: () => Promise<void>): Promise<void> {
+  const opened: { readonly file: SlotFile; readonly state: SignState }[] = [];
+  try {
+    for (const { path, owner } of files) {
+      const each = await openSignState(path, owner);
+      if (each !== undefined) opened.push(each);
+    }
+    if (opened.length === 0) throw new GuardError('guard-missing', { path: files[0]?.path ?? '' });
+    await moveAside();
+    for (const { file, state } of opened) await file.write(encodeSignState(withoutLog(state)));
+  } finally {
+    for (const { file } of opened) await file.close();
+  }
+}
+
+/**
+ * [REC-20] Ends this epoch for the key, durably: no later process signs a vote in it. May be called again.
+ * @returns the highest prepared certificate that the file holds, or null if it holds none. 'forgotten' if the file is missing or in
+ * quarantine: then nothing changes, and the key cannot vote anyway
+ * @throws GuardError as `inspectSignState`; guard-copied; guard-epoch-passed if the marks belong to a later epoch
+ */
+export async function sealEpoch({ path, owner }: SignStatePlace, epoch: Epoch): Promise<Bytes | null | 'forgotten'> {
+  const opened = await openSignState(path, owner);
+  if (opened === undefined) return 'forgotten';
+  const { file, state } = opened;
+  try {
+    if (state.quarantined) return 'forgotten';
+    await assertAtHome(path);
+    const { marks } = state;
+    if (marks.epoch > epoch) throw new GuardError('guard-epoch-passed', { path, epoch, file: marks.epoch });
+    const after = sealed(state, epoch);
+    await file.write(encodeSignState(after));
+    return after.lock;
+  } finally {
+    await file.close();
+  }
+}
+
+export interface SignStatePlace {
+  readonly path: string;
+  readonly owner: SignStateOwner;
+}

@@ -1,0 +1,40 @@
+// After recovery a chain must not pause for longer than a new chain would.
+
+import { asView } from '../../protocol/base/types.ts';
+import type { Cluster } from '../world/cluster.ts';
+import { fail } from './failure.ts';
+
+/** [PBFT-VC-4] After so many blocks the trouble is forgotten. */
+const RECOVERY_BLOCKS = 10;
+/** The longest timeout during those blocks, in units of T. */
+const RECOVERY_TIMEOUTS_MAX = 256;
+const WATCHED_BLOCKS = 40;
+/** The time that a client may take to find a healthy replica, in units of T. */
+const CLIENT_TIMEOUTS = 6;
+
+const DUTIES: readonly string[] = ['new-view', 'pre-prepare', 'prepare', 'commit', 'view-change'];
+
+/** Makes this replica stop leading and voting, and report that it waits for a distant view. */
+export function shirk(cluster: Cluster, liar: number): void {
+  const { tamper } = cluster;
+  cluster.byzantine.add(liar);
+  cluster.tamper = (from, to, message) => {
+    if (from !== liar) return tamper === null ? message : tamper(from, to, message);
+    if (message.kind === 'status') return { ...message, view: asView(message.view + 1_000_000), active: false };
+    return DUTIES.includes(message.kind) ? null : message;
+  };
+}
+
+/** Fails if the chain pauses for longer than it takes to skip every faulty primary. A client must keep submitting. */
+export function holdProgress(cluster: Cluster, sound: readonly number[]): void {
+  const { members, parameters } = cluster.nodes[sound[0]!]!.epoch; // a quorum is sound
+  const next = (timeouts: number, when: string) => {
+    const [height, ms] = [cluster.chain.size, timeouts * parameters.viewTimeoutMs];
+    if (!cluster.until(() => cluster.chain.size > height, ms))
+      fail('keeps-ordering', `the chain stops at height ${height} for ${ms} ms, ${when}`);
+  };
+  for (let i = 0; i < RECOVERY_BLOCKS; i++) next(RECOVERY_TIMEOUTS_MAX, 'though all faults have ended');
+  // A primary with pending work gets two timeouts, and each failed view doubles them.
+  const viewChanges = 2 * (2 ** (members.length - sound.length + 1) - 1);
+  for (let i = 0; i < WATCHED_BLOCKS; i++) next(viewChanges + CLIENT_TIMEOUTS, 'after it had recovered');
+}

@@ -1,0 +1,85 @@
+// What a network promises to its users, tried at the end of every run. `sound` are the members without a permanent fault.
+
+import type { Changes } from '../faults/changes.ts';
+import type { Dice } from '../random.ts';
+import type { Courier } from '../users/courier.ts';
+import type { Cluster } from '../world/cluster.ts';
+import { fail, KnownFailure } from './failure.ts';
+
+/** How long a quorum may take to order everything: a view timeout that has doubled 8 times is 128 s, and f + 1 of them may come. */
+export const LIVENESS_MS_MAX = 900_000;
+/** The blocks that a member misses. The largest number exceeds every retention and checkpoint interval that is drawn. */
+const MISSED_BLOCKS = [2, 10, 80];
+/** The others may lack a quorum while a member is away. */
+const AWAY_MS_MAX = 4_000;
+const RETURN_MS_MAX = 30_000;
+/** Longer than one state transfer. */
+const TRANSFER_MS_MAX = 3_000;
+/** [REQ-5] If every block is full, a bundle may wait for a few hundred blocks. */
+const LIVENESS_BLOCKS_MAX = 600;
+
+/** Runs until the condition holds. False if too much time or too many blocks pass first. */
+export function eventually(cluster: Cluster, condition: () => boolean): boolean {
+  const last = cluster.chain.size + LIVENESS_BLOCKS_MAX;
+  cluster.until(() => condition() || cluster.chain.size > last, LIVENESS_MS_MAX);
+  return condition();
+}
+
+/** Stops a member for a while. Fails unless the member then reaches the head. Clients must keep submitting. */
+export function holdReturn(cluster: Cluster, sound: readonly number[], dice: Dice): void {
+  const { chain } = cluster;
+  // A member that keeps all blocks has the most to lose.
+  const archives = sound.filter((id) => cluster.nodes[id]!.disk.retain === Infinity);
+  const away = dice.pick(archives.length > 0 && dice.chance(0.5) ? archives : sound);
+  const until = chain.size + dice.pick(MISSED_BLOCKS);
+  cluster.crash(away);
+  cluster.until(() => chain.size >= until, AWAY_MS_MAX);
+  cluster.boot(away);
+  const missed = chain.size;
+  if (!eventually(cluster, () => chain.size > missed))
+    fail('member-returns', `the chain stays at height ${missed} after node-${away} has returned`);
+  const { window } = cluster.latestEpoch.parameters;
+  if (cluster.until(() => cluster.height(away) > Math.max(missed, chain.size - window - 1), RETURN_MS_MAX)) return;
+  throwIfOutrun(cluster, sound);
+  fail('member-returns', `node-${away} is at height ${cluster.height(away)} of ${chain.size} while clients go on`);
+}
+
+/** Throws the one known failure: peers delete blocks faster than a member fetches their state, so it never catches up under load. */
+export function throwIfOutrun(cluster: Cluster, sound: readonly number[]): void {
+  const isOutrun = (id: number) =>
+    sound.every((peer) => {
+      const [{ disk }, next] = [cluster.nodes[peer]!, cluster.height(id) + 1];
+      return peer === id || (disk.head > next && !disk.decided.has(next));
+    }) && cluster.nodes[id]!.core?.explain().catchUp?.what === 'state';
+  if (cluster.until(() => sound.some(isOutrun), TRANSFER_MS_MAX))
+    throw new KnownFailure(`node-${sound.find(isOutrun)} does not catch up while clients go on`);
+}
+
+/** Fails unless a change that a quorum has signed is decided. A hostile operator first gets the time to end the epoch alone. */
+export function holdChange(cluster: Cluster, changes: Changes, courier: Courier, dice: Dice): void {
+  const { epoch } = cluster.latestEpoch;
+  const control = changes.signed(dice);
+  if (changes.hasHostile) cluster.until(() => cluster.checks.ends.has(epoch), RETURN_MS_MAX);
+  // [DISK-2] Low disks hold back no change.
+  if (dice.chance(0.25)) for (const node of cluster.nodes) node.isDiskLow = true;
+  let height: number | null | undefined;
+  courier.deliver(control, epoch, (at) => {
+    height = at;
+  });
+  if (!eventually(cluster, () => height !== undefined))
+    fail('signed-is-ordered', `a change of epoch ${epoch} is not decided in epoch ${cluster.latestEpoch.epoch}`);
+  for (const node of cluster.nodes) node.isDiskLow = false;
+  // A change from the safety phase came first.
+  if (height === null) holdChange(cluster, changes, courier, dice);
+}
+
+/** [LOG-8] Fails if an honest node has deleted a decided block that its retention covers. */
+export function checkRetention(cluster: Cluster): void {
+  for (const { id, disk } of cluster.nodes)
+    for (const height of cluster.byzantine.has(id) ? [] : disk.everDecided)
+      if (height > disk.head - disk.retain && !disk.decided.has(height))
+        fail(
+          'retention-is-kept',
+          `node-${id} has deleted block ${height} of ${disk.head}, and must keep ${disk.retain}`,
+        );
+}

@@ -1,0 +1,216 @@
+// Runs the real log code (storage/) over a simulated disk, in one run out of ten. The log returns promises, which virtual time cannot
+// await. So a run records every write, crash, start and read of every disk, with the answer of the model (world/disk.ts). Then the real log
+// replays that history, and must give the same answers. docs/adr/0014-one-loop.md gives the reasons.
+
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { assert } from '../../protocol/base/assert.ts';
+import type { Hash, Height } from '../../protocol/base/types.ts';
+import { decodeHeader } from '../../protocol/chain/block.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import type { LogPosition, LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
+import { isPlaced } from '../../protocol/verify/place.ts';
+import { type LogStore, openLogStore } from '../../storage/log-store.ts';
+import { MemoryDisk } from '../../storage/memory.ts';
+import { type Outcome, type SimulationOptions, simulate } from '../run.ts';
+import { SimDisk } from '../world/disk.ts';
+import type { Surroundings } from '../world/surroundings.ts';
+
+const REAL_LOG_ONE_IN = 10;
+/** Few blocks stay in memory, so that most reads go to the disk. */
+const RECENT_BYTES_MAX = 4 << 10;
+const { sha256 } = native;
+
+interface Step {
+  readonly what: string;
+  readonly atMs: number;
+  readonly run: () => unknown;
+}
+
+type Note = (what: string, run: Step['run']) => void;
+
+/** Runs a seed as `simulate` does. If the seed is a multiple of ten, the real log then replays the history of every disk. */
+export async function simulateWithLog(options: SimulationOptions, open = openLogStore): Promise<Outcome> {
+  if (options.seed % REAL_LOG_ONE_IN !== 0) return simulate(options);
+  const steps: Step[] = [];
+  const diskOf: Surroundings['diskOf'] = (id, { genesis, timeline }) =>
+    new NotingDisk(new RealLog(genesis.chainId, open), (what, run) =>
+      steps.push({ what: `node-${id}, ${what}`, atMs: timeline.now - timeline.start, run }),
+    );
+  const outcome = simulate({ ...options, diskOf });
+  if (outcome.failure !== null) return outcome;
+  for (const { what, atMs, run } of steps) {
+    try {
+      await run();
+    } catch (error) {
+      const { message, stack = '' } = error instanceof Error ? error : new Error(String(error));
+      return { ...outcome, failure: { check: 'real-log-agrees', message: `${what}: ${message}`, atMs, stack } };
+    }
+  }
+  return outcome;
+}
+
+/** One replica's log, over all its processes. */
+class RealLog {
+  readonly #chainId: Hash;
+  readonly #open: typeof openLogStore;
+  #disk = new MemoryDisk();
+  #store: LogStore | null = null;
+  /** The position of every write, in order. The model knows only their numbers. */
+  #positions: LogPosition[] = [];
+
+  constructor(chainId: Hash, open: typeof openLogStore) {
+    this.#chainId = chainId;
+    this.#open = open;
+  }
+
+  get store(): LogStore {
+    assert(this.#store !== null, 'a log is opened before it is used');
+    return this.#store;
+  }
+
+  /** Returns an empty log of the same chain. */
+  blank(): RealLog {
+    return new RealLog(this.#chainId, this.#open);
+  }
+
+  become(other: RealLog): void {
+    this.#disk = other.#disk.copy();
+    this.#positions = [...other.#positions];
+    this.#store = null;
+  }
+
+  /** Ends the process without a warning, and starts the next one. `floor` is the number of the write that the guard remembers. */
+  async restart(floor: number, retain: number): Promise<RecoveredLog> {
+    this.#disk.crash();
+    const { log, recovered } = await this.#open(this.#disk.open(), {
+      sha256,
+      chainId: this.#chainId,
+      floor: this.#positions[floor - 1] ?? null,
+      retainBlocks: Number.isFinite(retain) ? retain : 'all',
+      recentBytesMax: RECENT_BYTES_MAX,
+    });
+    this.#store = log;
+    return recovered;
+  }
+
+  async write(records: readonly LogRecord[]): Promise<void> {
+    this.#positions.push(await this.store.write(records));
+  }
+
+  moveFloor(floor: number): void {
+    const position = this.#positions[floor - 1];
+    if (position !== undefined) this.store.moveFloor(position);
+  }
+
+  /** [LOG-15] Throws unless the log proves that its first block above all gaps is an ancestor of its head. */
+  async provePlace(): Promise<void> {
+    const { store } = this;
+    const [lowest, head] = [contiguousFrom(store), store.head];
+    if (lowest >= head) return;
+    const [block, end] = [await store.readDecided(lowest), await store.readDecided(head)];
+    assert(block !== undefined && end !== undefined, 'the log holds its oldest block and its head');
+    const { logRoot } = decodeHeader(end.bytes.header)!; // the log has checked it
+    const place = (await store.readPlace(lowest, head)) ?? null;
+    assert(isPlaced(sha256, block, place, { ...end, logRoot }), `block ${lowest} has a place below block ${head}`);
+  }
+}
+
+/** A model that records its calls and answers for the real log. */
+class NotingDisk extends SimDisk {
+  readonly #real: RealLog;
+  readonly #note: Note;
+
+  constructor(real: RealLog, note: Note) {
+    super();
+    this.#real = real;
+    this.#note = note;
+  }
+
+  override copy(): SimDisk {
+    const copy = new NotingDisk(this.#real.blank(), this.#note);
+    copy.become(this);
+    return copy;
+  }
+
+  override become(other: SimDisk): void {
+    assert(#real in other || other.writes === 0, 'a disk whose history is unknown is empty');
+    super.become(other);
+    this.#note('copy', () => this.#real.become(#real in other ? other.#real : this.#real.blank()));
+  }
+
+  override write(records: readonly LogRecord[]): void {
+    super.write(records);
+    const { head, lowest, writes } = this;
+    this.#note(`write ${writes}`, async () => {
+      await this.#real.write(records);
+      mustHold(this.#real.store, { head, position: { sequence: writes } });
+      // The real log deletes a little with each write, the model all at once.
+      assert(this.#real.store.lowest <= lowest, `block ${lowest} is kept`);
+    });
+  }
+
+  override moveFloor(floor: LogPosition): void {
+    super.moveFloor(floor);
+    this.#note('floor', () => this.#real.moveFloor(floor.sequence));
+  }
+
+  override recover(): RecoveredLog {
+    const found = super.recover();
+    const { position, lowest, ...expected } = found;
+    this.#note('start', async () => {
+      mustHold(await this.#real.restart(0, this.retain), expected);
+      await this.#real.provePlace();
+    });
+    return found;
+  }
+
+  override lacks(floor: LogPosition): string | null {
+    this.#note(`start at floor ${floor.sequence}`, () => this.#real.restart(floor.sequence, this.retain));
+    return super.lacks(floor);
+  }
+
+  override readBlock(height: Height, hash: Hash) {
+    return this.#read(`block ${height}`, super.readBlock(height, hash), (log) => log.readBlock(height, hash));
+  }
+
+  override readDecidedRange(query: Parameters<SimDisk['readDecidedRange']>[0]) {
+    const range = super.readDecidedRange(query);
+    if (query.from < this.lowest) return range;
+    return this.#read(`blocks from ${query.from}`, range, (log) => log.readDecidedRange(query));
+  }
+
+  override readCheckpoint(height?: Height) {
+    return this.#read('checkpoint', super.readCheckpoint(height), (log) => log.readCheckpoint(height));
+  }
+
+  override readStateChunk(height: Height, chunk: number): Bytes {
+    return this.#read(
+      `chunk ${chunk} at ${height}`,
+      super.readStateChunk(height, chunk),
+      async (log) => (await log.readStateChunk(height, chunk)) ?? new Uint8Array(0),
+    );
+  }
+
+  /** Returns the model's answer. If the model has none, the real log may still have one, since it deletes later. */
+  #read<Answer>(what: string, answer: Answer, ask: (log: LogStore) => Promise<unknown>): Answer {
+    if (answer !== undefined) this.#note(what, async () => mustHold(await ask(this.#real.store), answer));
+    return answer;
+  }
+}
+
+/** Throws unless `real` holds all that `model` holds. An object may have more fields, and a map more empty chunks. */
+function mustHold(real: unknown, model: unknown, path = 'answer'): void {
+  const differs = () => new Error(`the real log and its model differ in ${path}`);
+  if (typeof model !== 'object' || model === null || typeof real !== 'object' || real === null) {
+    if (real !== model) throw differs();
+  } else if (model instanceof Uint8Array) {
+    if (!(real instanceof Uint8Array && equalBytes(real, model))) throw differs();
+  } else if (model instanceof Map && real instanceof Map) {
+    for (const key of new Set([...model.keys(), ...real.keys()]))
+      mustHold(real.get(key), model.get(key) ?? new Uint8Array(0), `${path}.${key}`);
+  } else {
+    for (const key of Object.getOwnPropertyNames(model))
+      mustHold(Reflect.get(real, key), Reflect.get(model, key), `${path}.${key}`);
+  }
+}

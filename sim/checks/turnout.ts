@@ -1,0 +1,58 @@
+// Compares the turnout that replicas report with the actual votes (WHY-8). `synod why` uses it to count how many more members may fail.
+
+import type { Explanation } from '../../protocol/explanation.ts';
+import type { Cluster } from '../world/cluster.ts';
+import { memberIn } from '../world/membership.ts';
+import { sampled } from '../world/timeline.ts';
+import { fail } from './failure.ts';
+import { throwIfOutrun } from './promises.ts';
+
+/** Within this time every replica must know which members vote. */
+const KNOWN_MS_MAX = 30_000;
+
+/**
+ * First checks that no replica in `sound` is reported as silent. Then one backup withholds its votes, and all others must report it. They
+ * must stop soon after it votes again. Clients must keep submitting.
+ */
+export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
+  const explained = () =>
+    sound.flatMap((id) => {
+      const { core, epoch } = cluster.nodes[id]!;
+      const explanation = core?.explain();
+      return explanation === undefined ? [] : [{ id, epoch, explanation }];
+    });
+  const isSilent = ({ peers }: Explanation, member: number | null) =>
+    peers.some(({ replica, votes }) => replica === member && votes !== null && votes.silentSince !== null);
+  /** Returns the wrong reports. A replica in a view change gets no votes to count (PBFT-VC-6, WHY-8). */
+  const silent = (expected: number | null) =>
+    explained().flatMap(({ id, epoch, explanation }) =>
+      explanation.phase === 'view-change'
+        ? []
+        : sound
+            .filter((other) => other !== id && isSilent(explanation, memberIn(epoch, other)) !== (other === expected))
+            .map((other) => `node-${id} of node-${other}`),
+    );
+  const hold = (expected: number | null, what: string) => {
+    const isKnown = sampled(cluster, () => silent(expected).length === 0);
+    if (cluster.until(isKnown, KNOWN_MS_MAX)) return;
+    const wrong = silent(expected);
+    throwIfOutrun(cluster, sound);
+    fail('silence-is-known', `${what}, and after ${KNOWN_MS_MAX / 1000} s these reports are still wrong: ${wrong}`);
+  };
+  hold(null, 'all vote');
+  const mute = sound.find((id) => id !== cluster.primary);
+  if (mute === undefined) return;
+  const { tamper } = cluster;
+  cluster.remark(`node-${mute} withholds its votes`);
+  cluster.tamper = (from, to, message) => {
+    if (from === mute && (message.kind === 'prepare' || message.kind === 'commit')) return null;
+    return tamper === null ? message : tamper(from, to, message);
+  };
+  try {
+    hold(mute, `node-${mute} withholds its votes`);
+  } finally {
+    cluster.tamper = tamper;
+  }
+  cluster.remark(`node-${mute} votes again`);
+  hold(null, `node-${mute} votes again`);
+}

@@ -1,0 +1,254 @@
+// Random epoch changes: members join and leave, keys are replaced and limits change, at any moment and sometimes two at once. The operators
+// only ensure that the next epoch tolerates the permanently broken members.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { isByzantine, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../../protocol/base/modes.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import { parameterNames } from '../../protocol/chain/genesis.ts';
+import { type Change, signaturesNeeded } from '../../protocol/verify/verify.ts';
+import { Dice } from '../random.ts';
+import { Operators } from '../users/operators.ts';
+import type { Cluster } from '../world/cluster.ts';
+import { nodeOf } from '../world/membership.ts';
+import type { EpochChange, Fault } from './faults.ts';
+
+/** Extra nodes that can join as members. */
+export const SPARE_NODES = 3;
+const MEMBERS_MAX = 7;
+/** A kind that is listed twice is drawn twice as often. */
+export const CHANGE_KINDS = [
+  ...(['add', 'add', 'remove', 'rekey', 'rekey', 'parameter'] as const),
+  ...(['operator-key', 'policy', 'address'] as const),
+];
+/** Probability that an operator or an address is removed without a replacement. */
+const GONE = 0.2;
+/** The interval at which a hostile operator looks for its chance. */
+const HOSTILE_MS = 100;
+/** In runs that have changes. */
+const CHANGES_PER_MINUTE = [1, 14] as const;
+
+/** [EPO-12] Draws changes for a third of all runs. Separate dice leave all other draws unchanged. */
+export function drawChanges(
+  dice: Dice,
+  { ms, wanted }: { readonly ms: number; readonly wanted: boolean | null },
+): Fault[] {
+  if (!(wanted ?? dice.chance(0.34))) return [];
+  const count = Math.max(1, Math.round((dice.between(...CHANGES_PER_MINUTE) * ms) / 60_000));
+  const faults: Fault[] = [];
+  for (let i = 0; i < count; i++) {
+    const at = dice.between(100, ms - 1);
+    const drawn = (): Fault => ({
+      kind: 'change',
+      at,
+      lasts: 0,
+      what: dice.pick(CHANGE_KINDS),
+      pick: dice.between(0, 1_000_000),
+    });
+    faults.push(drawn());
+    // Two conflicting changes: the first to be decided ends the epoch that the other was signed for.
+    if (dice.chance(0.15)) faults.push(drawn());
+  }
+  return faults;
+}
+
+/** Returns the faults, followed by the changes. A permanently deaf replica receives nothing from the spare nodes either. */
+export function withChanges(faults: readonly Fault[], changes: readonly Fault[], n: number): Fault[] {
+  if (changes.length === 0) return [...faults];
+  const spare = Array.from({ length: SPARE_NODES }, (_, i) => n + i);
+  const isDeafness = (fault: Fault) =>
+    fault.kind === 'one-way-partition' && fault.lasts === null && fault.side.length === n - 1;
+  return [
+    ...faults.map((fault) =>
+      isDeafness(fault) && 'side' in fault ? { ...fault, side: [...fault.side, ...spare] } : fault,
+    ),
+    ...changes,
+  ];
+}
+
+export class Changes {
+  /** While true, the hostile operator changes nothing. */
+  isHostileResting = false;
+  readonly #cluster: Cluster;
+  readonly #operators: Operators;
+  readonly #broken: ReadonlySet<number>;
+  #hostile: number | null = null;
+
+  /** @param broken nodes that the adversary controls, or that break permanently at some time */
+  constructor(cluster: Cluster, { broken, realSignatures }: { broken: ReadonlySet<number>; realSignatures: boolean }) {
+    this.#cluster = cluster;
+    this.#operators = new Operators(cluster, realSignatures);
+    this.#broken = broken;
+  }
+
+  /** The nodes that are members of the latest epoch. */
+  get members(): readonly number[] {
+    return this.#operators.members;
+  }
+
+  /** The members that store the log. In Cheap Paxos not all do. */
+  get mains(): readonly number[] {
+    const { epoch } = this.#operators;
+    return mainsOf(epoch).map((id) => nodeOf(epoch, id));
+  }
+
+  /** Submits the change to every running replica. Does nothing if the change is impossible now. */
+  submit({ what, pick }: EpochChange): void {
+    const bundle = this.#bundle(what, pick);
+    if (bundle !== null) this.#cluster.submitToAll(bundle);
+  }
+
+  /** Returns a control transaction that a quorum has signed: the hostile operator's removal if that is possible, or else a new limit. */
+  signed(dice: Dice): Bytes {
+    const node = this.#hostile;
+    const isRemoved = node !== null && this.hasHostile && this.#mayGo(node);
+    const changes = isRemoved ? this.#removal(node) : [this.#setting(dice.between(0, 1_000))];
+    return this.#operators.bundle(changes, [], this.#signers(dice)).transactions[0]!;
+  }
+
+  /** True if a hostile operator can still sign. */
+  get hasHostile(): boolean {
+    const name = `node-${this.#hostile}`;
+    return this.#operators.epoch.members.some((member) => member.name === name && member.operatorKey !== undefined);
+  }
+
+  /** [EPO-3] From now on this node's operator changes its own address whenever it may. */
+  turnHostile(node: number): void {
+    this.#hostile = node;
+    let last: { readonly epoch: number; readonly bundle: SignedBundle } | null = null;
+    const look = () => {
+      this.#cluster.after(HOSTILE_MS, look);
+      if (this.isHostileResting || !this.hasHostile || !this.#isOld) return;
+      const { epoch } = this.#operators.epoch;
+      const change = { change: 'change-address', name: `node-${node}`, address: `ws://hostile:${1 + epoch}` } as const;
+      if (last?.epoch !== epoch) last = { epoch, bundle: this.#operators.bundle([change], [], [node]) };
+      this.#cluster.submitToAll(last.bundle);
+    };
+    look();
+  }
+
+  /** [EPO-3] True if one operator may end the epoch. */
+  get #isOld(): boolean {
+    const { start, parameters } = this.#operators.epoch;
+    return this.#cluster.chain.size >= start.height + parameters.checkpointInterval;
+  }
+
+  #bundle(what: EpochChange['what'], pick: number) {
+    const operators = this.#operators;
+    const { members, epoch } = operators;
+    const dice = new Dice(pick);
+    const among = (nodes: readonly number[]) => nodes[pick % nodes.length];
+    switch (what) {
+      case 'add': {
+        const node = among(this.#cluster.nodes.map(({ id }) => Number(id)).filter((id) => this.#mayCome(id)));
+        return node === undefined || members.length >= MEMBERS_MAX ? null : operators.add(node, this.#signers(dice));
+      }
+      case 'remove': {
+        const node = among(members.filter((id) => this.#mayGo(id)));
+        return node === undefined ? null : operators.bundle(this.#removal(node), [], this.#signers(dice));
+      }
+      case 'rekey': {
+        const node = among(members.filter((id) => !this.#broken.has(id)));
+        return node === undefined ? null : operators.rekey(node, this.#signers(dice, node));
+      }
+      case 'parameter': {
+        const change = (pick % 2 === 0 ? this.#protocol(pick / 2) : null) ?? this.#setting(pick);
+        return operators.bundle([change], [], this.#signers(dice));
+      }
+      case 'operator-key': {
+        const name = `node-${dice.pick(members)}`;
+        const { need, operators: count } = signaturesNeeded(epoch);
+        const gone = count > need && dice.chance(GONE);
+        const operatorKey = gone ? null : operators.newOperatorKey(name);
+        return operators.bundle([{ change: 'replace-operator-key', name, operatorKey }], [], this.#signers(dice));
+      }
+      case 'policy':
+        return operators.bundle([{ change: 'set-policy', policy: this.#policy(dice) }], [], this.#signers(dice));
+      case 'address': {
+        const node = dice.pick(members);
+        const address = dice.chance(GONE) ? null : `ws://10.0.0.${node}:${dice.between(1_024, 65_535)}`;
+        const changes = [{ change: 'change-address', name: `node-${node}`, address }] as const;
+        return operators.bundle(changes, [], this.#signers(dice, node));
+      }
+    }
+  }
+
+  /**
+   * [EPO-3] Returns a random set of exactly as many signers as the policy needs. If the affected member's operator is enough, sometimes
+   * returns only that one.
+   */
+  #signers(dice: Dice, own?: number): readonly number[] {
+    const { epoch } = this.#operators;
+    const able = epoch.members
+      .filter(({ operatorKey }) => operatorKey !== undefined)
+      .map(({ id }) => nodeOf(epoch, id));
+    if (own !== undefined && this.#isOld && able.includes(own) && dice.chance(0.5)) return [own];
+    return dice.shuffled(able).slice(0, signaturesNeeded(epoch).need);
+  }
+
+  /** Draws a policy that f operators cannot meet. It may require all operators. */
+  #policy(dice: Dice) {
+    const { epoch } = this.#operators;
+    const { f } = quorumsOf(epoch);
+    const { operators } = signaturesNeeded(epoch);
+    return { signatures: dice.chance(0.2) ? 'quorum' : dice.between(f + 1, operators) } as const;
+  }
+
+  /** Also resets the policy if the remaining operators could not meet it. */
+  #removal(node: number): Change[] {
+    const { epoch } = this.#operators;
+    const name = `node-${node}`;
+    const members = epoch.members.filter((member) => member.name !== name);
+    const { need, operators } = signaturesNeeded({ ...epoch, members });
+    const removal: Change = { change: 'remove-member', name };
+    return need > operators ? [removal, { change: 'set-policy', policy: { signatures: 'quorum' } }] : [removal];
+  }
+
+  /** True if the node was never a member, because a key may join only once. */
+  #mayCome(node: number): boolean {
+    return node >= this.#cluster.genesis.members.length && !this.#cluster.nodes[node]!.wasMember;
+  }
+
+  #mayGo(node: number): boolean {
+    const { members } = this.#operators;
+    const after = members.filter((id) => id !== node);
+    const broken = after.filter((id) => this.#broken.has(id)).length;
+    const { protocol } = this.#operators.epoch;
+    return after.length >= membersMin(protocol) && broken <= quorumsAmong(protocol, after.length).f;
+  }
+
+  /**
+   * Returns a change to another protocol, or null. Only runs that begin in crash-fault mode change it, because only PBFT tolerates liars.
+   * Only runs that begin with Cheap Paxos return to it, because they have a period in which all mains are healthy (run.ts).
+   */
+  #protocol(pick: number): Change | null {
+    const { genesis } = this.#cluster;
+    if (isByzantine(genesis.protocol)) return null;
+    const { members } = this.#operators;
+    const broken = members.filter((id) => this.#broken.has(id)).length;
+    const others = protocols.filter(
+      (each) =>
+        each !== this.#operators.epoch.protocol &&
+        (each !== 'cheap-paxos' || genesis.protocol === 'cheap-paxos') &&
+        members.length >= membersMin(each) &&
+        broken <= quorumsAmong(each, members.length).f,
+    );
+    const protocol = others[pick % others.length];
+    return protocol === undefined ? null : { change: 'set-protocol', protocol };
+  }
+
+  #setting(pick: number): Change {
+    const { parameters } = this.#operators.epoch;
+    const choices = {
+      window: [1, 4, 8],
+      checkpointInterval: [16, 32, 64],
+      blockBundlesMax: [64, 256, 1024],
+      viewTimeoutMs: [400, 500, 700],
+    };
+    const all = parameterNames.flatMap((parameter) =>
+      (parameter in choices ? choices[parameter as keyof typeof choices] : [])
+        .filter((value) => value !== parameters[parameter])
+        .map((value) => ({ change: 'set-parameter', parameter, value }) as const),
+    );
+    return all[pick % all.length]!; // each parameter has two other values
+  }
+}

@@ -1,0 +1,332 @@
+// Starts and ends the listed faults in a cluster. Faults may overlap. Their effect is recomputed from the active ones, so removing one from
+// the list does not change the others.
+
+import { shirk } from '../checks/progress.ts';
+import { Dice, seedOf } from '../random.ts';
+import type { Issuers } from '../users/issuers.ts';
+import type { Cluster } from '../world/cluster.ts';
+import type { Weather } from '../world/network.ts';
+import type { CrashPoint, SimReplica } from '../world/replica.ts';
+import type { Changes } from './changes.ts';
+import { Conspiracy } from './conspiracy.ts';
+import { Dawdler } from './dawdler.ts';
+import { falsifyIn } from './falsifier.ts';
+import { describeFault, type Fault, type ForgettingFault } from './faults.ts';
+import { Memories } from './memories.ts';
+
+type Crash = Fault & { readonly kind: 'crash' };
+
+export interface InjectorOptions {
+  /** The number of replicas that may be faulty at once. */
+  readonly f: number;
+  readonly faults: readonly Fault[];
+  readonly seed: number;
+  /** After how many milliseconds both ends notice that a link is cut; null: never. */
+  readonly noticeMs: number | null;
+  /** Submits epoch changes. */
+  readonly changes: Changes | null;
+  /** Absent on an open chain. */
+  readonly issuers?: Issuers | undefined;
+}
+
+export class Injector {
+  readonly #cluster: Cluster;
+  readonly #noticeMs: number | null;
+  readonly #changes: Changes | null;
+  readonly #issuers: Issuers | undefined;
+  readonly #dialDice: Dice;
+  readonly #active = new Set<Fault>();
+  /** Crashes that wait for their point. */
+  readonly #armed = new Set<Crash>();
+  /** The node that each crash has hit. */
+  readonly #down = new Map<Fault, number>();
+  readonly #dawdlers = new Map<Fault, Dawdler>();
+  readonly #diskDice: readonly Dice[];
+  readonly #twinDice: Dice;
+  /** Faults whose replica is cut off and about to lose state. */
+  readonly #unheard = new Set<ForgettingFault>();
+  readonly #memories: Memories;
+  #conspiracy: Conspiracy | null = null;
+
+  constructor(cluster: Cluster, { faults, f, seed, noticeMs, changes, issuers }: InjectorOptions) {
+    this.#issuers = issuers;
+    this.#dialDice = new Dice(seedOf(seed, 5));
+    this.#cluster = cluster;
+    this.#changes = changes;
+    this.#noticeMs = noticeMs;
+    this.#diskDice = cluster.nodes.map(({ id }) => new Dice(seedOf(seed, 3, id)));
+    cluster.strikes = (replica, point) => this.#strikes(replica, point);
+    cluster.slowMs = (id) => this.#slowMs(id);
+    this.#memories = new Memories(cluster, faults, f, (id) => this.#bootUnlessKept(id));
+    this.#twinDice = new Dice(seedOf(seed, 4));
+    const liars = faults.flatMap((fault) => (fault.kind === 'liar' ? [fault.node] : []));
+    if (liars.length > 0) this.#conspiracy = new Conspiracy(cluster, liars);
+    for (const fault of faults) cluster.after(fault.at, () => this.#begin(fault));
+  }
+
+  /** Ends the safety phase: cancels waiting crashes, ends temporary faults, and restarts their replicas. */
+  heal(): void {
+    this.#armed.clear();
+    for (const fault of [...this.#active]) if (fault.lasts !== null) this.#end(fault);
+    if (this.#conspiracy !== null) this.#conspiracy.cutsPower = false;
+    for (const { id, isUp } of this.#cluster.nodes) if (!isUp && !this.#keepsDown(id)) this.#cluster.boot(id);
+  }
+
+  #begin(fault: Fault): void {
+    const cluster = this.#cluster;
+    cluster.remark(`fault: ${describeFault(fault).trim()}`);
+    this.#active.add(fault);
+    switch (fault.kind) {
+      case 'liar':
+      case 'small-table':
+        return; // from the start, and for ever
+      case 'falsifier':
+        return falsifyIn(cluster, fault.node, fault.seed);
+      case 'hostile-operator':
+        return this.#changes?.turnHostile(fault.operator);
+      case 'slow-dialling':
+        cluster.dialMs = () => 1 + this.#dialDice.exponential(fault.meanMs);
+        return;
+      case 'change':
+        this.#active.delete(fault);
+        return this.#changes?.submit(fault);
+      case 'hand-over':
+        this.#active.delete(fault);
+        return cluster.nodes[this.#primary()]!.input({ type: 'hand-over' });
+      case 'crash':
+        if (fault.point === 'now') return this.#crash(fault, fault.node === 'primary' ? this.#primary() : fault.node);
+        this.#armed.add(fault);
+        return;
+      case 'power-cut':
+        for (const { id } of cluster.nodes) cluster.crash(id, fault);
+        break;
+      case 'amnesia':
+      case 'lost-log':
+      case 'rollback':
+        if (fault.unheardMs > 0 && this.#memories.hasRoom(fault.node)) this.#silence(fault);
+        else this.#forget(fault);
+        break;
+      case 'shirker':
+        return shirk(cluster, fault.node);
+      case 'twin':
+        return this.#runTwice(fault.node);
+      case 'stall': {
+        const node = cluster.nodes[fault.node]!;
+        node.stalledUntil = Math.max(node.stalledUntil, cluster.now + (fault.lasts ?? 0));
+        break;
+      }
+      case 'slow-primary': {
+        const node = this.#primary();
+        // A replica has at most one such fault at a time.
+        if (cluster.nodes[node]!.hold === null) this.#dawdlers.set(fault, new Dawdler(cluster, node, fault.dawdling));
+        break;
+      }
+      default:
+        this.#apply(fault);
+    }
+    if (fault.lasts !== null) cluster.after(fault.lasts, () => this.#end(fault));
+  }
+
+  #end(fault: Fault): void {
+    if (!this.#active.delete(fault)) return;
+    if ('unheardMs' in fault && this.#unheard.delete(fault)) this.#setLinks();
+    this.#cluster.remark(`over:  ${describeFault(fault).trim()}`);
+    if (fault.kind === 'crash') {
+      const node = this.#down.get(fault);
+      if (node !== undefined) this.#bootUnlessKept(node);
+    } else if (fault.kind === 'power-cut') for (const { id } of this.#cluster.nodes) this.#bootUnlessKept(id);
+    else if (fault.kind === 'amnesia' || fault.kind === 'lost-log' || fault.kind === 'rollback')
+      this.#memories.end(fault);
+    else if (fault.kind === 'slow-primary') this.#dawdlers.get(fault)?.end();
+    else if (fault.kind !== 'stall' && fault.kind !== 'liar' && fault.kind !== 'change' && fault.kind !== 'hand-over')
+      this.#apply(fault);
+  }
+
+  // ---- processes ----------------------------------------------------------------------------------------------------
+
+  #strikes({ id }: SimReplica, point: CrashPoint): boolean {
+    for (const fault of this.#armed) {
+      if (fault.point !== point || id !== (fault.node === 'primary' ? this.#primary() : fault.node)) continue;
+      this.#armed.delete(fault);
+      this.#crash(fault, id);
+      return true;
+    }
+    return false;
+  }
+
+  #primary(): number {
+    return this.#cluster.primary;
+  }
+
+  #crash(fault: Crash, node: number): void {
+    this.#down.set(fault, node);
+    this.#cluster.crash(node, fault);
+    if (fault.lasts !== null) this.#cluster.after(fault.lasts, () => this.#end(fault));
+  }
+
+  /** Cuts the replica off until it loses its state, so that no peer sees its last signatures. */
+  #silence(fault: ForgettingFault): void {
+    this.#unheard.add(fault);
+    this.#setLinks();
+    this.#cluster.after(fault.unheardMs, () => {
+      if (this.#active.has(fault)) this.#forget(fault);
+      if (this.#unheard.delete(fault)) this.#setLinks();
+    });
+  }
+
+  #forget(fault: ForgettingFault): void {
+    if (this.#memories.begin(fault)) return;
+    this.#cluster.remark('fault skipped: too many replicas have lost state or are permanently broken');
+    this.#active.delete(fault);
+  }
+
+  /** Runs a second host with the same key. Restarts either host if it ends, and moves peers between the two. */
+  #runTwice(id: number): void {
+    const cluster = this.#cluster;
+    const dice = this.#twinDice;
+    cluster.byzantine.add(id);
+    const second = cluster.hosts.double(id);
+    cluster.boot(id, second);
+    const peers = cluster.nodes.map((node) => Number(node.id)).filter((peer) => peer !== id);
+    const move = (peer: number) => {
+      cluster.disconnect(id, peer);
+      cluster.hosts.move(id, peer);
+      if (!cluster.network.isSevered(id, peer)) cluster.connect(id, peer);
+    };
+    for (const peer of peers) if (dice.chance(0.5)) move(peer);
+    const step = () => {
+      move(dice.pick(peers));
+      this.#bootUnlessKept(id);
+      if (!second.isUp) cluster.boot(id, second);
+      cluster.after(100 + dice.exponential(2_000), step);
+    };
+    cluster.after(100 + dice.exponential(2_000), step);
+  }
+
+  #bootUnlessKept(id: number): void {
+    if (!this.#cluster.nodes[id]!.isUp && !this.#keepsDown(id)) this.#cluster.boot(id);
+  }
+
+  #keepsDown(id: number): boolean {
+    for (const fault of this.#active) {
+      if (fault.kind === 'power-cut') return true;
+      const isDown = (fault.kind === 'amnesia' || fault.kind === 'lost-log') && !this.#unheard.has(fault);
+      if (isDown && fault.node === id) return true;
+      if (fault.kind === 'crash' && this.#down.get(fault) === id) return true;
+    }
+    return false;
+  }
+
+  #slowMs(id: number): number {
+    let ms = 0;
+    for (const fault of this.#active)
+      if (fault.kind === 'slow-disk' && fault.node === id) ms += this.#diskDice[id]!.exponential(fault.meanMs);
+      else if (fault.kind === 'disk-stall' && fault.node === id) ms = Math.max(ms, this.#leftOf(fault));
+    return ms;
+  }
+
+  #leftOf({ at, lasts }: Fault): number {
+    return Math.max(0, this.#cluster.start + at + (lasts ?? 0) - this.#cluster.now);
+  }
+
+  // ---- grants, disks, clocks and links ------------------------------------------------------------------------------
+
+  #apply(fault: Fault): void {
+    const { kind } = fault;
+    if (kind === 'revocation') return this.#issuers?.set(`client-${fault.client}`, this.#active.has(fault) ? 0 : 1);
+    if (kind === 'low-disks') return this.#setDisks();
+    if (kind === 'slow-disk' || kind === 'disk-stall') return; // asked for at each write
+    if (kind === 'clock-drift' || kind === 'clock-jump' || kind === 'wrong-clocks') return this.#setClocks();
+    this.#setLinks();
+  }
+
+  #setDisks(): void {
+    for (const node of this.#cluster.nodes)
+      node.isDiskLow = [...this.#active].some((fault) => fault.kind === 'low-disks' && fault.side.includes(node.id));
+  }
+
+  #setClocks(): void {
+    for (const { id, clock } of this.#cluster.nodes) {
+      clock.rate = 1;
+      clock.offsetMs = 0;
+      for (const fault of this.#active) {
+        if (fault.kind === 'clock-drift' && fault.node === id) clock.rate *= fault.rate;
+        if (fault.kind === 'clock-jump' && fault.node === id) clock.offsetMs += fault.ms;
+        if (fault.kind === 'wrong-clocks' && fault.side.includes(id)) clock.offsetMs += fault.ms;
+      }
+    }
+  }
+
+  #setLinks(): void {
+    const { nodes, network } = this.#cluster;
+    for (const { id: from } of nodes)
+      for (const { id: to } of nodes) {
+        if (from === to) continue;
+        const wasSevered = network.isSevered(from, to);
+        network.setWeather(from, to, this.#weatherOf(from, to));
+        this.#notice(from, to, wasSevered);
+      }
+  }
+
+  /** Reports a cut or restored connection to both ends, once per pair. */
+  #notice(from: number, to: number, wasSevered: boolean): void {
+    const { network } = this.#cluster;
+    const isSevered = network.isSevered(from, to);
+    if (isSevered === wasSevered) return;
+    if (!isSevered) return this.#cluster.connect(from, to);
+    if (this.#noticeMs === null) return;
+    this.#cluster.after(this.#noticeMs, () => {
+      if (network.isSevered(from, to)) this.#cluster.disconnect(from, to);
+    });
+  }
+
+  #weatherOf(from: number, to: number): Weather {
+    const missing = { loss: 1, duplication: 1, corruption: 1 };
+    let [cut, clogged, reorder, narrow, delayMs] = [false, false, false, false, 0];
+    for (const fault of this.#active) {
+      switch (fault.kind) {
+        case 'loss':
+        case 'duplication':
+        case 'corruption':
+          missing[fault.kind] *= 1 - fault.rate;
+          break;
+        case 'delay':
+          delayMs += fault.meanMs;
+          break;
+        case 'slow-link':
+          if (fault.node === from || fault.node === to) delayMs += fault.meanMs;
+          break;
+        case 'reordering':
+          reorder = true;
+          break;
+        case 'clogged-link':
+          clogged ||= fault.from === from && fault.to === to;
+          break;
+        case 'cut-link':
+          cut ||= fault.from === from && fault.to === to;
+          break;
+        case 'partition':
+          cut ||= fault.side.includes(from) !== fault.side.includes(to);
+          break;
+        case 'one-way-partition':
+          cut ||= fault.side.includes(from) && !fault.side.includes(to);
+          break;
+        case 'narrow-path':
+          narrow ||= fault.side.includes(from) || fault.side.includes(to);
+          break;
+        case 'isolation':
+          cut ||= fault.node === from || fault.node === to;
+          break;
+        case 'amnesia':
+        case 'lost-log':
+        case 'rollback':
+          if (this.#unheard.has(fault)) cut ||= fault.node === from || (fault.unheard === 'alone' && fault.node === to);
+          break;
+        default:
+          break;
+      }
+    }
+    const { loss, duplication, corruption } = missing;
+    return { cut, clogged, reorder, narrow, delayMs, loss: 1 - loss, repeat: 1 - duplication, corrupt: 1 - corruption };
+  }
+}

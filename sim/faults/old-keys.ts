@@ -1,0 +1,79 @@
+// A thief has all keys of a run's ended epochs, and shows forged blocks to verifiers that know the later epochs (EPO-28, EPO-29).
+
+import { inclusionProof, leafHash } from '../../crypto/merkle.ts';
+import { native } from '../../crypto/native.ts';
+import { type Certificate, voteSigningBytes } from '../../protocol/base/certificate.ts';
+import { asHash, asHeight, asWallTime } from '../../protocol/base/types.ts';
+import { type BlockHeader, blockHash, encodeHeader, logLeafData, type Place } from '../../protocol/chain/block.ts';
+import { EpochChain, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
+import { ChainVerifier, verifyCertificate } from '../../protocol/verify/verify.ts';
+import { fail } from '../checks/failure.ts';
+import type { Dice } from '../random.ts';
+import type { Cluster } from '../world/cluster.ts';
+import { nodeOf } from '../world/membership.ts';
+
+const { sha256 } = native;
+
+/** Fails if a verifier accepts a forged block of an ended epoch, or refuses a real one with its inclusion proof. */
+export function tryOldKeys(cluster: Cluster, dice: Dice): void {
+  const { genesis, checks } = cluster;
+  const epochs = new EpochChain({ genesis, crypto: cluster.epochs.contextOf(0)!.crypto }); // every run has epoch 0
+  for (let link = checks.ends.get(0); link !== undefined; link = checks.ends.get(epochs.last.epoch)) {
+    const { epoch, start } = epochs.last;
+    const next = epochs.add(encodeEpochProof(link));
+    if ('refused' in next) fail('certificates-verify', `the end of epoch ${epoch} does not verify: ${next.refused}`);
+    const end = link.certificate;
+    const headers = checks.headers.slice(0, end.height);
+    const show = (what: string, header: BlockHeader, place: Place | null, isTrue: boolean) => {
+      if (verdictsOn(cluster, epochs, { header, place, like: end }).includes(!isTrue))
+        fail(
+          'old-keys-prove-nothing',
+          `a verifier ${isTrue ? 'refuses' : 'believes'} ${what} at height ${header.height}; epoch ${epoch} ended at ${end.height}`,
+        );
+    };
+    for (const height of [dice.between(start.height + 1, end.height), end.height]) {
+      const header = headers[height - 1]!; // not above the end
+      const place = placeIn(headers, height);
+      const forged = { ...header, time: asWallTime(header.time + 1) };
+      show('the true block', header, place, true);
+      show('a forged block', forged, null, false);
+      show('a forged block with the place of the true one', forged, place, false);
+    }
+    const above = { ...headers.at(-1)!, height: asHeight(end.height + 1), parent: end.hash };
+    show('a block above the end', above, null, false);
+  }
+}
+
+/** Returns the proof that a block lies below the last of these headers; null for the last one. */
+export function placeIn(headers: readonly BlockHeader[], height: number): Place | null {
+  const leaves = headers.map(logLeafData);
+  const nextLeaf = leaves[height];
+  if (nextLeaf === undefined) return null;
+  const hashes = leaves.map((leaf) => leafHash(sha256, leaf));
+  return { nextLeaf, path: inclusionProof(sha256, hashes, height).map(asHash) };
+}
+
+/** Signs the header with the keys that signed `like`. Returns for each verifier whether it believes the block. */
+function verdictsOn(
+  cluster: Cluster,
+  epochs: EpochChain,
+  { header, place, like }: { readonly header: BlockHeader; readonly place: Place | null; readonly like: Certificate },
+): boolean[] {
+  const [document, signers] = [epochs.at(like.epoch)!, epochs.signersOf(like.epoch)!]; // its end is known
+  const headerBytes = encodeHeader(header);
+  const vote = { ...like, height: header.height, hash: blockHash(sha256, headerBytes) };
+  const signatures = like.signatures.map(({ replica }) => {
+    const key = cluster.epochs.keyOf(document.members[replica]!.publicKey) ?? cluster.keys[nodeOf(document, replica)]!;
+    return { replica, signature: key.sign(voteSigningBytes(document.chainId, vote)) };
+  });
+  const certificate = { ...vote, signatures };
+  const follower = new ChainVerifier({
+    ...signers,
+    parameters: document.parameters,
+    epochs,
+    trusted: null,
+    pendingMax: 1,
+  });
+  const proven = follower.feed({ headerBytes, bundles: null, certificate, place });
+  return [verifyCertificate(certificate, signers, place) === null, !('refused' in proven) && proven.length > 0];
+}

@@ -1,0 +1,93 @@
+// A script determines one run of the playground. Its text is the query of a URL, so a finding is a link. Anybody can write such a link, so
+// the parser limits every number. sim/play/play.ts runs a script.
+
+import { isByzantine, isProtocol, membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
+
+export const SCRIPT_LIMITS = { characters: 4_096, acts: 100, replicas: 7, ms: 60_000, seed: 0xffff_ffff } as const;
+
+/** The number of replicas that each verb names. docs/playground.md explains the verbs. */
+const VERBS = {
+  kill: 1,
+  start: 1,
+  forget: 1,
+  steal: 1,
+  deceive: 1,
+  undeceive: 1,
+  miss: 1,
+  cut: 2,
+  repair: 2,
+  join: 0,
+  conspire: 0,
+} as const;
+export type Verb = keyof typeof VERBS;
+
+export interface Act {
+  /** Milliseconds from the start. */
+  readonly at: number;
+  readonly verb: Verb;
+  readonly ids: readonly number[];
+}
+
+export interface Script {
+  readonly protocol: Protocol;
+  /** The first members. The replica that may join has the number `n`. */
+  readonly n: number;
+  readonly seed: number;
+  readonly ms: number;
+  /** In order of time. */
+  readonly acts: readonly Act[];
+}
+
+/** The message never quotes the script, which may hold control characters. */
+export class ScriptError extends Error {
+  override readonly name = 'ScriptError';
+
+  constructor(problem: string) {
+    super(`script-invalid: ${problem}. Copy the whole link again, or see docs/playground.md.`);
+  }
+}
+
+export const act = (at: number, verb: Verb, ...ids: number[]): Act => ({ at, verb, ids });
+
+/** False for the verbs that need PBFT's messages. */
+export const applies = (verb: Verb, protocol: Protocol): boolean =>
+  isByzantine(protocol) || !['miss', 'conspire'].includes(verb);
+
+export function scriptText({ protocol, n, seed, ms, acts }: Script): string {
+  const list = acts.map(({ at, verb, ids }) => [at, verb, ...ids].join('.')).join('_');
+  // The version comes last, so a truncated link is refused.
+  return `protocol=${protocol}&n=${n}&seed=${seed}&ms=${ms}&acts=${list}&v=1`;
+}
+
+/** Parses a link, or only its query. Throws a ScriptError. */
+export function parseScript(text: string): Script {
+  if (text.length > SCRIPT_LIMITS.characters)
+    throw new ScriptError(`a script has at most ${SCRIPT_LIMITS.characters} characters`);
+  const query = new URLSearchParams(text.slice(text.lastIndexOf('?') + 1).trim());
+  if (query.get('v') !== '1') throw new ScriptError('a script ends with v=1');
+  const protocol = query.get('protocol') ?? '';
+  if (!isProtocol(protocol)) throw new ScriptError(`the protocol must be one of ${protocols.join(', ')}`);
+  const n = whole('n', query.get('n'), membersMin(protocol), SCRIPT_LIMITS.replicas);
+  const seed = whole('seed', query.get('seed'), 0, SCRIPT_LIMITS.seed);
+  const ms = whole('ms', query.get('ms'), 1_000, SCRIPT_LIMITS.ms);
+  const list = (query.get('acts') ?? '').split('_').filter((each) => each !== '');
+  if (list.length > SCRIPT_LIMITS.acts) throw new ScriptError(`a script has at most ${SCRIPT_LIMITS.acts} acts`);
+  const acts = list.map((each, index) => {
+    const name = `act ${index + 1}`;
+    const [at = '', verb = '', ...rest] = each.split('.');
+    if (!isVerb(verb) || !applies(verb, protocol)) throw new ScriptError(`${name} is unknown in ${protocol}`);
+    const ids = rest.map((id) => whole(`a replica of ${name}`, id, 0, n));
+    if (ids.length !== VERBS[verb] || new Set(ids).size !== ids.length)
+      throw new ScriptError(`${name} must name ${['no replica', 'one replica', 'two replicas'][VERBS[verb]]}`);
+    return act(whole(`the time of ${name}`, at, 0, ms), verb, ...ids);
+  });
+  return { protocol, n, seed, ms, acts: acts.sort((a, b) => a.at - b.at) };
+}
+
+const isVerb = (word: string): word is Verb => Object.hasOwn(VERBS, word);
+
+function whole(name: string, text: string | null, min: number, max: number): number {
+  const value = Number(text);
+  if (/^\d{1,10}$/.test(text ?? '') && value >= min && value <= max) return value;
+  throw new ScriptError(`${name} must be a whole number from ${min} to ${max}`);
+}

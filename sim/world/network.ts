@@ -1,0 +1,181 @@
+// The network between the replicas. Each link can delay, lose, duplicate, corrupt and hold messages, and keeps their order only on request.
+// Corruption changes the bytes, which then go through the real decoder.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { ReplicaId } from '../../protocol/base/types.ts';
+import type { ReplicaMessage, Signed } from '../../protocol/wire/replica-messages.ts';
+import { Dice, seedOf } from '../random.ts';
+import type { Timeline } from './timeline.ts';
+
+/** The behaviour of every link. Faults of single links add to it. */
+export interface Faults {
+  /** Message delay in milliseconds, at least 1. */
+  readonly delayMs: readonly [number, number];
+  readonly loss: number;
+  readonly repeat: number;
+  /** How long a synced write takes, in milliseconds; the log and the guard each draw their own. */
+  readonly writeMs: readonly [number, number];
+  /** Whether each link keeps its order. Default: no. */
+  readonly inOrder?: boolean;
+}
+export const calm: Faults = { delayMs: [1, 5], loss: 0, repeat: 0, writeMs: [1, 3] };
+
+/** Lets a test drop, alter or duplicate a replica's messages. */
+export type Tamper = (from: ReplicaId, to: ReplicaId, message: ReplicaMessage) => ReplicaMessage | null;
+
+/** The combined effect of all faults on one direction of a link. */
+export interface Weather {
+  readonly cut: boolean;
+  /** Messages are held until the fault ends. */
+  readonly clogged: boolean;
+  readonly loss: number;
+  readonly repeat: number;
+  /** The share of messages that get one bit flipped. */
+  readonly corrupt: number;
+  /** The mean of an additional exponential delay; 0: none. */
+  readonly delayMs: number;
+  readonly reorder: boolean;
+  /** A message that is much larger than a vote is lost, as on a path with a wrong MTU. */
+  readonly narrow: boolean;
+}
+export const fair: Weather = {
+  cut: false,
+  clogged: false,
+  loss: 0,
+  repeat: 0,
+  corrupt: 0,
+  delayMs: 0,
+  reorder: false,
+  narrow: false,
+};
+
+/** Messages in flight per link. Further messages are lost, as from a full send queue. */
+export const LINK_MESSAGES_MAX = 4096;
+
+/** The largest payload that passes a narrow path: a vote or a status does, a header does not. */
+const NARROW_BYTES_MAX = 200;
+
+interface Link {
+  readonly from: ReplicaId;
+  readonly to: ReplicaId;
+  readonly dice: Dice;
+  weather: Weather;
+  held: Signed<ReplicaMessage>[];
+  /** Messages in flight or held. */
+  count: number;
+  /** The arrival time of the last message. If the link keeps its order, the next one arrives no earlier. */
+  lastAt: number;
+}
+
+export interface Receiver {
+  arrive(from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>): void;
+  arriveBytes(from: ReplicaId, to: ReplicaId, bytes: Bytes): void;
+  frameOf(signed: Signed<ReplicaMessage>): Bytes;
+}
+
+export class Network {
+  faults: Faults = calm;
+  /** Sets of replicas that reach each other. Null if there is no partition. */
+  partition: readonly (readonly number[])[] | null = null;
+  /** Messages that were sent, repeated ones included. */
+  messages = 0;
+  /** Lost because a link was full. */
+  overflowed = 0;
+  /** If set, receives each departing message with its delay. */
+  watch: ((from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>, ms: number) => void) | null = null;
+  readonly #timeline: Timeline;
+  readonly #links: readonly (readonly Link[])[];
+  readonly #receiver: Receiver;
+
+  constructor({ n, seed, timeline, receiver }: { n: number; seed: number; timeline: Timeline; receiver: Receiver }) {
+    this.#timeline = timeline;
+    this.#receiver = receiver;
+    const ids = Array.from({ length: n }, (_, id) => id as ReplicaId); // places in the member list
+    this.#links = ids.map((from) =>
+      ids.map((to) => ({
+        from,
+        to,
+        // Separate dice: removing a fault on one link changes no draw on another.
+        dice: new Dice(seedOf(seed, 7, from, to)),
+        weather: fair,
+        held: [],
+        count: 0,
+        lastAt: 0,
+      })),
+    );
+  }
+
+  /** Sets a link's faults. If it is no longer clogged, sends the held messages. */
+  setWeather(from: number, to: number, weather: Weather): void {
+    const link = this.#links[from]![to]!;
+    link.weather = weather;
+    if (weather.clogged || link.held.length === 0) return;
+    const held = link.held;
+    link.held = [];
+    link.count -= held.length;
+    for (const signed of held) this.#carry(link, signed);
+  }
+
+  /** True if a fault cuts either direction, so that a connection cannot last. */
+  isSevered(a: number, b: number): boolean {
+    return this.#links[a]![b]!.weather.cut || this.#links[b]![a]!.weather.cut;
+  }
+
+  isCut(from: number, to: number): boolean {
+    if (this.#links[from]![to]!.weather.cut) return true;
+    return this.partition !== null && !this.partition.some((side) => side.includes(from) && side.includes(to));
+  }
+
+  /** Sends a message, which the link may lose or duplicate. */
+  send(from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
+    const link = this.#links[from]![to]!;
+    const { dice, weather } = link;
+    const { loss, repeat } = this.faults;
+    if (weather.narrow && signed.payload.length > NARROW_BYTES_MAX) return;
+    if ((loss > 0 && dice.chance(loss)) || (weather.loss > 0 && dice.chance(weather.loss))) return;
+    this.#carry(link, signed);
+    if ((repeat > 0 && dice.chance(repeat)) || (weather.repeat > 0 && dice.chance(weather.repeat)))
+      this.#carry(link, signed);
+  }
+
+  /** Sends without random loss or duplication. For messages that a test injects. */
+  carry(from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
+    this.#carry(this.#links[from]![to]!, signed);
+  }
+
+  #carry(link: Link, signed: Signed<ReplicaMessage>): void {
+    this.messages += 1;
+    if (link.count >= LINK_MESSAGES_MAX) {
+      this.overflowed += 1;
+      return;
+    }
+    link.count += 1;
+    const { dice, weather } = link;
+    if (weather.clogged) {
+      link.held.push(signed);
+      return;
+    }
+    const [low, high] = this.faults.delayMs;
+    let at = this.#timeline.now + dice.between(low, high);
+    if (weather.delayMs > 0) at += dice.exponential(weather.delayMs);
+    if (this.faults.inOrder === true && !weather.reorder) {
+      at = Math.max(at, link.lastAt);
+      link.lastAt = at;
+    }
+    this.watch?.(link.from, link.to, signed, at - this.#timeline.now);
+    const flip = weather.corrupt > 0 && dice.chance(weather.corrupt) ? dice.next() : null;
+    this.#timeline.after(at - this.#timeline.now, () => {
+      link.count -= 1;
+      if (this.isCut(link.from, link.to)) return;
+      if (flip === null) this.#receiver.arrive(link.from, link.to, signed);
+      else this.#receiver.arriveBytes(link.from, link.to, oneBitOff(this.#receiver.frameOf(signed), flip));
+    });
+  }
+}
+
+function oneBitOff(bytes: Bytes, where: number): Bytes {
+  const changed = Uint8Array.from(bytes);
+  const bit = Math.floor(where * bytes.length * 8);
+  changed[bit >> 3]! ^= 1 << (bit & 7);
+  return changed;
+}

@@ -1,0 +1,488 @@
+// One replica: the real core and the real loop (loop/), with a simulated network and disk, in a process that can crash at any time. Planted
+// bugs may override the `protected` members.
+
+import { ascii, type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { type Answer, isRequest, type Request } from '../../loop/kinds.ts';
+import { LOOP_LIMITS } from '../../loop/limits.ts';
+import { Loop } from '../../loop/loop.ts';
+import { LAZY_WRITE_MS_MAX } from '../../loop/pending.ts';
+import { Persister, type PersisterParts, type StoredIn } from '../../loop/persister.ts';
+import { Server } from '../../loop/server.ts';
+import { assert } from '../../protocol/base/assert.ts';
+import { undecidedMax } from '../../protocol/base/bounds.ts';
+import { isByzantine } from '../../protocol/base/modes.ts';
+import type { ReplicaId } from '../../protocol/base/types.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import { storedParameters } from '../../protocol/chain/genesis.ts';
+import type { LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
+import type { Core, EpochEnd, Input } from '../../protocol/core.ts';
+import { makeCore } from '../../protocol/cores.ts';
+import { epochOf, fits } from '../../protocol/engine/begin-epoch.ts';
+import { Observer } from '../../protocol/engine/observer.ts';
+import type { Inheritance } from '../../protocol/engine/recover.ts';
+import type { QuarantineStart, Recovery } from '../../protocol/engine/start.ts';
+import { type EpochDocument, genesisEpoch } from '../../protocol/epoch/document.ts';
+import { tracesIn } from '../../protocol/pbft/quarantine.ts';
+import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../../protocol/wire/replica-messages.ts';
+import { fail, type Held } from '../checks/checks.ts';
+import { SimClock } from './clock.ts';
+import { SimDisk } from './disk.ts';
+import type { Content, SimGuard } from './guard.ts';
+import { type Heard, type SimInbox, simInbox } from './inbox.ts';
+import { Keyring } from './keyring.ts';
+import { memberIn } from './membership.ts';
+import type { Interrupted, Surroundings } from './surroundings.ts';
+import { Alarm } from './timeline.ts';
+
+/** An observer's polling interval. */
+const OBSERVE_MS = 40;
+
+/** The interval at which a member checks whether its epoch has ended (EPO-19). */
+const SCOUT_MS = 3_000;
+
+export type { CrashPoint, Interrupted, Surroundings } from './surroundings.ts';
+
+export class SimReplica {
+  /** The permanent node number. In the first epoch it is also the member number. */
+  readonly id: ReplicaId;
+  /** The member number in `epoch`. Null for an observer. */
+  member: ReplicaId | null;
+  /** In this epoch or an earlier one. */
+  wasMember = false;
+  readonly disk: SimDisk;
+  /** The guard of the current or most recent key. */
+  guard: SimGuard;
+  readonly keyring: Keyring;
+  readonly clock: SimClock;
+  /** Null: the process is down. */
+  core: Core | null = null;
+  /** The epoch that this replica is in. */
+  epoch: EpochDocument;
+  #ending: EpochEnd | null = null;
+  /** Increases with every start and stop, which cancels the timers of the previous process. */
+  life = 0;
+  crashes = 0;
+  /** The process hangs until then. */
+  stalledUntil = 0;
+  /** [DISK-2] */
+  isDiskLow = false;
+  /** The adversary's filter for inputs, if any. */
+  hold: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
+  protected readonly world: Surroundings;
+  readonly #server: Server;
+  /** This field and the next three belong to the running core. */
+  #inbox: SimInbox | null = null;
+  #loop: Loop<Heard> | null = null;
+  #persister: Persister | null = null;
+  /** The writes in progress. */
+  readonly #writing: { log: readonly LogRecord[] | null; guard: Content | null } = { log: null, guard: null };
+  #lazy = false;
+  /** True if a pledge was signed since the last completed write. */
+  #hasPledged = false;
+  #woken = false;
+  /** Rings when the core needs its next step. */
+  readonly #alarm: Alarm;
+  #alarmLife = 0;
+  #turns = 0;
+  #isObserving = false;
+
+  constructor(id: ReplicaId, world: Surroundings) {
+    this.id = id;
+    this.world = world;
+    this.disk = world.diskOf?.(id, world) ?? new SimDisk();
+    const { genesis, timeline } = world;
+    this.epoch = genesisEpoch(native.sha256, genesis);
+    this.member = memberIn(this.epoch, id);
+    const publicKey = genesis.members[id]?.publicKey ?? new Uint8Array(32); // replaced when the node joins
+    this.keyring = new Keyring(genesis.chainId);
+    this.guard = this.keyring.guardOf(publicKey);
+    this.clock = new SimClock(timeline);
+    this.#alarm = new Alarm(timeline, () => this.#ring());
+    const { sha256 } = native;
+    this.#server = new Server({
+      log: this.disk,
+      sha256,
+      wire: { sha256, parameters: storedParameters(genesis.parameters) },
+    });
+  }
+
+  /** True if the process runs, as a member or an observer. */
+  get isUp(): boolean {
+    return this.core !== null || this.#isObserving;
+  }
+
+  // ---- start and crash ----------------------------------------------------------------------------------------------
+
+  boot(inherited: Inheritance | null = null, endsQuarantine = false): void {
+    this.life += 1;
+    this.#stops();
+    this.#woken = false;
+    this.#lazy = false;
+    this.stalledUntil = 0;
+    this.#isObserving = false;
+    this.#ending = null;
+    const log = this.disk.recover();
+    this.#openEpoch(log);
+    // [EPO-19] If the marks are from a later epoch than the log, catch up as an observer first.
+    if (this.member === null || this.keyring.isAhead(this.epoch.epoch)) return this.#observe();
+    this.guard.open(this.epoch.epoch);
+    const lack = this.disk.lacks(this.guard.floor);
+    if (lack !== null) fail('durable-before-spoken', `the log of node-${this.id} ${lack}`);
+    if (endsQuarantine) {
+      this.guard.rules.endQuarantine(); // REC-14
+      this.guard.settle();
+    }
+    const quarantine = this.#quarantine(log);
+    const guard = this.guard.recovery;
+    if (inherited === null || quarantine !== null) this.core = this.makeCore({ log, quarantine, guard });
+    else {
+      this.core = this.makeCore({ log: null, inherited, connected: [], quarantine, guard });
+      this.#assertAlike(this.core, { log, connected: [], guard });
+    }
+    this.#runs(this.core, this.member);
+    this.wake();
+    // Without operators no epoch ends.
+    if (this.world.genesis.members[0]?.operatorKey !== undefined) this.#scout(null);
+  }
+
+  #runs(core: Core, self: ReplicaId): void {
+    const { world, disk, clock } = this;
+    const { timeline } = world;
+    const inbox = simInbox(this, core, { ...world, check: (signed) => this.accepts(signed) });
+    const persister = this.persisterOf({
+      viewTimeoutMs: world.genesis.parameters.viewTimeoutMs,
+      now: () => timeline.now,
+      log: disk,
+      guard: this.guard,
+      voice: {
+        sendStatement: (to, message) => {
+          // PBFT-PP-5: the signature of a proposal is a vote.
+          const bytes = message.kind === 'pre-prepare' ? this.guard.proposalBytes(message) : undefined;
+          world.send(this, to, world.sign(this.id, message, undefined, bytes));
+        },
+        sign: ({ pledge, payload }) => {
+          this.#hasPledged = true;
+          return world.sign(this.id, pledge, payload, this.pledgeBytes(pledge, payload));
+        },
+        send: (to, signed) => world.send(this, to, signed),
+        refused: (_, { code }) => {
+          assert(code !== 'guard-quarantined', 'a replica in quarantine signs nothing that binds');
+          assert(code !== 'guard-log-behind', 'the log is not behind what was promised on it');
+        },
+      },
+      back: (inputs) => {
+        for (const input of inputs) if (input.type === 'own') world.counted(this, input.signed);
+        loop.back(inputs);
+      },
+    });
+    const { epoch, protocol } = this.epoch;
+    const loop = new Loop({
+      self,
+      inbox,
+      log: disk,
+      witness: isByzantine(protocol) ? undefined : { self, epoch, sign: (place) => world.signDecided(this.id, place) },
+      wallAheadMs: () => clock.wallAheadMs(),
+      isDiskLow: () => this.isDiskLow,
+      stalls: () => {
+        const ms = persister.takeStallMs();
+        return ms > 0 ? [{ type: 'stalled', what: 'disk', ms }] : [];
+      },
+      step: (inputs, now) => core.step(this.hold === null ? inputs : this.hold(inputs), now),
+      deliver: () => {}, // `observe` gets the blocks
+      speak: (ready) => persister.take(ready),
+      wake: () => this.wake(),
+    });
+    this.#inbox = inbox;
+    this.#persister = persister;
+    this.#loop = loop;
+  }
+
+  protected persisterOf(parts: PersisterParts): Persister {
+    return new Persister(parts);
+  }
+
+  /** Stops the core, and drops the writes in progress. */
+  #stops(): void {
+    this.core = null;
+    this.#inbox = null;
+    this.#loop = null;
+    this.#persister = null;
+    Object.assign(this.#writing, { log: null, guard: null });
+  }
+
+  /** [EPO-12] [FLR-1] Checks that the inherited state equals the state recovered from the log. */
+  #assertAlike(core: Core, recovery: Recovery): void {
+    if (!equalBytes(core.snapshot(), this.#coreFrom(recovery).snapshot()))
+      fail(
+        'no-invariant-breaks',
+        `node-${this.id} begins epoch ${this.epoch.epoch} with a state that differs from its log`,
+      );
+  }
+
+  /** [EPO-12] Reads the current epoch from the log. A new key gets its own guard file. */
+  #openEpoch(log: RecoveredLog): void {
+    this.epoch = epochOf(native.sha256, this.world.genesis, log);
+    this.member = memberIn(this.epoch, this.id);
+    if (this.member === null) return;
+    this.wasMember = true;
+    const { publicKey } = this.epoch.members[this.member]!; // as just found
+    this.guard = this.keyring.guardOf(publicKey);
+  }
+
+  /** [EPO-17] Fetches blocks from any node until this one is a member of the latest provable epoch, as daemon/node/observer.ts does. */
+  #observe(): void {
+    const { genesis } = this.world;
+    this.#isObserving = true;
+    this.member = null;
+    const observer = new Observer(
+      { sha256: native.sha256, genesis },
+      this.disk.writes === 0 ? null : this.disk.recover(),
+    );
+    const pull = () => {
+      const blocks = this.world.blocksFor(this, observer.height + 1);
+      const state = blocks.length === 0 ? this.world.checkpointFor(this, observer.height) : null;
+      if (state !== null) this.disk.write(observer.install(state)); // EPO-20
+      for (const { block, certificate } of blocks) {
+        this.disk.write(observer.take(block, certificate));
+        this.world.followed(this, block);
+      }
+      const { document } = observer;
+      if (memberIn(document, this.id) === null || document.epoch < this.world.latestEpochFor(this))
+        return this.#soon(OBSERVE_MS, pull);
+      this.boot();
+      this.world.began(this);
+    };
+    this.#soon(OBSERVE_MS, pull);
+  }
+
+  /** [EPO-19] Becomes an observer if the epoch has provably ended and the head is stuck, because this node and its peers reject each other's keys. */
+  #scout(stuckAt: number | null): void {
+    this.#soon(SCOUT_MS, () => {
+      if (this.core === null || this.world.latestEpochFor(this) <= this.epoch.epoch) return this.#scout(null);
+      if (stuckAt !== this.disk.head) return this.#scout(this.disk.head);
+      this.#stops();
+      this.life += 1;
+      this.#observe();
+    });
+  }
+
+  /** [REC-1] Makes the log's traces of this key's votes durable before catch-up overwrites them, as the daemon does. */
+  #quarantine(log: RecoveredLog): QuarantineStart | null {
+    if (!this.guard.quarantined) return null;
+    this.guard.abstain(tracesIn(log, this.epoch.epoch));
+    this.guard.settle();
+    const nonce = native.sha256(ascii(`nonce ${this.id} ${this.life}`));
+    return { nonce, abstained: this.guard.abstained };
+  }
+
+  /** Creates the core from the recovered state. */
+  protected makeCore(recovery: Recovery): Core {
+    return this.#coreFrom(recovery);
+  }
+
+  #coreFrom(recovery: Recovery): Core {
+    const { epoch: document } = this;
+    const { genesis } = this.world;
+    const self = this.member!; // only a member has a core
+    const options = { genesis, document, self, sha256: native.sha256 };
+    return makeCore(options, recovery, this.clock.now());
+  }
+
+  /** Ends the process. False if it was already down. */
+  crash({ log, guard }: Interrupted): boolean {
+    if (!this.isUp) return false;
+    this.#isObserving = false;
+    const writing = this.#writing;
+    if (writing.log !== null && log === 'kept') this.disk.write(writing.log);
+    if (writing.guard !== null && guard === 'kept') this.guard.kept(writing.guard);
+    this.#stops();
+    this.clock.stop();
+    this.life += 1;
+    this.crashes += 1;
+    return true;
+  }
+
+  // ---- inputs -------------------------------------------------------------------------------------------------------
+
+  input(input: Input): void {
+    if (input.type === 'bundle') this.#loop?.submit(input.bundle);
+    else this.#loop?.input(input);
+  }
+
+  /** Receives a message. Requests are answered at once; other messages wait for a turn, as in the daemon. */
+  arrive(from: ReplicaId, signed: Signed<ReplicaMessage>): void {
+    if (this.core === null) return;
+    const { message } = signed;
+    if (isRequest(message)) {
+      if (this.accepts(this.world.heard(this, signed) ?? signed) === null) return;
+      const answer = this.answer(message);
+      if (answer !== null) this.world.answer(this, from, this.world.sign(this.id, answer));
+      return;
+    }
+    const member = memberIn(this.epoch, from);
+    // A sender that is a member only of another epoch retransmits in that epoch.
+    if (member !== null) this.#loop?.frame({ from: member, frame: { signed, from } });
+  }
+
+  /** Answers a catch-up request from the disk. Null if the data is missing. */
+  answer(request: Request): Answer | null {
+    const answer = this.#server.answer(request);
+    assert(!(answer instanceof Promise), 'a simulated disk answers at once');
+    return answer;
+  }
+
+  /** Receives corrupted bytes. If they still hold a valid message, it arrives like any other. */
+  arriveBytes(from: ReplicaId, bytes: Bytes): void {
+    const signed = this.core === null ? null : this.acceptsBytes(bytes);
+    if (signed !== null) this.arrive(from, signed);
+  }
+
+  protected accepts(signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> | null {
+    return this.world.verify(this.id, signed);
+  }
+
+  protected acceptsBytes(bytes: Bytes): Verified<ReplicaMessage> | null {
+    return this.world.verifyBytes(this.id, bytes);
+  }
+
+  // ---- a turn -------------------------------------------------------------------------------------------------------
+
+  protected wake(): void {
+    if (this.#woken) return;
+    this.#woken = true;
+    this.#soon(Math.max(0, this.stalledUntil - this.world.timeline.now), () => this.#turn());
+  }
+
+  /** Schedules a call. A restart cancels it, and a stall postpones it. */
+  #soon(ms: number, run: () => void): void {
+    const { life } = this;
+    const { timeline } = this.world;
+    timeline.after(ms, () => {
+      if (this.life !== life) return;
+      if (this.stalledUntil > timeline.now) return this.#soon(this.stalledUntil - timeline.now, run);
+      run();
+    });
+  }
+
+  #turn(): void {
+    const loop = this.#loop;
+    if (loop === null) return;
+    this.#woken = false;
+    try {
+      const ready = loop.turn(this.clock.now());
+      if (ready === null) return;
+      this.#ending = ready.ended;
+      this.world.observe(this, ready);
+      this.#persistSoon();
+    } catch (error) {
+      this.world.broke(this, error);
+      return;
+    }
+    if (this.#loop !== loop) return; // crashed during the turn
+    this.#turns += 1;
+    this.#alarmLife = this.life;
+    this.#alarm.set(this.clock.until(loop.wakeAt));
+  }
+
+  /** Called if no turn has run since the alarm was set. */
+  #ring(): void {
+    if (this.life !== this.#alarmLife) return;
+    const restMs = this.stalledUntil - this.world.timeline.now;
+    if (restMs <= 0) return this.wake();
+    const turns = this.#turns;
+    this.#soon(restMs, () => {
+      if (this.#turns === turns) this.wake();
+    });
+  }
+
+  // ---- persist, then send -------------------------------------------------------------------------------------------
+
+  #persistSoon(): void {
+    const persister = this.#persister;
+    if (persister === null) return;
+    const { due } = persister;
+    if (due === 'now') return this.#persist(persister);
+    if (due === null) {
+      if (this.#ending !== null && !persister.isWriting) this.#nextEpoch(this.#ending);
+      return;
+    }
+    if (this.#lazy) return;
+    this.#lazy = true;
+    this.#soon(LAZY_WRITE_MS_MAX, () => {
+      this.#lazy = false;
+      if (persister.due !== null) this.#persist(persister);
+    });
+  }
+
+  /** Two files: either may be durable first, and a crash may come between. */
+  #persist(persister: Persister): void {
+    const writing = this.#writing;
+    const { records, guard } = persister.begin();
+    writing.log = records.length > 0 ? records : null;
+    writing.guard = guard ? this.guard.beginWrite() : null;
+    const { log, guard: content } = writing;
+    if (this.world.strikes(this, 'write-begun')) return;
+    if (log !== null)
+      this.#soon(this.world.writeMs(this.id), () => {
+        this.disk.write(log);
+        this.#stored('log', persister);
+      });
+    if (content !== null)
+      this.#soon(this.world.writeMs(this.id), () => {
+        this.guard.written(content);
+        this.#stored('guard', persister);
+      });
+  }
+
+  #stored(file: StoredIn, persister: Persister): void {
+    this.#writing[file] = null;
+    this.#hasPledged = false;
+    if (!persister.stored(file)) {
+      this.world.strikes(this, `${file}-written`);
+      return;
+    }
+    if (this.#hasPledged && this.world.strikes(this, 'spoken')) return;
+    this.#persistSoon();
+  }
+
+  /** [EPO-12] Starts the next epoch once the end of this one is durable. Works like a restart, but keeps the pool. */
+  #nextEpoch({ waiting, endsQuarantine }: EpochEnd): void {
+    if (this.world.strikes(this, 'epoch-ended')) return;
+    const ledger = this.core?.successor ?? null;
+    const { bundles, frames } = this.#loop!.leave(); // it has ended, and did not crash
+    this.boot(ledger === null ? null : { ledger, lowest: contiguousFrom(this.disk) }, endsQuarantine);
+    for (const bundle of [...waiting, ...bundles])
+      if (fits(bundle, this.epoch.parameters)) this.input({ type: 'bundle', bundle });
+    this.world.began(this);
+    for (const { frame } of frames) this.arrive(frame.from, frame.signed); // EPO-22
+  }
+
+  /** Returns the bytes that the guard lets this replica sign. */
+  protected pledgeBytes(pledge: ReplicaPledge, payload: Bytes): Bytes | undefined {
+    return this.guard.pledgeBytes(pledge, payload);
+  }
+
+  /** The age of the write in progress, or 0. As in daemon/replica/persist-then-send.ts. */
+  get writingMs(): number {
+    return this.#persister?.writingMs ?? 0;
+  }
+
+  // ---- use of resources ---------------------------------------------------------------------------------------------
+
+  held(): Held | null {
+    if (this.core === null) return null;
+    const { disk } = this;
+    return {
+      explanation: this.core.explain(),
+      inFlightMax: undecidedMax(this.epoch.parameters),
+      undecidedOnDisk: disk.blockCount - disk.decided.size,
+      decidedOnDisk: disk.decided.size,
+      // The retained blocks, or all blocks from the stable checkpoint on (LOG-8).
+      decidedMax: Math.max(disk.retain, disk.head - disk.stable + 1),
+      marks: this.guard.marks.votes.size,
+      inbox: (this.#loop?.waiting ?? 0) + (this.#inbox?.size ?? 0),
+      inboxMax: LOOP_LIMITS.framesPerPeerMax * this.world.genesis.members.length * 2,
+    };
+  }
+}

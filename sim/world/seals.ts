@@ -1,0 +1,104 @@
+// Signs and verifies for each replica, with its key of its current epoch. With stand-in signatures, messages are passed as objects and
+// verified once. With real ones, they go through the daemon's frames.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { SimulationKey } from '../../keys/simulation-key.ts';
+import { decidedSigningBytes } from '../../protocol/base/certificate.ts';
+import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
+import { openFrame, signingBytes, type VerifyContext, verifyMessage } from '../../protocol/verify/verify.ts';
+import { decodeFrame, encodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
+import { asVerified, type ReplicaMessage, type Signed, type Verified } from '../../protocol/wire/replica-messages.ts';
+import type { KnownEpochs } from './epochs.ts';
+import type { SimReplica } from './replica.ts';
+import { sealed } from './sealed.ts';
+import { PLAIN_KINDS } from './signatures.ts';
+import type { Surroundings } from './surroundings.ts';
+
+export interface SealsOptions {
+  readonly epochs: KnownEpochs;
+  readonly chainId: Hash;
+  readonly isReal: boolean;
+  /** The initial keys, by node number. */
+  readonly keys: readonly SimulationKey[];
+  /** Undefined while the nodes are being made. */
+  readonly nodeOf: (id: number) => SimReplica | undefined;
+  readonly refused: (at: ReplicaId, from: ReplicaId, code: string, kind: string) => void;
+}
+
+export class Seals {
+  readonly #options: SealsOptions;
+
+  constructor(options: SealsOptions) {
+    this.#options = options;
+  }
+
+  /** Returns the seals of other hosts with the same names: each host signs and checks in its own epoch. */
+  among(hostOf: SealsOptions['nodeOf']): Seals {
+    return new Seals({ ...this.#options, nodeOf: (id) => hostOf(id) ?? this.#options.nodeOf(id) });
+  }
+
+  get surroundings(): Pick<Surroundings, 'sign' | 'verify' | 'verifyBytes' | 'signDecided'> {
+    return {
+      sign: (id, message, payload, bytes) => this.sign(id, message, payload, bytes),
+      verify: (id, signed) => this.verified(id, signed),
+      verifyBytes: (id, bytes) => this.verifiedBytes(id, bytes),
+      signDecided: (id, place) => this.keyOf(id).sign(decidedSigningBytes(this.#options.chainId, place)),
+    };
+  }
+
+  /** The key of a node in its epoch. */
+  keyOf(id: number): SimulationKey {
+    const { nodeOf, epochs, keys } = this.#options;
+    const { epoch, member } = nodeOf(id)!;
+    const publicKey = member === null ? undefined : epoch.members[member]?.publicKey;
+    return (publicKey && epochs.keyOf(publicKey)) ?? keys[id]!;
+  }
+
+  sign<M extends ReplicaMessage>(
+    id: ReplicaId,
+    message: M,
+    payload = encodePayload(message),
+    bytes = signingBytes(this.#options.chainId, message, payload),
+  ): Verified<M> {
+    const { isReal, nodeOf } = this.#options;
+    const signature = this.keyOf(id).sign(bytes);
+    const { member } = nodeOf(id)!;
+    const { epoch } = this.#contextAt(id);
+    // The receiver gets this same object, so it need not verify a member's signature.
+    const trusted = !isReal && member !== null && PLAIN_KINDS.has(message.kind);
+    return sealed(asVerified({ sender: member ?? id, message, payload, signature }), { epoch, trusted });
+  }
+
+  frameOf(signed: Signed<ReplicaMessage>): Bytes {
+    const { message, payload, sender, signature } = signed;
+    const key = this.#options.epochs.senderKey(signed) ?? this.keyOf(sender).publicKey;
+    return encodeFrame({ kind: message.kind, payload, sender: key, signature });
+  }
+
+  verified(at: ReplicaId, signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> | null {
+    const { epochs, isReal, refused } = this.#options;
+    if (isReal) return this.verifiedBytes(at, this.frameOf(signed));
+    const verdict = epochs.verify(this.#contextAt(at).epoch, signed);
+    if (typeof verdict !== 'string') return verdict;
+    refused(at, signed.sender, verdict, signed.message.kind);
+    return null;
+  }
+
+  verifiedBytes(at: ReplicaId, bytes: Bytes): Verified<ReplicaMessage> | null {
+    const context = this.#contextAt(at);
+    const frame = decodeFrame(bytes);
+    const signed = isRefusal(frame) ? frame : openFrame(frame, context);
+    const verified = isRefusal(signed) ? signed : verifyMessage(signed, context);
+    if (!isRefusal(verified)) return verified;
+    const from = isRefusal(signed) ? at : signed.sender;
+    const kind = isRefusal(frame) ? 'frame' : frame.kind;
+    this.#options.refused(at, from, verified.refused, kind);
+    return null;
+  }
+
+  /** Returns the verification context of this node's epoch. */
+  #contextAt(id: number): VerifyContext {
+    const { epochs, nodeOf } = this.#options;
+    return epochs.contextOf(nodeOf(id)?.epoch.epoch ?? 0)!; // the node has reached this epoch
+  }
+}
