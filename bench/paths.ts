@@ -1,5 +1,5 @@
 // The critical path of one commit in each protocol on an idle cluster, from signing a bundle to verifying its receipt. docs/family.md
-// counts the same, and test/family-page.test.ts checks it in the simulator.
+// counts the same, and test/protocol/crash/figures.test.ts checks it in the simulator.
 
 import { type Protocol, quorumsAmong } from '../protocol/base/modes.ts';
 

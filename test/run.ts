@@ -5,7 +5,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Parser, type Result } from 'tap-parser';
 import { PORTS } from '../cli/shared/ports.ts';
@@ -120,10 +120,10 @@ function build(): number | undefined {
 
 /** Returns all test files, the longest first, so that no core waits for a long file at the end. */
 function testFiles(): TestFile[] {
-  return readdirSync(projectPath('test'))
+  return readdirSync(projectPath('test'), { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.test.ts'))
     .sort()
-    .map((file) => readMarks(basename(file, '.test.ts'), readFileSync(projectPath(`test/${file}`), 'utf8')))
+    .map((file) => readMarks(file.slice(0, -'.test.ts'.length), readFileSync(projectPath(`test/${file}`), 'utf8')))
     .sort((a, b) => b.seconds - a.seconds);
 }
 

@@ -1,4 +1,4 @@
-// The five-minute guide. Each step plays a part of a scene. test/script.test.ts checks that the part shows what the step says.
+// The five-minute guide. Each step plays a part of a scene. test/sim/script.test.ts checks that the part shows what the step says.
 
 import { sceneOf } from '../../sim/play/scenes.ts';
 import type { Script } from '../../sim/play/script.ts';

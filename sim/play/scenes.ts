@@ -1,4 +1,4 @@
-// The scenes of the playground. test/scenes.test.ts checks the claim of each scene under every protocol that can run it.
+// The scenes of the playground. test/sim/scenes.test.ts checks the claim of each scene under every protocol that can run it.
 
 import { isByzantine, membersMin, type Protocol } from '../../protocol/base/modes.ts';
 import { type Act, act, applies, type Script } from './script.ts';

@@ -46,10 +46,53 @@ const targets = [
   /^storage\/(?!memory|errors)/,
 ];
 /** Units and clusters in virtual time. None starts a process for each case. */
-const nearTests =
-  'adversary after-end amnesia bounds bulk byzantine cheap clocks core-compliance epochs evidence family family-adversary ' +
-  'fast forks grants hand-over keys late-votes ledger liveness log-tree loop memory paxos places protocols quotas raft reads recovery ' +
-  'rival-ends rules rules-cluster scenarios slow snapshot spans storage tiles transfer verify versions vote-guard wire wire-handshake';
+const nearTests = [
+  'daemon/epoch-inclusion',
+  'daemon/replica',
+  'daemon/tiles',
+  'keys/keys',
+  'keys/memory-loss',
+  'keys/vote-guard',
+  'protocol/core-compliance',
+  'protocol/crash/adversary',
+  'protocol/crash/reads',
+  'protocol/engine/clocks',
+  'protocol/engine/grants',
+  'protocol/engine/ledger',
+  'protocol/engine/quotas',
+  'protocol/engine/state-transfer',
+  'protocol/epoch/after-end',
+  'protocol/epoch/epochs',
+  'protocol/epoch/protocol-change',
+  'protocol/epoch/recovery',
+  'protocol/epoch/rival-ends',
+  'protocol/epoch/versions',
+  'protocol/leadership-transfer',
+  'protocol/paxos/cheap',
+  'protocol/paxos/fast',
+  'protocol/paxos/paxos',
+  'protocol/pbft/adversary',
+  'protocol/pbft/amnesia',
+  'protocol/pbft/byzantine',
+  'protocol/pbft/forks',
+  'protocol/pbft/late-votes',
+  'protocol/pbft/liveness',
+  'protocol/pbft/rules',
+  'protocol/pbft/rules-cluster',
+  'protocol/pbft/scenarios',
+  'protocol/pbft/slow-primary',
+  'protocol/raft/raft',
+  'protocol/snapshot',
+  'protocol/verify/ended-epochs',
+  'protocol/verify/evidence',
+  'protocol/verify/verify',
+  'protocol/wire/bounds',
+  'protocol/wire/handshake',
+  'protocol/wire/wire',
+  'storage/bulk',
+  'storage/log-tree',
+  'storage/storage',
+].join(' ');
 
 const root = projectPath('.');
 const built = join(root, 'dist');
@@ -59,7 +102,9 @@ const verdictsPath = join(workshop, 'verdicts.jsonl');
 
 /** The files `edges-*.test.ts` hold the tests that were written for survivors. */
 const edgeTests = (): string[] =>
-  readdirSync(join(built, 'test')).flatMap((name) => /^(edges-.*)\.test\.js$/.exec(name)?.[1] ?? []);
+  readdirSync(join(built, 'test'), { recursive: true, encoding: 'utf8' }).flatMap(
+    (name) => /^(.*\/edges-.*)\.test\.js$/.exec(name)?.[1] ?? [],
+  );
 
 interface Verdict {
   readonly name: string;

@@ -1,5 +1,5 @@
 // Byzantine replicas. A liar is an honest core whose input, output or clock is changed from outside. A liar has only its own key. The same
-// lies run in the simulator and around the real daemon (test/real-adversaries.test.ts). For f colluding liars that see everything, see
+// lies run in the simulator and around the real daemon (test/e2e/adversaries.test.ts). For f colluding liars that see everything, see
 // sim/faults/conspiracy.ts.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -12,7 +12,7 @@ import type { NewView, ReplicaMessage, Signed, ViewChange } from '../../protocol
 import { forged, Rivals, spoilt } from '../../sim/faults/rivals.ts';
 import type { Cluster } from '../../sim/world/cluster.ts';
 import { heardInstead } from '../../sim/world/sealed.ts';
-import { nudged } from './mutants.ts';
+import { nudged } from './wire/altered-messages.ts';
 
 /** The actions that a liar has in addition to those of its core. */
 export interface LiarWorld {

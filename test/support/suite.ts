@@ -18,7 +18,7 @@ export function readMarks(name: string, source: string): TestFile {
     throw new Error(`test/${name}.test.ts: unknown mark "${unknown}". CONTRIBUTING.md lists the marks.`);
   return {
     name,
-    long: marks.includes('long') || (name.endsWith('e2e') && !marks.includes('short')),
+    long: marks.includes('long') || (name.startsWith('e2e/') && !marks.includes('short')),
     alone: marks.includes('alone'),
     everyNode: marks.includes('every Node'),
     seconds: Number.parseInt(marks.find((mark) => mark.endsWith(' s')) ?? '0', 10),

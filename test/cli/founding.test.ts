@@ -1,0 +1,213 @@
+// A founding with a dishonest assembler or party, and the binding of a founder's sign-state.
+
+import { hash } from 'node:crypto';
+import { cpSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { chainWords } from '../../cli/found/chain-words.ts';
+import { genesisCommand } from '../../cli/found/genesis.ts';
+import { genesisInWords } from '../../cli/found/genesis-words.ts';
+import { initCommand } from '../../cli/found/init.ts';
+import { createParty, readParty } from '../../cli/found/party-files.ts';
+import { backupCommand } from '../../cli/node/backup.ts';
+import { checkPorts } from '../../cli/node/doctor/host.ts';
+import { repairCommand } from '../../cli/node/repair.ts';
+import { orComplain } from '../../cli/shared/errors.ts';
+import { openKeyFile } from '../../cli/shared/key-files.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { loadConfig, loadGenesis } from '../../daemon/config.ts';
+import { bindFounder, hasGuard } from '../../daemon/node/node-keys.ts';
+import { assertAtHome, homeFileOf } from '../../keys/guard/home.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { signParty } from '../../keys/party.ts';
+import { testdir } from '../support/testdir.ts';
+
+const root = testdir(t);
+const at = (path: string) => join(root, path);
+const run = (...args: string[]) => genesisCommand().parseAsync(args, { from: 'user' });
+const read = (file: string) => JSON.parse(readFileSync(file, 'utf8'));
+const load = (file: string) => orComplain(loadGenesis(native, file)).genesis;
+const accept = (file: string, chain = load(file).chainId) =>
+  run('accept', file, '--party', at('north'), '--chain', toHex(chain));
+let copies = 0;
+function changed(file: string, fields: object): string {
+  const copy = at(`${copies++}.json`);
+  writeFileSync(copy, JSON.stringify({ ...read(file), ...fields }));
+  return copy;
+}
+
+const thief = SecretKey.generate();
+const thiefKey = toHex(thief.publicKey);
+const issuer = toHex(SecretKey.generate().publicKey);
+const files = await Promise.all(
+  ['north', 'south', 'east', 'west'].map((name) =>
+    createParty(at(name), { name, address: `ws://${name}:7000` }, SecretKey.generate(), null),
+  ),
+);
+const honest = at('genesis.json');
+await run('assemble', ...files, '--name', 'harbour', '--issuer', issuer, '--param', 'window=4', '--out', honest);
+const [own, ...others] = read(honest).members;
+const withOwn = (fields: object) => changed(honest, { members: [{ ...own, ...fields }, ...others] });
+const forgeries = [{ name: 'thief' }, { address: 'ws://thief:1' }, { publicKey: thiefKey }, { operatorKey: thiefKey }];
+
+t.test('[FND-1] both keys sign every field of a party', async (t) => {
+  const file = files[0]!;
+  for (const fields of forgeries)
+    t.throws(() => readParty(changed(file, { party: { ...own, ...fields } })), { code: 'party-invalid' });
+  for (const [held, claimed] of [
+    ['publicKey', 'operatorKey'],
+    ['operatorKey', 'publicKey'],
+  ] as const) {
+    const party = { ...own, [held]: thiefKey };
+    const signatures = { ...read(file).signatures, [held]: signParty(thief, party) };
+    t.throws(() => readParty(changed(file, { party, signatures })), {
+      message: new RegExp(`${claimed} has not signed`),
+    });
+  }
+  await t.rejects(run('assemble', ...files, file, '--name', 'a', '--out', at('a')), {
+    message: /both have the address/,
+  });
+});
+
+t.test('[FND-2] a party refuses a changed entry, and a document that it has not compared', async (t) => {
+  for (const file of [...forgeries, { operatorKey: undefined }, { address: undefined }].map(withOwn)) {
+    await t.rejects(run('show', file, '--party', at('north')), { code: 'party-changed' });
+    await t.rejects(accept(file), { code: 'party-changed' });
+  }
+  await t.rejects(accept(changed(honest, {}), load(honest).chainId), { code: 'genesis-differs' });
+  t.notOk(existsSync(at('north/config.json')));
+  cpSync(at('east/party.json'), at('west/party.json'));
+  await t.rejects(run('show', honest, '--party', at('west')), { code: 'party-invalid' });
+});
+
+t.test("[FND-3] a party sees the assembler's choices, and every bit of the chain id", async (t) => {
+  const shown = (file: string) => genesisInWords(load(file), Date.now()).join('\n');
+  for (const part of [issuer, /window +4 +\(default: 8\)/, 'tolerates 1 faulty', '3 of 4 operators'])
+    t.match(shown(honest), part);
+  t.notMatch(shown(honest), 'warning');
+  t.match(shown(changed(honest, { policy: { signatures: 1 } })), /warning: .*take over/);
+  t.match(shown(changed(honest, { policy: { signatures: 4 } })), /warning: .*unable to replace/);
+  t.match(shown(changed(honest, { protocol: 'raft' })), /warning: .*fork/);
+  t.match(shown(changed(honest, { createdAt: Number.MAX_SAFE_INTEGER })), /warning: .*future/);
+  const list = chainWords(Uint8Array.from({ length: 256 }, (_, byte) => byte));
+  t.equal(
+    hash('sha256', list.join(' ')),
+    'ebb1a99bda0f399614579b642ce6ae021a1aff5c62872ab0d4fa6a2aac5d39d2',
+    'the list never changes',
+  );
+  t.equal(new Set(list).size, 256);
+  const spoken = shown(honest)
+    .split(/chain id \w+/)[1]
+    ?.match(/[a-z]+/g);
+  t.strictSame(
+    spoken?.map((word) => list.indexOf(word)),
+    [...load(honest).chainId],
+  );
+});
+
+t.test('[FND-7] no network is founded that its operators could never change', async (t) => {
+  const keyless = others.map(({ operatorKey: _, ...member }: typeof own) => member);
+  for (const [fields, message] of [
+    [{ parameters: { transactionBytesMax: 300 } }, /parameters.transactionBytesMax.*at least 1408/],
+    [{ members: [own, ...keyless] }, /3 signatures of 1 operators/],
+  ] as const) {
+    const old = changed(honest, { ...fields, rules: undefined });
+    t.ok(load(old), 'a network of version 0.1.0 still starts');
+    t.throws(() => load(changed(honest, fields)), { message }, 'no node starts with a later document');
+    await t.rejects(run('show', old), { message });
+    await t.rejects(accept(old), { message });
+  }
+  const small = ['--param', 'transactionBytesMax=300'];
+  const refusal = { message: /transactionBytesMax: at least/ };
+  await t.rejects(
+    run('assemble', ...files.slice(0, 3), '--protocol', 'raft', '--name', 'a', '--out', at('a'), ...small),
+    refusal,
+  );
+  await t.rejects(initCommand().parseAsync([at('b'), '--unsealed', ...small], { from: 'user' }), refusal);
+});
+
+t.test('[FND-7] a party is warned of harmful parameters, and of a shared address', async (t) => {
+  const genesis = load(honest);
+  const warnings = (fields: object) =>
+    genesisInWords({ ...genesis, ...fields }, Date.now()).filter((line) => line.startsWith('warning: '));
+  const harmful = {
+    blockBytesMax: [2_048],
+    blockBundlesMax: [1],
+    bundleBytesMax: [2_048],
+    bundleTransactionsMax: [1],
+    transactionBytesMax: [1_408],
+    window: [1],
+    checkpointInterval: [4, 4_096],
+    validUntilHorizon: [64, 10_000_000],
+    timeDriftMsMax: [100, 3_600_000],
+    viewTimeoutMs: [50, 600_000],
+    heartbeatMs: [10, 60_000],
+    retainBlocksMin: [1_000_000_000],
+    clientPoolPercent: [1, 100],
+  };
+  for (const [name, values] of Object.entries(harmful))
+    for (const value of values)
+      t.match(warnings({ parameters: { ...genesis.parameters, [name]: value } }), [`${name} is ${value},`]);
+  const members = genesis.members.map((each) => (each.id === 2 ? { ...each, address: 'ws://SOUTH:7000' } : each));
+  t.match(warnings({ members }), ['south and east have the same address']);
+});
+
+t.test('[FND-4] a sign-state is bound once, and only to a chain that has its key', async (t) => {
+  const rival = changed(honest, { name: 'rival' });
+  await accept(rival);
+  await accept(honest);
+  const configIn = (directory: string) => orComplain(loadConfig(at(`${directory}/config.json`)));
+  const config = configIn('north');
+  const key = { path: config.key, secret: await openKeyFile(config.key, undefined) };
+  const bind = (file: string) => bindFounder(config, [key], load(file));
+  cpSync(at('north'), at('copy'), { recursive: true });
+  await t.rejects(bindFounder(configIn('copy'), [key], load(honest)), { code: 'guard-copied' });
+  t.equal(await bind(withOwn({ publicKey: thiefKey })), false);
+  await t.rejects(hasGuard(config, key, load(honest).chainId), { code: 'guard-unbound' });
+
+  const results = await Promise.allSettled([bind(honest), bind(rival)]);
+  t.strictSame(results.map(({ status }) => status).sort(), ['fulfilled', 'rejected'], 'one of two starts wins');
+  const [winner, loser] = results[0].status === 'fulfilled' ? [honest, rival] : [rival, honest];
+  const bound = readFileSync(config.signState);
+  t.equal(await bind(winner), false);
+  await t.rejects(bind(loser), { code: 'guard-wrong-owner' });
+  await t.rejects(accept(loser), { code: 'guard-wrong-owner' });
+  await t.rejects(accept(winner), { message: /already started/ });
+  t.ok(readFileSync(config.signState).equals(bound));
+  t.equal(await hasGuard(config, key, load(winner).chainId), true);
+});
+
+await run('accept', honest, '--party', at('south'), '--chain', toHex(load(honest).chainId));
+const south = orComplain(loadConfig(at('south/config.json')));
+
+t.test('[FND-4] no repair makes an unbound sign-state usable once the replica has run', async (t) => {
+  const repair = (...args: string[]) => repairCommand().parseAsync([south.file, ...args], { from: 'user' });
+  mkdirSync(south.logDir);
+  writeFileSync(join(south.logDir, 'BACKEND'), 'classic-level\n');
+  for (const option of ['--log', '--moved']) await t.rejects(repair(option), { code: 'guard-copied' });
+  await repair('--readmit', '--log', '--force');
+  await t.rejects(repair('--undo'), { code: 'nothing-to-undo' });
+});
+
+t.test("[REC-8] a new copy is refused even if it has the original's inode", async (t) => {
+  const { birthtimeMs, ctimeMs } = statSync(root);
+  if (birthtimeMs === 0 || birthtimeMs === ctimeMs) return t.comment('this file system has no birth times');
+  const copy = at('reused');
+  writeFileSync(copy, '');
+  writeFileSync(homeFileOf(copy), `${statSync(copy, { bigint: true }).ino} 1\n`);
+  await t.rejects(assertAtHome(copy), { code: 'guard-copied' });
+});
+
+t.test('[OPS-6] the doctor checks the ports of roles', async (t) => {
+  const http = { ...south.http!, roles: { metrics: south.listen } };
+  t.match(await checkPorts({ ...south, http }, false), { result: 'fail', found: /named twice/ });
+});
+
+t.test("[REC-7] a founder's backup has its client key", async (t) => {
+  // In crash-fault mode a backup asks no peers.
+  const raft = changed(honest, { protocol: 'raft' });
+  await run('accept', raft, '--party', at('east'), '--chain', toHex(load(raft).chainId));
+  await backupCommand().parseAsync([at('east/config.json'), '--out', at('backup')], { from: 'user' });
+  t.ok(readFileSync(at('backup/client.key')).equals(readFileSync(at('east/client.key'))));
+});

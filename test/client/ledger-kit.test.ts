@@ -1,0 +1,122 @@
+// The parts that ledgers share, and the rules of the two examples.
+// Suite: short, every Node.
+
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import t from 'tap';
+import { seeded } from '../../cli/app/blocks.ts';
+import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
+import { openSqlite } from '../../client/ledger/sqlite.ts';
+import { State } from '../../client/ledger/state.ts';
+import { readSigned } from '../../client/ledger/user-transaction.ts';
+import Accounts from '../../examples/accounts/ledger.ts';
+import { users } from '../../examples/accounts/users.ts';
+import AuditLog from '../../examples/audit-log/ledger.ts';
+import { testdir } from '../support/testdir.ts';
+
+const chainId = new Uint8Array(32).fill(7);
+const chainIn = (directory: string) => ({ chainId, name: 'test', directory });
+const block = (height: number, transactions: Uint8Array[] = [Uint8Array.of(1)]) => ({
+  height,
+  hash: chainId,
+  time: 9,
+  transactions,
+});
+const flips = (bytes: Uint8Array) => Array.from(bytes, (byte, at) => bytes.with(at, byte ^ 1));
+const { bank, alice, bob } = users;
+
+t.test('[MAP-1] the root depends only on the content, and only true claims have proofs', async (t) => {
+  const random = seeded('map');
+  const keys = ['', '\ud800', '\ud801', '\ufffd', ...'abcdef'];
+  const [map, model] = [new MerkleMap(), new Map<string, string>()];
+  for (let round = 0; round < 150; round++) {
+    const fresh = new MerkleMap();
+    for (const [key, value] of [...model].sort()) fresh.set(key, value);
+    assert.deepEqual([map.root(), ...map.entries()], [fresh.root(), ...fresh.entries()]);
+    const key = keys[random(keys.length)]!;
+    for (const claim of [undefined, '0', '1']) {
+      const holds = (of: string) => verifyMapProof(map.root(), key, claim ? Buffer.from(claim) : null, map.prove(of));
+      assert.ok(claim === model.get(key) ? holds(key) : !keys.some(holds));
+    }
+    for (let left = random(4); left >= 0; left--) {
+      const [changed, value] = [keys[random(keys.length)]!, random(4)];
+      for (const each of [map, model]) {
+        if (value < 2) each.set(changed, String(value));
+        else each.delete(changed);
+      }
+    }
+  }
+  for (const key of keys) map.set(key, '1');
+  t.notOk(flips(map.prove('a')).some((proof) => verifyMapProof(map.root(), 'a', Buffer.from('1'), proof)));
+  t.notOk(verifyMapProof(map.root(), 'a', null, new Uint8Array(0)));
+});
+
+t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot, and notices damage', async (t) => {
+  const root = testdir(t, { a: {}, b: {} });
+  const [a, b] = [chainIn(join(root, 'a')), chainIn(join(root, 'b'))];
+  const state = new State();
+  state.open(a);
+  state.execute(block(1), () => {
+    for (const key of ['', 'a\0b', '\ud800', '\t\n', '__proto__', '😀', ...Array(4_200).keys()])
+      state.set(String(key), key);
+    state.set('large', '€'.repeat(800_000));
+    return 'applied';
+  });
+  const { hash } = state.execute(block(2), () => {
+    state.delete('1');
+    return 'applied';
+  });
+  const refused = state.execute(block(3), () => {
+    for (const key of ['1', '2', '2']) state.set(key, 0);
+    state.delete('3');
+    return { refused: 'no' };
+  });
+  t.same(refused.hash, hash);
+  t.throws(() => state.set('a', 1), { code: 'state-misused' });
+  t.same(new State().open(a), { height: 3, hash });
+  const snapshot = await state.snapshots.take();
+  async function* chunks(count: number) {
+    for (let index = 0; index < count; index++) yield state.snapshots.chunk(snapshot, index);
+  }
+  const copy = new State();
+  copy.open(b);
+  t.notSame((await copy.snapshots.restore(snapshot, chunks(1))).hash, hash);
+  t.equal(new State().open(b).height, 0);
+  await copy.snapshots.restore(snapshot, chunks(snapshot.chunks));
+  t.same(new State().open(b), { height: 3, hash });
+  openSqlite(join(b.directory, 'state.sqlite')).exec(`UPDATE entries SET value = '6' WHERE value = '5'`);
+  t.throws(() => new State().open(b), { code: 'state-damaged' });
+});
+
+t.test("[MAP-3] a user's signature covers every byte and the chain", async (t) => {
+  const transaction = alice.sign(chainId, { a: 1 });
+  t.same(readSigned(transaction, chainId), { signer: alice.id, body: { a: 1 } });
+  t.ok([...flips(transaction), Uint8Array.of(1)].every((bytes) => 'refused' in readSigned(bytes, chainId)));
+  t.same(readSigned(transaction, new Uint8Array(32)), { refused: 'bad-signature' });
+  t.same(readSigned(alice.sign(chainId, { toJSON: () => null }), chainId), { refused: 'malformed' });
+});
+
+t.test('accounts: no repeat, overdraft, odd amount or payment to oneself makes money', async (t) => {
+  const ledger = new Accounts();
+  ledger.open(chainIn(testdir(t)));
+  const gift = bank.sign(chainId, { to: alice.id, amount: 5, nonce: 0 });
+  const odd = [6, -1, 0.5, '1'].map((amount) => alice.sign(chainId, { to: bob.id, amount, nonce: 0 }));
+  ledger.execute(block(1, [gift, gift, ...odd, alice.sign(chainId, { to: alice.id, amount: 5, nonce: 0 })]));
+  t.same(
+    [bank, alice, bob].map(({ id }) => ledger.state.get(id)),
+    [{ balance: 999_995, nonce: 1 }, { balance: 5, nonce: 1 }, undefined],
+  );
+});
+
+t.test('audit log: revisions have no gaps and never change', async (t) => {
+  const log = new AuditLog();
+  log.open(chainIn(testdir(t)));
+  const writes = [1, 1, 3, 2].map((revision, i) => alice.sign(chainId, { document: 'a', revision, text: `t${i}` }));
+  t.same(log.execute(block(1, writes)).results, [
+    'applied',
+    { refused: 'revision-exists' },
+    { refused: 'revision-gap' },
+    'applied',
+  ]);
+  t.same(log.state.get(`${alice.id}/a/1`), { text: 't0', time: 9, height: 1 });
+});

@@ -1,0 +1,96 @@
+// [LOG-18] A log with a gap gets its blocks from other nodes, over real sockets.
+// Suite: long, 15 s.
+
+import { setTimeout as pause } from 'node:timers/promises';
+import t, { type Test } from 'tap';
+import { native } from '../../crypto/native.ts';
+import { Backfill } from '../../daemon/node/backfill.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { asHeight } from '../../protocol/base/types.ts';
+import { Observer } from '../../protocol/engine/observer.ts';
+import { isPlaced } from '../../protocol/verify/place.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { openLogStore } from '../../storage/log-store.ts';
+import { MemoryDisk } from '../../storage/memory.ts';
+import { EpochWorld, replicaKey, sha256 } from '../support/core/epoch-world.ts';
+import { EpochNode } from '../support/sockets/epoch-nodes.ts';
+
+t.setTimeout(0);
+
+/** Returns a log that holds the first three blocks and those above a checkpoint. An epoch ends in its gap. */
+async function logWithGap() {
+  const world = new EpochWorld().idle(70);
+  // Nothing listens there.
+  const changes = ['a', 'b', 'c', 'd'].map(
+    (name, i) => ({ change: 'change-address', name, address: `ws://127.0.0.1:${i + 1}` }) as const,
+  );
+  world.end({ changes, by: ['a', 'b', 'c', 'd'] });
+  const { genesis } = world.idle(9);
+  const state = world.checkpoint();
+  world.idle(2);
+  const kept = { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' } as const;
+  const { log } = await openLogStore(new MemoryDisk().open(), kept);
+  const observer = new Observer({ sha256, genesis }, null);
+  const take = (some: typeof world.blocks) =>
+    some.flatMap(({ block, certificate }) => observer.take(block, certificate));
+  await log.write([...take(world.blocks.slice(0, 3)), ...observer.install(state), ...take(world.blocks.slice(-2))]);
+  const epochs = new EpochChain({ genesis, crypto: native });
+  for (const link of world.links) epochs.add(link);
+  return { world, log, epochs, genesis };
+}
+
+async function serve(t: Test, world: EpochWorld): Promise<EpochNode> {
+  const node = await new EpochNode(world, replicaKey('a')).start();
+  t.teardown(() => node.stop());
+  return node;
+}
+
+async function until(condition: () => boolean): Promise<void> {
+  while (!condition()) await pause(20);
+}
+
+t.test('LOG-18: a gap is filled across the end of an epoch, and never with the history of old keys', async (t) => {
+  const { world, log, epochs, genesis } = await logWithGap();
+  t.same(log.gaps, [{ from: 4, to: 80 }]);
+  // The same keys sign other blocks from height 4 on.
+  const forged = new EpochWorld().idle(3);
+  forged.decide(forged.bundle('forged'));
+  const liar = await serve(t, forged.idle(60));
+  const nodes = [{ name: 'liar', url: liar.url }];
+  let [looks, counted] = [0, 0];
+  let isShort = true;
+  const backfill = new Backfill({
+    log,
+    genesis,
+    epochs,
+    nodes: () => nodes,
+    key: () => SecretKey.generate(),
+    disk: {
+      get isShort() {
+        looks += 1;
+        return isShort;
+      },
+      filled: (headers) => {
+        counted += headers.length;
+      },
+    },
+    logger: { info: () => {}, warn: () => {}, debug: () => {} },
+  });
+  t.teardown(() => backfill.close());
+  await until(() => looks > 1);
+  t.same(liar.heard, [], 'nothing is fetched while space is short');
+  isShort = false;
+  await until(() => liar.heard.filter((kind) => kind === 'follow').length > 1);
+  t.equal(counted, 0);
+  nodes.push({ name: 'archive', url: (await serve(t, world)).url });
+  await until(() => log.gaps.length === 0 && counted > 0);
+  t.equal(counted, 77);
+  const { blocks } = await log.readDecidedRange({ from: asHeight(1), to: log.head, bytesMax: 1 << 30 });
+  t.same(
+    blocks.map(({ hash }) => hash),
+    world.blocks.map(({ block }) => block.hash),
+  );
+  const [oldest, end] = [blocks[0]!, epochs.endOf(world.documents[0]!.epoch)!];
+  t.ok(isPlaced(sha256, oldest, (await log.readPlace(oldest.height, end.height)) ?? null, end));
+  t.equal(await log.findBundle(world.blocks[70]!.block.bundles[0]!.digest), 71);
+});

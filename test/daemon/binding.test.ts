@@ -1,0 +1,120 @@
+// A client's proof of its key counts only for the node that it meant, and only on its own connection.
+
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import t from 'tap';
+import { WebSocketServer } from 'ws';
+import { connect } from '../../client/index.ts';
+import { Caller, type CallerOptions } from '../../client/net/caller.ts';
+import { Conversation } from '../../client/net/conversation.ts';
+import { openWebSocket } from '../../client/net/socket.ts';
+import { type Bytes, concat } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { clientSigner } from '../../keys/client-key.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { thisBuild } from '../../protocol/base/versions.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { decodeFrame, type Frame, frameSigningBytes } from '../../protocol/wire/frame.ts';
+import { Handshake, type HandshakeOptions, type Peer } from '../../protocol/wire/handshake.ts';
+import { context, world } from '../support/sockets/gateway-world.ts';
+import * as fx from '../support/wire/fixtures.ts';
+
+const { chainId } = fx;
+const { genesis } = context;
+const epochs = new EpochChain({ genesis, crypto: native });
+const closed = { ...epochs.last, issuers: [fx.client.publicKey] };
+const signer = clientSigner(SecretKey.generate(), chainId);
+const node = fx.replicas[1]!;
+const [exporter, other] = [fx.filled(1), fx.filled(2)];
+
+/** Runs a handshake in memory. `peer` is the client as the node knows it, or the node's refusal. */
+function shake(client: Partial<CallerOptions>, server: Partial<HandshakeOptions> = {}) {
+  const sent: Frame[] = [];
+  const send = (bytes: Bytes) => sent.push(fx.must(decodeFrame(bytes)));
+  const own = { crypto: native, document: closed, signer, expected: node.publicKey, binding: null, send };
+  const caller = new Caller({ ...own, ...client });
+  const handshake = new Handshake({
+    crypto: native,
+    chainId,
+    epoch: fx.epoch,
+    members: fx.members,
+    side: 'responder',
+    role: 'replica',
+    key: node.publicKey,
+    nonce: randomBytes(32),
+    expected: null,
+    ...server,
+  });
+  handshake.start();
+  let peer: Peer | string | null = null;
+  for (const frame of sent) {
+    const step = handshake.receive(frame);
+    peer = 'refused' in step ? step.refused : step.peer;
+    if (!('refused' in step)) for (const message of step.send) caller.greet(fx.frameOf(message, node));
+  }
+  return { peer, caller, sent };
+}
+
+t.test('WIRE-51: a client with TLS is accepted only on its own TLS connection', async (t) => {
+  t.has(shake({ binding: exporter }, { binding: exporter }).peer, { boundTo: 'tls', key: signer.publicKey });
+  for (const binding of [other, null]) t.equal(shake({ binding: exporter }, { binding }).peer, 'handshake-transcript');
+  t.has(shake({}, { binding: exporter }).peer, { boundTo: 'session' }, 'a proxy may use TLS towards the node');
+});
+
+t.test('WIRE-52: a query without TLS signs the session and its number', async (t) => {
+  const { peer, caller, sent } = shake({});
+  for (const number of [0, 1]) {
+    caller.send({ kind: 'query-head' });
+    const { payload, signature } = sent.at(-1)!;
+    const part = concat((peer as Peer).session, Uint8Array.of(0, 0, 0, 0, 0, 0, 0, number), payload);
+    t.ok(native.verify(signer.publicKey, frameSigningBytes(chainId, 'query-head', part), signature));
+  }
+});
+
+t.test('AUTH-10: a client proves its key only to the expected node, or over bound TLS', async (t) => {
+  const keyOf = ({ peer }: ReturnType<typeof shake>) => (peer as Peer).key;
+  t.same(keyOf(shake({})), signer.publicKey);
+  t.same(keyOf(shake({ expected: null, binding: exporter }, { binding: exporter })), signer.publicKey);
+  t.notSame(keyOf(shake({ expected: null })), signer.publicKey);
+  t.same(
+    shake({ expected: fx.replicas[2]!.publicKey }).sent.map(({ kind }) => kind),
+    ['hello'],
+  );
+  const sources = [{ name: 'archive', url: 'ws://127.0.0.1:1', publicKey: 'ab' }];
+  await t.rejects(connect({ genesis, replicas: [], sources }), { code: 'option-invalid' });
+});
+
+t.test('AUTH-11: a client with a key uses format 1 only on an open chain', async (t) => {
+  const old = { build: { ...thisBuild, wireMax: 1 } };
+  for (const binding of [exporter, null]) {
+    t.equal(shake({ binding }, old).peer, 'handshake-version');
+    t.has(shake({ binding, document: epochs.last }, old).peer, { wire: 1, boundTo: null });
+    t.has(shake({ binding, signer: undefined }, old).peer, { wire: 1, boundTo: null });
+  }
+});
+
+t.test('AUTH-9: the SDK of Node never falls back to plain text', async (t) => {
+  const server = new WebSocketServer({ host: '127.0.0.1', port: 0 });
+  t.teardown(() => server.close());
+  await once(server, 'listening');
+  const url = `ws://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const event = await new Promise((resolve) => {
+    const socket = openWebSocket(url, { open: () => resolve('open'), message() {}, closed: () => resolve('closed') });
+    t.teardown(() => socket.close());
+  });
+  t.equal(event, 'closed');
+});
+
+t.test('AUTH-5: a query that waits until after a revocation is not answered', async (t) => {
+  const verdicts = [true, false];
+  const { port } = (await world(t, { mayRead: () => verdicts.shift() === true })).transport;
+  const request = { chainId, epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs: 30_000 };
+  const outcome = await new Promise((ended) => {
+    const talk = new Conversation(
+      { ...request, url: `ws://127.0.0.1:${port}` },
+      { ready: () => talk.ask({ kind: 'query-checkpoint' }), message: ({ kind }) => talk.end(kind), ended },
+    );
+  });
+  t.equal(outcome, 'read-refused');
+});

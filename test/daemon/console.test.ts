@@ -1,0 +1,173 @@
+// The server side of the console: the page's files, the event feed, signed reports, and their examination.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { gunzipSync } from 'node:zlib';
+import t from 'tap';
+import { Poller } from '../../cli/shared/poller.ts';
+import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
+import { native } from '../../crypto/native.ts';
+import { EVENT_LIMITS, Events } from '../../daemon/http/events.ts';
+import type { Reply } from '../../daemon/http/exchange.ts';
+import { pageRoutes } from '../../daemon/http/page.ts';
+import { DISPUTE_MS } from '../../inspect/reports/examiner.ts';
+import { type Picture, RING_ENTRIES_MAX } from '../../inspect/reports/feed.ts';
+import { Overview } from '../../inspect/reports/overview.ts';
+import { changeOf } from '../../inspect/reports/picture.ts';
+import { Ring } from '../../inspect/reports/ring.ts';
+import { decodeReport, encodeReport } from '../../inspect/reports/self-report.ts';
+import { clientSigner } from '../../keys/client-key.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import type { Certificate } from '../../protocol/base/certificate.ts';
+import { protocols } from '../../protocol/base/modes.ts';
+import { controlSigningBytes } from '../../protocol/epoch/control.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { decodeFrame, encodeCertificate } from '../../protocol/wire/codec.ts';
+import { begin } from '../support/core/why-cluster.ts';
+import { context, world } from '../support/sockets/gateway-world.ts';
+import { testdir } from '../support/testdir.ts';
+import * as fx from '../support/wire/fixtures.ts';
+
+const epochs = new EpochChain(context);
+const names = fx.members.map(({ name }) => name);
+const [low, high] = fx.chain(2);
+const at = (block = high!) => ({ height: block.header.height, hash: block.hash });
+const proof = (block = high!) => fx.certificate(block);
+
+const rest = { draining: false, writingMs: 0, version: '1', disk: null, oldestMs: null, header: null };
+
+/** Returns the picture after the last member has made this claim for `ms`. */
+function pictureOf(claim: object, certificate: Certificate = proof(), ms = DISPUTE_MS): Picture {
+  const answers = fx.members.map(({ id, name }) => {
+    const explanation = { ...fx.calm(id), ...at(), ...(id === 3 ? claim : {}) };
+    const report = {
+      ...rest,
+      controls: [],
+      commits: [],
+      explanation,
+      certificate: encodeCertificate(id === 3 ? certificate : proof()),
+    };
+    return [name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
+  });
+  const overview = new Overview(context.genesis, epochs);
+  overview.update(new Map(answers), 0);
+  return overview.update(new Map(answers), ms);
+}
+const blame = ({ accusations }: Picture) => accusations.map(({ code, who }) => `${code} ${who}`);
+
+t.test('[CON-4] proofs name a liar at once, and a fork names nobody', async (t) => {
+  t.match(pictureOf({}), { level: 'well', mayFail: 1, head: { height: 2 } });
+  const lies = [{ hash: fx.hashOf(1) }, { quorum: 1 }, { self: 0 }].map((claim) => pictureOf(claim, proof(), 0));
+  for (const picture of [...lies, pictureOf({}, { ...proof(), hash: fx.hashOf(1) }, 0)]) {
+    t.same(blame(picture), [`false-picture ${names[3]}`]);
+    t.match(picture, { headline: `${names[3]} lies`, mayFail: 0 });
+  }
+  const rival = fx.chain(2, 5)[1];
+  t.same(blame(pictureOf(at(rival), proof(rival))), ['fork ']);
+});
+
+t.test('[CON-5] the others contradict a lasting claim, but not a member that is behind or ahead', async (t) => {
+  for (const claim of [{ height: 900 }, { view: 4 }, { primary: 3 }, { epoch: 1 }]) {
+    t.same(blame(pictureOf(claim, proof(), DISPUTE_MS - 1)), []);
+    t.same(blame(pictureOf(claim)), [`disputed-picture ${names[3]}`]);
+    t.match(pictureOf(claim, proof(), 0), { view: 0, primary: names[0], head: { height: 2 } });
+  }
+  for (const block of [low, fx.chain(3)[2]]) t.same(blame(pictureOf(at(block), proof(block))), []);
+  const slander = pictureOf({ proven: [1], disks: { low: [0, 1, 2], lowMax: 0 } });
+  t.same([blame(slander), slander.mayFail, slander.level], [[`accused ${names[3]}`], 1, 'warning']);
+});
+
+t.test('[CON-4] the reports of every protocol are accepted', async (t) => {
+  for (const protocol of protocols) {
+    const { genesis, nodes } = begin({ protocol }).cluster;
+    const answers = nodes.map(({ id, core }) => {
+      const report = { ...rest, controls: [], commits: [], explanation: core!.explain(), certificate: null };
+      return [genesis.members[id]!.name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
+    });
+    const overview = new Overview(genesis, new EpochChain({ genesis, crypto: native }));
+    t.same(overview.update(new Map(answers), 0).causes, [], protocol);
+  }
+});
+
+t.test('[CON-3] a report needs the key of the member and the nonce of the query', async (t) => {
+  const { port } = (await world(t)).transport;
+  let recorded: Uint8Array | undefined;
+  const openSocket: OpenSocket = (url, events) =>
+    openWebSocket(url, {
+      ...events,
+      message(bytes) {
+        if (fx.must(decodeFrame(bytes)).kind !== 'explain-here') return events.message(bytes);
+        recorded ??= Uint8Array.from(bytes);
+        events.message(recorded);
+      },
+    });
+  const { chainId } = fx;
+  const request = {
+    url: `ws://127.0.0.1:${port}`,
+    chainId,
+    epochs,
+    crypto: native,
+    timeoutMs: 30_000,
+    signer: clientSigner(SecretKey.generate(), chainId),
+  };
+  const pollers = [
+    new Poller(names[1]!, { ...request, openSocket }),
+    new Poller(names[2]!, { ...request, openSocket: openWebSocket }),
+  ];
+  while (pollers.some(({ problem }) => problem === 'silent')) await sleep(10);
+  t.same(
+    pollers.map(({ problem, report }) => report ?? problem),
+    ['report-stale', 'handshake-unexpected-peer'],
+  );
+  for (const poller of pollers) poller.close();
+});
+
+t.test('[CON-6] only valid signatures of this epoch count', async (t) => {
+  const document = { ...epochs.last, members: fx.members.map((each) => ({ ...each, operatorKey: each.publicKey })) };
+  const digest = fx.hashOf(1);
+  const signature = fx.replicas[0]!.sign(controlSigningBytes(fx.chainId, digest));
+  const signatures = document.members.map(({ operatorKey }) => ({ operatorKey, signature }));
+  const body = { chainId: fx.chainId, epoch: document.epoch, epochHash: document.hash, changes: [] };
+  const control = { digest, signatures, body } as never;
+  t.same(changeOf('file', control, document)?.signed, [names[0]]);
+  t.equal(changeOf('file', control, { ...document, hash: digest }), null);
+});
+
+t.test('[CON-2] the ring and the readers are bounded, readers pay, and stalled ones are ended', async (t) => {
+  const ring = new Ring();
+  for (let at = 0; at < 2 * RING_ENTRIES_MAX; at++) ring.add({ type: 'epoch', at, epoch: 1 });
+  let pictures = 0;
+  const events = new Events({ ring, picture: () => pictures++ as never }, (error) => t.error(error));
+  const open = (address: string, { writableLength = 0, owes = false } = {}) => {
+    const reader = { sizes: [] as number[], paid: 0, ended: 0 };
+    const account = { prices: { lookup: 1, byte: 0 }, defers: () => owes, surcharge: () => reader.paid++ };
+    const request = { socket: { destroy: () => reader.ended++ } };
+    const reply = events.answer({ address, account, request, gone: new Promise(() => {}) } as never) as Reply;
+    const write = (text: string) => reader.sizes.push(JSON.parse(text.slice(5)).entries.length);
+    reply.stream?.({ writableLength, write } as never);
+    return reply.status === 200 ? reader : null;
+  };
+  events.tick();
+  t.equal(pictures, 0);
+  const [quick, ...slow] = [open('a'), open('a', { writableLength: 1 }), open('a', { owes: true })];
+  ring.add({ type: 'epoch', at: 0, epoch: 2 });
+  for (let i = 0; i <= EVENT_LIMITS.stalledUpdatesMax; i++) events.tick();
+  t.match(quick, { sizes: [RING_ENTRIES_MAX, 1, 0], paid: pictures, ended: 0 });
+  for (const reader of slow) t.same(reader, { sizes: [RING_ENTRIES_MAX], paid: 1, ended: 1 });
+  const admitted = (address?: string) => Array.from({ length: 99 }, (_, i) => open(address ?? `${i}`)).filter(Boolean);
+  t.equal(admitted('a').length, EVENT_LIMITS.readersPerAddressMax - 1);
+  t.equal(admitted().length, EVENT_LIMITS.readersMax - EVENT_LIMITS.readersPerAddressMax);
+  events.close();
+});
+
+t.test('[CON-1] only the files of the page are served, compressed and with a strict policy', async (t) => {
+  const routes = pageRoutes(testdir(t, { 'index.html': 'page', 'main.js': '', 'replica.key': '' }));
+  t.same(
+    routes.map(({ path }) => path),
+    ['/', '/main.js'],
+  );
+  const ask = async (encoding: string) =>
+    (await routes[0]!.answer({ request: { headers: { 'accept-encoding': encoding } } } as never)) as Reply;
+  t.equal(String(gunzipSync((await ask('br, gzip')).body)), 'page');
+  t.equal(String((await ask('gzip;q=0')).body), 'page');
+  t.match((await ask('')).headers, { 'content-security-policy': "default-src 'none'; script-src 'self';" });
+});

@@ -1,0 +1,108 @@
+// [WIRE-39] For an ended epoch, the client APIs serve each receipt and stream frame with a proof that its blocks lie below the end.
+
+import t from 'tap';
+import { z } from 'zod';
+import { fromHex, toHex } from '../../crypto/bytes.ts';
+import { leafHash, merkleRoot } from '../../crypto/merkle.ts';
+import { asHash, asHeight } from '../../protocol/base/types.ts';
+import { blockHash, decodeHeader, logLeafData, type Place } from '../../protocol/chain/block.ts';
+import { type EpochEnd, isPlaced } from '../../protocol/verify/place.ts';
+import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import { bundleOf, type FakeReplica, type GatewayClient, world } from '../support/sockets/gateway-world.ts';
+import { sha256 } from '../support/wire/fixtures.ts';
+
+t.setTimeout(0);
+
+const bytes = z.string().transform((hex) => fromHex(hex)!);
+const placeSchema = z.object({ nextLeaf: bytes, path: z.array(bytes.transform(asHash)) });
+
+/** The decided block of this height as the end of epoch 0. */
+function endAt(replica: FakeReplica, height: number): EpochEnd {
+  const leaves = replica.blocks.slice(0, height).map(({ block }) => leafHash(sha256, logLeafData(block.header)));
+  const { hash } = replica.blocks[height - 1]!.block;
+  return { height: asHeight(height), hash, logRoot: asHash(merkleRoot(sha256, leaves)) };
+}
+
+const isProven = (headerBytes: Uint8Array, place: Place | null | undefined, end: EpochEnd): boolean => {
+  const { height } = decodeHeader(headerBytes)!;
+  return isPlaced(sha256, { height, hash: blockHash(sha256, headerBytes) }, place ?? null, end);
+};
+
+/** Returns how many blocks a follower that knows the end holds back, at most and finally. Throws if a place is wrong. */
+function held(blocks: readonly FollowedBlock[], end: EpochEnd): { readonly most: number; readonly last: number } {
+  let [waiting, most] = [0, 0];
+  for (const { headerBytes, certificate, place } of blocks) {
+    const isGood = isProven(headerBytes, place, end);
+    if (place && !isGood) throw new Error(`a wrong place at ${decodeHeader(headerBytes)?.height}`);
+    waiting = certificate !== null && isGood ? 0 : waiting + 1;
+    most = Math.max(most, waiting);
+  }
+  return { most, last: waiting };
+}
+
+async function stream(mine: GatewayClient, to: number, headersOnly = false): Promise<readonly FollowedBlock[][]> {
+  const before = mine.messages.length;
+  mine.send({ kind: 'follow', from: asHeight(1), to: asHeight(to), headersOnly, credit: 4096 });
+  await mine.next('follow-end');
+  return mine.messages
+    .slice(before)
+    .flatMap((message) => (message.kind === 'follow-blocks' ? [[...message.blocks]] : []));
+}
+
+for (const recentBlocksMax of [1, 256])
+  t.test(
+    `[WIRE-39] streams and receipts of an epoch that has ended, ${recentBlocksMax} blocks in memory`,
+    async (t) => {
+      let end: EpochEnd | undefined;
+      const epochs = { links: [], endOf: () => end };
+      const { replica, client, gateway, url } = await world(t, { epochs, gateway: { recentBlocksMax } });
+      const first = bundleOf('first');
+      await replica.decide(
+        Array.from({ length: 120 }, (_, i) => [i === 0 ? first : bundleOf('e')]),
+        (i) => i % 7 === 3 || i === 109,
+      );
+      const mine = await client();
+      const receipt = async () => {
+        mine.send({ kind: 'query-bundle', question: 1, digest: first.digest });
+        return (await mine.next('receipts')).receipts[0]!;
+      };
+      const places = (frames: readonly FollowedBlock[][]) => frames.flat().filter(({ place }) => place).length;
+      t.equal(places(await stream(mine, 100)), 0, 'the epoch goes on');
+      t.equal((await receipt()).place, null);
+
+      // Earlier results are cached in memory.
+      end = endAt(replica, 110);
+      for (const [to, headersOnly] of [
+        [100, false],
+        [97, true],
+        [1, false],
+        [110, false],
+        [120, false],
+      ] as const) {
+        const frames = await stream(mine, to, headersOnly);
+        for (const blocks of frames) {
+          const below = blocks.filter(({ headerBytes }) => decodeHeader(headerBytes)!.height <= 110);
+          const { most, last } = held(below, end);
+          t.equal(last, 0, `to ${to}: a frame proves all its blocks`);
+          t.ok(most <= 64, `to ${to}: ${most} blocks wait`);
+        }
+        t.ok(places(frames) <= 2 * frames.length, 'no more places than are needed');
+      }
+      const proven = await receipt();
+      t.ok(isProven(proven.headerBytes, proven.place, end));
+
+      const get = async (path: string) => JSON.parse(await (await fetch(`${url}${path}`)).text());
+      const isGood = ({ headerBytes, header, place }: Partial<Record<'headerBytes' | 'header' | 'place', unknown>>) => {
+        const form = placeSchema.safeParse(place);
+        return form.success && isProven(fromHex(String(headerBytes ?? header))!, form.data, end!);
+      };
+      t.ok(isGood(await get('/v1/blocks/64')), 'a block over HTTP');
+      t.ok(isGood((await get(`/v1/bundles/${toHex(first.digest)}`)).receipts[0]), 'and a receipt');
+      t.ok((await get('/v1/blocks?from=1&limit=50')).blocks.some(isGood), 'and headers');
+      t.notOk('place' in (await get('/v1/blocks/115')), 'a block above the end has none');
+      t.equal(
+        await gateway.reader.places.of({ epoch: replica.blocks[0]!.block.header.epoch, height: end.height }),
+        null,
+      );
+    },
+  );

@@ -1,0 +1,264 @@
+// One real network with an issuer: a stranger tries every route and every message, and then each kind of reader gets in.
+// Suite: long, 40 s.
+
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { orComplain } from '../../../cli/shared/errors.ts';
+import { openKeyFile } from '../../../cli/shared/key-files.ts';
+import { findNetwork } from '../../../cli/shared/network.ts';
+import { authorizationFor } from '../../../cli/shared/token-file.ts';
+import { connect } from '../../../client/index.ts';
+import { certifiedQuery } from '../../../client/ledger/certified-state.ts';
+import { Conversation } from '../../../client/net/conversation.ts';
+import { openWebSocket } from '../../../client/net/socket.ts';
+import { type Bytes, fromHex, toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import type { Role } from '../../../daemon/access/roles.ts';
+import { Tokens } from '../../../daemon/access/tokens.ts';
+import { Peers } from '../../../daemon/app/peers.ts';
+import { loadConfig } from '../../../daemon/config.ts';
+import { readingKey } from '../../../daemon/node/node-keys.ts';
+import openapi from '../../../daemon/openapi.json' with { type: 'json' };
+import { modulePath } from '../../../daemon/own-files.ts';
+import { clientSigner } from '../../../keys/client-key.ts';
+import { SecretKey, signBytes } from '../../../keys/keypair.ts';
+import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
+import type { ClientMessage } from '../../../protocol/wire/client-messages.ts';
+import { launchBrowser } from '../../support/browser.ts';
+import { EpochNet, freePort } from '../../support/hosts/epoch-net.ts';
+import { Program } from '../../support/program.ts';
+import { described } from '../../support/sockets/openapi.ts';
+import { testdir } from '../../support/testdir.ts';
+
+t.setTimeout(0);
+
+const net = new EpochNet(t, testdir(t));
+const at = (...path: string[]) => join(net.dir, 'net', ...path);
+const keyAt = (...path: string[]) => openKeyFile(at(...path), undefined);
+const issuer = SecretKey.generate();
+await net.ok('init', 'net', '--unsealed', '--issuer', toHex(issuer.publicKey), '--param', 'viewTimeoutMs=5000');
+const { genesis, document, epochs, replicas } = findNetwork({ network: at() });
+const { chainId } = genesis;
+const named = await keyAt('client.key');
+const running = ['node-0', 'node-1', 'node-2'];
+const metricsPort = await freePort();
+for (const name of running) {
+  const config = net.config(name);
+  const roles = name === 'node-1' ? { metrics: { access: 'open', port: metricsPort }, submit: { access: 'off' } } : {};
+  writeFileSync(
+    at(name, 'config.json'),
+    JSON.stringify({ ...config, http: { ...config.http, roles }, clients: { ops: toHex(named.publicKey) } }),
+  );
+  net.start(name, '--app', modulePath('test/support/counter-app.ts'));
+}
+
+const base = net.door('node-0');
+const bearing = (token: string) => ({ authorization: `Bearer ${token}` });
+const tokenAt = async (node: string, name: string, ...roles: Role[]) =>
+  (await new Tokens(at(node, 'data')).create(name, roles)).token;
+const command = (...args: string[]) => net.ok('token', ...args, '--config', at('node-0', 'config.json'));
+
+/** Returns the error's code, or `ok`. */
+async function codeOf(url: string, token?: string, method = 'GET'): Promise<string> {
+  const response = await fetch(url, { method, headers: token === undefined ? {} : bearing(token) });
+  if (!response.ok) return JSON.parse(await response.text()).error.code;
+  await response.body?.cancel();
+  return 'ok';
+}
+
+const outputOf = (name: string) => `${net.nodes.get(name)?.stdout}${net.nodes.get(name)?.stderr}`;
+const until = (name: string, condition: () => Promise<boolean>) =>
+  net.eventually(`${name}: ${condition}`, () => {
+    if (net.nodes.get(name)?.child.exitCode !== null) throw new Error(outputOf(name));
+    return condition().catch(() => false);
+  });
+const says = (name: string, words: RegExp) => until(name, async () => words.test(outputOf(name)));
+for (const name of running) await until(name, async () => (await codeOf(`${net.door(name)}/readyz`)) === 'ok');
+
+const stranger = await connect({ genesis, replicas, key: SecretKey.generate() });
+t.teardown(() => stranger.close());
+let serial = 0;
+function grant(client: Bytes, share = 1) {
+  const change = { issuer: issuer.publicKey, client, share, end: NO_END, epoch: 0, serial: ++serial };
+  return stranger.submit(encodeGrant(chainId, change, (bytes) => signBytes(issuer, bytes)));
+}
+await grant(issuer.publicKey);
+const urls = await Promise.all(
+  running.map(async (name) => ({ url: net.door(name), token: await tokenAt(name, 'ops', 'read', 'submit') })),
+);
+const ops = urls[0]!.token;
+const blockAt = async (height: number) =>
+  JSON.parse(await (await fetch(`${base}/v1/blocks/${height}`, { headers: bearing(ops) })).text());
+const reaches = (height: number) => until('node-0', async () => 'bundles' in (await blockAt(height)));
+await reaches(1);
+
+t.test('[AUTH-1] every route wants the role that openapi.json names', async (t) => {
+  const tokens = new Map<string, string>();
+  for (const role of ['metrics', 'read', 'submit'] as const) tokens.set(role, await tokenAt('node-0', role, role));
+  const open: string[] = [];
+  for (const [path, methods] of Object.entries(openapi.paths))
+    for (const [method, { security }] of Object.entries(methods)) {
+      const url = base + path.replace(/\{\w+\}/, '1');
+      if ((await described(url, method === 'post' ? Buffer.from('x') : undefined)).status !== 401) {
+        open.push(path);
+        continue;
+      }
+      t.equal(await codeOf(url, urls[1]!.token, method), 'token-unknown', path);
+      for (const [role, token] of tokens)
+        t.match(
+          await codeOf(url, token, method),
+          role === security[0].token[0] ? /^(?!role|token)/ : /role-missing/,
+          `${path}: ${role}`,
+        );
+    }
+  t.same(open.sort(), ['/healthz', '/readyz', '/v1/epochs', '/v1/genesis', '/v1/log/checkpoint', '/v1/openapi.json']);
+  t.equal((await fetch(`${base}/v1/blocks/1`, { method: 'HEAD' })).status, 401);
+});
+
+t.test('[AUTH-2] a role has its own port, or is off', async (t) => {
+  const { url, token } = urls[1]!;
+  t.equal(await codeOf(`http://127.0.0.1:${metricsPort}/metrics`), 'ok');
+  for (const path of ['', 'v1/genesis', 'v1/status', 'healthz'])
+    t.equal(await codeOf(`http://127.0.0.1:${metricsPort}/${path}`, token), 'role-not-served');
+  t.equal(await codeOf(`${url}/metrics`), 'role-not-served');
+  t.equal(await codeOf(`${url}/v1/transactions`, token, 'POST'), 'role-not-served');
+});
+
+t.test('[AUTH-5] a stranger gets only heads and epoch proofs from the client API', async (t) => {
+  const ask = (key: SecretKey, message: object) =>
+    new Promise((resolve) => {
+      const request = {
+        url: replicas[0]!.url,
+        chainId,
+        epochs,
+        crypto: native,
+        openSocket: openWebSocket,
+        timeoutMs: 60_000,
+      };
+      const talk = new Conversation(
+        { ...request, signer: clientSigner(key, chainId) },
+        {
+          ready: () => talk.ask(message as never),
+          message: (answer) =>
+            talk.end(answer.kind === 'receipts' ? `${answer.receipts.length} receipts` : answer.kind),
+          ended: resolve,
+        },
+      );
+    });
+  const digest = fromHex((await blockAt(1)).bundles[0].digest);
+  // The fields, a reader's answer, and a stranger's answer.
+  const kinds: Record<Exclude<ClientMessage['kind'], 'submit' | 'query-head'>, [object, string | null, string]> = {
+    follow: [{ from: 1, to: 1, headersOnly: true, credit: 1 }, 'follow-blocks', 'read-refused'],
+    credit: [{ blocks: 1 }, null, 'read-refused'],
+    'query-bundle': [{ question: 1, digest }, '1 receipts', '0 receipts'],
+    'query-epochs': [{ from: 1 }, 'epochs', 'epochs'],
+    'query-checkpoint': [{}, 'checkpoint-here', 'read-refused'],
+    'query-state': [{ height: 1, chunk: 0 }, 'state-here', 'read-refused'],
+    'query-app': [{ what: 'snapshot', height: 1, part: 0 }, 'app-here', 'read-refused'],
+    'query-explain': [{ nonce: new Uint8Array(32) }, 'explain-here', 'read-refused'],
+  };
+  for (const [kind, [fields, served, refused]] of Object.entries(kinds)) {
+    t.equal(await ask(SecretKey.generate(), { kind, ...fields }), refused, kind);
+    if (served !== null) t.equal(await ask(named, { kind, ...fields }), served, kind);
+  }
+  t.equal(stranger.status().filter(({ claimedHeight }) => claimedHeight !== null).length, running.length);
+  await t.rejects(stranger.submit(Buffer.from('x')), { code: 'not-granted' });
+});
+
+t.test('[AUTH-7] a stream needs a grant, and ends with it', async (t) => {
+  await t.rejects(stranger.follow({ from: 1 }).next(), { code: 'read-refused' });
+  const { height } = await grant(stranger.publicKey);
+  const stream = stranger.follow({ from: height });
+  t.equal((await stream.next()).value?.header.height, height);
+  await grant(stranger.publicKey, 0);
+  await t.rejects(stream.next(), { code: 'read-refused' });
+});
+
+t.test('[AUTH-3] [AUTH-4] a token submits under its printed key until it is revoked', async (t) => {
+  const shop = JSON.parse((await command('create', 'shop', '--role', 'submit,read', '--json')).stdout);
+  t.notMatch(readFileSync(at('node-0', 'data/tokens/shop'), 'utf8'), shop.token.slice(-64));
+  t.match((await command('list')).stdout, new RegExp(`shop +read,submit .* ${shop.clientKey}`));
+  for (const { token, clientKey } of [shop, await new Tokens(at('node-0', 'data')).create('other', ['submit'])]) {
+    await reaches((await grant(fromHex(clientKey)!)).height);
+    const headers = { ...bearing(token), 'content-type': 'application/octet-stream', 'idempotency-key': 'same' };
+    const response = await fetch(`${base}/v1/transactions?timeout=60000`, { method: 'POST', headers, body: 'x' });
+    t.match(await blockAt(JSON.parse(await response.text()).height), { bundles: [{ client: clientKey }] });
+  }
+  const events = await fetch(`${base}/v1/events`, { headers: bearing(shop.token) });
+  await Promise.all([t.rejects(events.text()), command('revoke', 'shop')]);
+  t.equal(await codeOf(`${base}/v1/status`, shop.token), 'token-unknown');
+});
+
+t.test('[AUTH-8] commands, certifiedQuery and the page give each node its own token', async (t) => {
+  t.match((await net.synod('why', '--http', base)).stdout, /SYNOD_TOKEN_FILE/);
+  writeFileSync(
+    at('tokens'),
+    [...urls, { url: 'https://proxy/a/', token: ops }].map(({ url, token }) => `${url} ${token}\n`).join(''),
+  );
+  process.env.SYNOD_TOKEN_FILE = at('tokens');
+  t.same(authorizationFor('https://proxy/a/v1/why'), bearing(ops));
+  for (const other of [
+    'http://proxy/a',
+    'https://proxy:1/a',
+    'https://proxy/ab',
+    'https://proxy/a/b',
+    'https://proxy/a/v1/../../b',
+  ])
+    t.same(authorizationFor(`${other}/v1/why`), {}, other);
+  t.match(
+    JSON.parse((await net.ok('status', '--network', 'net', '--json')).stdout).replicas,
+    running.map((name) => ({ node: { name } })),
+  );
+  const query = { genesis: document, path: 'count' };
+  await t.rejects(certifiedQuery({ ...query, urls: [base] }), /token-missing/);
+  await t.resolves(certifiedQuery({ ...query, urls }));
+
+  const browser = await launchBrowser();
+  t.teardown(() => browser.close());
+  const page = await browser.newPage();
+  await page.goto(`${base}/#console`);
+  for (const [token, words] of [
+    [urls[1]!.token, 'refuses the token'],
+    [ops, 'as node-0 reports it'],
+  ] as const) {
+    await page.getByLabel('Token').fill(token);
+    await page.keyboard.press('Enter');
+    await page.getByText(words).first().waitFor();
+  }
+});
+
+t.test('[AUTH-6] applications, observers, the console and a member that is behind still read', async (t) => {
+  const keys = [await keyAt('node-3', 'replica.key'), SecretKey.generate()].map((secret) => ({ path: '', secret }));
+  const peers = new Peers(
+    orComplain(loadConfig(at('node-3', 'config.json'))),
+    epochs,
+    () => readingKey(keys, epochs.last),
+    new AbortController().signal,
+  );
+  t.match(await peers.stateAt(1), { height: 1 });
+
+  await net.observer('watch', { peers: net.config('node-3').peers });
+  await says('watch', /read-refused/);
+  await grant((await keyAt('watch', 'replica.key')).publicKey);
+  const [block, token] = [`${net.door('watch')}/v1/blocks/1`, await tokenAt('watch', 'ops', 'read')];
+  await until('watch', async () => (await codeOf(block, token)) === 'ok');
+  t.equal(await codeOf(block), 'token-missing');
+  await net.stop('watch');
+
+  const operators = running.map((name) => at('operators', `${name}.key`));
+  for (const [key, words] of [
+    [[], /^degraded/],
+    [['--key', operators[0]!], /^reading is closed/],
+  ] as const) {
+    net.nodes.set('console', new Program(['console', '--network', at(), ...key]));
+    await says('console', /#console/);
+    const url = `${/http:[^#]+/.exec(outputOf('console'))}v1/events`;
+    await until('console', async () => words.test((await described(url)).body.picture.headline));
+    await net.stop('console');
+  }
+
+  await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'blockBundlesMax=512']));
+  net.start('node-3');
+  await says('node-3', /"observing".*"started"/s);
+});

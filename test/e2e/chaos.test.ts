@@ -1,0 +1,296 @@
+// Chaos with real processes, sockets, disks and keys: replicas are killed, frozen and stopped at any moment, again and again, under
+// load. No acknowledged transaction is lost or duplicated, all chains are identical, and progress has a time bound.
+// Then damaged files: a replica that cannot know what it has signed does not start. A2, A19, A21, A22, A23.
+//
+// CHAOS_SEED=7 one seed instead of the fixed ones; CHAOS_SECONDS=300 of faults for each seed; CHAOS_PART=faults, damage or memory, one of
+// them; CHAOS_KEEP=1 keeps files and logs.
+// Suite: long, 230 s.
+
+import { execFile } from 'node:child_process';
+import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import tap, { type Test } from 'tap';
+import { modulePath } from '../../daemon/own-files.ts';
+import { homeFileOf } from '../../keys/guard/home.ts';
+import { randomFrom } from '../../sim/random.ts';
+import { type Damage, damages, signedFor } from '../support/chaos/damage.ts';
+import { type Habit, Submitter } from '../support/chaos/load.ts';
+import { Schedule } from '../support/chaos/schedule.ts';
+import { type Settling, settle } from '../support/chaos/settle.ts';
+import { ChaosStage, type StageOptions } from '../support/chaos/stage.ts';
+import { testdir } from '../support/testdir.ts';
+
+const program = modulePath('cli/main.ts');
+
+const seeds = process.env.CHAOS_SEED === undefined ? [1] : [Number(process.env.CHAOS_SEED)];
+const seconds = Number(process.env.CHAOS_SECONDS ?? 25);
+const part = process.env.CHAOS_PART;
+const keep = process.env.CHAOS_KEEP !== undefined;
+
+/** Extra time for starting, for reading the chains, and for a slow machine. */
+tap.setTimeout((seeds.length * (seconds + 300) + 300) * 1_000);
+
+/** The timeout is longer than usual, because four replicas, their clients and perhaps another test share two cores. */
+const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200 };
+
+/** Runs a network under client load, and removes it before resolving. */
+async function play(
+  t: Test,
+  { habits, random, ...options }: Omit<StageOptions, 'directory'> & { habits: readonly Habit[]; random: () => number },
+  act: (play: Settling) => Promise<void>,
+): Promise<void> {
+  t.saveFixture = keep;
+  const directory = join(testdir(t), 'net');
+  const stage = await ChaosStage.create({ ...options, parameters, directory });
+  const submitters = habits.map(
+    (habit, index) => new Submitter(stage.network, { name: `c${index}`, habit, random, paceMs: 12 }),
+  );
+  try {
+    for (const name of stage.names) stage.start(name);
+    await stage.allUp();
+    await Promise.all(submitters.map((submitter) => submitter.start()));
+    await act({ t, stage, submitters });
+    await Promise.all(submitters.map((submitter) => submitter.close()));
+    const exits = await stage.end();
+    t.strictSame(
+      exits.map(({ code }) => code),
+      exits.map(() => 0),
+      'SIGTERM ends every replica well',
+    );
+    t.strictSame(stage.troubles, [], 'no replica ended by itself or reported an error');
+  } catch (error) {
+    t.comment(await stage.describe());
+    t.comment(stage.troubles.join('\n'));
+    throw error;
+  } finally {
+    await Promise.all(submitters.map((submitter) => submitter.close()));
+    await stage.end();
+    tellCounts(t, stage);
+  }
+}
+
+function tellCounts(t: Test, { counts }: ChaosStage): void {
+  t.comment([...counts].map(([what, count]) => `${what}: ${count}`).join(', '));
+}
+
+for (const seed of part !== undefined && part !== 'faults' ? [] : seeds) {
+  tap.test(`killed again and again under load, seed ${seed}`, async (t) => {
+    const random = randomFrom(seed);
+    const habits: Habit[] = ['bundles', 'bundles', 'stream', 'restless'];
+    await play(t, { habits, random: randomFrom(seed + 1) }, async (play) => {
+      const schedule = new Schedule(play.stage, play.submitters, random);
+      await schedule.run(seconds);
+      const chains = await settle(play);
+      t.ok(
+        chains.every(({ from }) => from === 1),
+        'read from height 1',
+      );
+      const longestGapMs = Math.round(Math.max(...play.submitters.map((submitter) => submitter.longestGapMs)));
+      t.comment(`seed ${seed}: ${JSON.stringify({ ...schedule.tally, longestGapMs })}`);
+    });
+  });
+}
+
+const patient = 'node-3';
+
+tap.test('damaged files, a long absence, a full disk', { skip: part !== undefined && part !== 'damage' }, async (t) => {
+  // Few, so that there are many small blocks.
+  const habits: Habit[] = ['bundles', 'stream'];
+  // The minimum, so that a replica soon falls behind the oldest block that the others keep.
+  const options = { habits, config: { retainBlocks: 1024 } };
+  await play(t, { ...options, random: randomFrom(2) }, async (play) => {
+    const { stage } = play;
+    const files = filesOf(stage);
+    await signed(stage, files, 20);
+    await stage.kill(patient);
+    cpSync(files.data, files.older, { recursive: true });
+    stage.start(patient);
+    await signed(stage, files, signedFor(files.older) + 40);
+    await stage.kill(patient);
+    cpSync(files.data, files.whole, { recursive: true });
+    const leftAt = await heightOf(stage, 'node-0');
+
+    for (const damage of damages) await checkRefused(play, files, damage);
+
+    await stage.until('pruned above the absent one', async () => (await lowestOfOthers(stage)) > leftAt + 16, 180_000);
+    restore(files);
+    stage.start(patient);
+    await stage.until('a checkpoint taken', () =>
+      stage.said(patient).some(({ type }) => type === 'checkpoint-installed'),
+    );
+    await stage.allUp();
+
+    await checkFullDisk(play, 'node-2');
+
+    // Without node-0, nothing is decided unless the returning replica votes again.
+    await stage.kill('node-0');
+    await progress(play, 'with the vote of the one that was away');
+    stage.start('node-0');
+    await settle(play);
+  });
+});
+
+tap.test(
+  'REC-1 REC-5 REC-6 REC-7 REC-8: memory lost, a copy started, a log lost, a backup restored; each comes back and votes',
+  { skip: part !== undefined && part !== 'memory' },
+  async (t) => {
+    const habits: Habit[] = ['bundles', 'stream'];
+    await play(t, { habits, random: randomFrom(3) }, async (play) => {
+      const { stage } = play;
+      const { data } = filesOf(stage);
+      const home = join(stage.directory, patient);
+      await progress(play, 'at the beginning');
+
+      // The same key from a copied directory, at another address, while the first one runs.
+      const copy = join(stage.directory, 'copy');
+      cpSync(home, copy, { recursive: true });
+      const file = join(copy, 'config.json');
+      const ports = { listen: { host: '127.0.0.1', port: 1 }, http: null };
+      writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), ...ports }));
+      const second = await synod(['start', file]);
+      t.match(second, { code: 2, stderr: /\[guard-copied\]/ }, 'a copy does not start');
+      t.match(await synod(['repair', join(home, 'config.json')]), { code: 1, stderr: /\[guard-locked\]/ });
+
+      // A2, A19: the whole directory is lost; the key and the config come from a backup.
+      const backup = join(stage.directory, 'backup');
+      t.match(await synod(['backup', join(home, 'config.json'), '--out', backup]), { code: 0 }, 'of a running replica');
+      const torn = await synod(['backup', join(home, 'config.json'), '--out', `${backup}-torn`, '--with-log']);
+      t.match(torn, { code: 1, stderr: /\[guard-locked\]/ }, 'not with a log that is being written');
+      await stage.kill(patient);
+      rmSync(data, { recursive: true });
+      cpSync(join(backup, 'data'), data, { recursive: true });
+      stage.start(patient);
+      await readmitted(play, async () => (await stage.status(patient))?.phase === 'quarantine');
+
+      // A21: the log is lost, the marks are there.
+      await stage.kill(patient);
+      const whole = join(stage.directory, 'backup-with-log');
+      t.match(await synod(['backup', join(home, 'config.json'), '--out', whole, '--with-log']), { code: 0 });
+      const restored = await synod(['repair', join(whole, 'config.json')]);
+      t.match(restored, { code: 0, stdout: /in quarantine[\s\S]*log: sound, blocks 1 to/ }, 'the log too, no marks');
+      const refused = stage.ended(patient);
+      rmSync(join(data, 'log'), { recursive: true });
+      stage.start(patient);
+      t.match((await refused).stderr, /\[storage-lost-writes\][\s\S]*repair CONFIG --log/);
+      t.match(await synod(['repair', join(home, 'config.json'), '--log']), { code: 0, stdout: /nothing to repair/ });
+      stage.start(patient);
+      await stage.until('it votes', () => isReady(stage));
+      await votes(play, 'without a log');
+
+      // The sign-state is lost, the log is there.
+      await stage.kill(patient);
+      rmSync(join(data, 'sign-state'));
+      t.match(await synod(['repair', join(home, 'config.json'), '--readmit']), { code: 0 });
+      stage.start(patient);
+      await readmitted(play, () => true);
+
+      // A19: the whole directory is that of an earlier backup, with its log.
+      await stage.kill(patient);
+      rmSync(home, { recursive: true });
+      t.match(await synod(['restore', whole, '--to', home]), { code: 0 });
+      stage.start(patient);
+      await readmitted(play, async () => (await stage.status(patient))?.phase === 'quarantine');
+      await settle(play);
+    });
+  },
+);
+
+/** The replica must end its quarantine by itself, and then cast a vote that the quorum needs. */
+async function readmitted(play: Settling, seen: () => boolean | Promise<boolean>): Promise<void> {
+  const { t, stage } = play;
+  await stage.until('in quarantine', seen);
+  await stage.until('readmitted', () => stage.said(patient).some(({ type }) => type === 'readmitted'));
+  await stage.until('in a view that it may vote in', () => isReady(stage), 180_000);
+  t.pass('readmitted by itself');
+  await votes(play, 'with the vote of the one that was readmitted');
+}
+
+const isReady = async (stage: ChaosStage) => (await stage.status(patient))?.ready === true;
+
+/** A quorum is three of four, so the repaired replica must vote if another one is down. */
+async function votes(play: Settling, what: string): Promise<void> {
+  const { stage } = play;
+  await stage.kill('node-0');
+  await progress(play, what);
+  stage.start('node-0');
+  await stage.allUp();
+}
+
+function synod(args: readonly string[]): Promise<{ code: number | null; stdout: string; stderr: string }> {
+  return new Promise((resolve) => {
+    execFile(process.execPath, [program, ...args], (error, stdout, stderr) => {
+      const code = error === null ? 0 : typeof error.code === 'number' ? error.code : null;
+      resolve({ code, stdout, stderr });
+    });
+  });
+}
+
+interface Files {
+  readonly data: string;
+  /** The data directory as it was when the replica was killed, and at an earlier time. */
+  readonly whole: string;
+  readonly older: string;
+}
+
+function filesOf({ directory }: ChaosStage): Files {
+  const data = join(directory, patient, 'data');
+  return { data, whole: `${data}-whole`, older: `${data}-older` };
+}
+
+/** A replica refuses marks that were restored by hand. This test knows that these marks are the latest, and declares that. */
+function restore({ data, whole }: Files): void {
+  rmSync(data, { recursive: true });
+  cpSync(whole, data, { recursive: true });
+  rmSync(homeFileOf(join(data, 'sign-state')));
+}
+
+/** [A21] The replica reports the reason and exits before it sends anything. The others continue. */
+async function checkRefused(play: Settling, files: Files, damage: Damage): Promise<void> {
+  const { t, stage } = play;
+  restore(files);
+  damage.do(files.data, files.older);
+  const ended = stage.ended(patient);
+  stage.start(patient);
+  const { code, stderr } = await ended;
+  t.equal(code, damage.exit, `${damage.name}: refused`);
+  t.match(stderr, damage.code, `${damage.name}: says why`);
+  t.notOk(
+    stage.said(patient).some(({ msg }) => msg === 'started'),
+    `${damage.name}: never ran`,
+  );
+  await progress(play, damage.name);
+}
+
+/** [A22] The replica exits without sending what it could not write. The others continue, and the replica returns once there is space. */
+async function checkFullDisk(play: Settling, name: string): Promise<void> {
+  const { t, stage } = play;
+  const ended = stage.ended(name);
+  // 0, and nothing between: at a limit inside a sector the kernel writes a part of the sector, which no full disk does.
+  await stage.limit(name, '--fsize=0');
+  const { code, signal, stderr, lastError } = await ended;
+  t.comment(`no space: ${code} ${signal} ${stderr} ${lastError}`);
+  t.not(code, 0, 'a replica that cannot write ends');
+  await progress(play, `without ${name}`);
+  stage.start(name);
+  await stage.allUp();
+}
+
+async function progress({ stage, submitters }: Settling, what: string): Promise<void> {
+  const before = submitters.map(({ acknowledged }) => acknowledged.length);
+  await stage.until(`acknowledgements: ${what}`, () =>
+    submitters.every(({ acknowledged }, index) => acknowledged.length > (before[index] ?? 0) + 1),
+  );
+}
+
+const heightOf = async (stage: ChaosStage, name: string) => (await stage.status(name))?.height ?? 0;
+
+async function signed(stage: ChaosStage, { data }: Files, sequence: number): Promise<void> {
+  await stage.until(`${patient} has signed on ${sequence} batches`, () => signedFor(data) >= sequence);
+}
+
+async function lowestOfOthers(stage: ChaosStage): Promise<number> {
+  const others = stage.names.filter((name) => name !== patient);
+  return Math.min(
+    ...(await Promise.all(others.map((name) => stage.status(name)))).map((status) => status?.lowest ?? 0),
+  );
+}

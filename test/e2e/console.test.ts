@@ -1,0 +1,66 @@
+// `synod console` watches one real network through a change of epoch and several outages.
+// Suite: long, 30 s.
+
+import t from 'tap';
+import type { Picture, Update } from '../../inspect/reports/feed.ts';
+import { EpochNet } from '../support/hosts/epoch-net.ts';
+import { Program } from '../support/program.ts';
+import { described } from '../support/sockets/openapi.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+
+t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is accused', async (t) => {
+  const net = new EpochNet(t, testdir(t));
+  const names = ['node-0', 'node-1', 'node-2', 'node-3'];
+  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=2000');
+  for (const name of names) net.start(name);
+  await net.inEpoch(0, names);
+  const signed = names.slice(0, 3);
+  const file = await net.change(
+    'node-0',
+    signed.map((name) => `net/operators/${name}.key`),
+    ['param', 'set', 'blockBundlesMax=512'],
+  );
+  const program = new Program(['console', '--network', 'net', '--change', `${file}.1`], { cwd: net.dir });
+  net.nodes.set('console', program);
+  await net.eventually('a URL', async () => program.stdout + program.stderr !== '');
+  const url = /http:[^#]+(?=\/#)/.exec(program.stdout)?.[0] ?? program.stderr;
+  const read = async (base = url): Promise<Update> => (await described(`${base}/v1/events`)).body;
+  const shows = async (words: RegExp, also = (_: Picture) => true) => {
+    let picture!: Picture;
+    const matches = async () => {
+      ({ picture } = await read());
+      return words.test(picture.headline) && also(picture);
+    };
+    await net.eventually(String(words), matches).finally(() => t.comment(picture?.headline));
+    t.same(picture.accusations, []);
+    return picture;
+  };
+  const signal = (name: string, which: NodeJS.Signals) => net.nodes.get(name)?.child.kill(which);
+
+  t.match((await shows(/^healthy/)).changes, [{ from: 'file', signed: ['node-1'], need: 3 }]);
+  const { bundle } = (await described(`${net.door('node-1')}/v1/transactions?timeout=60000`, Buffer.from('x'))).body;
+  for (const base of [url, net.door('node-1')]) {
+    for (const type of ['block', 'commit'])
+      await net.eventually(type, async () => (await read(base)).entries.some((entry) => entry.type === type));
+    t.match(await (await fetch(base)).text(), /<script/);
+  }
+  await net.eventually('an explanation', async () =>
+    /"decided"/.test(await (await fetch(`${url}/v1/explain/${bundle}`)).text()),
+  );
+  t.equal((await fetch(`${url}/v1/events`, { headers: { origin: 'http://other.example' } })).status, 403);
+
+  for (const name of names.slice(2)) signal(name, 'SIGSTOP');
+  await shows(/^nothing is ordered.*node-2.*node-3/);
+  const submitted = net.submit('node-1', file);
+  const stuck = await shows(/^nothing is ordered/, ({ changes }) => changes.length === 2);
+  t.match(stuck, { waiting: { oldestMs: Number }, changes: [{ from: 'pool', signed, unsigned: ['node-3'] }] });
+  for (const name of names.slice(2)) signal(name, 'SIGCONT');
+  await submitted;
+  const { changes, primary } = await shows(/^healthy/, ({ epoch }) => epoch === 1);
+  t.same(changes, []);
+
+  signal(primary!, 'SIGKILL');
+  await shows(new RegExp(`^degraded.*${primary}`), (picture) => picture.primary !== primary);
+});

@@ -1,0 +1,207 @@
+// Builds a release and installs it in a plain Debian root. One replica runs as the Dockerfile says, and one under a real systemd.
+// Suite: long, 60 s.
+
+import { execFile } from 'node:child_process';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import t from 'tap';
+import { inspectKeyFile } from '../../../cli/shared/key-files.ts';
+import { freePortRange } from '../../../cli/shared/ports.ts';
+import { modulePath, projectPath } from '../../../daemon/own-files.ts';
+import { ownControlGroup, plainDebian, whyNoRoot } from '../../support/hosts/debian.ts';
+
+t.setTimeout(0);
+
+const scratch = fs.mkdtempSync(join(tmpdir(), 'synod-install-'));
+t.teardown(() => fs.rmSync(scratch, { recursive: true }));
+const run = (command: string, args: string[], options: object = {}) =>
+  promisify(execFile)(command, args, {
+    cwd: scratch,
+    timeout: 600_000,
+    killSignal: 'SIGKILL',
+    encoding: 'utf8',
+    ...options,
+  });
+const read = (...path: string[]) => fs.readFileSync(join(...path), 'utf8');
+const build = (...args: string[]) => run(process.execPath, [projectPath('deploy/release.mjs'), scratch, ...args]);
+const release = (await build()).stdout.trim();
+const { version } = JSON.parse(read(projectPath('package.json')));
+
+t.test('the checksums and the bill of materials cover the whole archive', { timeout: 0 }, async (t) => {
+  t.equal((await run('sha256sum', ['--check', 'SHA256SUMS'])).stdout.match(/: OK/g)?.length, 3);
+  fs.rmSync(release, { recursive: true });
+  await run('tar', ['-xf', `${release}.tar.gz`]);
+  const files = (await run('find', [release, '!', '-type', 'd', '-printf', '%P\n'])).stdout.trim().split('\n');
+  t.strictSame(['SHA256SUMS', ...read(release, 'SHA256SUMS').match(/(?<= {2}).+/g)!].sort(), files.sort());
+  const shipped = files
+    .filter((path) => /(node_modules|^lib\/vendor)\/(@[^/]+\/)?[^/]+\/package\.json$/.test(path))
+    .map((path) => JSON.parse(read(release, path)));
+  shipped.push(
+    { name: 'node', version: process.versions.node },
+    JSON.parse(read(projectPath('node_modules/preact/package.json'))),
+  );
+  const names = (list: { name: string; version: string }[]) =>
+    list.map((each) => `${each.name} ${each.version}`).sort();
+  const bill = read(release, 'sbom.cdx.json');
+  t.strictSame(names(JSON.parse(bill).components), names(shipped));
+  t.notMatch(bill, /:\/\/|repository_url/, 'it names no host');
+  t.strictSame(
+    files.filter((path) => /^lib\/dist\/(page|www)\/(?!part-).*\.js$/.test(path)),
+    ['lib/dist/www/main.js'],
+  );
+  await t.rejects(build('--node', 'false'), { code: 2, stderr: /release-node/ });
+});
+
+t.test('npm installs the command globally', { timeout: 0 }, async (t) => {
+  await run('npm', [
+    'install',
+    '-g',
+    '--prefix',
+    join(scratch, 'global'),
+    '--prefer-offline',
+    `./synod-${version}.tgz`,
+  ]);
+  t.match((await run(join(scratch, 'global/bin/synod'), ['--version'])).stdout, version);
+  t.equal(read(scratch, 'global/lib/node_modules/synod/deploy/synod.service'), read(release, 'synod.service'));
+});
+
+t.test('systemd accepts the unit, and rates its exposure at 2.0 of 10 or less', { timeout: 0 }, async (t) => {
+  const unit = join(scratch, 'synod.service');
+  fs.writeFileSync(unit, read(release, 'synod.service').replace('/opt/synod', release));
+  t.equal((await run('systemd-analyze', ['verify', '--recursive-errors=no', unit])).stderr, '');
+  await t.resolves(run('systemd-analyze', ['security', '--offline=true', '--threshold=20', unit]));
+});
+
+const root = join(scratch, 'debian');
+const volume = join(scratch, 'volume');
+const steps = [...read(release, 'Dockerfile').matchAll(/^([A-Z]+) (.*)$/gm)];
+const step = (name: string) => steps.find((each) => each[1] === name)![2]!;
+const words = (name: string): string[] => JSON.parse(step(name).replace(/^[^[]*/, ''));
+const enter = (...args: string[]) =>
+  run('sh', [projectPath('test/support/enter-root.sh'), root, ...args], {
+    env: { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' },
+  });
+const contained = (...command: string[]) =>
+  enter('run', volume, step('VOLUME'), step('USER'), step('WORKDIR'), step('ENV'), ...command);
+const shell = (script: string) => contained('sh', '-ec', script);
+const start = () => contained(...words('ENTRYPOINT'), ...words('CMD'));
+const childOf = async (pid: number | undefined) => (await run('pgrep', ['-P', `${pid}`])).stdout.trim();
+
+async function until(isDone: () => unknown): Promise<void> {
+  for (const last = Date.now() + 300_000; !(await isDone()); await pause(200))
+    if (Date.now() > last) throw new Error(`never true: ${isDone}`);
+}
+
+t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) => {
+  t.equal(
+    steps.map((each) => each[1]).join(' '),
+    'FROM RUN USER ENV VOLUME WORKDIR STOPSIGNAL HEALTHCHECK ENTRYPOINT CMD',
+    'this test performs every step of the Dockerfile',
+  );
+  await run('cp', ['-a', '--reflink=auto', plainDebian(/^debian:(\w+)/.exec(step('FROM'))![1]!), root]);
+  const [, target, script] = /^--mount=type=bind,target=(\S+) (.*)/.exec(step('RUN'))!;
+  const install = () => enter('build', release, target!, 'sh', '-c', script!);
+  const license = read(release, 'lib/LICENSE');
+  fs.writeFileSync(join(release, 'lib/LICENSE'), 'changed');
+  await t.rejects(install(), { code: 2, stderr: /install-damaged/ });
+  t.strictSame(fs.readdirSync(join(root, 'opt')), []);
+  fs.writeFileSync(join(release, 'lib/LICENSE'), license);
+  fs.writeFileSync(join(release, 'added'), '');
+  await install();
+  // A new volume gets the owner and mode of the image's folder.
+  await run('cp', ['-a', join(root, step('VOLUME')), volume]);
+  await t.resolves(
+    shell('test $(id -un) = synod; test ! -e /opt/synod/added'),
+    'the user is not root, and only listed files are installed',
+  );
+  t.strictSame(fs.readdirSync(volume), []);
+  await t.rejects(start(), { code: 2, stderr: /config\.json/ }, 'a start on an empty volume names what is missing');
+
+  await shell(`
+    synod init net --unsealed --protocol raft --replicas 3 --param viewTimeoutMs=5000 --base-port ${await freePortRange('127.0.0.1', 6)}
+    mv net/node-0/* .`);
+  await t.rejects(contained(...words('HEALTHCHECK')), { code: 1 }, 'the probe fails before the start');
+  const replica = start();
+  t.teardown(() => void replica.child.kill('SIGKILL'));
+  let log = '';
+  replica.child.stdout!.on('data', (text) => {
+    log += text;
+  });
+  await until(() => Promise.race([replica, log.includes('"msg":"started"')]));
+  await t.resolves(contained(...words('HEALTHCHECK')), 'the probe passes');
+  await t.rejects(
+    shell('synod probe config.json --ready'),
+    { code: 1, stderr: /probe-failed/ },
+    'one of three is not ready',
+  );
+
+  const skip = ownControlGroup() === '' && 'systemd needs a writable control group';
+  await t.test('the unit starts a sealed key and an application', { skip, timeout: 0 }, async (t) => {
+    await shell(`
+      echo 'a long passphrase' >passphrase
+      synod keys seal net/node-1/replica.key --passphrase-file passphrase`);
+    const state = join(root, 'var/lib/synod');
+    await run('sh', [
+      '-ec',
+      `
+      mv volume/net/node-1/* debian/var/lib/synod
+      install -D -m 600 volume/passphrase debian/etc/synod/passphrase
+      install -m 644 "$0" debian/opt/app.mjs
+      cd debian
+      touch console output etc/machine-id
+      cd etc/systemd/system
+      echo '[Unit]' >sysinit.target
+      mkdir synod.service.d
+      printf '%s\\n' '[Service]' 'Environment="START_OPTIONS=--app /opt/app.mjs"' StandardOutput=append:/output \
+        'ExecStopPost=+/bin/echo the service ended' >synod.service.d/test.conf`,
+      modulePath('test/support/counter-app.ts'),
+    ]);
+    t.ok(inspectKeyFile(join(state, 'replica.key')).sealed);
+    const group = join(ownControlGroup(), basename(scratch));
+    fs.mkdirSync(group);
+    const systemd = enter('boot', group);
+    const ended = systemd.catch((error) => error);
+    t.teardown(async () => {
+      systemd.child.kill('SIGKILL');
+      await until(() => read(group, 'cgroup.events').includes('populated 0'));
+      await run('find', [group, '-type', 'd', '-delete']);
+    });
+    await until(async () => {
+      const said = `${read(root, 'console')}${read(root, 'output')}${await Promise.race([ended, ''])}`;
+      if (/the service ended|Freezing|Command failed/.test(said)) throw new Error(said);
+      return said.includes('"msg":"started"');
+    });
+    const inside = ['-t', await childOf(systemd.child.pid), '--mount', '--pid', '--root'];
+    const sh = async (script: string) => (await run('nsenter', [...inside, 'sh', '-ec', script])).stdout;
+    t.match(
+      await sh('cat /proc/$(systemctl show -P MainPID synod)/status'),
+      /Uid:\t10001.*CapBnd:\t0+\n.*Seccomp:\t2/s,
+    );
+    t.match(await sh('cat /proc/$(systemctl show -P MainPID synod)/mounts'), /^\S+ \/ \S+ ro,/m);
+    await t.rejects(
+      run('flock', ['-n', join(state, 'data/sign-state'), 'true']),
+      { code: 1 },
+      'the guard holds its lock',
+    );
+
+    const api = `http://127.0.0.1:${JSON.parse(read(volume, 'config.json')).http.port}`;
+    await until(async () => (await fetch(`${api}/readyz`)).ok);
+    await t.resolves(shell('synod probe config.json --ready'), 'the two replicas are a quorum');
+    await fetch(`${api}/v1/transactions`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/octet-stream' },
+      body: 'one',
+    }).then(async (answer) => answer.ok || Promise.reject(new Error(await answer.text())));
+    await until(
+      () => fs.existsSync(join(state, 'data/app/state')) && read(state, 'data/app/state').includes('"count":1'),
+    );
+    t.match(await sh('systemctl stop synod; cat /output'), /"reason":"SIGTERM".*the service ended/s);
+    t.equal(await sh('systemctl show -P Result synod'), 'success\n');
+  });
+
+  process.kill(Number.parseInt(await childOf(replica.child.pid), 10), step('STOPSIGNAL'));
+  t.match((await replica).stdout, '"reason":"SIGTERM"', 'as process 1, the replica exits with 0');
+});

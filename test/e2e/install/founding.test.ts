@@ -1,0 +1,191 @@
+// Runs the commands of docs/founding.md, in order, on hosts with their own directories and network namespaces.
+// Without namespaces the hosts are loopback addresses.
+// Suite: long, 55 s.
+
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import t from 'tap';
+import { freePortRange } from '../../../cli/shared/ports.ts';
+import { projectPath } from '../../../daemon/own-files.ts';
+import { namespaces } from '../../support/hosts/namespaces.ts';
+import { Program } from '../../support/program.ts';
+import { testdir } from '../../support/testdir.ts';
+
+t.setTimeout(900_000);
+const root = testdir(t);
+const spaces = await namespaces(5);
+t.comment(spaces === null ? 'on loopback addresses' : 'in network namespaces');
+const basePort = await freePortRange('0.0.0.0', 8);
+
+function hostOf(name: string, index: number, member = index) {
+  const cwd = join(root, `host-${index}`);
+  mkdirSync(cwd);
+  const ip = process.platform === 'linux' ? `127.0.0.${index + 1}` : index === member ? '127.0.0.1' : 'localhost';
+  return {
+    name,
+    cwd,
+    address: spaces === null ? `ws://${ip}:${basePort + member}` : `ws://10.0.0.${index + 1}:7000`,
+    http: spaces === null ? ` --http 127.0.0.1:${basePort + 4 + member}` : '',
+    through: spaces?.through(index) ?? [],
+    env: { SYNOD_PASSPHRASE: `secret of ${name}` },
+  };
+}
+type Host = ReturnType<typeof hostOf>;
+const parties = [hostOf('north', 0), hostOf('south', 1), hostOf('east', 2), hostOf('west', 3)] as const;
+const [north, south, east, west] = parties;
+const newHost = hostOf('west', 4, 3);
+
+const commands = [...(readFileSync(projectPath('docs/founding.md'), 'utf8').match(/(?<=^synod ).*/gm) ?? [])];
+/** Returns the page's next command. */
+function next(beginning: string): string {
+  const command = commands.shift() ?? '';
+  assert(command.startsWith(beginning), `the page has "${command}" instead of ${beginning}`);
+  return command;
+}
+
+const programs: Program[] = [];
+function launch(host: Host, command: string): Program {
+  const line = command
+    .replaceAll('$NAME', host.name)
+    .replace('$ADDRESS', host.address)
+    .replace('$NEW_ADDRESS', newHost.address);
+  const program = new Program(line.split(' '), host);
+  programs.push(program);
+  return program;
+}
+
+async function ok(host: Host, command: string): Promise<string> {
+  const { code, stdout, stderr } = await launch(host, command).ended;
+  assert.equal(code, 0, `${host.name}: ${command}\n${stdout}${stderr}`);
+  return stdout;
+}
+
+async function printed(program: Program, pattern: RegExp): Promise<string> {
+  for (; ; await sleep(50)) {
+    const found = pattern.exec(program.stdout);
+    if (found !== null) return found[0];
+    assert.equal(program.child.exitCode ?? program.child.signalCode, null, program.stdout + program.stderr);
+  }
+}
+
+/** Repeats a command until its output matches. */
+async function shows(host: Host, command: string, pattern: RegExp): Promise<void> {
+  for (let left = 15; ; left--) {
+    const { stdout, stderr } = await launch(host, command).ended;
+    if (pattern.test(stdout)) return;
+    assert(left > 0, `${command}: no ${pattern} in\n${stdout}${stderr}`);
+    await sleep(1_000);
+  }
+}
+
+const replicas = new Map<Host, Program>();
+async function start(host: Host, command: string): Promise<Program> {
+  const replica = launch(host, command);
+  replicas.set(host, replica);
+  await printed(replica, /"msg":"started"/);
+  return replica;
+}
+
+function stop(program: Program | undefined, signal: NodeJS.Signals = 'SIGTERM') {
+  program?.child.kill(signal);
+  return program?.ended;
+}
+
+const send = (from: Host, file: string, to: Host, as = file) =>
+  cpSync(join(from.cwd, file), join(to.cwd, as), { recursive: true });
+const everywhere = <T>(work: (host: Host) => Promise<T>) => Promise.all(parties.map(work));
+
+t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and recover a sign-state', async (t) => {
+  t.setTimeout(900_000);
+  t.teardown(async () => {
+    await Promise.all(programs.map((program) => stop(program, 'SIGKILL')));
+    spaces?.close();
+  });
+  const refuses = async (host: Host, command: string, code: string) =>
+    t.match((await launch(host, command).ended).stderr, `[${code}]`, `${command}: ${code}`);
+
+  // Sealing is slow on purpose, so only one party does it.
+  writeFileSync(join(south.cwd, 'typed'), south.env.SYNOD_PASSPHRASE, { mode: 0o600 });
+  for (const command of [next('keys generate'), `${next('keys generate')} --operator-passphrase-file typed`])
+    await everywhere((host) => ok(host, host === south ? command : `${command} --unsealed`));
+  const signState = join(east.cwd, 'east/data/sign-state');
+  const unbound = readFileSync(signState);
+  for (const host of parties) send(host, `${host.name}/party.json`, newHost, `${host.name}.json`);
+  await ok(newHost, next('genesis assemble'));
+  for (const host of parties) send(newHost, 'genesis.json', host);
+  const [show, accept, run] = [next('genesis show'), next('genesis accept'), next('start')];
+  const heard = await everywhere(async (host) => {
+    const [, chain = '', words] = /chain id (\w+)\n((?: +\d\.(?: +[a-z]+){4}\n){8})/.exec(await ok(host, show)) ?? [];
+    await ok(host, accept.replace('$CHAIN', chain) + host.http);
+    return words;
+  });
+  t.equal(new Set(heard).size, 1, 'all hear the same words');
+  await everywhere((host) => start(host, run));
+
+  const [submit, status, why] = [next('submit'), next('status'), next('why')];
+  const allAnswer = /^replica.*\n(\w+ +\d.*\n){4}/;
+  await ok(north, submit);
+  await shows(east, status, allAnswer);
+  await shows(east, why, /healthy/);
+  const page = launch(north, next('console'));
+  const url = await printed(page, /http:\S+(?=#console)/);
+  const watch = `let text = '';
+    for await (const chunk of (await fetch('${url}v1/events')).body)
+      if ((text += Buffer.from(chunk)).includes('4 of 4')) process.exit(0);
+    process.exit(1);`;
+  const [command, ...args] = [...north.through, process.execPath, '--input-type=module', '-e', watch];
+  await t.resolves(promisify(execFile)(command!, args, { timeout: 60_000 }), 'the console hears all members');
+  await stop(page);
+  await shows(newHost, next('status --genesis'), allAnswer);
+
+  await ok(west, next('member address'));
+  const sign = next('control sign');
+  for (const [signer, receiver] of [
+    [west, east],
+    [east, south],
+    [south, north],
+  ] as const) {
+    await ok(signer, sign);
+    send(signer, 'move.json', receiver);
+  }
+  await stop(replicas.get(west));
+  send(west, 'west', newHost);
+  rmSync(west.cwd, { recursive: true });
+  await ok(north, next('control submit'));
+  await refuses(newHost, run, 'guard-copied');
+  await ok(newHost, next('repair'));
+  await start(newHost, next('start'));
+  await shows(north, status, new RegExp(`west +\\d.*${newHost.address}`));
+  await stop(replicas.get(east));
+  t.ok(await ok(newHost, submit), 'without east, a block needs the vote of the moved member');
+
+  writeFileSync(signState, unbound);
+  await refuses(east, run, 'guard-copied');
+  rmSync(signState);
+  await refuses(east, run, 'guard-missing');
+  await refuses(east, `${run} --observe`, 'guard-missing');
+  const config = JSON.parse(readFileSync(join(east.cwd, 'east/config.json'), 'utf8'));
+  const variant = (more: object) => {
+    writeFileSync(join(east.cwd, 'east/other.json'), JSON.stringify({ ...config, ...more }));
+    return 'start east/other.json';
+  };
+  await refuses(east, variant({ nextKey: 'client.key' }), 'guard-missing');
+  const joining = launch(east, `${variant({ member: 'fifth', key: 'client.key', dataDir: 'fifth' })} --observe`);
+  await printed(joining, /has no sign-state.*"msg":"observing"/s);
+  t.match(await stop(joining), { code: 0 }, 'an observer stops while it connects');
+  t.strictSame(
+    readdirSync(east.cwd, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('sign-state')),
+    [],
+    'no start has made a sign-state',
+  );
+
+  await ok(east, next('repair'));
+  await printed(await start(east, next('start')), /"readmitted"/);
+  await stop(replicas.get(north));
+  t.ok(await ok(east, `${submit} --timeout 3m`), 'without north, a block needs the vote of the recovered member');
+  t.strictSame(commands, [], 'every command of the page has run');
+});

@@ -1,0 +1,180 @@
+// Packs both tarballs, installs each in an empty folder, and uses them from TypeScript, Node and Chromium.
+// Suite: long, 45 s.
+
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { buildSync } from 'esbuild';
+import t from 'tap';
+import { findNetwork } from '../../../cli/shared/network.ts';
+import { type ConnectRequest, connect } from '../../../client/index.ts';
+import { modulePath, projectPath } from '../../../daemon/own-files.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import { saveKey } from '../../../keys/keystore.ts';
+import { launchBrowser } from '../../support/browser.ts';
+import { deadReferences } from '../../support/english.ts';
+import { synod } from '../../support/program.ts';
+
+t.setTimeout(0);
+
+// Outside the repository, so that its node_modules cannot hide a missing dependency.
+const root = mkdtempSync(join(tmpdir(), 'synod-packages-'));
+const run = (command: string, args: string[], cwd = root) =>
+  promisify(execFile)(command, args, { cwd, timeout: 600_000 });
+const node = (...args: string[]) => run(process.execPath, args);
+const tsc = (...args: string[]) =>
+  node(projectPath('node_modules/typescript/bin/tsc'), '--strict', '--module', 'nodenext', ...args);
+const bundle = (entry: string, resolveDir: string) =>
+  buildSync({
+    stdin: { contents: `export * from '${entry}'`, resolveDir },
+    bundle: true,
+    minify: true,
+    globalName: 'synod',
+    write: false,
+  }).outputFiles[0]!.text;
+
+await node(projectPath('pack.mjs'), root);
+const { version } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
+const samples: string[] = [];
+for (const [name, document] of Object.entries({ synod: 'README.md', 'synod-client': 'docs/client.md' })) {
+  const folder = join(root, name);
+  mkdirSync(folder);
+  writeFileSync(join(folder, 'package.json'), '{ "type": "module" }');
+  for (const [, code] of readFileSync(projectPath(document), 'utf8').matchAll(/```[jt]s\n(.*?)\n```/gs)) {
+    const sample = `${name}/sample-${samples.length}`;
+    samples.push(sample);
+    writeFileSync(join(root, `${sample}.ts`), code!);
+  }
+  await run(
+    'npm',
+    ['install', '--ignore-scripts=false', '--prefer-offline', '--no-audit', `../${name}-${version}.tgz`],
+    folder,
+  );
+}
+
+const dev = spawn(
+  join(root, 'synod/node_modules/.bin/synod'),
+  ['dev', '--dir', 'net', '--app', modulePath('test/support/counter-app.ts')],
+  {
+    cwd: root,
+    stdio: ['ignore', 'ignore', 'inherit'],
+  },
+);
+const ended = once(dev, 'exit');
+process.on('exit', () => dev.kill('SIGINT'));
+t.teardown(async () => {
+  dev.kill('SIGINT');
+  await ended;
+  rmSync(root, { recursive: true });
+});
+for (const last = Date.now() + 300_000; (await synod(['why', '--network', 'net'], { cwd: root })).code !== 0; )
+  if (dev.exitCode !== null || Date.now() > last) throw new Error('the installed command started no healthy network');
+const genesis = readFileSync(join(root, 'net/genesis.json'));
+const key = readFileSync(join(root, 'net/client.key'), 'utf8');
+const members: { name: string; address: string }[] = JSON.parse(`${genesis}`).members;
+const replicas = members.map(({ name, address }) => ({ name, url: address }));
+const options = { connectTimeoutMs: 120_000 };
+
+t.test('synod-client needs no native module, no daemon and no types of Node', async (t) => {
+  const files = readdirSync(join(root, 'synod-client'), { recursive: true, encoding: 'utf8' });
+  t.strictSame(
+    files.filter((file) => /\.node$|synod-client\/dist\/(cli|daemon|storage|sim|test)\//.test(file)),
+    [],
+  );
+  writeFileSync(
+    join(root, 'synod-client/typed.ts'),
+    "import { connect } from 'synod-client';\n// @ts-expect-error\nconnect({});",
+  );
+  await tsc('--noEmit', 'synod-client/typed.ts');
+});
+
+t.test('the samples of the README and of docs/client.md compile and run', async (t) => {
+  await tsc(
+    '--skipLibCheck',
+    '--typeRoots',
+    projectPath('node_modules/@types'),
+    '--types',
+    'node',
+    ...samples.map((sample) => `${sample}.ts`),
+  );
+  const { replicas } = findNetwork({ network: join(root, 'net') });
+  const printed: string[] = [];
+  for (const sample of samples)
+    printed.push((await node(`${sample}.js`, ...replicas.flatMap(({ http }) => http ?? []))).stdout);
+  t.match(printed.slice(1), [/^\d+\npay bob 5\npay bob 5\n$/, /status: 'ordered'/, /^\d+ [0-9a-f]{64}\n$/]);
+});
+
+t.test('the links in the README of each package lead to its own files', async (t) => {
+  for (const name of ['synod', 'synod-client']) {
+    const path = join(root, name, 'node_modules', name, 'README.md');
+    const text = readFileSync(path, 'utf8');
+    t.match(text, '](docs/operations.md');
+    t.strictSame(deadReferences({ path, text }), []);
+  }
+});
+
+t.test('both packages export the file of an outbox', async (t) => {
+  for (const name of ['synod', 'synod-client'])
+    await t.resolves(
+      run(
+        process.execPath,
+        ['--input-type=module', '-e', `import { FileStorage } from '${name}/outbox-file'`],
+        join(root, name),
+      ),
+    );
+});
+
+t.test('a sealed key opens, and mistakes are refused by name', async (t) => {
+  const [path, secret, passphrase] = [join(root, 'sealed.key'), SecretKey.generate(), 'a long passphrase'];
+  await saveKey({ path, secret, protection: 'sealed', passphrase: { from: 'ask', ask: async () => passphrase } });
+  const open = (more: object) => connect({ genesis, replicas, options, ...more } satisfies ConnectRequest);
+  const client = await open({ key: readFileSync(path), passphrase });
+  t.teardown(() => client.close());
+  t.same(client.publicKey, secret.publicKey);
+  for (const bad of [readFileSync(path), path, new Uint8Array(31), {}])
+    await t.rejects(open({ key: bad }), { code: 'key-invalid' });
+  const typo: object = { typo: 1 };
+  const unknown = { code: 'option-unknown', details: { option: 'typo' } };
+  await t.rejects(open(typo), unknown);
+  await t.rejects(open({ options: typo }), unknown);
+  await t.rejects(client.submit(genesis, typo), unknown);
+  await t.rejects(client.submitBundle([genesis], { wait: 'accepted', ...typo }), unknown);
+  await t.rejects(client.submit(genesis, { wait: 'never' } as object), { code: 'option-invalid' });
+  t.throws(() => client.follow({ from: 1, ...typo }), unknown);
+});
+
+t.test('in Chromium the client submits, follows and verifies, and the simulator loads', async (t) => {
+  const browser = await launchBrowser();
+  t.teardown(() => browser.close());
+  const server = createServer((_, response) => response.end('page'))
+    .listen(0, '127.0.0.1')
+    .unref();
+  await once(server, 'listening');
+  const page = await browser.newPage();
+  await page.goto(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const content = bundle('synod-client', join(root, 'synod-client'));
+  t.ok(content.length < 400_000, `the bundle has ${content.length} bytes`);
+  await page.addScriptTag({ content });
+  const seen = await page.evaluate(`(async () => {
+    const genesis = Uint8Array.of(${genesis.join()});
+    const client = await synod.connect({ genesis, ...${JSON.stringify({ replicas, key, options })} });
+    const receipt = await client.submit(Uint8Array.of(42));
+    const seen = [...synod.verifyReceipt(JSON.stringify(receipt), genesis).transaction];
+    for await (const block of client.follow({ from: receipt.height, to: receipt.height })) seen.push(...block.bundles[0].transactions[0]);
+    try {
+      synod.verifyReceipt(JSON.stringify({ ...receipt.toJSON(), transaction: 'AA==' }), genesis);
+    } catch (error) {
+      seen.push(error.code);
+    }
+    await client.close();
+    return seen;
+  })()`);
+  t.strictSame(seen, [42, 42, 'receipt-invalid']);
+  await page.addScriptTag({ content: bundle('./sim/world/cluster.ts', projectPath('.')) });
+  t.equal(await page.evaluate('typeof synod.Cluster'), 'function');
+});

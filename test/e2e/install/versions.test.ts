@@ -1,0 +1,83 @@
+// This build beside copies whose constants are patched: other wire formats, unknown frames and later rules.
+// Suite: long, 20 s.
+
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { buildInWords, ownBuild } from '../../../daemon/version.ts';
+import { MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
+import { GENESIS } from '../../support/hosts/epoch-net.ts';
+import { program } from '../../support/program.ts';
+import { testdir } from '../../support/testdir.ts';
+
+t.setTimeout(0);
+
+const constant = (name: string, value: number) =>
+  ['protocol/base/versions.js', new RegExp(`${name} = \\d+`), `${name} = ${value}`] as const;
+/** After connecting, sends a frame of version 99 and one of kind 255. */
+const laterFrames = [
+  'daemon/transport/peers.js',
+  /events\.connected\(peer\.id\);/,
+  '$& vote.send(Uint8Array.of(0x95, 99, 1, 0, 0, 0)); vote.send(Uint8Array.of(0x95, 1, 0xcc, 255, 0, 0, 0));',
+] as const;
+
+t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t) => {
+  const net = new MixedNet(t, testdir(t));
+  const next = patchedBuild(join(net.dir, 'next'), '50.0.0', [
+    constant('WIRE_MAX', 50),
+    constant('RULES_MAX', 50),
+    laterFrames,
+  ]);
+  const far = patchedBuild(join(net.dir, 'far'), '99.0.0', [constant('WIRE_MIN', 99), constant('WIRE_MAX', 99)]);
+  const get = async (name: string, path: string) => (await fetch(`${net.door(name)}${path}`)).text();
+  const network = ['--network', 'net'];
+  const ours = buildInWords(ownBuild());
+  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000');
+  const old = await net.run('node-0', program);
+  await net.run('node-1', next);
+  await net.run('node-2', next);
+  const alien = await net.run('node-3', far);
+  await net.together(0, net.names.slice(0, 3));
+
+  await net.eventually(
+    'both sides log the refusal',
+    async () =>
+      /node-3.*99\.0\.0.*handshake-version/.test(old.stdout) &&
+      alien.stdout.includes(ours) &&
+      (await net.status('node-3')) !== null,
+  );
+  const why = await net.synod('why', ...network);
+  t.match(why.stdout, /node-3 runs 99\.0\.0 \(wire 99, .*node-0 runs .*\[handshake-version\]/);
+  t.match(why.stdout, `node-0 runs ${ours}, node-3 runs 99.0.0`);
+  const client = await net.client();
+  t.teardown(() => client.close());
+  const { height } = await client.submit(Buffer.from('ordered by two builds'));
+  await net.run('node-3', next);
+  await net.together(height);
+  t.strictSame(JSON.parse(await get('node-0', '/v1/why')).mismatches, []);
+  const metrics = await get('node-0', '/metrics');
+  for (const code of ['frame-version', 'frame-kind-unknown']) t.match(metrics, `code="${code}"`);
+  t.match(metrics, `synod_build_info{version="${ownBuild().version}"`);
+
+  const rules = ['param', 'rules', '50', '--out', 'rules.json'];
+  t.match(await net.synod(...rules, ...network), { code: 3, stderr: /from node-0 \[control-rules-unconfirmed\]/ });
+  for (const name of net.names) writeFileSync(join(net.dir, name), await get(name, '/v1/status'));
+  await net.ok(...rules, ...GENESIS, '--status', ...net.names, '--leave-behind', 'node-0');
+  for (const name of net.names.slice(1))
+    await net.ok('control', 'sign', 'rules.json', ...GENESIS, '--key', `net/operators/${name}.key`);
+  await net.command(next, 'control', 'submit', 'rules.json', ...GENESIS, '--http', net.door('node-1'));
+  const stopped = { code: 2, stderr: /epoch 1 has rules 50, .* \[rules-unknown\]/ };
+  await net.eventually('the old build stops', async () => old.child.exitCode !== null);
+  t.match(await old.ended, stopped);
+  await t.rejects(async () => client.submit(Buffer.from('too late')), { code: 'rules-unknown' });
+  await t.rejects(net.client(), { code: 'rules-unknown' });
+  t.match(await (await net.run('node-0', program)).ended, stopped, 'and does not start again');
+
+  await net.run('node-0', next);
+  await net.inEpoch(1, net.names);
+  t.equal(JSON.parse(await get('node-0', '/v1/status')).rules.active, 50);
+  t.match(await (await net.run('node-3', program)).ended, stopped, 'no way back');
+  // The quorum needs the member that was left behind.
+  await net.command(next, 'submit', ...network, 'under the new rules');
+  t.strictSame(net.penalties, []);
+});

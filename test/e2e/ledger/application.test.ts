@@ -1,0 +1,194 @@
+// An application behind four real replicas and an observer: admission, queries, certified state, failures, divergence and snapshots.
+// Suite: long, 40 s.
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
+import { join } from 'node:path';
+import t from 'tap';
+import { orComplain } from '../../../cli/shared/errors.ts';
+import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
+import { AppProcess } from '../../../daemon/app/app-process.ts';
+import { restoreSnapshot } from '../../../daemon/app/snapshots.ts';
+import { loadConfig } from '../../../daemon/config.ts';
+import { loadKeys } from '../../../daemon/node/node-keys.ts';
+import { observe } from '../../../daemon/node/observer.ts';
+import { modulePath, moduleUrl } from '../../../daemon/own-files.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import { asHeight } from '../../../protocol/base/types.ts';
+import { hashOf } from '../../support/counter-app.ts';
+import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { testdir } from '../../support/testdir.ts';
+
+const module = modulePath('test/support/counter-app.ts');
+const optionsIn = (directory: string) => ({
+  module,
+  chain: { chainId: new Uint8Array(32), name: 'test', directory },
+  output: () => {},
+});
+const logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
+t.setTimeout(0);
+
+t.test('APP-1: the process gets no passphrase, survives a query that throws, and is killed if it hangs', async (t) => {
+  process.env.SYNOD_PASSPHRASE = 'secret';
+  const intervals = t.capture(globalThis, 'setInterval', setInterval);
+  const app = await AppProcess.start(optionsIn(testdir(t)));
+  delete process.env.SYNOD_PASSPHRASE;
+  const none = new Uint8Array();
+  t.same(await app.query('throw', none), { refused: 'app-threw' });
+  const env = await app.query('env', none);
+  t.match('value' in env && String(env.value), /^(?!.*PASSPHRASE).*PATH/);
+  const hung = app.query('hang', none);
+  for (let tick = 0; tick <= 10; tick++) intervals.calls[0]!.args[0]();
+  await t.rejects(hung, { code: 'app-hung' });
+  await app.ended;
+});
+
+t.test('APP-1: a blocked application ends when its parent is killed', async (t) => {
+  const server = createServer().listen(0, '127.0.0.1').unref();
+  await once(server, 'listening');
+  const directory = testdir(t, {
+    'blocked.mjs': `import { connect } from 'node:net';
+      const socket = connect(${(server.address() as AddressInfo).port}, '127.0.0.1');
+      await new Promise((resolve) => socket.on('connect', resolve));
+      process.kill(process.ppid, 'SIGKILL');
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60_000);
+      socket.write('survived');`,
+  });
+  const parent = `import('${moduleUrl('daemon/app/app-process.ts')}').then(({ AppProcess }) => AppProcess.start({ module: 'blocked.mjs' }))`;
+  spawn(process.execPath, ['-e', parent], { cwd: directory, stdio: 'inherit' });
+  const [socket] = await once(server, 'connection');
+  t.same(await socket.toArray(), []);
+});
+
+t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
+  const directory = join(testdir(t, { app: { old: '' } }), 'app');
+  const restore = (count: number) =>
+    restoreSnapshot({
+      options: optionsIn(directory),
+      replica: { log: { lowest: asHeight(5), head: asHeight(9), gaps: [], retainFrom: () => {} } },
+      logger,
+      peers: {
+        urls: ['peer'],
+        stateAt: async (height) => ({ height, blockHash: '', hash: hashOf(7).toString('hex') }),
+        talk: (_url, _ms, use) =>
+          use(async (what) => Buffer.from(what === 'part' ? `${count}` : '{"height":9,"chunks":1}')),
+      },
+    });
+  t.same([await restore(8), existsSync(join(directory, 'old'))], [false, true]);
+  t.same([await restore(7), existsSync(join(directory, 'old'))], [true, false]);
+});
+
+t.test('a network with an application', async (t) => {
+  const net = new EpochNet(t, testdir(t));
+  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
+  const file = (path: string) => join(net.dir, 'net', path);
+  const configure = (name: string, more: object) =>
+    writeFileSync(file(`${name}/config.json`), JSON.stringify({ ...net.config(name), ...more }));
+  const names = [0, 1, 2, 3].map((i) => `node-${i}`);
+  for (const name of names) configure(name, { limits: { appLagBlocksMax: 2, appCallMsMax: 300_000 } });
+  for (const name of names) net.start(name, '--app', module);
+  await net.inEpoch(0, names);
+  const genesis = readFileSync(file('genesis.json'));
+  const replicas = names.map((name) => ({ name, url: `ws://127.0.0.1:${net.config(name).listen.port}` }));
+  const client = await connect({ genesis, replicas, key: SecretKey.generate() });
+  t.teardown(() => client.close());
+  const submit = async (text: string) => (await client.submit(Buffer.from(text))).height;
+  const get = async (name: string, path: string, init = {}) =>
+    JSON.parse(await (await fetch(`${net.door(name)}/v1/${path}`, init)).text());
+  const post = (name: string, body: string) =>
+    get(name, 'transactions', { method: 'POST', body, headers: { 'content-type': 'application/octet-stream' } });
+  const inStage = (name: string, stage?: string) =>
+    net.eventually(`${name}: ${stage}`, async () => (await get(name, 'why')).app?.stage === stage);
+  const urls = names.map(net.door).reverse();
+
+  await t.rejects(submit('bad'), { code: 'app-refused' }, 'APP-4');
+  await t.rejects(client.send(client.prepare(Buffer.from('bad'))), { code: 'app-refused' });
+  const early = get('node-1', 'query/the/count?height=1');
+  await submit('one');
+  t.match(await early, { height: 1, value: '31' }, 'APP-5: a query waits for its height');
+  t.match(await post('node-1', 'bad'), { error: { code: 'app-refused', message: 'bad' } });
+  t.match(await get('node-1', `results/${await submit('void')}`), { results: [{ refused: 'void' }] });
+
+  const text = await certifiedQuery({ genesis, urls, path: 'count', height: 2 });
+  t.same(Buffer.from(verifyState(text, genesis).hash), hashOf(1));
+  const proof = JSON.parse(text);
+  const [a, b] = proof.statements;
+  const uncertified = { code: 'state-uncertified' };
+  for (const forged of [{ hash: proof.blockHash }, { blockHash: proof.hash }, { height: 3 }, { statements: [a, b, a] }])
+    t.throws(() => verifyState(JSON.stringify({ ...proof, ...forged }), genesis), uncertified, 'APP-6');
+
+  writeFileSync(file('node-3/data/app/fail'), '');
+  for (let i = 0; i < 3; i++) await submit('more');
+  await net.isClose('node-3', 'node-0');
+  await inStage('node-3', 'failed');
+  t.match(await post('node-3', 'more'), { error: { code: 'app-unavailable' } }, 'APP-3');
+  rmSync(file('node-3/data/app/fail'));
+  await inStage('node-3');
+  t.match(await get('node-3', 'query/count?height=5'), { value: '34' }, 'APP-2: each block counts once');
+
+  writeFileSync(file('node-3/data/app/miscount'), '');
+  for (let i = 0; i < 3; i++) await submit('more');
+  const honest = await certifiedQuery({ genesis, urls, path: 'count', height: 8 });
+  t.same(Buffer.from(verifyState(honest, genesis).hash), hashOf(7), 'a wrong replica is skipped');
+  await inStage('node-3', 'diverged');
+  t.match((await net.synod('why', '--network', 'net')).stdout, /node-3 differs.* height 6/, 'APP-7');
+
+  const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
+  await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=4']));
+  await net.inEpoch(1, names);
+  const later = await certifiedQuery({ genesis, urls, path: 'count', height: 9 });
+  t.match(verifyState(later, genesis), { epoch: 1, height: 9 }, 'a new epoch certifies before its first block');
+  await submit('more');
+  t.throws(() => verifyState(text, genesis, { epochs: client.epochs.links }), uncertified, 'APP-6: an ended epoch');
+  t.match(await get('node-0', 'statements/0'), { error: { code: 'app-not-kept' } }, 'APP-6: nor its checkpoints');
+
+  // Every quorum needs the vote of one of these two.
+  const stalled = names.filter((name) => name !== client.head().primary).slice(0, 2);
+  for (const name of stalled) writeFileSync(file(`${name}/data/app/stall`), '');
+  let height = 0;
+  while (height < 20) height = await submit('more');
+  for (const name of stalled) {
+    await inStage(name, 'behind');
+    t.match(await post(name, 'more'), { error: { code: 'app-unavailable' } }, 'APP-3: behind, but voting');
+    rmSync(file(`${name}/data/app/stall`));
+    await inStage(name);
+  }
+  const statements = await Promise.all(
+    names.slice(0, 3).map(async (name) => {
+      await get(name, `statements/${height}`);
+      return get(name, 'statements/checkpoint');
+    }),
+  );
+  const checkpoint = JSON.stringify({ ...statements[0], value: null, proof: null, statements });
+  t.match(verifyState(checkpoint, genesis), { epoch: 1, height: 16 }, 'APP-6: members sign at checkpoints');
+
+  // Without an application and with a short retention, an observer skips to a checkpoint.
+  await net.observer('node-4', {
+    app: module,
+    peers: Object.fromEntries(replicas.map(({ name, url }) => [name, url])),
+  });
+  await net.stop('node-4');
+  const config = { ...orComplain(loadConfig(file('node-4/config.json'))), app: undefined, retainBlocks: 1 };
+  const ending = new AbortController();
+  const skipping = observe({
+    config,
+    keys: await loadKeys(config, logger),
+    until: 'member',
+    logger,
+    signal: ending.signal,
+  });
+  await net.isClose('node-4', 'node-0');
+  await net.eventually('the first blocks are neither kept nor wanted', async () => {
+    const status = await net.status('node-4');
+    return status !== null && Math.min(status.lowest, status.gaps[0]?.from ?? status.lowest) > 10;
+  });
+  ending.abort();
+  await skipping;
+  net.start('node-4', '--observe');
+  await net.isClose('node-4', 'node-0');
+  await net.eventually('restored', async () => 'hash' in (await get('node-4', `query/count?height=${height}`)));
+  const query = `query/count?height=${await submit('last')}`;
+  t.same(await get('node-4', query), await get('node-0', query), 'APP-8: an observer goes on from a snapshot');
+});

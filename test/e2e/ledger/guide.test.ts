@@ -1,0 +1,117 @@
+// The code of docs/ledger.md as it stands, on four replicas: with kills, and with a replica that lies about every value.
+// Suite: long, 25 s.
+
+import { execFile } from 'node:child_process';
+import { randomBytes, randomInt } from 'node:crypto';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import t from 'tap';
+import { findNetwork } from '../../../cli/shared/network.ts';
+import { freePortRange } from '../../../cli/shared/ports.ts';
+import { certifiedQuery, chainIdOf, connect, provenValue, proveValue, UserKey } from '../../../client/index.ts';
+import { projectPath } from '../../../daemon/own-files.ts';
+import { Program, synod } from '../../support/program.ts';
+
+t.setTimeout(600_000);
+
+const cwd = mkdtempSync(join(tmpdir(), 'synod-guide-'));
+const node = (file: string) => promisify(execFile)(process.execPath, [file], { cwd });
+const guide = readFileSync(projectPath('docs/ledger.md'), 'utf8');
+for (const [, name, code] of guide.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs)) writeFileSync(join(cwd, name!), code!);
+writeFileSync(join(cwd, 'package.json'), '{"type":"module"}');
+mkdirSync(join(cwd, 'node_modules'));
+symlinkSync(projectPath('.'), join(cwd, 'node_modules/synod'));
+writeFileSync(
+  join(cwd, 'watched.js'),
+  `
+import { appendFileSync } from 'node:fs';
+import Points from './ledger.js';
+export default class extends Points {
+  note(position) {
+    const line = [this.name, position.height, Buffer.from(position.hash).toString('hex'), process.pid].join(' ');
+    appendFileSync(new URL('hashes', import.meta.url), line + '\\n');
+    return position;
+  }
+  open(chain) { this.name = /node-\\d/.exec(chain.directory)[0]; return this.note(super.open(chain)); }
+  execute(block) { return this.note(super.execute(block)); }
+  query(path, data) { return { ...super.query(path, data), ...(this.name === 'node-0' && { value: Buffer.from('999') }) }; }
+}`,
+);
+const notes = () =>
+  readFileSync(join(cwd, 'hashes'), 'utf8')
+    .trim()
+    .split('\n')
+    .map((line) => line.split(' '));
+
+const port = String(await freePortRange('127.0.0.1', 8));
+await synod(['init', 'net', '--unsealed', '--base-port', port, '--param', 'viewTimeoutMs=5000'], { cwd });
+const genesis = readFileSync(join(cwd, 'net/genesis.json'));
+const { replicas } = findNetwork({ network: join(cwd, 'net') });
+const urls = replicas.map(({ http }) => http!);
+const start = (index: number) =>
+  new Program(['start', `net/node-${index}/config.json`, '--app', 'watched.js'], { cwd });
+const running = [0, 1, 2, 3].map(start);
+
+/** Waits until all four applications answer for this height. */
+async function reached(height: number): Promise<void> {
+  for (const [index, url] of urls.entries())
+    while (!(await fetch(`${url}/v1/query/state?height=${height}`).catch(() => null))?.ok) {
+      if (running[index]!.child.exitCode !== null) throw new Error(running[index]!.stderr);
+      await pause(100);
+    }
+}
+
+try {
+  await reached(0);
+  await node('award.js');
+  const client = await connect({ genesis, replicas, key: randomBytes(32), options: { connectTimeoutMs: 120_000 } });
+  const user = new UserKey(randomBytes(32));
+  let height = 0;
+  for (let nonce = 0; nonce < 12; nonce++) {
+    const award = user.sign(chainIdOf(genesis), { name: 'alice', points: 1, nonce });
+    ({ height } = await client.submitBundle([award, award, randomBytes(9)]));
+    const victim = randomInt(1, 4);
+    if (nonce === 3) process.kill(Number(notes().findLast(([name]) => name === `node-${victim}`)![3]), 'SIGKILL');
+    if (nonce !== 7) continue;
+    running[victim]!.child.kill('SIGKILL');
+    await running[victim]!.ended;
+    running[victim] = start(victim);
+  }
+  await client.close();
+  await reached(height);
+  const upTo = notes().filter(([, at]) => Number(at) <= height);
+  t.equal(new Set(upTo.map(([name, at]) => `${name} ${at}`)).size, 4 * (height + 1), 'all have executed every block');
+  t.equal(new Set(upTo.map(([, at, hash]) => `${at} ${hash}`)).size, height + 1, 'one hash at every height');
+
+  const key = 'score/alice';
+  const proof = await proveValue({ genesis, urls, key, height });
+  t.equal(provenValue(proof, genesis, key).value, 17, 'nothing is lost or doubled, and the liar is skipped');
+  const lie = await certifiedQuery({
+    genesis,
+    urls,
+    path: 'state',
+    data: Buffer.from(key),
+    height,
+    check: ({ unverified }) => unverified.value?.length === 3,
+  });
+  t.throws(() => provenValue(lie, genesis, key), { code: 'value-unproven' }, '[MAP-1] a lie under a certified hash');
+  t.throws(() => provenValue(proof, genesis, 'score/bob'), { code: 'value-unproven' }, "another key's value");
+
+  t.match(await synod(['export', '--out', 'net.chain', '--network', 'net', '--to', String(height)], { cwd }), {
+    code: 0,
+  });
+  for (const { child } of running) child.kill('SIGKILL');
+  t.match((await node('verify.js')).stdout, /^alice has 5 at height \d+/);
+  const replay = ['--replay', 'net.chain', '--genesis', 'net/genesis.json', '--blocks', '8'];
+  t.match(await synod(['app', 'check', 'ledger.js', ...replay], { cwd }), {
+    code: 0,
+    stdout: `in ${height + 8} blocks`,
+  });
+} finally {
+  for (const { child } of running) child.kill('SIGKILL');
+  await Promise.all(running.map(({ ended }) => ended));
+  rmSync(cwd, { recursive: true, maxRetries: 5 });
+}

@@ -1,0 +1,239 @@
+// One real network goes through a change, a second process and outages. The commands, logs, alerts and the board must name the right member.
+// Suite: long, 45 s.
+
+import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { join } from 'node:path';
+import t from 'tap';
+import { checkBackup } from '../../cli/node/doctor/backup.ts';
+import { checkOpenFiles, checkSpace } from '../../cli/node/doctor/host.ts';
+import { orComplain } from '../../cli/shared/errors.ts';
+import { freePortRange } from '../../cli/shared/ports.ts';
+import { postTransaction } from '../../cli/shared/replica-http.ts';
+import { loadConfig } from '../../daemon/config.ts';
+import { projectPath } from '../../daemon/own-files.ts';
+import { EpochNet, GENESIS } from '../support/hosts/epoch-net.ts';
+import { evaluate, needsPromtool, type Scrapes } from '../support/hosts/promtool.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+
+const dir = testdir(t);
+const net = new EpochNet(t, dir);
+/** These remain after node-0 has left, so their numbers differ from their names. */
+const names = ['node-1', 'node-2', 'node-3', 'node-4'];
+const port = await freePortRange('127.0.0.1', 12);
+await net.ok(
+  'init',
+  'net',
+  '--unsealed',
+  '--replicas',
+  '5',
+  '--base-port',
+  String(port),
+  '--param',
+  'viewTimeoutMs=5000',
+);
+
+const configOf = (name: string) => join(dir, 'net', name, 'config.json');
+const edit = (name: string, fields: object) =>
+  writeFileSync(configOf(name), JSON.stringify({ ...net.config(name), ...fields }));
+const config = orComplain(loadConfig(configOf('node-4')));
+const rules = projectPath('deploy/prometheus-alerts.yml');
+const states: Record<'healthy' | 'away' | 'stopped' | 'duplicate', Scrapes> = {
+  healthy: [],
+  away: [],
+  stopped: [],
+  duplicate: [],
+};
+
+async function doctor() {
+  const { code, stdout } = await net.synod('doctor', config.file, '--json', '--timeout', '60s');
+  const { running, checks } = JSON.parse(stdout);
+  return {
+    code,
+    running,
+    ...Object.fromEntries(checks.map((each: Record<string, string>) => [each.check, `${each.result}: ${each.found}`])),
+  };
+}
+
+/** Scrapes all replicas until each has its pattern. */
+async function scrapeUntil(...patterns: RegExp[]): Promise<Scrapes> {
+  let texts: string[] = [];
+  await net.eventually(patterns.join(), async () => {
+    texts = await Promise.all(
+      names.map((name) =>
+        fetch(`${net.door(name)}/metrics`).then(
+          (response) => response.text(),
+          () => '',
+        ),
+      ),
+    );
+    return patterns.every((pattern, i) => pattern.test(texts[i]!));
+  });
+  return texts;
+}
+
+async function kill(name: string) {
+  net.nodes.get(name)?.child.kill('SIGKILL');
+  await net.nodes.get(name)?.ended;
+}
+
+t.test('[OPS-6] the doctor before a start', async (t) => {
+  const squatter = createServer((socket) => socket.destroy()).listen(config.listen);
+  chmodSync(config.key, 0o644);
+  t.match(await doctor(), {
+    code: 1,
+    running: false,
+    ports: /^fail: .* is taken/,
+    'file-modes': /^fail: .*replica.key/,
+    peers: /^warn: 0 of 4/,
+    backup: /^warn/,
+  });
+  squatter.close();
+  chmodSync(config.key, 0o600);
+  t.equal(checkOpenFiles(config, 5, 256).result, 'warn');
+  t.equal(checkOpenFiles(config, 5, 65_536).result, 'ok');
+  t.equal((await checkSpace({ ...config, diskReserveMiB: 2 ** 32 })).result, 'fail');
+  t.match(await net.synod('changes', '--network', 'net'), { code: 4, stdout: /^$/ });
+  await net.ok('backup', config.file, '--out', 'early');
+});
+
+t.test('[OPS-5] [OPS-3] a member is removed: its signature stays in the history, and its gauges go', async (t) => {
+  const began = Date.now();
+  for (const name of names) net.start(name);
+  await net.inEpoch(0, names);
+  await scrapeUntil(/synod_peer_up\{peer="node-0"\} 0/);
+  const signed = ['node-0', 'node-1', 'node-3', 'node-4'];
+  await net.submit(
+    'node-1',
+    await net.change(
+      'node-1',
+      signed.map((name) => `net/operators/${name}.key`),
+      ['member', 'remove', 'node-0'],
+    ),
+  );
+  await net.inEpoch(1, names);
+  await net.ok('submit', '--network', 'net', 'hello');
+  const [change] = JSON.parse((await net.ok('changes', '--network', 'net', '--json')).stdout);
+  t.match(change, { epoch: 1, words: ['remove member node-0'], signed, unsigned: ['node-2'], recovery: false });
+  t.ok(change.time >= began);
+  t.match(
+    (await net.ok('changes', ...GENESIS, '--epochs', config.epochsFile)).stdout,
+    /^epoch 1, height \d+, 20.*Z\n.*\n.*node-4; not by node-2\n$/,
+  );
+  states.healthy = await scrapeUntil(...names.map(() => /^synod_pool_bundles 0$.*(^synod_peer_up\S+ 1\n){3}/ms));
+  t.notMatch(states.healthy.join(), /peer="(node-0|\d+)"/);
+  t.match(net.nodes.get('node-1')?.stdout, '"peer":"node-2","msg":"peer connected"');
+  t.notMatch(net.nodes.get('node-1')?.stdout, /"(peer|primary)":\d/);
+});
+
+t.test('[OPS-6] the doctor beside a running replica', async (t) => {
+  t.match(checkBackup(config, 1, Date.now()).found, /before the last epoch change/);
+  await net.ok('backup', config.file, '--out', 'net/copy');
+  t.match(await doctor(), {
+    code: 0,
+    running: true,
+    clock: /^ok/,
+    ports: /^ok/,
+    peers: /^ok: 3 of 3/,
+    versions: /^ok/,
+    backup: /^ok/,
+  });
+  t.match(checkBackup(config, 1, Date.now() + 40 * 86_400_000), { result: 'warn', found: /40 days/ });
+  t.match(checkBackup({ ...config, nextKey: join(dir, 'net/node-1/replica.key') }, 1, Date.now()).found, /newest key/);
+});
+
+t.test('[OPS-4] SIGHUP sets the log level, and then a member dies', async (t) => {
+  const node = net.nodes.get('node-1')!;
+  const logs = (text: string) => net.eventually(text, async () => node.stdout.includes(text));
+  for (const [level, text] of [
+    ['loud', 'the log level stays'],
+    ['debug', '"from":"info","to":"debug"'],
+  ] as const) {
+    t.notMatch(node.stdout, '"level":"debug"');
+    edit('node-1', { log: { level } });
+    node.child.kill('SIGHUP');
+    await logs(text);
+  }
+  await kill('node-3');
+  await logs('dial failed');
+  const away = /synod_peer_up\{peer="node-3"\} 0/;
+  states.away = await scrapeUntil(away, away, /^$/, away);
+});
+
+t.test('[OPS-1] a backup is started beside its original, and then the quorum is lost', async (t) => {
+  edit('copy', { listen: { host: '127.0.0.1', port: port + 10 }, http: null });
+  net.start('copy');
+  const duplicate = /synod_peer_duplicate\{peer="node-4"\} 1/;
+  states.duplicate = await Promise.race([
+    scrapeUntil(duplicate, duplicate),
+    net.nodes.get('copy')!.ended.then(({ stderr }) => Promise.reject(new Error(stderr))),
+  ]);
+  const { stdout } = await net.synod('why', '--timeout', '60s', ...names.flatMap((name) => ['--http', net.door(name)]));
+  t.match(stdout, /two processes use the key of node-4, at 127.0.0.1.*\[duplicate-process\]/);
+  await kill('copy');
+  await kill('node-4');
+  await postTransaction(net.door('node-1'), Uint8Array.of(1), 30_000);
+  const away = /synod_peer_up\{peer="node-4"\} 0/;
+  states.stopped = await scrapeUntil(away, away);
+  t.match(await doctor(), { running: false, ports: /^ok: free/, peers: /^warn: 2 of 3.*node-3/ });
+  await Promise.all(names.map(kill));
+});
+
+t.test('[OPS-7] the alerts fire with the name, and only then', needsPromtool, async (t) => {
+  const firing = (alert: string, label: string, who: string[], minute = 10) => ({
+    minute,
+    query: `group by (${label}) (ALERTS{alertstate="firing",alertname=~"Synod${alert}"})`,
+    labels: who.map((name) => `{${label}="${name}"}`),
+  });
+  const check = (after: Scrapes, ...expected: ReturnType<typeof firing>[]) =>
+    t.equal(evaluate(dir, rules, [states.healthy, after], expected), '');
+  check(states.healthy, firing('.*', 'alertname', []));
+  check(
+    states.away,
+    firing('.*', 'alertname', ['SynodMemberAway', 'SynodReplicaDown']),
+    firing('MemberAway', 'peer', ['node-3']),
+    firing('ReplicaDown', 'member', ['node-3']),
+  );
+  check(states.duplicate, firing('DuplicateProcess', 'peer', ['node-4']));
+  check(states.stopped, firing('NoQuorum', 'peer', ['node-3', 'node-4']), firing('NothingOrdered', 'job', ['synod']));
+
+  // The remaining rules get a real scrape with changed values.
+  const faults = {
+    Evidence: 'synod_evidence_kept{peer="node-2"} 1',
+    MemberNotVoting: 'synod_peer_votes_ratio{peer="node-2"} 0',
+    Behind: 'synod_highest_seen_height 999',
+    Quarantined: 'synod_quarantined 1',
+    ViewChanges: 'synod_view_changes_total 99',
+    ClockOff: 'synod_clock_offset_seconds -9',
+    DiskLow: 'synod_disk_low 1',
+    DiskFilling: 'synod_disk_days_to_full 2',
+    ApplicationDiverged: 'synod_app_diverged 1',
+  };
+  check(
+    [states.healthy[0] + Object.values(faults).join('\n')],
+    ...Object.keys(faults).map((alert) => firing(alert, 'member', ['node-1'], alert === 'ViewChanges' ? 10 : 70)),
+  );
+});
+
+const board = readFileSync(projectPath('deploy/grafana.json'), 'utf8');
+
+t.test('[OPS-7] every query of the board gives series with a name', needsPromtool, async (t) => {
+  const panels: { targets: { expr: string }[] }[] = JSON.parse(board).panels;
+  const expected = panels
+    .flatMap(({ targets }) => targets)
+    .map(({ expr }) => ({
+      minute: 5,
+      query: `group(group by (member) (${expr}) and on (member) synod_member_info)`
+        .replaceAll('$job', 'synod')
+        .replaceAll('$__rate_interval', '4m'),
+      labels: ['{}'],
+    }));
+  t.equal(evaluate(dir, rules, [states.healthy, states.away], expected), '');
+});
+
+t.test('[OPS-7] the rules and the board name only series that a replica exports', async (t) => {
+  for (const name of new Set((board + readFileSync(rules, 'utf8')).match(/\b(synod|process)_\w+/g)))
+    t.ok(states.healthy[0]?.includes(`# TYPE ${name.replace(/_bucket$/, '')} `), name);
+});

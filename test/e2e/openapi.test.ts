@@ -1,0 +1,129 @@
+// Holds the answers of a real network against openapi.json, and its checkpoint against the C2SP texts.
+// For a new route, add a line to `answers`, or call `described` in a test of its own above the last one.
+// Suite: long, 20 s.
+
+import { createHash, createPublicKey, verify } from 'node:crypto';
+import t from 'tap';
+import { noEvidence } from '../../daemon/http/evidence.ts';
+import { modulePath } from '../../daemon/own-files.ts';
+import { asHeight } from '../../protocol/base/types.ts';
+import { EpochNet } from '../support/hosts/epoch-net.ts';
+import { world } from '../support/sockets/gateway-world.ts';
+import { described, unseen } from '../support/sockets/openapi.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+
+const unknown = 'ab'.repeat(32);
+const answers = (bundle: string): Record<string, number> => ({
+  [`/v1/bundles/${bundle}`]: 200,
+  [`/v1/bundles/${unknown}`]: 404,
+  '/v1/blocks': 200,
+  '/v1/blocks?limit=0': 400,
+  '/v1/blocks/1': 200,
+  '/v1/blocks/1?encoding=base64': 200,
+  '/v1/blocks/999': 404,
+  '/v1/read-point': 501,
+  '/v1/status': 200,
+  '/v1/grants': 200,
+  '/v1/evidence': 200,
+  '/v1/evidence/new-view-99': 404,
+  '/v1/why': 200,
+  '/v1/events': 200,
+  '/v1/explain/1': 200,
+  '/v1/explain/999': 200,
+  [`/v1/explain/${bundle}`]: 200,
+  [`/v1/explain/${unknown}`]: 200,
+  '/v1/genesis': 200,
+  '/v1/epochs': 200,
+  '/v1/log/tile/0/000.p/1': 200,
+  '/v1/log/tile/0/000': 404,
+  '/v1/log/tile/0/0': 400,
+  '/v1/openapi.json': 200,
+  '/v1/query/count?height=1': 200,
+  '/v1/query/count?data=x': 400,
+  '/v1/query/throw': 422,
+  '/v1/results/1': 200,
+  '/v1/results/0': 404,
+  '/v1/statements/latest': 200,
+  '/v1/statements/x': 400,
+  '/metrics': 200,
+});
+
+const sha256 = (...parts: (string | Buffer)[]) =>
+  parts.reduce((hash, part) => hash.update(part), createHash('sha256')).digest();
+
+t.test('a network through two epochs', async (t) => {
+  const net = new EpochNet(t, testdir(t));
+  const parameters = ['viewTimeoutMs=5000', 'window=2', 'checkpointInterval=4'];
+  await net.ok('init', 'net', '--unsealed', ...parameters.flatMap((each) => ['--param', each]));
+  // One member stays down, so that diagnoses have causes.
+  const names = ['node-0', 'node-1', 'node-2'];
+  for (const name of names)
+    net.start(name, ...(name === 'node-0' ? ['--app', modulePath('test/support/counter-app.ts')] : []));
+  await net.inEpoch(0, names);
+  const ask = (path: string, body?: object) => described(net.door('node-0') + path, body);
+  const served = (path: string) => net.eventually(path, async () => (await ask(path)).status === 200);
+  const order = async (body: object = Buffer.from('x')) => (await ask('/v1/transactions?timeout=60000', body)).body;
+
+  t.equal((await ask('/v1/log/checkpoint')).status, 404);
+  await served('/v1/query/count');
+  t.match(await order(Buffer.from('bad')), { error: { code: 'app-refused' } });
+  for (const path of ['query/count', 'results/1', 'statements/1'])
+    t.match((await described(`${net.door('node-1')}/v1/${path}`)).body, { error: { code: 'app-absent' } });
+  const { bundle } = await order({ encoding: 'hex', transactions: ['01', Buffer.from('void').toString('hex')] });
+  for (let i = 0; i < 3; i++) await order();
+  for (const path of ['/v1/log/checkpoint', '/v1/log/tile/0/000.p/4', '/healthz', '/readyz']) await served(path);
+
+  await t.test('[WIRE-50] the note and its tiles verify without code of synod', async (t) => {
+    const [text = '', lines = ''] = String((await ask('/v1/log/checkpoint')).bytes).split(/(?<=\n)\n/);
+    const [origin, size, root] = text.split('\n');
+    const { members } = (await ask('/v1/genesis')).body;
+    for (const [i, member] of names.entries()) {
+      const [dash, name, encoded = ''] = lines.split('\n')[i]!.split(' ');
+      const [signed, raw] = [Buffer.from(encoded, 'base64'), Buffer.from(members[i].publicKey, 'hex')];
+      t.same([dash, name], ['\u2014', `${origin}/${member}`]);
+      t.same(signed.subarray(0, 4), sha256(`${name}\n\x01`, raw).subarray(0, 4));
+      const key = createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x: raw.toString('base64url') } });
+      t.ok(verify(null, Buffer.from(text), key, signed.subarray(4)));
+    }
+    const leaves: Buffer[] = [];
+    for (let rest = (await ask(`/v1/log/tile/entries/000.p/${size}`)).bytes; rest.length > 0; ) {
+      const end = 2 + rest.readUInt16BE();
+      leaves.push(sha256('\0', rest.subarray(2, end)));
+      rest = rest.subarray(end);
+    }
+    t.same((await ask(`/v1/log/tile/0/000.p/${size}`)).bytes, Buffer.concat(leaves));
+    const halves = [leaves.slice(0, 2), leaves.slice(2)].map((pair) => sha256('\x01', ...pair));
+    t.equal(sha256('\x01', ...halves).toString('base64'), root);
+  });
+
+  const askAll = async () => {
+    for (const [path, status] of Object.entries(answers(bundle)))
+      t.equal(await ask(path).then((answer) => answer.status, String), status, path);
+  };
+  await askAll();
+  const operators = names.map((name) => `net/operators/${name}.key`);
+  await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'blockBundlesMax=512']));
+  await net.inEpoch(1, names);
+  t.equal((await order()).receipts[0].epochs.length, 1);
+  await served('/v1/log/checkpoint');
+  t.match((await ask('/v1/log/checkpoint')).body, /^epoch 1$/m);
+
+  await net.stop('node-2');
+  await net.eventually('no quorum', async () => (await ask('/readyz')).status === 503);
+  const stuck = await ask('/v1/transactions?wait=accepted', Buffer.from('stuck'));
+  t.equal(stuck.status, 202);
+  await ask(`/v1/explain/${stuck.body.bundle}`);
+  await askAll();
+});
+
+t.test('answers that an honest PBFT network does not give', async (t) => {
+  const { url, replica } = await world(t, { evidence: { ...noEvidence, read: async () => Uint8Array.of(1) } });
+  replica.readPoint = async () => ({ height: asHeight(1) });
+  for (const path of ['/v1/read-point', '/v1/evidence/new-view-1']) t.equal((await described(url + path)).status, 200);
+  replica.log.readTile = async () => 'pruned';
+  t.equal((await described(`${url}/v1/log/tile/0/000`)).status, 410);
+});
+
+t.test('every route has answered with 200', async (t) => t.same([...unseen], []));

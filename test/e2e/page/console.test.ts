@@ -1,0 +1,138 @@
+// The console in Chromium, served by a replica of a real network. SYNOD_SCREENSHOTS names a folder for pictures.
+// Suite: long, 40 s.
+
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { gzipSync } from 'node:zlib';
+import axe from 'axe-core';
+import type { Response as Download } from 'playwright-core';
+import t from 'tap';
+import type { Picture, Update } from '../../../inspect/reports/feed.ts';
+import { launchBrowser } from '../../support/browser.ts';
+import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { testdir } from '../../support/testdir.ts';
+
+t.setTimeout(0);
+
+t.test('the console of a network', async (t) => {
+  const net = new EpochNet(t, testdir(t));
+  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000');
+  const names = ['node-0', 'node-1', 'node-2', 'node-3'];
+  for (const name of names) net.start(name);
+  const browser = await launchBrowser();
+  t.teardown(() => browser.close());
+  await net.inEpoch(0, names);
+  const url = net.door('node-0');
+  const signal = (name: string, what: NodeJS.Signals) => net.nodes.get(name)!.child.kill(what);
+  const submit = async (body: string, query = 'timeout=60000') => {
+    const headers = { 'content-type': 'application/octet-stream' };
+    const response = await fetch(`${url}/v1/transactions?${query}`, { method: 'POST', headers, body });
+    return (await response.json()) as { bundle: string; receipts: object[] };
+  };
+
+  const page = await browser.newPage({ viewport: { width: 1360, height: 900 } });
+  page.setDefaultTimeout(60_000);
+  // The first listener starts the interception of file dialogs in the background. A key press could overtake a later start.
+  page.on('filechooser', () => {});
+  const faults: string[] = [];
+  const downloads: Download[] = [];
+  page.on('pageerror', (error) => faults.push(String(error)));
+  page.on('response', (response) => response.url().includes('/v1/') || downloads.push(response));
+  await page.exposeFunction('violated', (what: string) => faults.push(what));
+  await page.addInitScript(`addEventListener('securitypolicyviolation', (event) => violated(event.violatedDirective))`);
+  const card = (name: string) => page.locator(`section[aria-label="${name}"]`);
+  const shows = (name: string, text: string | RegExp) => card(name).filter({ hasText: text }).waitFor();
+  const headline = (text: RegExp) => page.locator('h1', { hasText: text }).waitFor();
+  const inspect = async (name: string) => {
+    const { SYNOD_SCREENSHOTS: folder } = process.env;
+    if (folder) await page.screenshot({ path: join(folder, `${name}.png`), fullPage: true });
+    const violations = await page.evaluate<axe.Result[]>('axe.run().then((result) => result.violations)');
+    t.same(
+      violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html}`),
+      [],
+      `${name}: accessible`,
+    );
+    t.ok(await page.evaluate('document.documentElement.scrollWidth <= innerWidth'), `${name}: fits the width`);
+  };
+
+  t.match((await page.goto(url))?.headers()['content-security-policy'], /default-src 'none'/);
+  await page.getByText('4 of 4 vote, a decision takes 3: 1 more may fail').waitFor();
+  let bytes = 0;
+  for (const download of downloads.filter((each) => each.request().resourceType() !== 'other'))
+    bytes += gzipSync(await download.body()).length;
+  t.ok(bytes < 150_000, `the first view has ${bytes} bytes compressed`);
+  const firstFiles = downloads.length;
+  await page.evaluate(axe.source);
+  const { bundle, receipts } = await submit('pay 5 to bob');
+  await page.getByRole('img', { name: /Blocks up to \d/ }).waitFor();
+  await page.getByRole('button', { name: '15 s' }).click();
+  await page.getByRole('img', { name: /Time axis of 15 s/ }).waitFor();
+
+  // The keyboard leads past the other three buttons to the digest, and then to the receipt.
+  for (let i = 0; i < 4; i++) await page.keyboard.press('Tab');
+  await page.keyboard.type(bundle.slice(0, 2));
+  await shows('Follow a transaction', 'A digest has 64');
+  await page.keyboard.insertText(bundle.slice(2));
+  await shows('Follow a transaction', /Committed by node-.*Decided in block \d/);
+  const file = (text: string) => ({ name: 'file.json', mimeType: 'application/json', buffer: Buffer.from(text) });
+  const choosing = page.waitForEvent('filechooser');
+  await page.keyboard.press('Tab');
+  await page.keyboard.press('Space');
+  const chooser = await choosing;
+  await chooser.setFiles(file(JSON.stringify(receipts[0])));
+  await shows('Check a receipt', /Proved: .*the server's genesis/);
+  t.ok(downloads.length > firstFiles, 'the verifier loads on first use');
+  await inspect('light');
+
+  const genesis = readFileSync(join(net.dir, 'net/genesis.json'), 'utf8');
+  await page.getByLabel('Your genesis').setInputFiles(file(genesis.replace('node-3', 'node-9')));
+  await shows('Check a receipt', /Not proved.*against your genesis/);
+  await page.getByLabel('Your genesis').setInputFiles(file(genesis));
+  await shows('Check a receipt', /Proved: .*against your genesis/);
+  await chooser.setFiles(file(JSON.stringify({ ...receipts[0], transaction: btoa('pay 9 to bob') })));
+  await shows('Check a receipt', 'Not proved [receipt-range]');
+
+  signal('node-3', 'SIGKILL');
+  await shows('node-3', 'does not answer');
+  await page.getByText('no more may fail').last().waitFor();
+  signal('node-2', 'SIGKILL');
+  await headline(/2 of 4/);
+  await page.getByText('2 of 4 answer, a decision takes 3: 1 too few').waitFor();
+  await page.getByLabel('Digest').fill((await submit('stuck', 'wait=accepted')).bundle);
+  await shows('Follow a transaction', /Why not yet.*no-quorum/);
+  await page.getByRole('button', { name: 'light and dark' }).click();
+  t.equal(await page.evaluate('getComputedStyle(document.body).colorScheme'), 'dark');
+  await inspect('dark');
+  net.start('node-2');
+  await shows('Follow a transaction', /Decided in block \d/);
+
+  // The source hangs, returns and dies.
+  const update = await page.evaluate<Update>(`new Promise((resolve) => {
+    new EventSource('v1/events').onmessage = ({ data, target }) => { target.close(); resolve(JSON.parse(data)); };
+  })`);
+  signal('node-0', 'SIGSTOP');
+  await headline(/^No answer from node-0/);
+  signal('node-0', 'SIGCONT');
+  await headline(/^(?!No answer from node-0)/);
+  await page.setViewportSize({ width: 360, height: 740 });
+  await inspect('phone');
+  for (const name of names) signal(name, 'SIGKILL');
+  await headline(/^No answer from node-0/);
+
+  // The page reconnects to a source with facts that this network lacks, and with markup in its words.
+  const words = '<img src=x onerror=violated(1)>';
+  const picture: Picture = {
+    ...update.picture,
+    members: update.picture.members.map((seat, id) => ({ ...seat, height: 7, hash: id === 0 ? 'aa' : 'bb' })),
+    accusations: [{ code: 'proven-faulty', who: ['node-1'], words }],
+    warnings: [{ code: 'disk', who: ['node-1'], words: 'the disk of node-1 is nearly full' }],
+    changes: [{ from: 'file', epoch: 1, words: ['node-3 leaves'], signed: ['ann'], unsigned: ['bo'], need: 2 }],
+  };
+  const body = `data: ${JSON.stringify({ ...update, picture })}\n\n`;
+  await page.route('**/v1/events', (route) => route.fulfill({ contentType: 'text/event-stream', body }));
+  await shows('Accusations', words);
+  await shows('Trouble ahead', 'nearly full');
+  await shows('Epoch 0', 'Signed by ann (1 of 2 needed). Not signed by bo.');
+  await page.getByText('two hashes for block 7').waitFor();
+  t.same(faults, [], 'no error, and no violation of the content security policy');
+});

@@ -1,0 +1,70 @@
+// A rolling restart of a real network, always the leader first, as in an upgrade. On SIGTERM each leader transfers leadership before it
+// exits. No replica times out, and all submitted transactions are ordered.
+// Suite: long, 110 s.
+
+import { join } from 'node:path';
+import t from 'tap';
+import type { Protocol } from '../../protocol/base/modes.ts';
+import { ChaosStage } from '../support/chaos/stage.ts';
+import { synod } from '../support/program.ts';
+import { testdir } from '../support/testdir.ts';
+
+const LED = ['pbft', 'raft', 'multi-paxos', 'cheap-paxos', 'fast-paxos'] as const satisfies readonly Protocol[];
+
+// Real processes are slow on a busy machine.
+t.setTimeout(0);
+
+/** The reasons that a replica may give for leaving a leader during a transfer. A silent leader is not among them. */
+const HANDED_OVER: ReadonlySet<unknown> = new Set([
+  'the leader hands over',
+  'this primary hands over',
+  'the primary gave its view up',
+]);
+
+for (const protocol of LED)
+  t.test(`CFT-H-1 STALL-6: ${protocol}, a rolling restart causes no leader timeout`, async (t) => {
+    const directory = join(testdir(t), 'net');
+    // Long enough that a busy machine causes no timeout.
+    const stage = await ChaosStage.create({ directory, protocol, parameters: { viewTimeoutMs: 5_000 } });
+    try {
+      for (const name of stage.names) stage.start(name);
+      await stage.allUp();
+      // In Cheap Paxos a returning main is taken back after 2 T the first time. Until then there is no successor (CHP-5).
+      const turns = protocol === 'cheap-paxos' ? 1 : stage.names.length;
+      for (let turn = 0; turn < turns; turn++) {
+        t.equal((await synod(['submit', '--network', directory, `before ${turn}`])).code, 0);
+        const leader = (await stage.primary()) ?? '';
+        const others = stage.names.filter((name) => name !== leader);
+        const before = new Map(others.map((name) => [name, stage.said(name).length]));
+        t.equal((await stage.ended(leader, 'SIGTERM')).code, 0);
+        const to = stage.said(leader).find(({ type }) => type === 'handing-over');
+        t.ok(to, `${leader} hands over`);
+        t.equal((await synod(['submit', '--network', directory, `without ${leader}`])).code, 0);
+        t.not(await stage.primary(), leader);
+        const changes = others.flatMap((name) =>
+          stage
+            .said(name)
+            .slice(before.get(name))
+            .filter(({ type }) => type === 'view-change-started'),
+        );
+        t.ok(changes.length > 0, 'another one leads');
+        // The new leader's own ballots: in Cheap Paxos the main that is away is dropped, in Fast Paxos two are no fast quorum.
+        // A replica that joins f + 1 view-changes (PBFT-VC-3) learned of the transfer from their senders, which have given the reason.
+        const reasons = changes
+          .map(({ reason }) => reason)
+          .filter((reason) => !/a main|fast quorum|replicas asked for it/.test(String(reason)));
+        t.same(
+          reasons.filter((reason) => !HANDED_OVER.has(reason)),
+          [],
+          'and nobody has missed one',
+        );
+        stage.start(leader);
+        await stage.allUp();
+        await stage.allEqual();
+      }
+      t.ok((await stage.end()).every(({ code }) => code === 0));
+      t.same(stage.troubles, []);
+    } finally {
+      await stage.end();
+    }
+  });

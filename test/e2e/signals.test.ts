@@ -1,0 +1,260 @@
+// Tests with real processes how a replica handles signals, that no signal exposes its keys, and which keys it refuses at startup.
+// Suite: long, every Node, 30 s.
+
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { closeSync, constants as FILE, openSync, readdirSync, readFileSync, readSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import { constants } from 'node:os';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import t, { type Test } from 'tap';
+import { modulePath, projectPath } from '../../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../../daemon/signals.ts';
+import { LogOutput } from '../../daemon/telemetry/log-output.ts';
+import { freePort } from '../support/hosts/epoch-net.ts';
+import { Program, program, synod } from '../support/program.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+const dir = testdir(t);
+const config = (i: number) => join(dir, 'net', `node-${i}`, 'config.json');
+
+t.before(async () => {
+  const made = await synod(['init', 'net', '--unsealed'], { cwd: dir });
+  if (made.code !== 0) throw new Error(made.stderr);
+});
+
+const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+
+async function until(what: string, condition: () => boolean): Promise<void> {
+  for (const deadline = performance.now() + 60_000; !condition(); await pause(5))
+    if (performance.now() > deadline) throw new Error(`never: ${what}`);
+}
+
+/** Starts one replica, which runs but cannot decide alone. The process ends with the test. */
+function start(t: Test, i: number, { env = {}, args = [] }: { env?: Record<string, string>; args?: string[] } = {}) {
+  const replica = new Program(['start', config(i), ...args], { env });
+  t.teardown(async () => {
+    replica.child.kill('SIGKILL');
+    await replica.ended;
+  });
+  return replica;
+}
+
+const hasStarted = ({ stdout }: Program) => /"msg":"(started|observing)"/.test(stdout);
+
+/** True if the process has a handler for this signal. Until then, the signal ends the process. */
+function catches({ child }: Program, signal: NodeJS.Signals): boolean {
+  const mask = /^SigCgt:\s*([0-9a-f]+)$/m.exec(readFileSync(`/proc/${child.pid}/status`, 'utf8'))?.[1] ?? '0';
+  return ((BigInt(`0x${mask}`) >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
+}
+
+const isOpen = (port: number) =>
+  new Promise<boolean>((resolve) => {
+    const socket = connect(port, '127.0.0.1');
+    socket.on('connect', () => {
+      socket.destroy();
+      resolve(true);
+    });
+    socket.on('error', () => resolve(false));
+  });
+
+t.test('[KEY-6] SIGUSR1 opens no debugger, from the first moment on', async (t) => {
+  const port = await freePort();
+  const replica = start(t, 0, { env: { NODE_OPTIONS: `--inspect-port=${port} --heapsnapshot-signal=SIGUSR2` } });
+  await until('Node listens to SIGUSR1', () => catches(replica, 'SIGUSR1'));
+  await until('started', () => {
+    if (!replica.child.kill('SIGUSR1')) throw new Error(`the replica has ended: ${replica.stderr}`);
+    return hasStarted(replica);
+  });
+  t.notOk(await isOpen(port), 'no debugger after a whole start full of signals');
+  replica.child.kill('SIGUSR1');
+  replica.child.kill('SIGUSR2');
+  await until('SIGUSR2 is in the log', () => replica.stdout.includes('SIGUSR2 is ignored'));
+  t.match(replica.stdout, /SIGUSR1 is ignored/);
+  t.notOk(await isOpen(port));
+  replica.child.kill('SIGTERM');
+  const { code, stderr } = await replica.ended;
+  t.equal(code, 0);
+  t.notMatch(stderr, /heapsnapshot/i, 'no heap is written either');
+});
+
+/** Runs `code` in a new process that has a debugger, and returns its output. Throws unless the process exits with 0. */
+function withDebugger(code: string): string {
+  const script = `import inspector from 'node:inspector';
+    import { takeSignals } from ${JSON.stringify(pathToFileURL(modulePath('daemon/signals.ts')))};
+    ${code}`;
+  const options = ['--inspect=0', '--heapsnapshot-signal=SIGUSR2', '--input-type=module'];
+  return execFileSync(process.execPath, [...options, '-e', script], { cwd: dir, encoding: 'utf8', stdio: 'pipe' });
+}
+
+t.test('[KEY-6] a debugger is closed even if pending signals reopen it at once', async (t) => {
+  const output = withDebugger(`
+    const { close } = inspector;
+    let pending = 3;
+    inspector.close = () => {
+      close();
+      if (pending-- > 0) inspector.open();
+    };
+    takeSignals({ hold: true });
+    console.log(inspector.url() ?? 'closed');`);
+  t.equal(output, 'closed\n');
+});
+
+t.test('[KEY-7] a signal does not end the process while its listener is replaced', async (t) => {
+  const output = withDebugger(`
+    process.on('removeListener', (name) => String(name).startsWith('SIG') && process.kill(process.pid, name));
+    takeSignals({ hold: true });
+    console.log('alive');`);
+  t.equal(output, 'alive\n');
+});
+
+t.test('[KEY-6] a debugger that an option opens is closed, and the log says so', async (t) => {
+  const port = await freePort();
+  const replica = start(t, 0, { env: { NODE_OPTIONS: `--inspect=${port}` } });
+  await until('started', () => hasStarted(replica));
+  t.match(replica.stdout, /"level":"warn".*a debugger was open/);
+  t.notOk(await isOpen(port));
+  const shown = await synod(['keys', 'show', join(dir, 'net', 'client.key')], {
+    env: { NODE_OPTIONS: `--inspect=${port}` },
+  });
+  t.match(shown, { code: 0, stderr: /synod: a debugger was open/ }, 'other commands say so on standard error');
+});
+
+t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) => {
+  const textOf = (path: string) => readFileSync(projectPath(path), 'utf8');
+  const sources = ['bench', 'cli', 'client', 'crypto', 'daemon', 'examples', 'keys', 'loop', 'sim', 'storage']
+    .flatMap((folder) =>
+      readdirSync(projectPath(folder), { recursive: true, encoding: 'utf8' }).map((path) => join(folder, path)),
+    )
+    .filter((path) => path.endsWith('.ts') && /node:(child_process|cluster)/.test(textOf(path)));
+  const calls = sources.flatMap((path) =>
+    [...textOf(path).matchAll(/(?<![.\w])(?:fork|spawn|exec|execFile)(?:Sync)?\(\s*([^,]+),[^;]*/g)].map(
+      ([call, command]) => ({ path, call, command }),
+    ),
+  );
+  t.strictSame([...new Set(calls.map(({ path }) => path))], sources, 'each import has a call that this test finds');
+  t.strictSame(
+    calls.filter(({ call }) => !call.includes('NO_DEBUGGER')).map(({ command }) => command),
+    ["'getconf'", 'lockCommand', "'/bin/sh'"],
+    'the other programs are not Node',
+  );
+  const { scripts } = JSON.parse(textOf('package.json'));
+  for (const launcher of [textOf('deploy/synod.sh'), textOf('cli/main.ts'), scripts.start, scripts.accounts])
+    t.match(launcher, new RegExp(`node"? ${NO_DEBUGGER}`));
+});
+
+t.test('[KEY-6] no child can open a debugger, even before its first line', async (t) => {
+  const [probe, report, app] = [join(dir, 'probe.cjs'), join(dir, 'report'), modulePath('test/support/counter-app.ts')];
+  // Without arguments, `open` does what SIGUSR1 does.
+  writeFileSync(
+    probe,
+    `const inspector = require('node:inspector');
+    if (process.ppid !== ${process.pid} && require('node:worker_threads').isMainThread) {
+      inspector.open();
+      require('node:fs').appendFileSync(${JSON.stringify(report)}, process.argv[1] + ' ' + inspector.url() + '\\n');
+    }`,
+  );
+  writeFileSync(report, '');
+  const env = { NODE_OPTIONS: `--inspect-port=0 --require ${JSON.stringify(probe)}` };
+  const lines = () => readFileSync(report, 'utf8').split('\n').slice(0, -1);
+  const network = new Program(['dev', '--app', app], { env });
+  t.teardown(() => network.child.kill('SIGKILL'));
+  await until('four replicas and their applications', () => lines().length >= 8);
+  network.child.kill('SIGTERM');
+  await network.ended;
+  await synod(['sim', '--seeds', '1..2', '--ms', '1000', '--jobs', '2'], { env, cwd: dir });
+  const found = new Set(lines().map((line) => line.replace(/.*\/daemon\/(.*)\.[jt]s /, '$1 ')));
+  t.strictSame([...found].sort(), ['app/child undefined', 'main undefined', 'sim/worker undefined']);
+});
+
+t.test('[KEY-7] no signal ends a replica without a line in its log', async (t) => {
+  const replica = start(t, 0);
+  // A supervisor that reloads too early.
+  await until('it listens to SIGHUP', () => catches(replica, 'SIGHUP'));
+  replica.child.kill('SIGHUP');
+  await until('started', () => hasStarted(replica));
+  t.match(replica.stdout, /SIGHUP: the log level is set/);
+  const harmless: NodeJS.Signals[] = ['SIGALRM', 'SIGVTALRM', 'SIGXFSZ', 'SIGIO', 'SIGPROF', 'SIGTTOU', 'SIGTSTP'];
+  for (const signal of harmless) replica.child.kill(signal);
+  for (const signal of harmless)
+    await until(`${signal} is in the log`, () => replica.stdout.includes(`${signal} is ignored`));
+  replica.child.kill('SIGQUIT');
+  t.match(await replica.ended, { code: 0, stdout: /"reason":"SIGQUIT"/ });
+
+  const observer = start(t, 1, { args: ['--observe'] });
+  await until('Node listens to SIGABRT', () => catches(observer, 'SIGABRT'));
+  observer.child.kill('SIGABRT');
+  t.match(await observer.ended, { code: 0, stdout: /"reason":"SIGABRT"/ });
+});
+
+t.test('[KEY-7] a network of `synod dev` shuts down cleanly when its terminal closes', async (t) => {
+  const network = new Program(['dev']);
+  t.teardown(() => network.child.kill('SIGKILL'));
+  await until('all have started', () => network.stdout.match(/ info {2}started /g)?.length === 4);
+  network.child.kill('SIGHUP');
+  const { code, stdout, stderr } = await network.ended;
+  t.equal(code, 0);
+  t.match(stderr, /stopping all replicas/);
+  t.equal(stdout.match(/ info {2}stopped /g)?.length, 4);
+});
+
+t.test('[KEY-7] a replica outlives those who read its log, and its terminal', async (t) => {
+  const replica = start(t, 0);
+  await until('started', () => hasStarted(replica));
+  replica.child.stdout?.destroy();
+  replica.child.stderr?.destroy();
+  replica.child.kill('SIGHUP');
+  const { http } = JSON.parse(readFileSync(config(0), 'utf8'));
+  for (let i = 0; i < 3; i++) {
+    replica.child.kill('SIGHUP');
+    const response = await fetch(`http://${http.host}:${http.port}/v1/status`);
+    t.equal(response.status, 200);
+  }
+  replica.child.kill('SIGTERM');
+  t.equal((await replica.ended).code, 0);
+});
+
+t.test('A40 a replica whose log lies on a full disk works, and ends when it is asked', async (t) => {
+  const { http } = JSON.parse(readFileSync(config(0), 'utf8'));
+  const full = openSync('/dev/full', 'w');
+  t.teardown(() => closeSync(full));
+  const child = spawn(process.execPath, [program, 'start', config(0)], { stdio: ['ignore', full, full] });
+  t.teardown(() => child.kill('SIGKILL'));
+  const ended = once(child, 'exit');
+  const answers = () =>
+    fetch(`http://${http.host}:${http.port}/v1/status`).then(
+      ({ status }) => status === 200,
+      () => false,
+    );
+  while (!(await answers())) await pause(20);
+  child.kill('SIGTERM');
+  t.strictSame(await ended, [0, null]);
+});
+
+t.test('A40 nobody reads the log: the buffer is bounded, and the last lines do not delay shutdown', async (t) => {
+  const pipe = join(dir, 'pipe');
+  execFileSync('mkfifo', [pipe]);
+  const file = openSync(pipe, FILE.O_RDWR | FILE.O_NONBLOCK);
+  t.teardown(() => closeSync(file));
+  const output = new LogOutput(file);
+  const line = `${'x'.repeat(1023)}\n`;
+  for (let i = 0; i < 8192; i++) output.write(line);
+  output.flush();
+  output.flush();
+  const read = Buffer.alloc(1 << 20);
+  t.equal(readSync(file, read) % 4096, 0, 'the pipe is full, and the process goes on');
+});
+
+t.test('[KEY-8] an unusable next key fails at startup, not at the epoch change', async (t) => {
+  const run = async (...args: string[]) => t.equal((await synod(args, { cwd: dir })).code, 0, args.join(' '));
+  await run('keys', 'generate', 'net/node-3/bare.key', '--unsealed');
+  writeFileSync(config(3), JSON.stringify({ ...JSON.parse(readFileSync(config(3), 'utf8')), nextKey: 'bare.key' }));
+  const bare = await start(t, 3).ended;
+  t.match(bare, { code: 2, stderr: /\[key-without-sign-state\]\n.*keys generate FILE --sign-state/ });
+  writeFileSync(join(dir, 'other'), 'battery staple\n');
+  await run('keys', 'seal', 'net/node-3/bare.key', '--passphrase-file', 'other');
+  const wrong = await start(t, 3, { env: { SYNOD_PASSPHRASE: 'correct horse' } }).ended;
+  t.match(wrong, { code: 2, stderr: /bare\.key.*\[key-passphrase\]\n.*One passphrase opens both/ });
+});

@@ -1,0 +1,293 @@
+// No kind of message lets a member take more than its share of the loop, and needed work never waits. The core, the inbox and the
+// signatures are real. The clock moves only when the test says so, and by a fixed time for each signature check.
+
+import { EventEmitter } from 'node:events';
+import { Socket } from 'node:net';
+import t from 'tap';
+import type { WebSocket } from 'ws';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { frameInbox } from '../../daemon/replica/frames.ts';
+import { closeCode } from '../../daemon/transport/connection.ts';
+import { Context } from '../../daemon/transport/context.ts';
+import { defaultOptions } from '../../daemon/transport/options.ts';
+import { LOOP_LIMITS } from '../../loop/limits.ts';
+import { PeerShares, SHARE_LIMITS } from '../../loop/shares.ts';
+import { asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import type { Input } from '../../protocol/core.ts';
+import { firstSpan, genesisEpoch, openFrame, signingBytes } from '../../protocol/verify/verify.ts';
+import { encodeFrame, encodePayload } from '../../protocol/wire/codec.ts';
+import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import { settingOf } from '../../sim/world/setting.ts';
+import { altered, epoch, other, proposal, Solo, said, text, viewChange, vote } from '../support/core/solo.ts';
+
+t.setTimeout(0);
+
+/** A slow machine, so that few signatures fill much time. */
+const CHECK_MS = 1;
+const meter = { count() {}, gauge() {}, observe() {} };
+const log = { debug() {}, info() {}, warn() {}, error() {} };
+const [one, two] = [asReplicaId(1), asReplicaId(2)];
+
+class World {
+  readonly solo: Solo;
+  readonly shares: PeerShares;
+  readonly inbox;
+  readonly verify;
+  readonly refusals: string[] = [];
+  now = 0;
+  checks = 0;
+
+  constructor(self: number) {
+    this.solo = new Solo({ self }).connect();
+    const { core, genesis, quorum } = this.solo;
+    const now = () => this.now;
+    const verify: typeof native.verify = (...of) => {
+      this.now += CHECK_MS;
+      this.checks += 1;
+      return native.verify(...of);
+    };
+    const stopwatch = () => {
+      const began = this.now;
+      return () => this.now - began;
+    };
+    const document = genesisEpoch(native.sha256, genesis);
+    this.verify = { ...genesis, crypto: { ...native, verify }, epoch, span: firstSpan, quorum, document };
+    this.shares = new PeerShares({ core, self: asReplicaId(self), faultyMax: 1, now, stopwatch });
+    const refused = (_: number, code: string) => this.refusals.push(code);
+    this.inbox = frameInbox({ core, shares: this.shares, verify: this.verify, meter, now, refused, requested() {} });
+  }
+
+  frame(sender: number, message: ReplicaMessage): Bytes {
+    const [key, payload] = [settingOf(4).keys[sender]!, encodePayload(message)];
+    const signature = key.sign(signingBytes(this.solo.genesis.chainId, message, payload));
+    return encodeFrame({ kind: message.kind, payload, sender: key.publicKey, signature });
+  }
+
+  push(sender: number, message: ReplicaMessage): void {
+    this.inbox.push({ from: asReplicaId(sender), frame: this.frame(sender, message) });
+  }
+
+  /** Returns the messages of one turn. If `votes` is set, this replica has just voted. */
+  turn({ votes = true } = {}) {
+    const own = said(this.solo.self, {
+      kind: 'commit',
+      epoch,
+      view: asView(0),
+      height: asHeight(1e6),
+      hash: other(1),
+    } as const);
+    const inputs: Input[] = votes ? [{ type: 'own', signed: own }] : [];
+    this.inbox.take(inputs);
+    const messages = inputs.filter((input) => input.type === 'message');
+    this.solo.all(...messages);
+    return messages.map(({ signed }) => signed);
+  }
+
+  /** A peer sends whenever its connection is read. Returns the part of the time that its frames took, after its credit was spent. */
+  flood(sender: number, next: () => Bytes, { votes = true, beforeTurn = () => {} } = {}): number {
+    const from = asReplicaId(sender);
+    const run = (ms: number) => {
+      const [began, checks] = [this.now, this.checks];
+      while (this.now < began + ms) {
+        beforeTurn();
+        while (this.inbox.size < 30 && !this.inbox.isBlocked(from, 'bulk')) this.inbox.push({ from, frame: next() });
+        this.turn({ votes });
+        if (!this.inbox.isBehind) this.now += 50;
+      }
+      return (CHECK_MS * (this.checks - checks)) / (this.now - began);
+    };
+    run(500);
+    return run(1_500);
+  }
+
+  bundles(name: string, count: number): SignedBundle[] {
+    const client = new SimClient(this.solo.genesis, name);
+    return Array.from({ length: count }, () => client.bundle([text('x')]));
+  }
+}
+
+const forward = (bundles: readonly SignedBundle[]): ReplicaMessage => ({ kind: 'forward', bundles });
+const nonce = new Uint8Array(32);
+
+t.test('[SHARE-1] [SHARE-2] [SHARE-6] a member that floods gets its share, whatever it sends', async (t) => {
+  const floods: Record<string, (world: World) => ReplicaMessage> = {
+    'proposals for a later view': ({ solo }) => proposal(solo.block(), 5),
+    'votes for a later view': ({ solo }) => vote('prepare', solo.block(), 5),
+    'votes beyond the horizon': ({ solo }) => vote('commit', altered(solo.block(), { height: asHeight(1e7) })),
+    statuses: ({ solo }) => solo.status(),
+    requests: () => ({ kind: 'fetch-checkpoint' }),
+    'questions of a quarantine': () => ({ kind: 'fetch-standing', epoch, nonce }),
+  };
+  for (const [name, make] of Object.entries(floods)) {
+    const [busy, quiet] = [new World(3), new World(3)];
+    const frame = busy.frame(1, make(busy));
+    const part = busy.flood(1, () => frame);
+    t.ok(part > 0 && part <= SHARE_LIMITS.share.bulk, `${name}: ${part}`);
+    t.strictSame([busy.shares.heldBack(), busy.refusals], [[one], []]);
+    t.equal(busy.inbox.oldestAt, null, 'its backlog is no stall of this replica');
+    t.notOk(busy.inbox.isBlocked(two, 'bulk'));
+    t.ok(quiet.flood(1, () => frame, { votes: false }) > 0.9, 'no share binds without contention');
+    t.strictSame(quiet.shares.heldBack(), []);
+  }
+});
+
+t.test('[SHARE-1] the primary has the larger share, and a new primary owes nothing', async (t) => {
+  const [ofPrimary, ofBackup] = [0, 1].map((sender) => {
+    const world = new World(3);
+    const frame = world.frame(sender, { kind: 'fetch-checkpoint' });
+    return world.flood(sender, () => frame);
+  });
+  t.equal(Math.round(ofPrimary! / ofBackup!), SHARE_LIMITS.primaryFactor);
+  const { shares, solo } = new World(3);
+  shares.voted();
+  shares.charge(one, 'bulk', 2 * SHARE_LIMITS.creditMs);
+  t.ok(shares.holds(one, 'bulk'));
+  solo.hear(1, solo.newView(1));
+  t.notOk(shares.holds(one, 'bulk'));
+});
+
+t.test(
+  '[SHARE-1] proposals and votes that fill the whole loop are never held back, but their copies are',
+  async (t) => {
+    const world = new World(3);
+    const { solo, inbox } = world;
+    const drain = () => {
+      do world.turn();
+      while (inbox.isBehind);
+    };
+    for (let i = 0; i < 200; i++) {
+      const block = solo.block({ bundles: world.bundles(`client ${i}`, 3) });
+      world.push(0, proposal(block));
+      world.push(1, vote('prepare', block));
+      for (const id of [0, 1]) world.push(id, vote('commit', block));
+      drain();
+    }
+    t.strictSame([solo.core.explain().height, inbox.size], [200, 0]);
+    const frame = world.frame(0, proposal(solo.block({ bundles: world.bundles('last', 3) })));
+    world.shares.charge(asReplicaId(0), 'bulk', SHARE_LIMITS.creditMs);
+    for (let i = 0; i < 4; i++) inbox.push({ from: asReplicaId(0), frame });
+    t.equal(world.turn().length, 2, 'the second copy in one turn is charged');
+  },
+);
+
+t.test(
+  '[SHARE-3] votes pass the frames that their sender must wait for, and a backlog delays nobody else',
+  async (t) => {
+    const world = new World(3);
+    const block = world.solo.block();
+    world.turn();
+    world.shares.charge(one, 'bulk', 2 * SHARE_LIMITS.creditMs);
+    world.push(1, forward(world.bundles('waits', 1)));
+    world.push(1, vote('prepare', block));
+    t.strictSame(
+      world.turn().map(({ kind }) => kind),
+      ['prepare'],
+    );
+    t.strictSame([world.inbox.isBlocked(one, 'vote'), world.inbox.isBlocked(one, 'bulk')], [false, true]);
+
+    const slow = proposal(world.solo.block({ bundles: world.bundles('slow', LOOP_LIMITS.turnMsMax) }), 2);
+    for (let i = 0; i < 4; i++) world.push(2, slow);
+    world.push(0, proposal(block));
+    world.push(2, vote('prepare', block));
+    const order = [world.turn(), world.turn()].flat().map(({ kind, sender }) => `${kind} ${sender}`);
+    t.strictSame(order, ['pre-prepare 2', 'prepare 2', 'pre-prepare 0', 'pre-prepare 2']);
+  },
+);
+
+t.test('[SHARE-4] valid bundles of a backup take all the time that no other source wants', async (t) => {
+  const partOf = (othersPerTurn: number, votes = true) => {
+    const world = new World(0);
+    const client = new SimClient(world.solo.genesis, 'many');
+    const next = () => world.frame(1, forward(Array.from({ length: 8 }, () => client.bundle([text('x')]))));
+    const others = new Array<SignedBundle>(othersPerTurn).fill(world.bundles('other', 1)[0]!);
+    return world.flood(1, next, { votes, beforeTurn: () => world.shares.offered(asReplicaId(0), others) });
+  };
+  t.ok(partOf(0) > 0.9, 'alone');
+  t.ok(partOf(1) <= SHARE_LIMITS.share.bulk, 'beside a client of the primary');
+  t.ok(partOf(1, false) <= SHARE_LIMITS.share.bulk, 'also while blocks are slow');
+  t.ok(partOf(200) > 0.9, 'beside others that ask for as much');
+});
+
+t.test('[SHARE-4] a backup pools a sample of what a peer forwards, and the peer never waits', async (t) => {
+  for (const votes of [true, false]) {
+    const world = new World(3);
+    for (let i = 0; i < 8; i++) {
+      world.push(1, forward(world.bundles(`client ${i}`, 100)));
+      world.turn({ votes });
+      t.notOk(world.inbox.isBlocked(one, 'bulk'));
+    }
+    t.strictSame([world.checks, world.inbox.size], [97, 0]);
+  }
+  // Each new session is dear, so a large forward must not be cheaper for each bundle than a small one.
+  const world = new World(3);
+  world.push(1, forward(Array.from({ length: 100 }, (_, i) => world.bundles(`client ${i}`, 1)[0]!)));
+  world.turn();
+  t.equal(world.solo.core.explain().pool.bundles, 28);
+});
+
+t.test('[SHARE-5] a forwarded bundle that the ledger rules out costs no signature check', async (t) => {
+  const world = new World(3);
+  const { solo } = world;
+  const decided = solo.block();
+  solo.decide(decided);
+  const client = new SimClient(solo.genesis, 'late');
+  const dead = [
+    ...decided.bundles,
+    ...[1, 2 ** 40].map((until) => client.bundle([text('x')], { validUntil: asHeight(until) })),
+  ];
+  world.push(1, forward(dead));
+  world.push(0, forward(world.bundles('left over', 1)));
+  t.strictSame([world.turn(), world.checks], [[], 0]);
+
+  const [good] = world.bundles('good', 1);
+  world.push(1, forward([...dead, good!]));
+  const [{ payload, signature }] = world.turn() as [ReturnType<World['turn']>[number]]; // checked below
+  t.equal(world.checks, 2, 'the frame and one bundle');
+  t.ok(solo.core.pooled(good!.digest));
+  const sender = solo.genesis.members[1]!.publicKey;
+  t.match(
+    openFrame({ kind: 'forward', payload, sender, signature }, world.verify),
+    { message: { bundles: { length: 1 } } },
+    'a replay sees the same',
+  );
+
+  world.push(1, forward([...dead, { ...world.bundles('forged', 1)[0]!, signature: good!.signature }]));
+  t.strictSame([world.turn(), world.refusals], [[], ['bundle-signature']]);
+});
+
+t.test('[SHARE-1] only the view-change for the next view is free', async (t) => {
+  const { core } = new World(3).solo;
+  t.strictSame(
+    [0, 1, 2].map((view) => core.needs(viewChange(view), one)),
+    [false, true, false],
+  );
+});
+
+t.test('[SHARE-2] bytes that make no frame are bounded too', async (t) => {
+  const calls: string[] = [];
+  const noted = (name: string) => () => void (calls.includes(name) || calls.push(name));
+  const ws = Object.assign(new EventEmitter(), {
+    pause: noted('pause'),
+    resume() {},
+    close() {},
+    terminate: noted('terminate'),
+  });
+  const socket = new Socket();
+  const context = new Context({ options: defaultOptions, meter, log, now: () => 0, random: () => 0 });
+  const connection = context.connection({ ws: ws as unknown as WebSocket, socket, channel: 'bulk' }); // all that is used
+  connection.authenticated();
+  const frame = Buffer.from([0x82, 100, ...new Uint8Array(100)]);
+  for (let i = 0; i < 10_000; i++) {
+    ws.emit('message', frame, true);
+    socket.emit('data', frame);
+  }
+  t.strictSame(calls, [], 'small frames that come whole');
+  for (let i = 0; i < 100; i++) for (const byte of frame) socket.emit('data', Buffer.of(byte));
+  t.strictSame(calls, ['pause'], 'the same frames, byte by byte');
+  connection.close(closeCode.policy, 'enough');
+  for (let i = 0; i < 10_000; i++) ws.emit('message', frame, true);
+  t.strictSame(calls, ['pause', 'terminate'], 'frames after the close');
+});

@@ -1,0 +1,46 @@
+// A quarantine on a chain that nobody uses (docs/adr/0006-amnesia.md): the replica makes the blocks that it waits for.
+
+import t from 'tap';
+import { isFiller } from '../../../protocol/engine/filler.ts';
+import { fillWhileQuiet } from '../../../sim/users/fillers.ts';
+import { Cluster } from '../../../sim/world/cluster.ts';
+import { keyPair } from '../../../sim/world/signatures.ts';
+import { load } from '../../support/core/torment.ts';
+import { wipe, witness } from '../../support/readmission.ts';
+
+const parameters = { window: 2, checkpointInterval: 8 };
+
+t.test('REC-13: on a quiet chain a quarantine ends by fillers, and only while nobody else submits', async (t) => {
+  const cluster = new Cluster({ parameters, seed: 11 });
+  const watching = witness(cluster);
+  const fillers = () =>
+    cluster.delivered[0]!.filter(({ block }) => block.bundles.some(({ transactions }) => transactions.some(isFiller)));
+  load(cluster, { clients: 3, everyMs: 120, untilMs: 5_000 });
+  cluster.run(8_000);
+  const guard = wipe(cluster, 3);
+  cluster.run(60_000);
+  t.ok(guard.quarantined, 'without traffic it waits for ever');
+
+  fillWhileQuiet(cluster, keyPair);
+  load(cluster, { clients: 3, everyMs: 120, untilMs: cluster.now - cluster.start + 4_000 });
+  t.ok(
+    cluster.until(() => !guard.quarantined, 60_000),
+    'readmitted by traffic',
+  );
+  t.strictSame(fillers(), [], 'while others submit there are none');
+
+  cluster.run(10_000);
+  const height = cluster.height(0);
+  wipe(cluster, 3);
+  t.ok(guard.quarantined);
+  t.ok(
+    cluster.until(() => !guard.quarantined, 60_000),
+    'readmitted on a quiet chain',
+  );
+  const [needed, made] = [guard.abstained.height + 2 - height, fillers().length];
+  t.ok(made > 0 && made <= needed, `${made} fillers, and the bound is ${needed} blocks away`);
+  const after = cluster.height(0);
+  cluster.run(20_000);
+  t.equal(cluster.height(0), after, 'none after it');
+  t.strictSame(watching.doubles, []);
+});

@@ -1,0 +1,96 @@
+// Sessions expire by height, so a full table must not keep a chain from making blocks (docs/adr/0026-rules-2.md).
+// Suite: long, 10 s.
+
+import t from 'tap';
+import { toHex } from '../../../crypto/bytes.ts';
+import { protocols } from '../../../protocol/base/modes.ts';
+import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
+import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
+import { BUCKET_SESSIONS_MAX, SessionTable } from '../../../protocol/engine/client-sessions.ts';
+import { fillerAt, isMemberFiller } from '../../../protocol/engine/filler.ts';
+import { SimClient } from '../../../sim/users/clients.ts';
+import { fillWhileQuiet } from '../../../sim/users/fillers.ts';
+import type { Cluster } from '../../../sim/world/cluster.ts';
+import { standInKey } from '../../../sim/world/signatures.ts';
+import { begin, type Options, text } from '../../support/core/cluster-world.ts';
+import { EpochWorld, start } from '../../support/core/epoch-world.ts';
+
+const PLACES = 6;
+const VALID_BLOCKS = 60;
+const parameters = { window: 2, checkpointInterval: 8 };
+
+// Only the first bucket has places, and only a few.
+const { sizeOf } = SessionTable.prototype;
+SessionTable.prototype.sizeOf = function (bucket) {
+  return BUCKET_SESSIONS_MAX + (bucket === 0 ? sizeOf.call(this, bucket) - PLACES : 0);
+};
+
+const firstOf = (
+  { genesis }: Pick<Cluster, 'genesis'>,
+  session: number,
+  validUntil: number,
+  transaction: Uint8Array = text('x'),
+) => new SimClient(genesis, 'alice', session, standInKey('alice')).bundle([transaction], { validUntil });
+
+/** Returns a quiet cluster whose table is full, and a function that tries a new session. */
+function filled(options: Options) {
+  const { cluster } = begin({ parameters, ...options });
+  let session = 0;
+  const isServed = (transaction?: Uint8Array) => {
+    const bundle = firstOf(cluster, ++session, cluster.chain.size + VALID_BLOCKS, transaction);
+    cluster.submit(1, bundle);
+    return cluster.until(() => cluster.has(1, bundle), 3_000);
+  };
+  const { publicKey, sign } = standInKey('issuer');
+  const change = {
+    issuer: publicKey,
+    client: standInKey('alice').publicKey,
+    epoch: 0,
+    serial: 1,
+    share: 1,
+    end: NO_END,
+  };
+  if (options?.issuers !== undefined) isServed(encodeGrant(cluster.genesis.chainId, change, sign));
+  while (isServed());
+  return { cluster, isServed };
+}
+
+t.test('SES-11: a full table empties by itself, and then the fillers stop', async (t) => {
+  const closed = { issuers: [toHex(standInKey('issuer').publicKey)] };
+  for (const options of [...protocols.map((protocol) => ({ protocol })), closed]) {
+    const { cluster, isServed } = filled(options);
+    t.equal(cluster.checks.executed.size, PLACES);
+    fillWhileQuiet(cluster, standInKey);
+    cluster.run(10_000);
+    const height = cluster.chain.size;
+    cluster.run(2_000);
+    t.equal(cluster.chain.size, height);
+    t.ok(isServed(), JSON.stringify(options));
+  }
+});
+
+t.test('SES-11: a primary that omits the fillers is replaced', async (t) => {
+  const { cluster, isServed } = filled({});
+  cluster.byzantine.add(0);
+  cluster.tamper = (from, _to, message) => (from === 0 && message.kind !== 'status' ? null : message);
+  fillWhileQuiet(cluster, standInKey);
+  cluster.run(10_000);
+  t.ok(isServed());
+});
+
+t.test('SES-10: only in its last block does a bundle need no place, once, and only from rules 2 on', async (t) => {
+  for (const rules of [undefined, 2]) {
+    const w = new EpochWorld(undefined, { rules }).idle(PLACES);
+    const next = w.height + 1;
+    const [last, twin, later] = [firstOf(w, 1, next), firstOf(w, 1, next, text('y')), firstOf(w, 2, next + 1)];
+    const built = w.ledger.build([], {
+      bundles: [later, last, last, twin],
+      time: asWallTime(start),
+      proposer: asReplicaId(0),
+    });
+    t.same(built?.block.bundles, rules && [last]);
+    t.equal(w.ledger.needsFillers, rules === 2);
+    const filler = fillerAt(asHeight(3), w.epoch.members[0]!.publicKey, 'full-table');
+    t.equal(isMemberFiller(filler, w.epoch, w.height), rules === 2);
+  }
+});

@@ -1,0 +1,347 @@
+// Closed chains (docs/access.md): the ledger, one core, simulated clusters and both APIs.
+// Suite: long, 8 s.
+
+import t from 'tap';
+import { type Bytes, concat, toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import { Budget } from '../../../daemon/access/budget.ts';
+import { isForApp } from '../../../daemon/app/executor.ts';
+import { ClientPlaces } from '../../../daemon/transport/client-places.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import { protocols } from '../../../protocol/base/modes.ts';
+import { asHeight, asMillis, asReplicaId, asWallTime, type Hash } from '../../../protocol/base/types.ts';
+import type { Bundle, SignedBundle } from '../../../protocol/chain/bundle.ts';
+import { encodeGrant, type GrantChange, NO_END } from '../../../protocol/chain/grant.ts';
+import { BLOCK_OPENINGS_MAX } from '../../../protocol/engine/client-sessions.ts';
+import { fillerAt } from '../../../protocol/engine/filler.ts';
+import { grantAt, grantsAtStart, ISSUER_GRANTS_MAX, withChange } from '../../../protocol/engine/grants.ts';
+import { Ledger } from '../../../protocol/engine/ledger.ts';
+import { Observer } from '../../../protocol/engine/observer.ts';
+import { Pool } from '../../../protocol/engine/pool.ts';
+import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
+import { verifyBundle } from '../../../protocol/verify/verify.ts';
+import { SimClient } from '../../../sim/users/clients.ts';
+import { fillWhileQuiet } from '../../../sim/users/fillers.ts';
+import { Cluster } from '../../../sim/world/cluster.ts';
+import { keyPair } from '../../../sim/world/signatures.ts';
+import { controlFor, EpochWorld, replicaKey, sha256, start } from '../../support/core/epoch-world.ts';
+import { codes, other, proposal, Solo, small, T, text } from '../../support/core/solo.ts';
+import { wipe } from '../../support/readmission.ts';
+import { bundleOf, doorKey, world } from '../../support/sockets/gateway-world.ts';
+
+t.setTimeout(300_000);
+
+const [north, south, alice] = [keyPair('north'), keyPair('south'), keyPair('alice')];
+const issuers = [toHex(north.publicKey), toHex(south.publicKey)];
+const usual = { issuer: north.publicKey, client: alice.publicKey, epoch: 0, serial: 1, share: 10, end: NO_END };
+const grant = ({ chainId }: { chainId: Hash }, more: Partial<GrantChange> = {}, by = north) =>
+  encodeGrant(chainId, { ...usual, issuer: by.publicKey, ...more }, by.sign);
+const byPrimary = { time: asWallTime(start), proposer: asReplicaId(0) };
+
+function closed() {
+  const w = new EpochWorld(undefined, { issuers });
+  const { client } = w.bundle('x');
+  return {
+    w,
+    change: (more: Partial<GrantChange> = {}, by = north) => w.bundle(grant(w.genesis, { client, ...more }, by)),
+    problem: (bundle = w.bundle('x')) => w.ledger.accessProblem([], bundle),
+    setIssuers(...keys: Bytes[]) {
+      w.decide(
+        w.bundle(controlFor(w.epoch, { changes: [{ change: 'set-issuers', issuers: keys }], by: ['a', 'b', 'c'] })),
+      );
+    },
+  };
+}
+
+t.test('GRANT-2: a grant is signed for this chain, and carries nothing else', async (t) => {
+  const { w } = closed();
+  const holds = (...all: (Bytes | string)[]) =>
+    verifyBundle(w.bundle(...all), { crypto: native, chainId: w.epoch.chainId, document: w.epoch });
+  const good = grant(w.genesis);
+  t.ok(holds(good));
+  t.notOk(holds(good, 'smuggled'));
+  t.notOk(holds(concat(good, text('smuggled'))));
+  t.notOk(holds(grant({ chainId: other(1) })));
+  t.notOk(holds(grant(w.genesis, { issuer: north.publicKey }, alice)));
+  t.notOk(holds(grant(w.genesis, { share: 101 })));
+  t.notOk(isForApp(good));
+});
+
+t.test('GRANT-3 GRANT-4 GRANT-5: each change runs once, in the list of its issuer', async (t) => {
+  const { w, change, problem } = closed();
+  t.equal(problem(), 'not-granted');
+  t.equal(problem(change({}, alice)), 'grant-refused');
+  t.equal(w.decide(change(), change(), w.bundle('too early')).bundles.length, 1);
+  w.decide(change({ share: 0 }, south));
+  t.equal(problem(), null, 'another issuer revokes nothing');
+  w.decide(change({ serial: 2, share: 0 }));
+  t.same([problem(), problem(change())], ['not-granted', 'grant-refused']);
+  w.decide(change({ serial: 9, end: start + 5 }));
+  t.same([problem(), problem(change({ serial: 2, share: 0 }))], [null, 'grant-refused']);
+  w.decide(w.bundle('last'));
+  t.equal(problem(), 'not-granted', 'the grant has ended');
+});
+
+t.test('GRANT-4: a full list takes no new client until a grant ends', async (t) => {
+  const { w, change, problem } = closed();
+  const nth = (serial: number) => ({ ...usual, serial, client: sha256(text(`${serial}`)) });
+  let grants = w.ledger.grants();
+  for (let i = 1; i <= ISSUER_GRANTS_MAX; i++) grants = withChange(grants, nth(i), 0);
+  w.ledger.load({ ...w.ledger.dump(), grants });
+  t.same([problem(change({ serial: 900 })), problem(change({}, south))], ['grant-refused', null]);
+  w.decide(change({ ...nth(1), serial: 800, end: start }));
+  w.decide(change({ serial: 900 }));
+  t.equal(w.ledger.grants()[0]!.grants.size, ISSUER_GRANTS_MAX);
+});
+
+t.test('GRANT-1 GRANT-8: epochs, observers and snapshots', async (t) => {
+  const { w, change, problem, setIssuers } = closed();
+  w.decide(change({ serial: 7 }));
+  setIssuers(alice.publicKey, north.publicKey);
+  t.equal(problem(), null, 'the issuer stays');
+  w.decide(change({ epoch: 1, share: 3 }));
+  const observer = new Observer({ sha256, genesis: w.genesis }, null);
+  observer.install(w.checkpoint());
+  t.same(observer.grants(), w.ledger.grants());
+  const copy = new Ledger({ sha256, genesis: w.genesis, document: w.epoch });
+  const snapshot = decodeSnapshot(encodeSnapshot(w.ledger.dump()), { sha256, parameters: w.epoch.parameters });
+  copy.load((snapshot as { value: ReturnType<Ledger['dump']> }).value);
+  t.same(copy.grants(), w.ledger.grants());
+  setIssuers(south.publicKey);
+  t.equal(problem(), 'not-granted', 'the issuer has left');
+  setIssuers();
+  t.same([problem(), problem(change({ epoch: 3 }))], [null, 'grant-refused'], 'open');
+  setIssuers(north.publicKey);
+  t.same(
+    [problem(), problem(change({ serial: 7 }))],
+    ['not-granted', 'grant-refused'],
+    'nothing returns with the issuer',
+  );
+});
+
+t.test('GRANT-6: a member may write its filler, and nothing else', async (t) => {
+  const { w, problem } = closed();
+  const filler = fillerAt(asHeight(0), replicaKey('a').publicKey);
+  const verdict = (more: Partial<Bundle>) => problem({ ...w.bundle('x'), ...filler, ...more });
+  t.equal(verdict({}), null);
+  for (const more of [
+    { client: alice.publicKey },
+    { sequence: 2 },
+    { validUntil: asHeight(99) },
+    { transactions: [text('x')] },
+    { transactions: [...filler.transactions, ...filler.transactions] },
+    fillerAt(asHeight(1), filler.client),
+  ])
+    t.equal(verdict(more), 'not-granted');
+});
+
+function backup() {
+  const solo = new Solo({ issuers }).connect();
+  const courier = new SimClient(solo.genesis, 'courier');
+  const change = (more: Partial<GrantChange> = {}) =>
+    solo.block({ bundles: [courier.bundle([grant(solo.genesis, more)])] });
+  return { solo, change };
+}
+
+t.test("GRANT-5: a backup refuses a stranger's bundle, and judges by undecided blocks", async (t) => {
+  for (const isRevoked of [false, true]) {
+    const { solo, change } = backup();
+    const blocks = isRevoked ? [change(), solo.block(), change({ serial: 2, share: 0 })] : [];
+    for (const block of blocks) solo.hear(0, proposal(block));
+    const faulty = new Ledger({ sha256, genesis: { ...solo.genesis, issuers: undefined } });
+    const chain = solo.chain.map((each) => ({ ...each, grants: null }));
+    const { block } = faulty.build(chain, { bundles: [solo.client.bundle([text('x')])], ...byPrimary })!;
+    t.same(codes(solo.hear(0, proposal(block))), ['block-not-granted']);
+    t.equal(solo.prepares().length, blocks.length);
+  }
+});
+
+t.test('GRANT-5: a grant that a view change gives up admits nobody', async (t) => {
+  const { solo, change } = backup();
+  const submit = () => solo.all({ type: 'bundle', bundle: solo.client.bundle([text('x')]) }).admissions[0]?.code;
+  solo.hear(0, proposal(change()));
+  t.equal(submit(), 'pooled');
+  solo.hear(1, solo.newView(1));
+  t.equal(submit(), 'not-granted');
+});
+
+t.test('GRANT-7: the bundle of a revoked client is dropped, and the primary keeps its view', async (t) => {
+  for (const more of [{ share: 0 }, { share: 5 }]) {
+    const { solo, change } = backup();
+    solo.decide(change());
+    solo.all({ type: 'bundle', bundle: solo.client.bundle([text('x')]) });
+    const dropped = solo.decide(change({ serial: 2, ...more })).admissions.map(({ code }) => code);
+    solo.wait(3 * T);
+    t.same([dropped, solo.view], more.share === 0 ? [['not-granted'], '0'] : [[], '1?']);
+  }
+});
+
+t.test('GRANT-7: no primary owes a forbidden bundle', async (t) => {
+  const { w, change } = closed();
+  w.decide(change());
+  const [pool, now, { ledger }, { parameters }] = [new Pool(), asMillis(1), w, w.epoch];
+  pool.admit(w.bundle('x'), { now, ledger, chain: [], parameters });
+  pool.markForwarded(pool.takeFresh(), now);
+  const revoking = ledger.build([], { bundles: [change({ serial: 2, share: 0 })], ...byPrimary })!;
+  t.same([pool.owedSince(ledger, []), pool.owedSince(ledger, [revoking])], [now, null]);
+  t.same(pool.pick([revoking], ledger, parameters), []);
+  ledger.apply(revoking);
+  t.same(pool.overdue(ledger, now, 1), []);
+});
+
+t.test('GRANT-7: copies of a grant leave room for other clients', async (t) => {
+  const { w, change } = closed();
+  w.decide(change());
+  const [pool, { ledger }, { parameters }] = [new Pool(), w, w.epoch];
+  const copy = grant(w.genesis, { serial: 2 });
+  const copies = Array.from({ length: BLOCK_OPENINGS_MAX }, () => w.bundle(copy));
+  const others = [w.bundle('x'), change({ serial: 3 }), change({}, south)];
+  for (const bundle of [...copies, ...others]) pool.admit(bundle, { now: asMillis(1), ledger, chain: [], parameters });
+  const sessions = (bundles: SignedBundle[]) => bundles.map(({ session }) => session);
+  t.same(sessions(pool.pick([], ledger, parameters)), sessions([copies[0]!, ...others]));
+});
+
+t.test('GRANT-7: a bundle stays if its grant is the second of two that are decided together', async (t) => {
+  const { solo, change } = backup();
+  const [first, second] = [change({ client: south.publicKey }), change({ serial: 2 })];
+  for (const block of [first, second]) solo.hear(0, proposal(block));
+  t.equal(solo.all({ type: 'bundle', bundle: solo.client.bundle([text('x')]) }).admissions[0]?.code, 'pooled');
+  const { deliver, admissions } = solo.decide(second);
+  t.same([deliver.length, admissions], [2, []]);
+});
+
+for (const protocol of protocols)
+  t.test(`GRANT-8: ${protocol} keeps its grants through crashes and a state transfer`, async (t) => {
+    const cluster = new Cluster({
+      protocol,
+      issuers,
+      parameters: small,
+      realSignatures: true,
+      n: protocol === 'pbft' ? 4 : 3,
+    });
+    const { genesis, nodes } = cluster;
+    const [courier, client] = [new SimClient(genesis, 'courier'), new SimClient(genesis, 'alice')];
+    const isOrdered = (bundle: SignedBundle, tries = 30): boolean => {
+      for (const id of cluster.live()) cluster.submit(id, bundle);
+      return cluster.until(() => cluster.has(1, bundle), 500) || (tries > 1 && isOrdered(bundle, tries - 1));
+    };
+    const isGranted = () => grantAt(nodes[0]!.core!.grants(), alice.publicKey, 0) !== null;
+    for (const { disk } of nodes) disk.retain = 2;
+    cluster.crash(0);
+    t.ok(isOrdered(courier.bundle([grant(genesis)])));
+    t.ok(Array.from({ length: 11 }, () => isOrdered(client.bundle([text('x')]))).every(Boolean));
+    cluster.boot(0);
+    t.ok(cluster.until(isGranted, 20_000));
+    if (protocol !== 'cheap-paxos') t.not(cluster.delivered[0]![0]?.block.header.height, 1, 'from a state');
+    t.ok(isOrdered(courier.bundle([grant(genesis, { serial: 2, share: 0 })])));
+    for (const { id } of nodes) cluster.crash(id);
+    for (const { id } of nodes) cluster.boot(id);
+    t.ok(isOrdered(courier.bundle([grant(genesis, { client: south.publicKey }, south)])));
+    t.notOk(isOrdered(client.bundle([text('x')]), 1));
+    t.notOk(isOrdered(courier.bundle([grant(genesis)]), 1));
+    if (protocol !== 'pbft') return;
+    fillWhileQuiet(cluster, keyPair);
+    const guard = wipe(cluster, 3);
+    t.ok(
+      cluster.until(() => !guard.quarantined, 60_000),
+      'GRANT-6: fillers end a quarantine',
+    );
+  });
+
+t.test('GRANT-9: both APIs refuse strangers, ended grants and forged grants', async (t) => {
+  const { replica, url, client, gateway } = await world(t);
+  replica.document = { ...replica.document, issuers: [north.publicKey] };
+  const connection = await client();
+  const post = (body: Bytes) =>
+    fetch(`${url}/v1/transactions?wait=accepted`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/octet-stream' },
+      body,
+    });
+  const answers = async (share: number, end: number) => {
+    replica.lists = [connection.key, doorKey].reduce(
+      (lists, { publicKey }) => withChange(lists, { ...usual, client: publicKey, share, end }, 0),
+      grantsAtStart(replica.document),
+    );
+    connection.submit(bundleOf());
+    const { status, headers } = await post(text('x'));
+    return [
+      (await connection.admission()).code,
+      status,
+      headers.has('retry-after'),
+      gateway.budget.hasOwnShare(doorKey.publicKey),
+    ];
+  };
+  t.same(await answers(0, NO_END), ['not-granted', 403, false, false]);
+  t.same(await answers(1, start), ['not-granted', 403, false, false]);
+  t.equal((await post(grant(replica.genesis, { issuer: north.publicKey }, alice))).status, 422);
+  t.same(replica.submitted, []);
+  t.equal((await post(grant(replica.genesis))).status, 202);
+  t.same(await answers(1, NO_END), ['pooled', 202, false, true]);
+});
+
+t.test('AUTH-5: a forged bundle does not show whether its key has a grant', async (t) => {
+  const { replica, client } = await world(t);
+  replica.document = { ...replica.document, issuers: [north.publicKey] };
+  const connection = await client();
+  connection.submit({ ...bundleOf(), signature: new Uint8Array(64) });
+  await t.rejects(connection.admission(), /bundle-signature/);
+});
+
+t.test('GRANT-10: a client keeps its share while others flood from the same address', async (t) => {
+  let now = 0;
+  const shares = new Map([
+    [north.publicKey, 20],
+    [south.publicKey, 9],
+  ]);
+  const budget = new Budget({ isBusy: () => true, now: () => now, shareOf: (key) => shares.get(key) });
+  const accounts = [north, south, alice].map(({ publicKey }) => budget.ofClient('a', publicKey));
+  const nothing = () => {};
+  const percents = () => {
+    const got = [0, 0, 0];
+    for (let ms = 0; ms < 1_500; ms += 5, now += 5)
+      for (const [i, account] of accounts.entries())
+        for (; !account.defers(nothing); account.charge(500)) if (ms >= 500) got[i]! += 500;
+    return got.map((micros) => Math.round(micros / 10_000));
+  };
+  t.same(percents(), [40, 18, 2]);
+  shares.delete(north.publicKey);
+  t.equal(percents()[1], 54, 'a revoked key is a stranger at once');
+});
+
+t.test('GRANT-10: a granted key has a few protected connections, while its grant lasts', async (t) => {
+  const places = new ClientPlaces({ clientsMax: 20, connectionsPerAddressMax: 2, regularAfterMs: 10 });
+  let isRevoked = false;
+  const from = (key: string) => ({
+    host: 'a',
+    isNamed: false,
+    since: 0,
+    merit: () => 0,
+    grant: { key, holds: () => key !== 'calm' || !isRevoked },
+  });
+  const flood = () => Array.from({ length: 30 }, () => places.add(from('flooder')));
+  const calm = from('calm');
+  places.add(calm);
+  t.same([flood().includes(calm), places.all.size], [false, 1 + 4 + 2]);
+  isRevoked = true;
+  places.promote(0);
+  t.ok(flood().includes(calm));
+});
+
+t.test('GRANT-10: both APIs serve a granted key while its address has no time left', async (t) => {
+  const secret = SecretKey.generate();
+  const admit = () => ({ roles: [], clientKey: toHex(secret.publicKey), secret: () => secret });
+  // The clock stands still, so no debt is ever paid.
+  const { replica, url, client, gateway } = await world(t, { now: () => 0, access: { admit } });
+  const connection = await client();
+  replica.document = { ...replica.document, issuers: [north.publicKey] };
+  replica.lists = grantsAtStart(replica.document);
+  for (const { publicKey } of [secret, connection.key])
+    replica.lists = withChange(replica.lists, { ...usual, client: publicKey }, 0);
+  gateway.budget.ofAddress('127.0.0.1', 'http').charge(1e9);
+  gateway.budget.ofClient('127.0.0.1', south.publicKey).charge(1e9);
+  connection.submit(bundleOf());
+  t.equal((await connection.admission()).code, 'pooled');
+  const headers = { 'content-type': 'application/octet-stream' };
+  t.equal((await fetch(`${url}/v1/transactions?wait=accepted`, { method: 'POST', headers, body: 'x' })).status, 202);
+});

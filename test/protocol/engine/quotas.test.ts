@@ -1,0 +1,278 @@
+// No client may use up the table of sessions, or the disks.
+
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { compareBytes, toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import { BlockBudget, DiskWatch } from '../../../daemon/node/disk.ts';
+import { actionWords, headline, speechOf } from '../../../inspect/why/words.ts';
+import { LayoutReader } from '../../../protocol/base/layout.ts';
+import { protocols } from '../../../protocol/base/modes.ts';
+import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import { encodeGrant } from '../../../protocol/chain/grant.ts';
+import {
+  BUCKET_SESSIONS_MAX,
+  bucketOf,
+  type ClientSession,
+  SESSION_BYTES,
+  SessionTable,
+  sessionKey,
+  validBlocksMax,
+} from '../../../protocol/engine/client-sessions.ts';
+import { Ledger } from '../../../protocol/engine/ledger.ts';
+import { Dice } from '../../../sim/random.ts';
+import { SimClient } from '../../../sim/users/clients.ts';
+import { Operators } from '../../../sim/users/operators.ts';
+import type { Cluster } from '../../../sim/world/cluster.ts';
+import { standInKey } from '../../../sim/world/signatures.ts';
+import { keys, seal, unseal } from '../../../storage/layout.ts';
+import { openLogStore } from '../../../storage/log-store.ts';
+import { MemoryDisk } from '../../../storage/memory.ts';
+import { begin, boundsOf, clientOf, everywhere, orders, started, text } from '../../support/core/cluster-world.ts';
+import { fillOtherBuckets } from '../../support/core/full-table.ts';
+import { codesOf, network, own } from '../../support/core/why-cluster.ts';
+import { chain, checkpoint, decided, options } from '../../support/storage-compliance.ts';
+import { testdir } from '../../support/testdir.ts';
+
+t.setTimeout(0);
+
+const { sha256 } = native;
+const changeOf = (cluster: Cluster) =>
+  new Operators(cluster, false).bundle([{ change: 'set-parameter', parameter: 'window', value: 5 }], [], [0, 1, 2, 3]);
+
+function ledgerOf({ genesis }: Cluster) {
+  const ledger = new Ledger({ sha256, genesis });
+  const build = (...bundles: SignedBundle[]) =>
+    ledger.build([], { bundles, time: asWallTime(0), proposer: asReplicaId(0) });
+  return { ledger, build };
+}
+
+t.test('SES-2: long validity is earned by use', async (t) => {
+  const { cluster, client } = begin();
+  t.same(
+    [1, 64, 65, 1e9].map((sequence) => validBlocksMax(sequence, cluster.genesis.parameters)),
+    [4_096, 4_096, 8_192, 100_000],
+  );
+  const { build } = ledgerOf(cluster);
+  t.ok(build(client.bundle([text('x')], { sequence: 1, validUntil: 4_097 })));
+  t.equal(build(client.bundle([text('x')], { sequence: 1, validUntil: 4_098 })), null);
+});
+
+t.test('SES-7: a flood of new sessions delays no newcomer, and no primary is blamed', async (t) => {
+  const { cluster, client } = begin();
+  const flood = Array.from({ length: 1_500 }, (_, i) =>
+    new SimClient(cluster.genesis, 'mallory', i + 1, standInKey(`mallory ${i % 100}`)).bundle([text('x')]),
+  );
+  const honest = client.bundle([text('hello')]);
+  for (const bundle of [...flood, honest]) for (const id of cluster.live()) cluster.submit(id, bundle);
+  t.ok(cluster.until(() => cluster.checks.executed.size > flood.length && everywhere(cluster, honest), 10_000));
+  t.equal(Math.max(...cluster.checks.headers.map(({ bundleCount }) => bundleCount)), 64);
+  t.equal(cluster.executedAt(0, honest), 2);
+  t.same(started(cluster), []);
+  t.equal(ledgerOf(cluster).build(...flood.slice(0, 65))?.block.bundles.length, 64, 'the ledger keeps the rule too');
+});
+
+t.test('SES-8: operators need no place in the table', async (t) => {
+  const { cluster, client } = begin({ operators: true });
+  const { ledger, build } = ledgerOf(cluster);
+  const [change, template] = [changeOf(cluster), client.bundle([text('x')])];
+  const [bucket, crowd] = [bucketOf(sha256, change), [] as SignedBundle[]];
+  for (let session = 1; crowd.length <= BUCKET_SESSIONS_MAX; session++)
+    if (bucketOf(sha256, { client: template.client, session }) === bucket) crowd.push({ ...template, session });
+  while (crowd.length > 1) ledger.apply(build(...crowd.splice(0, 64))!);
+  t.ok(build(...crowd), 'SES-5: one full bucket keeps nobody out');
+  fillOtherBuckets(t, bucket);
+  t.equal(build(...crowd), null);
+  t.notOk(ledger.isSessionTableFull(change, ledger.height));
+  t.match(ledger.extend([], build(change)!.block), { next: { epoch: 1 } });
+});
+
+t.test('SES-3, SES-4: a chunk that was changed many times holds the live sessions, in order', async (t) => {
+  const dice = new Dice(1);
+  const live = new Map<string, ClientSession>();
+  let table = new SessionTable();
+  for (let height = 16; height < 1_000; height += 16) {
+    for (let i = 0; i < 12; i++) {
+      const name = { client: new Uint8Array(32).fill(dice.between(0, 5)), session: dice.between(240, 270) };
+      const expires = asHeight(Math.max(live.get(sessionKey(name))?.expires ?? 0, height + dice.between(-3, 150)));
+      const session = {
+        ...name,
+        expires,
+        lastSequence: i,
+        height: asHeight(height),
+        firstTransaction: 0,
+        transactionCount: 1,
+      };
+      live.set(sessionKey(name), session);
+      table.set(sessionKey(name), { bucket: 0, session });
+    }
+    table.forget(asHeight(height));
+    for (const [key, { expires }] of live) if (expires < height) live.delete(key);
+    const restored = new SessionTable();
+    const { bytes } = table.takeChanged()[0]!;
+    restored.restore(0, bytes);
+    const wanted = [...live.values()].sort((a, b) => compareBytes(a.client, b.client) || a.session - b.session);
+    const found = Array.from({ length: bytes.length / SESSION_BYTES }, (_, i) => {
+      const row = new LayoutReader(bytes.subarray(i * SESSION_BYTES));
+      return restored.get(sessionKey({ client: row.bytes(32), session: row.u64() }))!.session;
+    });
+    const plain = (all: ClientSession[]) =>
+      all.map((each) => `${sessionKey(each)} ${each.expires} ${each.lastSequence}`).join();
+    t.equal(plain(found), plain(wanted));
+    if (dice.chance(0.1)) table = restored;
+  }
+});
+
+t.test('DISK-2: while f+1 disks are low, only operators are served', async (t) => {
+  for (const protocol of protocols) {
+    const { cluster } = begin({ protocol, operators: true });
+    const { T } = boundsOf(cluster);
+    const disk = (id: number, isLow: boolean) => {
+      cluster.nodes[id]!.input({ type: 'disk', isLow });
+      cluster.run(2 * T);
+    };
+    const isOrdered = (bundle: SignedBundle) => {
+      for (const id of cluster.live()) cluster.submit(id, bundle);
+      return cluster.until(() => cluster.has(0, bundle), 6 * T);
+    };
+    const from = (name: string) => clientOf(cluster, name).bundle([text(name)]);
+    disk(1, true);
+    t.ok(isOrdered(from('a')), `${protocol}: one member may lie`);
+    const views = started(cluster).length;
+    disk(2, true);
+    t.notOk(isOrdered(from('b')));
+    disk(1, false);
+    t.ok(isOrdered(from('b')));
+    disk(0, true);
+    t.equal(started(cluster).length, views);
+    t.ok(isOrdered(changeOf(cluster)), `${protocol}: a change of the epoch`);
+  }
+});
+
+t.test('DISK-2: a revocation does not wait for low disks', async (t) => {
+  const { publicKey: issuer, sign } = standInKey('issuer');
+  const { cluster, client } = begin({ issuers: [toHex(issuer)] });
+  for (const node of cluster.nodes) node.input({ type: 'disk', isLow: true });
+  cluster.run(boundsOf(cluster).T);
+  const change = { issuer, client: standInKey('alice').publicKey, epoch: 0, serial: 1, share: 0, end: 0 };
+  const bundle = client.bundle([encodeGrant(cluster.genesis.chainId, change, sign)]);
+  cluster.submit(1, bundle);
+  t.ok(cluster.until(() => cluster.has(0, bundle), boundsOf(cluster).T));
+});
+
+t.test('WHY-11: one low disk is a warning, and f+1 are why nothing is ordered', async (t) => {
+  for (const protocol of protocols) {
+    const { cluster } = begin({ protocol });
+    const after = (id: number, isLow: boolean) => {
+      cluster.nodes[id]!.input({ type: 'disk', isLow });
+      cluster.run(2 * boundsOf(cluster).T);
+      const { state, codes, action } = network(cluster);
+      for (const each of cluster.live()) t.same(codesOf(own(cluster, each).causes), codes);
+      return [state, codes, action?.count];
+    };
+    const words = () => {
+      const [diagnosis, explanation] = [own(cluster, 0), cluster.nodes[0]!.core!.explain()];
+      const speech = speechOf(explanation, ['a', 'b', 'c', 'd']);
+      return `${headline(diagnosis, explanation, speech)}. ${actionWords(diagnosis.action!, speech)}`;
+    };
+    t.same(after(2, true), ['idle', ['disk-low 2'], 1], protocol);
+    t.match(words(), /^degraded: the disk of c is nearly full.* free some space on c:/);
+    t.same(after(1, true), ['stopped', ['disk-low 1,2'], 1]);
+    t.match(words(), /^nothing is ordered: the disks of b and c are nearly full, so .* free some space on b or c:/);
+    t.ok(own(cluster, 0).ready, 'reads and operators are still served');
+    after(1, false);
+    t.same(after(2, false), ['idle', [], undefined]);
+  }
+});
+
+t.test('DISK-1: the budget in bytes follows the sizes of blocks', async (t) => {
+  t.equal(new BlockBudget(1e6, { lowest: 101, gaps: [], head: 500, bytes: 4e6 }).blocksMax, 100);
+  const budget = new BlockBudget(1e6, { lowest: 1, gaps: [], head: 0, bytes: 0 });
+  let height = 0;
+  const after = (count: number, bytes: number) => {
+    for (let i = 0; i < count; i++)
+      budget.add({ height: asHeight(++height), payloadBytes: bytes - 1_024, bundleCount: 0 });
+    return budget.blocksMax;
+  };
+  t.same(
+    [after(10, 2_000), after(1_000, 2_000), after(5, 100_000), after(20, 100_000)],
+    [Number.POSITIVE_INFINITY, 500, 255, 10],
+  );
+});
+
+t.test('DISK-1: a gap takes no space until it is filled', async (t) => {
+  const gaps = [{ from: 101, to: 9_900 }];
+  t.equal(new BlockBudget(1.5e6, { lowest: 1, gaps, head: 10_000, bytes: 2e6 }).blocksMax, 9_950);
+  const budget = new BlockBudget(2e6, { lowest: 1, gaps, head: 10_000, bytes: 2e6 });
+  t.equal(budget.blocksMax, Number.POSITIVE_INFINITY);
+  budget.insert([{ height: asHeight(101), payloadBytes: 2e5 - 1_024, bundleCount: 0 }]);
+  t.equal(budget.blocksMax, 9_980);
+});
+
+t.test('DISK-4: a log that is too large shrinks after a start, although no block is decided', async (t) => {
+  const dataDir = testdir(t);
+  const kv = new MemoryDisk().open();
+  const { log } = await openLogStore(kv, options());
+  const blocks = chain(100, { bytes: 20_000 });
+  await log.write([...blocks, ...blocks.map((each) => decided(each)), checkpoint(100)]);
+  const reclaims = t.capture(kv, 'reclaim', async () => {});
+  const watch = await DiskWatch.open({
+    config: { dataDir, recorderDir: join(dataDir, 'recorder'), retainMiB: 1, diskReserveMiB: 2 ** 32 },
+    log,
+    recorder: null,
+    meter: { gauge: () => {} },
+    logger: { warn: () => {}, info: () => {} },
+  });
+  t.teardown(() => watch.close());
+  while (log.lowest === 1 || reclaims().length === 0) await new Promise((resolve) => setImmediate(resolve));
+  t.ok(log.lowest > 40 && log.lowest < 60, `from block ${log.lowest} on`);
+});
+
+t.test('DISK-3: when space is short, only recordings are deleted', async (t) => {
+  const dataDir = testdir(t, { recorder: { '0000000001.flight': 'a', '0000000002.flight': 'b', notes: 'c' } });
+  const recorderDir = join(dataDir, 'recorder');
+  const lookWith = async (diskReserveMiB: number) => {
+    let rests = 0;
+    const watch = await DiskWatch.open({
+      config: { dataDir, recorderDir, diskReserveMiB },
+      log: (await openLogStore(new MemoryDisk().open(), options())).log,
+      recorder: { rest: async () => void rests++ },
+      meter: { gauge: () => {} },
+      logger: { warn: () => {}, info: () => {} },
+    });
+    await watch.close();
+    return [watch.isLow, rests, readdirSync(recorderDir).length];
+  };
+  t.same(await lookWith(0), [false, 0, 3]);
+  t.same(await lookWith(2 ** 32), [true, 1, 1]);
+});
+
+t.test('LOG-2: a chunk whose last session has expired is read back', async (t) => {
+  const key = keys.chunk(1, 16);
+  t.equal(unseal(key, seal(key, new Uint8Array(new ArrayBuffer(0))).value).length, 0);
+});
+
+t.test('DISK-1: the log drops blocks beyond the budget, unless the chain wants them kept', async (t) => {
+  const { cluster, client } = begin({ parameters: { checkpointInterval: 16 } });
+  const { disk } = cluster.nodes[0]!;
+  const writes = t.capture(disk, 'write', disk.write);
+  while (cluster.chain.size < 40) t.ok(orders(cluster, client));
+  const batches = writes.args();
+  const lowestWith = async (least: number, from = Number.POSITIVE_INFINITY) => {
+    const options = { sha256, chainId: cluster.genesis.chainId, floor: null, retainBlocks: 'all' } as const;
+    const { log } = await openLogStore(new MemoryDisk().open(), options);
+    log.retainAtLeast(least);
+    log.retainAtMost(4);
+    log.retainFrom(from);
+    for (const [records] of batches) {
+      await log.write(records);
+      // Deletions are planned between writes.
+      await new Promise(setImmediate);
+    }
+    return log.lowest;
+  };
+  t.same([await lowestWith(0), await lowestWith(100)], [32, 1], 'the stable checkpoint stays too');
+  t.equal(await lowestWith(0, 9), 9, 'APP-2: so do the blocks that an application needs');
+});

@@ -1,0 +1,116 @@
+// Later rules and later logs, as this build meets them.
+
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { native } from '../../../crypto/native.ts';
+import { asEpoch } from '../../../protocol/base/types.ts';
+import { thisBuild } from '../../../protocol/base/versions.ts';
+import { type Change, controlFlaw } from '../../../protocol/epoch/control.ts';
+import { controlVerdict } from '../../../protocol/epoch/control-verdict.ts';
+import { decodeEpoch, encodeEpoch } from '../../../protocol/epoch/document.ts';
+import { type RulesStatement, rulesPayload } from '../../../protocol/epoch/rules.ts';
+import { judgeControl, judgeRecovery, nextEpoch } from '../../../protocol/epoch/successor.ts';
+import { decodeEpochProof, EpochChain, encodeEpochProof } from '../../../protocol/verify/epoch-chain.ts';
+import { encodeCertificate } from '../../../protocol/wire/codec.ts';
+import { frameSigningBytes } from '../../../protocol/wire/frame.ts';
+import { FORMAT_VERSION } from '../../../storage/layout.ts';
+import { openStore } from '../../../storage/open.ts';
+import { controlFor, EpochWorld, opened, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
+import { testdir } from '../../support/testdir.ts';
+
+const { epoch } = new EpochWorld();
+const later = thisBuild.rules + 1;
+const by = ['a', 'b', 'c'];
+const other: Change = { change: 'set-policy', policy: { signatures: 2 } };
+
+function stated(name: string, known = later, inEpoch = 0): RulesStatement {
+  const key = replicaKey(name);
+  const signature = key.sign(frameSigningBytes(epoch.chainId, 'hello', rulesPayload(asEpoch(inEpoch), known)));
+  return { publicKey: key.publicKey, known, signature };
+}
+
+/** Returns a change with the statements of a and b, and these. */
+const raise = (more: RulesStatement[], behind: string[] = [], rules = later): Change => ({
+  change: 'set-rules',
+  rules,
+  statements: [stated('a'), stated('b'), ...more],
+  behind,
+});
+const [c, d] = [stated('c'), stated('d')];
+
+t.test('VER-6 VER-7: every member states that it knows the rules, or is left behind by name', async (t) => {
+  const verdict = (...changes: Change[]) => {
+    const transaction = controlFor(epoch, { changes, by });
+    const control = opened(transaction);
+    const next = controlFlaw(native, epoch.chainId, control) ?? judgeControl(epoch, control, null);
+    t.equal(controlVerdict({ transactions: [transaction] }, native, epoch) !== 'sound', 'refused' in next);
+    return 'refused' in next ? next.refused : next.rules;
+  };
+  t.equal(verdict(raise([c, d])), later);
+  t.equal(verdict(raise([c, stated('d', later + 1)])), later);
+  t.equal(verdict(raise([c], ['d'])), later);
+  for (const instead of [[], [c], [stated('e')], [stated('d', later - 1)]])
+    t.equal(verdict(raise([c, ...instead])), 'control-rules-unconfirmed');
+  t.equal(verdict(raise([c, { ...stated('d', later - 1), known: later }])), 'control-signature');
+  t.equal(verdict(raise([c, stated('d', later, 1)])), 'control-signature', 'of another epoch');
+  t.equal(verdict(raise([], ['c', 'd'])), 'control-too-many-leave');
+  t.equal(verdict(raise([c], ['e'])), 'control-name-unknown');
+  t.equal(verdict(raise([c, d], ['d'])), 'control-rules');
+  t.equal(verdict(raise([c, d], [], 1)), 'control-rules');
+  t.equal(verdict(raise([c, d]), other), 'control-rules');
+  t.equal(verdict(raise(Array(126).fill(c))), 'control-rules-unconfirmed', '128 statements decode');
+});
+
+t.test('VER-7: a chain begins with the rules of its genesis document, if they are known', async (t) => {
+  t.equal(epoch.rules, undefined);
+  t.equal(new EpochWorld(undefined, { rules: thisBuild.rules }).epoch.rules, thisBuild.rules);
+  t.throws(() => new EpochWorld(undefined, { rules: later }), /rules: this version does not know/);
+});
+
+t.test('VER-8: a verifier stops at unknown rules, but only if they are proved', async (t) => {
+  const world = new EpochWorld();
+  world.end({ changes: [raise([c, d])], by });
+  world.end({ changes: [other], by });
+  t.equal(world.epoch.rules, later, 'later epochs keep the rules');
+  t.same(decodeEpoch(sha256, encodeEpoch(world.epoch)), world.epoch);
+  const chain = new EpochChain({ genesis: world.genesis, crypto: native });
+  const proof = decodeEpochProof(world.links[0]!);
+  if ('refused' in proof) throw new Error(proof.refused);
+  const certificate = { ...proof.certificate, signatures: proof.certificate.signatures.slice(1) };
+  t.match(chain.add(encodeEpochProof({ ...proof, certificate })), { refused: /^certificate-/ });
+  t.equal(chain.beyond, null);
+  t.has(chain.add(world.links[0]!), { refused: 'rules-unknown' });
+  t.same([chain.last.epoch, chain.beyond], [0, world.documents[1]]);
+  const rival = new EpochWorld();
+  rival.end({ changes: [other], by });
+  t.has(chain.add(rival.links[0]!), { refused: 'epoch-fork' });
+  t.has(chain.add(world.links[0]!), { refused: 'rules-unknown' });
+});
+
+t.test('VER-7 GRANT-1: rules and issuers survive a recovery, in one document', async (t) => {
+  const world = new EpochWorld();
+  const issuers = [replicaKey('issuer').publicKey];
+  world.end({ changes: [raise([c, d])], by });
+  world.end({ changes: [{ change: 'set-issuers', issuers }], by });
+  const closed = world.epoch;
+  world.end({ changes: [other], by });
+  const { block, certificate } = world.blocks.at(-1)!;
+  const recover: Change = { change: 'recover', header: block.headerBytes, certificate: encodeCertificate(certificate) };
+  const successor = judgeRecovery(closed, opened(controlFor(closed, { changes: [recover], by })));
+  if ('refused' in successor) throw new Error(successor.problem);
+  const next = nextEpoch(sha256, closed, successor, world.epoch.start);
+  t.has(decodeEpoch(sha256, encodeEpoch(next)), { rules: later, issuers, hash: next.hash });
+});
+
+t.test('VER-5: a log of a later format is refused, and no file changes', async (t) => {
+  const path = join(testdir(t), 'log');
+  await (await openStore(path)).close();
+  t.equal(readFileSync(join(path, 'FORMAT'), 'utf8'), `${FORMAT_VERSION}\n`);
+  const found = FORMAT_VERSION + 1;
+  writeFileSync(join(path, 'FORMAT'), `${found}\n`);
+  const files = () => readdirSync(path).map((name) => [name, readFileSync(join(path, name), 'hex')]);
+  const before = files();
+  await t.rejects(openStore(path), { code: 'storage-format-newer', fields: { found, supported: FORMAT_VERSION } });
+  t.strictSame(files(), before);
+});

@@ -1,0 +1,442 @@
+// PBFT after a restart and after a lost memory: each condition at its edge, with one core by hand.
+
+import t from 'tap';
+import type { VotePhase } from '../../../protocol/base/certificate.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import type { Recovery } from '../../../protocol/engine/start.ts';
+import { decodeHardState, encodeHardState } from '../../../protocol/pbft/hard-state.ts';
+import { tracesIn } from '../../../protocol/pbft/quarantine.ts';
+import { encodePayload } from '../../../protocol/wire/codec.ts';
+import type { Standing } from '../../../protocol/wire/replica-messages.ts';
+import {
+  answering,
+  asking,
+  catchUp,
+  disconnected,
+  enter,
+  eventsOf,
+  give,
+  install,
+  lead,
+  leave,
+  leftAfter,
+  nonce,
+  proposals,
+  quarantined,
+  replica,
+  restart,
+  rivals,
+  statusOf,
+  votes,
+} from '../../support/core/pbft-kit.ts';
+import {
+  altered,
+  codes,
+  epoch,
+  history,
+  type Out,
+  other,
+  Solo,
+  said,
+  sentKinds,
+  small,
+  T,
+  text,
+  viewChange,
+  vote,
+} from '../../support/core/solo.ts';
+
+// ---- restart
+
+t.test('PBFT-PP-8: blocks of an older view do not join the chain after a restart', async (t) => {
+  for (const hasBase of [false, true]) {
+    const solo = replica();
+    const blocks = history(solo, 2);
+    solo.all(...proposals(blocks));
+    enter(solo, 1, { prepared: hasBase ? solo.certificate('prepare', blocks[0]!) : null });
+    const again = restart(solo, { view: asView(1) });
+    t.strictSame(
+      [again.view, again.prepares(), again.core.explain().inFlight],
+      ['1', hasBase ? ['1/1'] : [], Number(hasBase)],
+    );
+  }
+});
+
+t.test('PBFT-PP-8: a restart votes again from a prepared base on, and only above a decided one', async (t) => {
+  for (const baseHeight of [1, 2]) {
+    const solo = replica();
+    const blocks = history(solo, baseHeight);
+    const base = blocks.at(-1)!;
+    solo.all(...proposals(blocks));
+    enter(solo, 1, { prepared: solo.certificate('prepare', base) });
+    solo.all(...proposals([solo.block({ proposer: 1 })], 1));
+    const again = restart(solo, { view: asView(1) });
+    t.strictSame(again.prepares(), [`1/${baseHeight}`, `1/${baseHeight + 1}`]);
+    t.strictSame(
+      again.core.explain().waits.map(({ what }) => what),
+      ['prepare', 'prepare'],
+    );
+
+    const told = replica();
+    enter(told, 1, { commit: told.certificate('commit', base) });
+    const log = { ...solo.disk.recover(), hardState: told.disk.hardState };
+    t.strictSame(restart(solo, { view: asView(1) }, { log }).prepares(), [`1/${baseHeight + 1}`]);
+  }
+});
+
+t.test('PBFT-PP-8: a restart keeps the blocks above a base that is the decided head', async (t) => {
+  const solo = replica();
+  const base = solo.block();
+  solo.decide(base);
+  enter(solo, 1, { commit: solo.certificate('commit', base) });
+  solo.all(...proposals([solo.block({ proposer: 1 })], 1));
+  t.strictSame(restart(solo, { view: asView(1) }).prepares(), ['1/2']);
+});
+
+t.test('PBFT-NV-3: a base that was missing before a restart still binds the view', async (t) => {
+  const solo = replica();
+  const base = solo.block();
+  enter(solo, 1, { prepared: solo.certificate('prepare', base) });
+  const again = restart(solo, { view: asView(1) });
+  again.all(...proposals(rivals(solo, 1, 1), 1));
+  t.strictSame(again.prepares(), []);
+  again.all(give(base));
+  t.strictSame(again.pledgesOf('prepare'), [vote('prepare', base, 1)]);
+});
+
+t.test('PBFT-PP-8: accepted blocks that do not extend the decided head get no vote after a restart', async (t) => {
+  const solo = replica();
+  solo.all(...proposals(history(solo, 2)));
+  const log = solo.disk.recover();
+  t.strictSame(restart(solo, {}, { log: { ...log, accepted: log.accepted.slice(1) } }).prepares(), []);
+});
+
+t.test('EPO-12: a restart does not read blocks that another epoch accepted', async (t) => {
+  const solo = replica();
+  const block = solo.block();
+  const { hash, headerBytes } = altered(block, { epoch: asEpoch(1) });
+  const accepted = [{ height: asHeight(1), hash, view: asView(0), bytes: { header: headerBytes, body: text('?') } }];
+  const again = restart(solo, {}, { log: { ...solo.disk.recover(), accepted } });
+  t.strictSame(again.prepares(), []);
+  t.throws(() => enter(again, 1, { prepared: solo.certificate('prepare', block, 0, [0, 1, 3]) }), /guard-behind/);
+});
+
+t.test('PBFT-VC-2: a restart keeps both certificates and the accepted blocks for the next view', async (t) => {
+  const solo = replica();
+  const [first, second] = [solo.block(), solo.block()];
+  solo.decide(first);
+  solo.all(...proposals([second]));
+  const lock = solo.certificate('prepare', second);
+  leave(solo);
+  const again = restart(solo, { view: asView(1), lock });
+  again.all(...asking(2));
+  t.match(again.pledgesOf('view-change').at(-1), { view: 2, commit: { height: 1 }, prepared: { height: 2 } });
+  enter(again, 2, { prepared: lock });
+  t.strictSame(again.prepares(), ['2/2']);
+});
+
+t.test('PBFT-PP-6, GRD-18: the one view that a restart asks for, by the log and the marks', async (t) => {
+  const request = (view: number) => encodePayload(viewChange(view));
+  for (const [logged, view, led, kept, asks] of [
+    [7, 7, null, null, 7],
+    [7, 7, 3, null, 7],
+    [7, 7, 7, null, 8],
+    [7, 6, 3, request(6), 7],
+    [7, 7, 3, request(7), 7],
+    [7, 9, 3, request(9), 9],
+    [7, 9, 3, null, 10],
+    [6, 7, 7, null, 8],
+  ] as const) {
+    const solo = replica();
+    solo.step(...asking(logged));
+    const again = restart(solo, { view: asView(view), led: led === null ? null : asView(led), request: kept });
+    t.strictSame(
+      [again.view, again.pledged],
+      [`${asks}?`, [viewChange(asks)]],
+      `log ${logged}, marks ${view}, led ${led}`,
+    );
+  }
+});
+
+t.test('PBFT-PP-6: at a start only the primary of view 0 asks to lead, and only in view 0', async (t) => {
+  t.equal(new Solo().step().lead, null);
+  t.equal(new Solo({ self: 0 }).step().lead, 0);
+  const solo = replica();
+  lead(solo);
+  const recovery = { log: solo.disk.recover(), guard: { view: asView(3), led: null, lock: null } };
+  t.equal(new Solo({ recovery }).step().lead, null);
+});
+
+t.test('EPO-12: a hard state of version 1 is of epoch 0, and one of an unknown version is not read', async (t) => {
+  const state = { epoch: asEpoch(5), view: asView(9), mode: 'active', viewChange: null, newView: null } as const;
+  const bytes = encodeHardState(state);
+  t.strictSame(decodeHardState(bytes), state);
+  t.strictSame(decodeHardState(Uint8Array.of(1, ...bytes.subarray(9))), { ...state, epoch: 0 });
+  t.equal(decodeHardState(Uint8Array.of(3, ...bytes.subarray(1))), undefined);
+  const solo = replica();
+  enter(solo, 1);
+  t.equal(decodeHardState(solo.disk.hardState!)?.viewChange, null, 'an active view has no request');
+});
+
+t.test('EPO-22: inherited connections count at once, and receive nothing before the next heartbeat', async (t) => {
+  const guard = { view: asView(0), led: null, lock: null };
+  const solo = new Solo({ recovery: { log: null, guard, connected: [0, 1].map(asReplicaId) } });
+  t.strictSame(solo.all().send, []);
+  t.strictSame(
+    solo.core.explain().peers.map((peer) => peer.connected),
+    [true, true, false],
+  );
+});
+
+t.test('PBFT-CU-4: a decided base that arrives after a restart gets no vote', async (t) => {
+  const solo = replica();
+  const base = solo.block();
+  enter(solo, 1, { commit: solo.certificate('commit', base) });
+  const again = restart(solo, { view: asView(1) });
+  again.all(give(base), ...proposals([solo.block({ proposer: 1 })], 1));
+  t.strictSame(again.prepares(), ['1/2']);
+});
+
+t.test(
+  'EPO-12: a core that inherits its state signs its checkpoint, and knows what the log still serves',
+  async (t) => {
+    const solo = replica({ parameters: small });
+    history(solo, 4);
+    for (const extension of solo.chain) solo.ledger.apply(extension);
+    solo.ledger.checkpoint();
+    const heir = restart(solo, {}, { log: null, inherited: { ledger: solo.ledger, lowest: asHeight(3) } });
+    t.strictSame([heir.pledgesOf('checkpoint').map(({ height }) => height), statusOf(heir)?.lowest], [[4], 3]);
+  },
+);
+
+// ---- its own signature
+
+/** Shows the replica its own vote, inside the new-view of view 9. */
+function showOwnVote(solo: Solo, phase: VotePhase, view: number, height: number): void {
+  const certificate = { ...solo.certificate(phase, rivals(solo, 1)[0]!, view, [0, 1, 3]), height: asHeight(height) };
+  enter(solo, 9, phase === 'commit' ? { commit: certificate } : { prepared: certificate });
+}
+
+function showOwnRequest(solo: Solo, view: number): void {
+  const viewChanges = [0, 1, 3].map((id) => said(id, viewChange(view)));
+  solo.hear(view % 4, { ...solo.newView(view), viewChanges });
+}
+
+t.test('REC-9: its own signature stops a replica only beyond what it knows or has given up', async (t) => {
+  const marked = (guard: Partial<Recovery['guard']> = {}) => restart(replica(), { height: asHeight(2), ...guard });
+  t.doesNotThrow(() => showOwnVote(marked(), 'prepare', 0, 2));
+  t.throws(() => showOwnVote(marked(), 'prepare', 0, 3), /guard-behind/);
+  t.throws(() => showOwnVote(marked(), 'commit', 0, 3), /guard-behind/);
+  t.throws(() => showOwnVote(marked(), 'prepare', 1, 2), /guard-behind/);
+  t.throws(() => showOwnRequest(marked(), 1), /guard-behind/);
+  t.doesNotThrow(() => showOwnVote(marked({ abstained: asView(1) }), 'prepare', 1, 3));
+  t.doesNotThrow(() => showOwnRequest(marked({ abstained: asView(1) }), 1));
+  t.doesNotThrow(() => showOwnVote(quarantined(), 'prepare', 1, 3));
+  t.doesNotThrow(() => showOwnRequest(quarantined(), 1));
+});
+
+t.test('REC-9: its own vote of a later view in its log does not stop a restart', async (t) => {
+  const solo = replica();
+  enter(solo, 1);
+  const block = solo.block({ proposer: 1 });
+  solo.all(...proposals([block], 1), ...votes('prepare', block, 1), ...votes('commit', block, 1, [0, 1]));
+  t.equal(restart(solo, { view: asView(1) }).core.explain().height, 1);
+});
+
+t.test('REC-9: after a quarantine, its votes in the views that it gave up do not stop a replica', async (t) => {
+  const back = () => {
+    const solo = quarantined();
+    solo.all({ type: 'readmitted', view: asView(1), height: asHeight(4) });
+    return solo;
+  };
+  t.doesNotThrow(() => showOwnVote(back(), 'prepare', 1, 3));
+  t.throws(() => showOwnVote(back(), 'prepare', 2, 3), /guard-behind/);
+  t.doesNotThrow(() => showOwnRequest(back(), 2));
+});
+
+// ---- quarantine
+
+const bounds = (out: Out) => out.events.flatMap((event) => (event.type === 'quarantine-bounded' ? [event.height] : []));
+
+/** Brings a replica in quarantine to height 5, above its bound of 4. */
+function aboveBound(solo = quarantined(), answer: Partial<Standing> = {}): Solo {
+  solo.all(...answering([0, 1, 2], answer));
+  for (const block of history(solo, 5)) solo.decide(block);
+  return solo;
+}
+
+t.test('REC-1: nothing is pledged in quarantine, from the first step on', async (t) => {
+  const quarantine = { nonce, abstained: { view: null, height: asHeight(0) } };
+  const recovery = { log: null, guard: { view: asView(0), led: null, lock: null }, quarantine };
+  const solo = new Solo({ recovery });
+  t.equal(solo.decide(solo.block()).lock, null);
+  solo.decide(solo.block());
+  solo.all(...asking(1));
+  t.strictSame([solo.view, solo.pledged, solo.core.explain().height], ['0', [], 2]);
+  const first = new Solo({ self: 0, recovery });
+  t.equal(first.step().lead, null);
+  t.match(statusOf(first), { view: 0, active: false, voting: false });
+  t.strictSame(first.connect().all({ type: 'hand-over' }).events, []);
+});
+
+t.test(
+  'REC-2: it asks the connected peers that have not answered, every other heartbeat, until its terms are fixed',
+  async (t) => {
+    const asked = (out: Out) => sentKinds(out, 'fetch-standing').map(({ to }) => to);
+    const solo = quarantined();
+    solo.all(...answering([0]), disconnected(1));
+    t.strictSame([asked(solo.wait(150)), asked(solo.wait(50))], [[], [2]]);
+
+    const five = quarantined(undefined, { n: 6, self: 5 });
+    five.all(...answering([3]));
+    aboveBound(five);
+    t.strictSame(asked(five.wait(200)), []);
+    t.strictSame(bounds(five.all(...answering([4]))), [], 'a late answer moves no bound');
+  },
+);
+
+t.test('REC-2: a peer is answered once in a heartbeat, with its own request, and never from quarantine', async (t) => {
+  const answers = (solo: Solo) => sentKinds(solo.hear(1, { kind: 'fetch-standing', epoch, nonce }), 'standing');
+  const solo = replica({ now: 10 });
+  solo.all(...asking(5, [1]));
+  t.match(answers(solo), [{ to: 1, message: { asked: { sender: 1, message: { view: 5 } } } }]);
+  solo.now += 99;
+  t.equal(answers(solo).length, 0);
+  solo.now += 1;
+  t.equal(answers(solo).length, 1);
+  t.equal(answers(quarantined()).length, 0);
+});
+
+t.test('REC-3: the bound rests on the highest proof in the first fresh answers of a quorum', async (t) => {
+  for (const field of ['commit', 'prepared'] as const) {
+    const solo = quarantined();
+    const certificate = solo.certificate(field === 'commit' ? 'commit' : 'prepare', solo.block());
+    const proving = (height: number) => ({ [field]: { ...certificate, height } });
+    const tooFew = solo.all(
+      ...answering([0], proving(7)),
+      ...answering([0], proving(20)),
+      ...answering([1], proving(3)),
+      ...answering([2], { ...proving(30), nonce: other(8) }),
+    );
+    t.strictSame([bounds(tooFew), bounds(solo.all(...answering([2])))], [[], [11]]);
+  }
+  t.strictSame(bounds(quarantined({ view: null, height: asHeight(9) }).all(...answering())), [9]);
+  t.strictSame(bounds(replica().all(...answering())), []);
+});
+
+t.test(
+  'REC-4: a replica comes back only if it has a bound, and has decided and seen prepared a block above it',
+  async (t) => {
+    const comesBack = ({ by = [0, 1, 2], prepared = 5, decided = 5, lacksBlock = false }) => {
+      const solo = quarantined();
+      for (const block of history(solo, 5)) {
+        const { height } = block.header;
+        solo.all(...proposals([block]), ...(height <= prepared ? votes('prepare', block) : []));
+        if (height <= decided) solo.all(...votes('commit', block));
+      }
+      if (lacksBlock) solo.all(...votes('commit', solo.block()));
+      solo.all(...answering(by));
+      return enter(solo, 1).readmit !== null;
+    };
+    t.ok(comesBack({}));
+    for (const short of [
+      { by: [0, 1] },
+      { prepared: 4 },
+      { prepared: 3 },
+      { prepared: 0 },
+      { decided: 4 },
+      { lacksBlock: true },
+    ])
+      t.notOk(comesBack(short), JSON.stringify(short));
+  },
+);
+
+t.test('REC-4, REC-5: it waits for a view that its key has not voted in, and asks its guard once', async (t) => {
+  t.match(statusOf(aboveBound(quarantined(), { asked: said(3, viewChange(6)) })), { view: 6, active: false });
+  t.match(statusOf(aboveBound(quarantined(), { asked: said(2, viewChange(6)) })), { view: 1, active: false });
+  const solo = aboveBound(quarantined({ view: asView(2), height: asHeight(0) }));
+  t.equal(enter(solo, 2).readmit, null);
+  t.match(statusOf(solo), { view: 3, active: false });
+  t.match(enter(solo, 4).readmit, { view: 2, height: 4, prepared: { height: 5 } });
+  t.equal(solo.all().readmit, null);
+  t.match(statusOf(solo), { view: 4, active: true, voting: false });
+});
+
+t.test(
+  'REC-5, PBFT-CU-4: a readmitted replica votes from the base on, and above what is known to be decided',
+  async (t) => {
+    const readmitted = { type: 'readmitted', view: asView(0), height: asHeight(4) } as const;
+    const following = () => {
+      const solo = aboveBound();
+      const blocks = history(solo, 2);
+      solo.all(...proposals(blocks));
+      enter(solo, 1, { prepared: solo.certificate('prepare', blocks[1]!) });
+      const last = solo.block({ proposer: 1 });
+      solo.all(...proposals([last], 1));
+      return { solo, last };
+    };
+    const { solo, last } = following();
+    solo.all(...votes('prepare', last, 1));
+    const out = solo.all(readmitted);
+    t.strictSame([solo.prepares(), solo.commits()], [['1/7', '1/8'], ['1/8']]);
+    t.strictSame(out.lock, solo.certificate('prepare', last, 1), 'the lock has moved since the guard was asked');
+    t.strictSame(eventsOf(out, 'readmitted'), [readmitted]);
+
+    const late = following();
+    late.solo.all(...votes('commit', { ...late.last, hash: other(1) }, 1));
+    late.solo.all(readmitted);
+    t.strictSame(late.solo.prepares(), []);
+
+    const plain = aboveBound();
+    enter(plain, 1);
+    plain.all(...proposals([plain.block({ proposer: 1 })], 1));
+    plain.all(readmitted);
+    t.strictSame(plain.prepares(), ['1/6'], 'a view without a base');
+  },
+);
+
+t.test('REC-4: in quarantine a prepared certificate counts also below a commit certificate', async (t) => {
+  const solo = quarantined();
+  solo.all(...answering());
+  for (const block of history(solo, 4)) solo.decide(block);
+  const last = solo.block();
+  solo.all(...votes('commit', last));
+  solo.all(...proposals([last]), ...votes('prepare', last));
+  t.match(enter(solo, 1).readmit, { prepared: { height: 5 } });
+});
+
+t.test('REC-1, PBFT-PP-9: a chain that was contradicted in quarantine had no votes, so the view goes on', async (t) => {
+  for (const take of [catchUp, install]) {
+    const solo = quarantined();
+    enter(solo, 1);
+    solo.all(...proposals(rivals(solo, 1, 1), 1));
+    take(solo, history(solo, 4));
+    solo.all({ type: 'readmitted', view: asView(0), height: asHeight(0) });
+    t.strictSame([solo.view, solo.core.explain().height], ['1', 4]);
+  }
+});
+
+t.test('REC-1: in quarantine nothing of a contradicted chain is waited for', async (t) => {
+  const solo = quarantined();
+  enter(solo, 1);
+  const accepted = rivals(solo, 3, 1);
+  solo.all(...proposals(accepted, 1));
+  catchUp(solo, [solo.block({ bundles: accepted.flatMap(({ bundles }) => bundles) })]);
+  solo.all({ type: 'readmitted', view: asView(0), height: asHeight(0) });
+  t.strictSame([solo.core.explain().inFlight, leftAfter(solo, 3 * T), solo.pledged], [0, null, []]);
+});
+
+t.test('REC-1, PBFT-PP-3: in quarantine an invalid proposal is refused once', async (t) => {
+  const solo = quarantined();
+  const out = solo.all(...proposals([altered(solo.block(), { logRoot: other(1) })]));
+  t.strictSame([codes(out).length, codes(solo.all()), solo.view], [1, [], '0']);
+});
+
+t.test('GRD-12: a log shows the view of its own epoch and the highest accepted block', async (t) => {
+  const solo = replica();
+  solo.all(...proposals(history(solo, 2)));
+  t.strictSame(tracesIn(solo.disk.recover(), epoch), { view: 0, height: 2 });
+  solo.all(...asking(5));
+  t.strictSame(tracesIn(solo.disk.recover(), epoch), { view: 5, height: 2 });
+  t.strictSame(tracesIn(solo.disk.recover(), asEpoch(1)), { view: 0, height: 2 });
+});

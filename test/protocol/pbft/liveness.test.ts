@@ -1,0 +1,174 @@
+// Tests how soon a chain resumes after an outage while one replica keeps lying. Bounds are in virtual time, from the chain's parameters.
+// Suite: long.
+
+import t from 'tap';
+import { shirk } from '../../../sim/checks/progress.ts';
+import type { Cluster } from '../../../sim/world/cluster.ts';
+import { type Faults, fair } from '../../../sim/world/network.ts';
+import { begin, boundsOf, everywhere, orders, others, started, text, views } from '../../support/core/cluster-world.ts';
+import { heard, Solo, T, viewChange, vote } from '../../support/core/solo.ts';
+
+// These tests take seconds on an idle machine, but much longer beside a whole suite.
+t.setTimeout(0);
+
+const explain = (cluster: Cluster, id: number) => cluster.nodes[id]!.core!.explain();
+const timeouts = (cluster: Cluster, ids: readonly number[]) => ids.map((id) => explain(cluster, id).timeoutMs);
+/** The replicas are in one view, and nothing delays them. */
+const areTogether = (cluster: Cluster, ids: readonly number[]) =>
+  new Set(views(cluster, ids)).size === 1 && ids.every((id) => explain(cluster, id).phase === 'idle');
+
+const LARGE: readonly string[] = ['new-view', 'pre-prepare', 'forward', 'blocks', 'block-data'];
+
+/** Drops large messages for this long, so that every view fails. */
+function plague(cluster: Cluster, ms: number): void {
+  cluster.tamper = (_, __, message) => (LARGE.includes(message.kind) ? null : message);
+  cluster.run(ms);
+  cluster.tamper = null;
+}
+
+t.test(
+  'PBFT-VC-4 PBFT-VC-6, A35: minutes of trouble leave no long timeouts, and one liar causes little delay',
+  async (t) => {
+    for (const [troubleMs, liar] of [
+      [20_000, 0],
+      [100_000, 1],
+    ] as const) {
+      const { cluster, client } = begin();
+      const ids = others(cluster, liar);
+      const { VC } = boundsOf(cluster);
+      const work = () => {
+        const bundle = client.bundle([text('x')], { validUntil: 4_000 });
+        for (const id of ids) cluster.submit(id, bundle);
+        cluster.after(T / 2, work);
+      };
+      work();
+      cluster.run(2 * T);
+      plague(cluster, troubleMs);
+      shirk(cluster, liar);
+      const top = () => Math.max(...ids.map((id) => cluster.height(id)));
+      const healed = top();
+      const longest = Math.max(...timeouts(cluster, ids));
+      t.ok(longest <= troubleMs / 2, `${troubleMs} ms: a timeout of ${longest} ms`);
+      t.ok(
+        cluster.until(() => top() > healed, longest + VC(1)),
+        'it goes on after one timeout',
+      );
+      t.ok(
+        cluster.until(() => top() >= healed + 10, 10 * T + VC(1)),
+        'ten blocks',
+      );
+      t.ok(
+        timeouts(cluster, ids).every((ms) => ms <= 2 * T),
+        'timeouts are short again',
+      );
+      // Work arrives every T/2, so a step without a block is the liar's fault.
+      let stoodMs = 0;
+      const watchedMs = 240 * T;
+      for (let ms = 0; ms < watchedMs; ms += T) {
+        const before = top();
+        cluster.run(T);
+        if (top() === before) stoodMs += T;
+      }
+      t.ok(stoodMs <= 0.05 * watchedMs, `it stood still for ${stoodMs} of ${watchedMs} ms`);
+    }
+  },
+);
+
+t.test('PBFT-VC-4: on a quiet chain ten heartbeats of a quorum bring the timeouts back', async (t) => {
+  const { cluster, client } = begin();
+  const { heartbeat } = boundsOf(cluster);
+  t.ok(orders(cluster, client));
+  cluster.tamper = (_, __, message) => (message.kind === 'status' || LARGE.includes(message.kind) ? null : message);
+  cluster.run(60 * T);
+  t.ok(
+    timeouts(cluster, cluster.live()).some((ms) => ms >= 8 * T),
+    'views have failed',
+  );
+  cluster.tamper = null;
+  t.ok(cluster.until(() => areTogether(cluster, cluster.live()), 64 * T));
+  cluster.run(11 * heartbeat);
+  t.strictSame(timeouts(cluster, cluster.live()), [T, T, T, T]);
+});
+
+t.test('PBFT-VC-4: if every round takes several T, the timeouts stay as long as rounds need', async (t) => {
+  const { cluster, client } = begin();
+  const slow: Faults = { ...cluster.faults, delayMs: [T, 1.2 * T] };
+  cluster.faults = slow;
+  const order = () => {
+    const bundle = client.bundle([text('x')], { validUntil: 4_000 });
+    const primary = Math.max(...views(cluster)) % 4;
+    cluster.submit(primary, bundle);
+    const done = cluster.until(() => everywhere(cluster, bundle), 100 * T);
+    cluster.run(15 * 100);
+    return done;
+  };
+  for (let i = 0; i < 6; i++) t.ok(order());
+  const before = started(cluster).length;
+  for (let i = 0; i < 6; i++) t.ok(order());
+  t.equal(started(cluster).length, before, 'no more view changes');
+  t.ok(timeouts(cluster, cluster.live()).every((ms) => ms >= 4 * T));
+});
+
+t.test('PBFT-VC-6: an honest lone replica is followed within 64 T, whatever a liar asks for', async (t) => {
+  const { cluster } = begin({ n: 7 });
+  shirk(cluster, 6);
+  const honest = others(cluster, 6);
+  t.ok(
+    cluster.until(() => views(cluster, honest).every((view) => view === 1) && areTogether(cluster, honest), 10 * T),
+    'the liar is followed once',
+  );
+  // One replica receives nothing from the primary of view 1, and leaves the view alone.
+  cluster.setWeather(1, 5, { ...fair, cut: true });
+  t.ok(cluster.until(() => explain(cluster, 5).phase === 'view-change', 2 * T));
+  cluster.setWeather(1, 5, fair);
+  t.notOk(
+    cluster.until(() => areTogether(cluster, honest), 40 * T),
+    'the allowance is spent',
+  );
+  t.ok(
+    cluster.until(() => areTogether(cluster, honest), 24 * T),
+    'within 64 T',
+  );
+});
+
+t.test('LIVE-1, A37: a long chain that a silent primary kept from one replica costs one view change', async (t) => {
+  for (const window of [8, 64]) {
+    const { cluster, client } = begin({ parameters: { window, blockBundlesMax: 1, checkpointInterval: 128 } });
+    const { VC } = boundsOf(cluster);
+    const unheard: readonly string[] = ['commit', 'blocks', 'block-data'];
+    cluster.tamper = (from, to, message) => {
+      if (to === 0 && message.kind === 'commit') return null;
+      if (from !== 0) return message;
+      return unheard.includes(message.kind) || (to === 3 && message.kind === 'pre-prepare') ? null : message;
+    };
+    const bundles = Array.from({ length: window }, () =>
+      client.bundle([Buffer.alloc(48 << 10)], { validUntil: 1_000 }),
+    );
+    for (const bundle of bundles) cluster.submit(0, bundle);
+    t.ok(
+      cluster.until(() => [1, 2].every((id) => explain(cluster, id).inFlight === window), 2 * T),
+      `${window} blocks are accepted`,
+    );
+    cluster.byzantine.add(0);
+    cluster.tamper = (from, _, message) => (from === 0 ? null : message);
+    const since = cluster.now;
+    const last = bundles.at(-1)!;
+    const done = cluster.until(() => everywhere(cluster, last, [1, 2, 3]), 100 * T);
+    const ms = cluster.now - since;
+    t.ok(done && ms <= 2 * T + VC(0), `window ${window}: decided after ${ms} of ${2 * T + VC(0)} ms`);
+  }
+});
+
+t.test('STALL-4: a vote for the base of a view is one for the undecided blocks below it', async (t) => {
+  const solo = new Solo({ self: 1 }).connect();
+  const blocks = [solo.block(), solo.block(), solo.block()];
+  solo.all(
+    ...blocks.map((block) => heard(0, { kind: 'pre-prepare', epoch: solo.status().epoch, view: 0 as never, block })),
+  );
+  const prepared = solo.certificate('prepare', blocks[2]!);
+  solo.all(heard(2, viewChange(1, { prepared })), heard(3, viewChange(1, { prepared })));
+  t.equal(solo.view, '1');
+  solo.hear(2, vote('prepare', blocks[2]!, 1));
+  solo.wait(1.5 * T);
+  t.equal(solo.view, '1', 'somebody votes for what it leads');
+});

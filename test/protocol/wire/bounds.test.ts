@@ -1,0 +1,202 @@
+// Checks for every number of members that the largest honest messages, the vote guard's file and the queues fit their limits. Also checks
+// that the numbers of protocol/base/bounds.ts agree with each other.
+
+import t from 'tap';
+import { defaultOptions } from '../../../daemon/transport/options.ts';
+import { beginEpoch, firstState, fits } from '../../../keys/guard/sign-state.ts';
+import { GUARDED_HEIGHTS_MAX, HORIZON_MAX, horizonAbove, WINDOW_MAX } from '../../../protocol/base/bounds.ts';
+import type { Certificate } from '../../../protocol/base/certificate.ts';
+import {
+  checkpointQuorum,
+  isByzantine,
+  membersMin,
+  type Protocol,
+  protocols,
+  quorumsAmong,
+} from '../../../protocol/base/modes.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import { FRAME_BYTES_MAX, storedParameters } from '../../../protocol/chain/genesis.ts';
+import type { Outgoing } from '../../../protocol/core.ts';
+import { handOn } from '../../../protocol/engine/forward.ts';
+import { Pool } from '../../../protocol/engine/pool.ts';
+import {
+  ADMISSIONS_MAX,
+  decodePayload,
+  EPOCH_PROOFS_BYTES_MAX,
+  encodeCertificate,
+  encodeFrame,
+  encodePayload,
+  isRefusal,
+  LINKS_MAX,
+  type Message,
+  STATE_CHUNK_BYTES_MAX,
+} from '../../../protocol/wire/codec.ts';
+import type { CheckpointCertificate, Forward, Signed, ViewChange } from '../../../protocol/wire/replica-messages.ts';
+import * as fx from '../../support/wire/fixtures.ts';
+
+t.setTimeout(0);
+
+const most = Number.MAX_SAFE_INTEGER;
+const [epoch, view, height] = [asEpoch(most), asView(most), asHeight(most)];
+const [hash, headerBytes] = [fx.hashOf(1), fx.filled(1, 256)];
+const limits = storedParameters(fx.parameters);
+const hashes = (count: number) => Array.from({ length: count }, () => hash);
+
+/** The most bytes and bundles that a block may have. Their content is not checked here. */
+const bundles = (count: number, bytes: number): SignedBundle[] => {
+  const sample = fx.bundle(1, [fx.filled(1)]);
+  return Array.from({ length: count }, () => ({ ...sample, payload: fx.filled(1, bytes / count) }));
+};
+const full = bundles(limits.blockBundlesMax, limits.blockBytesMax);
+const block = { ...fx.block([]), headerBytes, bundles: full };
+
+/** The largest message of each kind that an honest member of such a chain sends. */
+function largestOf(n: number, protocol: Protocol): Message[] {
+  const { quorum } = quorumsAmong(protocol, n);
+  const signedBy = (count: number) =>
+    Array.from({ length: count }, (_, i) => ({ replica: asReplicaId(n - count + i), signature: fx.filled(1, 64) }));
+  const certified = (phase: Certificate['phase']): Certificate => {
+    const signatures = signedBy(phase === 'decided' ? 1 : quorum);
+    return { phase, epoch, view, height, hash, signatures };
+  };
+  const commit = certified(isByzantine(protocol) ? 'commit' : 'decided');
+  const place = { epoch, height, hash, logRoot: hash, memberSetHash: hash, stateDigest: hash };
+  const checkpoint: CheckpointCertificate = { ...place, signatures: signedBy(checkpointQuorum({ protocol }, quorum)) };
+  const links = Array.from({ length: LINKS_MAX }, () => headerBytes);
+  const receipt = { digest: hash, headerBytes, links, certificate: commit, proof: hashes(106) };
+  const places = (count: number) =>
+    Array.from({ length: count }, (_, i) => ({ slot: asHeight(most - count + 1 + i), ballot: view, hash }));
+  const members = Array.from({ length: n }, (_, i) => asReplicaId(i));
+  const shared: Message[] = [
+    { kind: 'blocks', blocks: [{ block, certificate: null }], tail: { links, certificate: commit } },
+    { kind: 'checkpoint-proof', checkpoint, headerBytes },
+    {
+      kind: 'head',
+      epoch,
+      view,
+      primary: asReplicaId(n - 1),
+      height,
+      lowest: height,
+      quarantined: true,
+      certificate: commit,
+    },
+    { kind: 'checkpoint-here', proof: { checkpoint, headerBytes } },
+    {
+      kind: 'receipts',
+      answer: { question: most, digest: hash, lowest: height, height },
+      receipts: [{ ...receipt, firstTransaction: 0xffff_ffff, transactionCount: 0xffff_ffff }],
+    },
+    { kind: 'follow-blocks', blocks: [{ headerBytes, bundles: full, certificate: commit }] },
+  ];
+  if (!isByzantine(protocol))
+    return [
+      ...shared,
+      {
+        kind: 'promise',
+        epoch,
+        ballot: view,
+        decided: asHeight(0),
+        accepted: places(HORIZON_MAX),
+        working: { ballot: view, floor: height, members },
+      },
+      { kind: 'configure', epoch, ballot: view, floor: height, members },
+    ];
+  const asked = viewChangeOf(certified('commit'), certified('prepare'));
+  const viewChanges = signedBy(quorum).map(({ replica }) => ({ ...asked, sender: replica }));
+  return [
+    ...shared,
+    asked.message,
+    { kind: 'new-view', epoch, view, viewChanges },
+    { kind: 'standing', epoch, nonce: hash, commit, prepared: certified('prepare'), stable: checkpoint, asked },
+  ];
+}
+
+function viewChangeOf(commit: Certificate, prepared: Certificate): Signed<ViewChange> {
+  const message = { kind: 'view-change', epoch, view, commit, prepared } as const;
+  return { sender: asReplicaId(0), message, payload: encodePayload(message), signature: fx.filled(1, 64) };
+}
+
+const frameOf = (message: Message) =>
+  encodeFrame({ kind: message.kind, payload: encodePayload(message), sender: hash, signature: fx.filled(1, 64) });
+
+t.test('[PBFT-B-1] the largest message of every kind fits a frame, whatever the number of members', async (t) => {
+  const refused: string[] = [];
+  const wire = { ...fx.wire, parameters: limits };
+  for (const protocol of protocols)
+    for (let n = membersMin(protocol); n <= 128; n++)
+      for (const message of largestOf(n, protocol)) {
+        const { length } = frameOf(message); // throws if it does not fit
+        const holdsBundles = message.kind === 'blocks' || message.kind === 'follow-blocks';
+        if (length > FRAME_BYTES_MAX) refused.push(`${protocol} ${n} ${message.kind}: ${length}`);
+        // Those that hold bundles are checked with the bundles' limits (WIRE-8).
+        if (holdsBundles || message.kind === 'submit' || (n !== 128 && n !== membersMin(protocol))) continue;
+        const read = decodePayload(message.kind, encodePayload(message), wire);
+        if (isRefusal(read)) refused.push(`${protocol} ${n} ${message.kind}: ${read.refused} ${read.field}`);
+      }
+  t.strictSame(refused, []);
+});
+
+t.test('[PBFT-B-1] messages whose size does not depend on the members also fit a frame', async (t) => {
+  const chunk = { bytes: fx.filled(1, STATE_CHUNK_BYTES_MAX), proof: hashes(53) };
+  const admission = { digest: hash, code: 'valid-until-too-far', height } as const;
+  const messages: Message[] = [
+    { kind: 'pre-prepare', epoch, view, block },
+    { kind: 'block-data', block },
+    { kind: 'accept', epoch, ballot: view, value: block },
+    { kind: 'fast-accept', epoch, ballot: view, value: block },
+    {
+      kind: 'append-entries',
+      epoch,
+      term: view,
+      prev: height,
+      prevTerm: view,
+      decided: height,
+      entry: { term: view, value: block },
+    },
+    { kind: 'forward', bundles: bundles(256, 512 << 10) },
+    { kind: 'state-chunk', height, chunk: 0xffff_ffff, ...chunk },
+    { kind: 'state-here', height, chunk: 0xffff_ffff, found: chunk },
+    { kind: 'admissions', admissions: Array.from({ length: ADMISSIONS_MAX }, () => admission) },
+    { kind: 'epochs', from: epoch, links: [fx.filled(1, EPOCH_PROOFS_BYTES_MAX)] },
+  ];
+  for (const message of messages) t.ok(frameOf(message).length <= FRAME_BYTES_MAX, message.kind);
+  for (const lane of ['vote', 'bulk'] as const)
+    t.ok(defaultOptions[lane].queueBytesMax >= FRAME_BYTES_MAX, `the largest frame finds room in the ${lane} queue`);
+});
+
+t.test('[PBFT-B-1] a forward can be decoded in an epoch whose blocks hold few bundles', async (t) => {
+  const parameters = { ...fx.parameters, blockBundlesMax: 3 };
+  const waiting = Array.from({ length: 8 }, (_, i) => fx.bundle(i + 1, [fx.filled(i + 1)]));
+  const sent: Outgoing<Forward>[] = [];
+  const pool = Object.assign(new Pool(), { takeFresh: () => waiting, toForward: () => [], toSpread: () => waiting });
+  Object.assign(pool, { markForwarded: () => {} });
+  const [now, out] = [fx.calm(asReplicaId(0)).at, { send: sent }];
+  handOn({ now, parameters, pool, handedOnAt: now, out }, asReplicaId(0), 500);
+  t.ok(sent.length > 0);
+  for (const { message } of sent) {
+    const read = decodePayload('forward', encodePayload(message), { ...fx.wire, parameters });
+    t.notOk('refused' in read && read.refused);
+  }
+});
+
+t.test(
+  '[PBFT-B-1] a request for a view fits into the guard’s file beside the lock, for any number of members',
+  async (t) => {
+    const owner = { publicKey: hash, chainId: hash };
+    for (let n = 4; n <= 128; n++) {
+      const asked = largestOf(n, 'pbft').find((message) => message.kind === 'view-change');
+      if (asked?.kind !== 'view-change' || asked.prepared === null) throw new Error('there is one');
+      const { marks } = beginEpoch(firstState(owner, asEpoch(0), false), asEpoch(1));
+      const state = { marks: { ...marks, request: encodePayload(asked) }, lock: encodeCertificate(asked.prepared) };
+      if (!fits(state)) t.fail(`${n} members`);
+    }
+    t.pass('all of them');
+  },
+);
+
+t.test('[PBFT-B-2] the bounds above the decided block agree', async (t) => {
+  t.equal(horizonAbove(asHeight(10), { window: WINDOW_MAX }), 10 + HORIZON_MAX);
+  t.equal(LINKS_MAX, WINDOW_MAX, 'one certificate decides no more blocks than headers can link');
+  t.equal(GUARDED_HEIGHTS_MAX, 128, 'as docs/spec.md says (GRD-5)');
+});

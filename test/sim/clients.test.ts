@@ -1,0 +1,50 @@
+// Everything that the simulator's clients submit can eventually be ordered.
+
+import t from 'tap';
+import { toHex } from '../../crypto/bytes.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import { Dice } from '../../sim/random.ts';
+import { PatientClient, type Service } from '../../sim/users/clients.ts';
+import { Cluster } from '../../sim/world/cluster.ts';
+import { standInKey } from '../../sim/world/signatures.ts';
+
+t.test('SES-3: a client whose session the chain has forgotten begins another one', async (t) => {
+  let height = 0;
+  const placed = new Map<string, number>();
+  let said: SignedBundle[] = [];
+  const looks: (() => void)[] = [];
+  const service: Service = {
+    genesis: new Cluster({ seed: 1 }).genesis,
+    after: (_, run) => looks.push(run),
+    live: () => [0],
+    submit: (_, bundle) => said.push(bundle),
+    height: () => height,
+    placeOf: (digest) => placed.get(digest),
+    acknowledge: () => {},
+  };
+  const habits = { everyMs: 10, ahead: 2, bytesMax: 64, validFor: 10, replay: 0, sessionBundles: 100, clients: 1 };
+  new PatientClient(service, { name: 'alice', key: standInKey('alice'), dice: new Dice(1), habits });
+  const look = () => {
+    said = [];
+    looks.shift()!(); // the client always schedules another check
+    return said.map(({ session, sequence, validUntil }) => [session, sequence, Number(validUntil)]);
+  };
+  const orderFirst = (at: number) => placed.set(toHex(said[0]!.digest), at); // two bundles are in flight
+  t.same(look(), [
+    [1, 1, 10],
+    [1, 2, 10],
+  ]);
+  orderFirst(1);
+  height = 5;
+  t.same(look(), [
+    [1, 2, 10],
+    [1, 3, 15],
+  ]);
+  orderFirst(6);
+  height = 12;
+  const anew = [
+    [2, 1, 22],
+    [2, 2, 22],
+  ];
+  t.same(look(), anew, 'bundle 3 is valid up to height 15, but nothing can follow bundle 2 above height 10');
+});

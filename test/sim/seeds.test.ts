@@ -1,0 +1,130 @@
+// Seeded simulator runs (docs/simulator.md) on all cores: whole clusters under all kinds of faults, then planted bugs that must be caught.
+// Replay a failing seed with the printed command or with SEED=n. SEEDS=5000 runs more seeds.
+// Suite: long, alone.
+
+import { availableParallelism } from 'node:os';
+import t from 'tap';
+import { askAll, simulateAll } from '../../cli/sim/workers.ts';
+import { moduleUrl } from '../../daemon/own-files.ts';
+import { protocols } from '../../protocol/base/modes.ts';
+import type { Outcome, SimulationOptions } from '../../sim/run.ts';
+import { Tally } from '../../sim/tally.ts';
+import { ALL_PLANTED } from '../support/planted/all.ts';
+import type { Caught } from '../support/planted/worker.ts';
+
+// Three hundred runs take minutes, and longer on a busy machine.
+t.setTimeout(0);
+
+const SAFETY_MS = 60_000;
+const PLANTED_MS = 20_000;
+const only = process.env.SEED === undefined ? null : Number(process.env.SEED);
+const count = only === null ? Number(process.env.SEEDS ?? 300) : 1;
+/** For each crash-fault protocol. */
+const FAMILY_SEEDS = only === null ? Number(process.env.FAMILY_SEEDS ?? 120) : 0;
+/** Many short runs, because each run draws its own faults. */
+const FAMILY_MS = 10_000;
+const jobs = Number(process.env.SEED_JOBS ?? availableParallelism());
+
+t.test(
+  'PBFT-Q-1, PBFT-C-3: faults of all kinds, then a quorum orders everything while f stay broken for ever',
+  async (t) => {
+    const tally = new Tally();
+    const began = performance.now();
+    const lives = Array.from(
+      { length: count },
+      (_, i): SimulationOptions => ({ seed: only ?? i + 1, n: null, ms: SAFETY_MS, realSignatures: null }),
+    );
+    const failed: Outcome[] = [];
+    await simulateAll(lives.values(), {
+      jobs: Math.min(jobs, count),
+      done: (outcome) => {
+        tally.add(outcome);
+        if (outcome.failure !== null) failed.push(outcome);
+      },
+    });
+    for (const { seed, failure } of failed)
+      t.fail(`synod sim --seed ${seed} --ms ${SAFETY_MS}: ${failure?.check}, ${failure?.message}`);
+    const { seeds, crashes, viewChanges, realSignatures } = tally.totals;
+    const { simulatedMs } = tally.totals;
+    const minutes = (performance.now() - began) / 60_000;
+    t.comment(
+      `${seeds} seeds, ${(simulatedMs / 3_600_000).toFixed(2)} simulated hours in ${minutes.toFixed(2)} minutes on ${jobs} cores: ` +
+        `${(simulatedMs / 3_600_000 / minutes).toFixed(2)} simulated hours per minute`,
+    );
+    t.equal(seeds, count, 'all of them lived');
+    if (count < 60) return;
+    t.ok(crashes > 2 * count && viewChanges > 2 * count, `${crashes} crashes, ${viewChanges} view changes`);
+    t.ok(realSignatures >= Math.floor(count / 16), `${realSignatures} with real signatures`);
+  },
+);
+
+t.test(
+  'CFT-Q-1, CFT-V-2, EPO-12: the same in crash-fault mode, in every protocol and across protocol changes',
+  { skip: only === null ? false : 'one seed' },
+  async (t) => {
+    const began = performance.now();
+    const epochs = new Map<string, number>();
+    const lived = new Map<string, number>();
+    const family = protocols.filter((protocol) => protocol !== 'pbft');
+    // All runs share the same processes, because each process needs seconds to compile its code.
+    const lives = family.flatMap((protocol) =>
+      Array.from(
+        { length: FAMILY_SEEDS },
+        (_, i): SimulationOptions => ({ seed: i + 1, protocol, n: null, ms: FAMILY_MS, realSignatures: null }),
+      ),
+    );
+    await simulateAll(lives.values(), {
+      jobs: Math.min(jobs, lives.length),
+      done: ({ seed, failure, epochs: last }, { protocol = 'pbft' }) => {
+        lived.set(protocol, (lived.get(protocol) ?? 0) + 1);
+        epochs.set(protocol, (epochs.get(protocol) ?? 0) + last);
+        if (failure !== null)
+          t.fail(
+            `synod sim --protocol ${protocol} --seed ${seed} --ms ${FAMILY_MS}: ${failure.check}, ${failure.message}`,
+          );
+      },
+    });
+    for (const protocol of family) t.equal(lived.get(protocol) ?? 0, FAMILY_SEEDS, protocol);
+    const minutes = (performance.now() - began) / 60_000;
+    t.comment(
+      `${family.length} protocols, ${FAMILY_SEEDS} seeds of each in ${minutes.toFixed(2)} minutes on ${jobs} cores`,
+    );
+    if (FAMILY_SEEDS >= 50) for (const [protocol, count] of epochs) t.ok(count > 10, `${protocol}: ${count} changes`);
+  },
+);
+
+t.test(
+  'every planted bug is caught within its budget of seeds',
+  { skip: only === null ? false : 'one seed' },
+  async (t) => {
+    t.ok(ALL_PLANTED.length >= 15);
+    const began = performance.now();
+    const heard = new Set<number>();
+    await askAll(
+      moduleUrl('test/support/planted/worker.ts'),
+      ALL_PLANTED.map(({ name, protocol }, index) => ({
+        index,
+        name: `${protocol}: ${name}`,
+        ms: PLANTED_MS,
+      })).values(),
+      {
+        jobs: Math.min(jobs, ALL_PLANTED.length),
+        nameOf: ({ name }) => name,
+        done: (answer, { index, name }) => {
+          const { caught } = answer as Caught; // the worker's reply type
+          heard.add(index);
+          const bug = ALL_PLANTED[index]!; // one of the requested bugs
+          if (caught === null) t.fail(`${name}: not caught in ${bug.seedsMax} seeds`);
+          else
+            t.ok(
+              // A replica with a bug may first be refused by the others.
+              caught.check === 'honest-is-not-refused' || bug.by.includes(caught.check),
+              `${name}: seed ${caught.seed} of ${bug.seedsMax}, ${caught.check}: ${caught.message}`,
+            );
+        },
+      },
+    );
+    t.equal(heard.size, ALL_PLANTED.length);
+    t.comment(`${ALL_PLANTED.length} planted bugs in ${((performance.now() - began) / 1000).toFixed(1)} s`);
+  },
+);

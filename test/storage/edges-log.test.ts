@@ -1,0 +1,291 @@
+// The log on a disk in memory: its gaps, its retention and the compliance suite. The cases are quick, so the mutants run all of them.
+
+import t from 'tap';
+import { ascii } from '../../crypto/bytes.ts';
+import { Frontier } from '../../crypto/frontier.ts';
+import { leafHash } from '../../crypto/merkle.ts';
+import { isFrontierKept } from '../../crypto/sparse-tree.ts';
+import { asHash, asHeight } from '../../protocol/base/types.ts';
+import { decodeHeader, logLeafData } from '../../protocol/chain/block.ts';
+import { contiguousFrom, lackInWords } from '../../protocol/chain/gaps.ts';
+import type { LogRecord } from '../../protocol/chain/log-records.ts';
+import { isPlaced } from '../../protocol/verify/place.ts';
+import { decodeBounds, encodeBounds, keys, seal } from '../../storage/layout.ts';
+import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
+import { MemoryDisk } from '../../storage/memory.ts';
+import { journalEntriesMin } from '../../storage/retention.ts';
+import {
+  accepted,
+  type BlockRecord,
+  block,
+  chain,
+  checkpoint,
+  compliance,
+  decided,
+  digestsOf,
+  hardState,
+  keysIn,
+  options,
+  reset,
+  sha256,
+} from '../support/storage-compliance.ts';
+
+const blocks = chain(400, { bytes: 8 });
+const at = (height: number): BlockRecord => blocks[height - 1]!;
+const growing = Frontier.empty(sha256);
+const frontiers = blocks.map(({ bytes }) => {
+  growing.append(leafHash(sha256, logLeafData(decodeHeader(bytes.header)!)));
+  return growing.clone();
+});
+const tree = (height: number): LogRecord => ({
+  type: 'log-tree',
+  height: asHeight(height),
+  hashes: frontiers[height - 1]!.state().hashes.map(asHash),
+});
+const decide = (from: number, to: number): LogRecord[] =>
+  blocks.slice(from - 1, to).flatMap((b) => [b, decided(b), ...(isFrontierKept(b.height) ? [tree(b.height)] : [])]);
+const skipTo = (height: number): LogRecord[] => [tree(height), reset(at(height))];
+const filled = (some: readonly BlockRecord[]) =>
+  some.map((b) => ({ ...b, certificate: ascii(`c${b.height}`), bundles: digestsOf(b.height) }));
+const fill = (log: LogStore, from: number, to: number) => log.fill(filled(blocks.slice(from - 1, to)));
+
+async function open(disk: MemoryDisk, more: Partial<LogOptions> = {}) {
+  disk.crash();
+  const kv = disk.open();
+  return { kv, ...(await openLogStore(kv, options({ recentBytesMax: 0, ...more }))) };
+}
+
+/** A log with the blocks 1 to 70, 201 to 210 and 301 to 330. */
+async function withGaps() {
+  const disk = new MemoryDisk();
+  const { log, kv } = await open(disk);
+  const rival = block(71, at(70).hash, { salt: 9 });
+  await log.write([...decide(1, 70), at(71), rival, accepted(rival)]);
+  await log.write([...skipTo(100), ...skipTo(200), ...decide(201, 210)]);
+  await log.write([...skipTo(300), ...decide(301, 330)]);
+  return { disk, log, kv };
+}
+
+/** Returns the readable blocks as text. Throws if the index disagrees. */
+async function stored(log: LogStore): Promise<string> {
+  const runs: string[] = [];
+  for (let from = 1; from <= log.head; from++) {
+    const found = await log.readDecidedRange({ from: asHeight(from), to: asHeight(1_000), bytesMax: 1 << 30 });
+    const last = found.blocks.at(-1)?.height;
+    if ((await log.findBundle(digestsOf(from)[0]!)) !== (last && from)) throw new Error(`the index at ${from}`);
+    if (last === undefined) continue;
+    runs.push(`${from}-${last}`);
+    from = last;
+  }
+  return runs.join(' ');
+}
+
+/** Returns those of the heights whose place below the head the log proves. Throws if a proof is wrong. */
+async function placed(log: LogStore, ...heights: number[]): Promise<number[]> {
+  const end = { ...at(log.head), logRoot: asHash(frontiers[log.head - 1]!.root()) };
+  const proved: number[] = [];
+  for (const height of heights) {
+    const place = await log.readPlace(asHeight(height), log.head);
+    if (place === undefined) continue;
+    if (!isPlaced(sha256, at(height), place, end)) throw new Error(`a wrong place of ${height}`);
+    proved.push(height);
+  }
+  return proved;
+}
+
+t.test('LOG-10: checkpoints leave gaps, and every decided block stays readable', async (t) => {
+  const { disk, log: first } = await withGaps();
+  const holds = async (log: LogStore) => {
+    t.equal(await stored(log), '1-70 201-210 301-330');
+    t.same([log.lowest, contiguousFrom(log), log.head], [1, 301, 330]);
+    t.same(log.gaps, [
+      { from: 71, to: 200 },
+      { from: 211, to: 300 },
+    ]);
+    t.equal(await log.readBlock(asHeight(71), at(71).hash), undefined, 'an undecided block is gone');
+    t.same(await placed(log, 5, 100, 301, 329), [301, 329]);
+  };
+  await holds(first);
+  const { log, recovered } = await open(disk, { floor: first.position });
+  await log.prune();
+  await holds(log);
+  t.equal(recovered.lowest, 301, 'peers are offered no block below a gap');
+  t.equal(lackInWords(log, 80), 'blocks 71 to 200 are missing here');
+  t.equal(lackInWords({ lowest: 9, gaps: [] }, 5), 'the lowest stored block is 9');
+  await log.write([decided(at(100))]);
+  await holds(log);
+});
+
+t.test('LOG-10 LOG-15: a short gap does not hide the frontier of its checkpoint', async (t) => {
+  const { log } = await open(new MemoryDisk());
+  await log.write([...decide(1, 70), ...skipTo(80), ...decide(81, 90)]);
+  t.same(await placed(log, 81, 89), [81, 89]);
+});
+
+t.test('LOG-10: a log that begins at a checkpoint lacks all blocks below', async (t) => {
+  const disk = new MemoryDisk();
+  await (await open(disk)).log.write(skipTo(100));
+  const { log } = await open(disk);
+  t.same([log.lowest, log.head, log.gaps], [101, 100, [{ from: 1, to: 100 }]]);
+  await log.write(decide(101, 102));
+  t.ok(await fill(log, 1, 100));
+  t.same([log.lowest, log.gaps, await placed(log, 1, 64, 100)], [1, [], [1, 64, 100]]);
+});
+
+t.test('LOG-18: gaps are filled in any order, and then every block has its place', async (t) => {
+  const { disk, log: first } = await withGaps();
+  t.ok(await fill(first, 100, 199));
+  t.ok(await fill(first, 211, 300));
+  t.equal(await stored(first), '1-70 100-199 201-330');
+  t.ok(await fill(first, 200, 200));
+  const { log } = await open(disk, { floor: first.position });
+  t.same(log.gaps, [{ from: 71, to: 99 }]);
+  t.ok(await fill(log, 71, 99));
+  const { log: last, kv } = await open(disk, { floor: log.position });
+  t.same([await stored(last), last.gaps, await keysIn(kv, 'gaps')], ['1-330', [], 0]);
+  const heights = [1, 63, 70, 71, 100, 127, 128, 192, 200, 211, 256, 300, 329];
+  t.same(await placed(last, ...heights), heights);
+});
+
+t.test('LOG-18: blocks that do not link to their neighbours are refused, and the log goes on', async (t) => {
+  const { log } = await withGaps();
+  t.notOk(await log.fill(filled([block(71, at(69).hash)])), 'below');
+  t.notOk(await log.fill(filled([block(200, at(199).hash, { salt: 9 })])), 'above');
+  t.notOk(await log.fill(filled([at(100), block(102, at(100).hash)])), 'a height is left out');
+  await log.write(decide(331, 331));
+  t.equal(await stored(log), '1-70 201-210 301-331');
+});
+
+t.test('LOG-12 LOG-18: a fill, a deletion and a write take turns', async (t) => {
+  const { disk, log } = await withGaps();
+  log.retainAtMost(300);
+  const writes = async () => {
+    for (let height = 331; height <= 340; height++) await log.write(decide(height, height));
+  };
+  await Promise.all([fill(log, 71, 200), log.prune(), writes(), fill(log, 211, 300)]);
+  await log.prune();
+  t.equal(await stored((await open(disk, { floor: log.position })).log), '40-340');
+});
+
+t.test('LOG-8 DISK-4: the retention drops old ranges and gaps without a new block, and no block more', async (t) => {
+  const { disk, log, kv } = await withGaps();
+  const keeping = async (count: number) => {
+    log.retainAtMost(count);
+    await log.prune();
+    return [await stored(log), log.lowest, log.gaps[0]?.from, await keysIn(kv, 'body')];
+  };
+  t.same(await keeping(329), ['1-70 201-210 301-330', 1, 71, 110]);
+  t.same(await keeping(328), ['2-70 201-210 301-330', 2, 71, 109]);
+  t.same(await keeping(200), ['201-210 301-330', 201, 130, 40]);
+  t.ok(await fill(log, 120, 140), 'the retention has passed some of these');
+  t.same(await keeping(200), ['130-140 201-210 301-330', 130, 141, 51]);
+  log.retainAtLeast(125);
+  t.same(await keeping(0), ['205-210 301-330', 205, 211, 36]);
+  log.retainAtLeast(0);
+  log.retainFrom(208);
+  t.same(await keeping(0), ['208-210 301-330', 208, 211, 33]);
+  log.retainFrom(Number.POSITIVE_INFINITY);
+  t.same(await keeping(0), ['301-330', 301, 300, 30], 'nothing above the stable checkpoint');
+  await log.write([checkpoint(320)]);
+  t.same(await keeping(0), ['320-330', 320, undefined, 11]);
+  t.same([await keysIn(kv, 'header'), await keysIn(kv, 'decided'), await keysIn(kv, 'bundle')], [11, 11, 33]);
+  t.equal(await stored((await open(disk, { floor: log.position })).log), '320-330');
+});
+
+t.test('LOG-16: the lowest block keeps its place, whatever the retention has deleted', async (t) => {
+  const { log } = await open(new MemoryDisk());
+  await log.write([...decide(1, 200), checkpoint(200)]);
+  for (const lowest of [63, 64, 130]) {
+    log.retainAtMost(200 - lowest);
+    await log.prune();
+    t.same(await placed(log, lowest - 1, lowest), [lowest]);
+  }
+});
+
+t.test('LOG-18: a fill also gives the frontier at the head', async (t) => {
+  const { log, kv } = await open(new MemoryDisk());
+  await log.write(skipTo(127));
+  await kv.write([{ type: 'del', key: keys.tree(127) }]);
+  await fill(log, 100, 127);
+  await fill(log, 1, 99);
+  t.equal(await keysIn(kv, 'tree'), 2);
+});
+
+t.test('LOG-8: a deletion that was planned is dropped if the retention has grown since', async (t) => {
+  const disk = new MemoryDisk();
+  await (await open(disk)).log.write([...decide(1, 50), checkpoint(50)]);
+  const { log } = await open(disk, { retainBlocks: 10 });
+  await log.reclaim(); // waits for the plan
+  log.retainAtLeast(11);
+  await log.write([hardState('x')]);
+  t.equal(log.lowest, 1);
+  await log.reclaim();
+  await log.write([hardState('y')]);
+  t.equal(log.lowest, 39, 'a write carries the next plan');
+});
+
+t.test('LOG-8 LOG-18: a deletion that was planned before a fill leaves nothing behind', async (t) => {
+  const { disk } = await withGaps();
+  const { log, kv } = await open(disk);
+  log.retainAtMost(260);
+  await log.prune();
+  log.retainAtMost(200);
+  await Promise.all([log.write([hardState('x')]), fill(log, 71, 140), log.prune()]);
+  await log.prune();
+  t.same([await stored(log), await keysIn(kv, 'body')], ['130-140 201-210 301-330', 51]);
+});
+
+t.test('DISK-4: a reclaim covers the deletions of an earlier process, once', async (t) => {
+  const { disk, log: first } = await withGaps();
+  first.retainAtMost(300);
+  await first.prune();
+  const { log, kv } = await open(disk);
+  const calls = t.capture(kv, 'reclaim', async () => {});
+  await log.reclaim();
+  await log.reclaim();
+  const columns = ['body', 'decided', 'header', 'bundles'] as const;
+  t.same(
+    calls().map(({ args }) => args),
+    columns.map((name) => [keys.at(name, 0), keys.at(name, 30)]),
+  );
+});
+
+t.test('LOG-3: the journal is trimmed up to the floor, and keeps its minimum', async (t) => {
+  const disk = new MemoryDisk();
+  const { log, kv } = await open(disk);
+  const floor = await log.write([hardState('first')]).then(() => log.write([hardState('second')]));
+  log.moveFloor(floor);
+  for (let height = 1; height <= 300; height++) await log.write([...decide(height, height), checkpoint(height)]);
+  t.equal(await keysIn(kv, 'journal'), 301);
+  await t.resolves(open(disk.copy(), { floor }));
+  log.moveFloor(log.position);
+  await log.write([hardState('last')]);
+  t.equal(await keysIn(kv, 'journal'), journalEntriesMin);
+});
+
+t.test('LOG-19: release 0.1.0 sees the blocks above the last gap, and has nothing to delete', async (t) => {
+  const { disk, kv } = await withGaps();
+  const seen = decodeBounds((await kv.get(keys.bounds))!, undefined);
+  t.same(seen, { lowest: 301, purged: 301, chunkFloor: 300, gaps: [] });
+  const pruned = seal(keys.bounds, encodeBounds({ ...seen, lowest: 305, purged: 305 })).value;
+  const after = decodeBounds(pruned, await disk.copy().open().get(keys.gaps));
+  t.same(after, { lowest: 305, purged: 1, chunkFloor: 300, gaps: [] }, 'after that release has pruned');
+});
+
+t.test('LOG-8: a block whose header is damaged is deleted with its body, and no other block', async (t) => {
+  const disk = new MemoryDisk();
+  const { log, kv } = await open(disk);
+  await log.write([...decide(1, 10), checkpoint(10)]);
+  await kv.write([{ type: 'put', key: keys.header(4, at(4).hash), value: ascii('damaged') }]);
+  log.retainAtMost(5);
+  await log.prune();
+  t.same([await stored(log), await keysIn(kv, 'body')], ['5-10', 6]);
+});
+
+compliance(t, 'memory', async () => {
+  const disk = new MemoryDisk();
+  return async () => {
+    disk.crash();
+    return disk.open();
+  };
+});

@@ -1,0 +1,112 @@
+// Runs a twin beside each simulated core. The twin is restored from a snapshot at random moments, and gets the inputs that the flight
+// recorder would store. If snapshots omit some state, the twin eventually diverges.
+
+import { concat, equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import type { Core, Input } from '../../../protocol/core.ts';
+import { restoreCore } from '../../../protocol/cores.ts';
+import type { Recovery } from '../../../protocol/engine/start.ts';
+import { genesisOf } from '../../../protocol/epoch/document.ts';
+import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
+import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
+import type { WireContext } from '../../../protocol/wire/codec.ts';
+import { CheckFailure } from '../../../sim/checks/checks.ts';
+import { Dice } from '../../../sim/random.ts';
+import { SimReplica } from '../../../sim/world/replica.ts';
+
+/** The coverage of a run with twins. */
+export interface TwinTally {
+  snapshots: number;
+  steps: number;
+  largest: number;
+  /** Counts by input type and message kind. */
+  readonly inputs: Map<string, number>;
+  /** The paths of the state fields that differed between snapshots. */
+  readonly moved: Set<string>;
+  /** The first value seen of each field. */
+  readonly first: Map<string, string>;
+}
+
+const differs = (what: string): never => {
+  throw new CheckFailure('no-invariant-breaks', `a core restored from its snapshot goes another way: ${what}`, null);
+};
+
+export const newTally = (): TwinTally => ({
+  snapshots: 0,
+  steps: 0,
+  largest: 0,
+  inputs: new Map(),
+  moved: new Set(),
+  first: new Map(),
+});
+
+/** Returns replicas whose twins are rebuilt about every `every` steps. */
+export function twinned(tally: TwinTally, { seed, every }: { readonly seed: number; readonly every: number }) {
+  const dice = new Dice(seed);
+  return class Twinned extends SimReplica {
+    protected override makeCore(recovery: Recovery): Core {
+      const core = super.makeCore(recovery);
+      const { epoch: document } = this;
+      const genesis = genesisOf(this.world.genesis, document);
+      // Only a member has a core.
+      const options = { genesis, document, self: this.member!, sha256: native.sha256 };
+      const context = { sha256: native.sha256, parameters: genesis.parameters };
+      const restored = (): Core => {
+        const snapshot = core.snapshot();
+        const made = restoreCore(options, snapshot);
+        if ('refused' in made) return differs(`${made.refused}: ${made.problem}`);
+        if (!equalBytes(made.snapshot(), snapshot)) differs('its snapshot is another one');
+        tally.snapshots += 1;
+        tally.largest = Math.max(tally.largest, snapshot.length);
+        look(tally, snapshot, context);
+        return made;
+      };
+      let twin = restored();
+      const step = core.step.bind(core);
+      core.step = (inputs, now) => {
+        if (dice.chance(1 / every)) twin = restored();
+        const bytes = concat(...encodeStep({ now, inputs }));
+        const ready = step(inputs, now);
+        const read = decodeStep(bytes, context);
+        if ('refused' in read) return differs(`${read.refused}: ${read.problem}`);
+        const again = twin.step(read.inputs, read.now);
+        tally.steps += 1;
+        for (const input of inputs) count(tally, input);
+        if (digestOf(ready) !== digestOf(again)) differs(`after ${inputs.map(({ type }) => type)}`);
+        if (dice.chance(1 / every) && !equalBytes(twin.snapshot(), core.snapshot()))
+          differs('the two know different things');
+        // No step follows the end of an epoch, but the recorder still takes a snapshot.
+        if (ready.ended !== null) restored();
+        return ready;
+      };
+      return core;
+    }
+  };
+}
+
+const PARTS: ReadonlySet<string> = new Set(
+  'ledger checkpoints catchUp view viewChanges pool pace stalls own'.split(' '),
+);
+
+/** Records which fields have changed, including nested ones. A field that never changes is untested. */
+function look({ moved, first }: TwinTally, snapshot: Uint8Array, context: WireContext): void {
+  const decoded = decodeSnapshot(snapshot, context);
+  if ('refused' in decoded) return differs(decoded.problem);
+  // The casts: an object, as snapshotOf made it.
+  for (const [name, value] of Object.entries(decoded.value as object)) {
+    const isPart = PARTS.has(name);
+    for (const [path, field] of isPart
+      ? Object.entries(value as object).map(([inner, each]) => [`${name}.${inner}`, each] as const)
+      : [[name, value] as const]) {
+      if (moved.has(path)) continue;
+      const text = toHex(native.sha256(encodeSnapshot(field)));
+      if (!first.has(path)) first.set(path, text);
+      else if (first.get(path) !== text) moved.add(path);
+    }
+  }
+}
+
+function count({ inputs }: TwinTally, input: Input): void {
+  const name = 'signed' in input ? `${input.type} ${input.signed.message.kind}` : input.type;
+  inputs.set(name, (inputs.get(name) ?? 0) + 1);
+}

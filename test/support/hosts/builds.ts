@@ -1,0 +1,113 @@
+// Other builds of synod, and a network whose members run different ones.
+
+import { execFileSync, spawnSync } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { type Client, connect } from '../../../client/index.ts';
+import { projectPath } from '../../../daemon/own-files.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import { Program, synod } from '../program.ts';
+import { EpochNet } from './epoch-net.ts';
+
+const root = projectPath('.');
+/** Every release has this path. */
+const MAIN = 'dist/daemon/main.js';
+const git = (...args: string[]): string =>
+  execFileSync('git', args, { cwd: root, encoding: 'utf8', maxBuffer: 1 << 28 }).trim();
+
+/** Returns the commit of a release, or null if the history is absent. Throws if a whole history lacks the release. */
+export function findRelease(version: string): string | null {
+  const given = process.env.SYNOD_RELEASE;
+  if (given) return git('rev-parse', '--verify', `${given}^{commit}`);
+  if (!existsSync(join(root, '.git'))) return null;
+  if (git('tag', '--list', `v${version}`) !== '') return git('rev-parse', `refs/tags/v${version}^{commit}`);
+  const line = git('log', '--format=%H%x09%s')
+    .split('\n')
+    .findLast((each) => each.endsWith(`\trelease: ${version}`));
+  if (line !== undefined) return line.slice(0, line.indexOf('\t'));
+  if (git('rev-parse', '--is-shallow-repository') === 'true') return null;
+  throw new Error(`no tag v${version} and no commit "release: ${version}": name the release in SYNOD_RELEASE`);
+}
+
+/** Builds a commit in a new directory, and returns its main module. */
+export function buildCommit(commit: string, directory: string): string {
+  mkdirSync(directory);
+  git('archive', '--output', `${directory}.tar`, commit);
+  execFileSync('tar', ['-xf', `${directory}.tar`, '-C', directory]);
+  const lockOf = (path: string) => readFileSync(join(path, 'package-lock.json'));
+  const isShared = lockOf(root).equals(lockOf(directory));
+  if (isShared) symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
+  // setup.mjs refuses to install through the link.
+  const built = spawnSync(process.execPath, ['setup.mjs', ...(isShared ? ['--build-only'] : [])], { cwd: directory });
+  if (built.status !== 0) throw new Error(`${commit} does not build: ${built.stdout}${built.stderr}`);
+  return join(directory, MAIN);
+}
+
+/** Copies this build with another version, and returns its main module. Each patch replaces a text in a built file. */
+export function patchedBuild(
+  directory: string,
+  version: string,
+  patches: readonly (readonly [file: string, from: RegExp, to: string])[],
+): string {
+  const filter = (path: string) => !path.endsWith('.map') && path !== join(root, 'dist', 'test');
+  cpSync(join(root, 'dist'), join(directory, 'dist'), { recursive: true, filter });
+  symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
+  writeFileSync(join(directory, 'package.json'), JSON.stringify({ type: 'module', version }));
+  for (const [file, from, to] of patches) {
+    const path = join(directory, 'dist', file);
+    const text = readFileSync(path, 'utf8');
+    if (!from.test(text)) throw new Error(`${file} has no ${from}`);
+    writeFileSync(path, text.replace(from, to));
+  }
+  return join(directory, MAIN);
+}
+
+export class MixedNet extends EpochNet {
+  readonly names = ['node-0', 'node-1', 'node-2', 'node-3'];
+  readonly #all: Program[] = [];
+
+  /** Runs a command of this build, and returns its output. Throws if it fails. */
+  async command(main: string, ...args: string[]): Promise<string> {
+    const { code, stdout, stderr } = await synod(args, { main, cwd: this.dir });
+    if (code !== 0) throw new Error(`synod ${args.join(' ')}: ${code} ${stdout}${stderr}`);
+    return stdout;
+  }
+
+  /** Stops the member if it runs, and starts it with this build. */
+  async run(name: string, main: string): Promise<Program> {
+    await this.stop(name);
+    const node = new Program(['start', join('net', name, 'config.json')], { main, cwd: this.dir });
+    this.nodes.set(name, node);
+    this.#all.push(node);
+    return node;
+  }
+
+  /** Waits until these members are ready at this height, and connected to each other. Throws if one has exited, or at a penalty. */
+  together(height: number, names = this.names): Promise<void> {
+    return this.eventually(`${names} at height ${height}`, async () => {
+      if (this.penalties.length > 0) throw new Error(this.penalties[0]);
+      for (const name of names) {
+        const { child, stdout, stderr } = this.nodes.get(name)!;
+        if ((child.exitCode ?? child.signalCode) !== null) throw new Error(`${name}: ${stdout.slice(-999)}${stderr}`);
+        const status = await this.status(name);
+        if (status?.ready !== true || status.height < height) return false;
+        if (status.peers.some((peer) => names.includes(peer.name) && !peer.connected)) return false;
+      }
+      return true;
+    });
+  }
+
+  client(): Promise<Client> {
+    return connect({
+      key: SecretKey.generate(),
+      options: { connectTimeoutMs: 60_000 },
+      genesis: readFileSync(join(this.dir, 'net', 'genesis.json')),
+      replicas: this.names.map((name) => ({ name, url: `ws://127.0.0.1:${this.config(name).listen.port}` })),
+    });
+  }
+
+  /** The log lines about penalties and refused messages, of every process so far. */
+  get penalties(): string[] {
+    return this.#all.flatMap(({ stdout }) => stdout.split('\n').filter((line) => /punished|refused a /.test(line)));
+  }
+}

@@ -1,0 +1,70 @@
+// Bugs in Fast Paxos, planted one at a time as in pbft.ts: what its paper warns of.
+
+import type { Quorums } from '../../../protocol/base/quorum.ts';
+import type { ReplicaId } from '../../../protocol/base/types.ts';
+import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
+import { FastPaxos } from '../../../protocol/paxos/fast.ts';
+import { highest } from '../../../protocol/paxos/proposer.ts';
+import { SimReplica } from '../../../sim/world/replica.ts';
+import { type PlantedBug, patched } from './pbft.ts';
+
+// The cast exposes protected methods.
+const fast = FastPaxos as unknown as { readonly prototype: Record<string, unknown> };
+const { accept } = Acceptor.prototype;
+
+const FORKS: PlantedBug['by'] = [
+  'one-block-per-height',
+  'one-certificate-per-place',
+  'no-invariant-breaks',
+  'exactly-once',
+];
+
+export const PLANTED_FAST: readonly PlantedBug[] = [
+  {
+    name: 'a fast quorum is one acceptor',
+    Replica: SimReplica,
+    plant: patched(fast, { chooses: () => true }),
+    seedsMax: 20,
+    by: FORKS,
+  },
+  {
+    name: 'a majority is enough in a fast round',
+    Replica: SimReplica,
+    plant: patched(fast, {
+      chooses(this: { readonly s: { readonly quorums: Quorums } }, voters: readonly ReplicaId[]) {
+        return voters.length >= this.s.quorums.quorum;
+      },
+    }),
+    seed: 6,
+    seedsMax: 20,
+    by: FORKS,
+  },
+  {
+    name: 'a collision is settled by any value, also where one may have been chosen',
+    Replica: SimReplica,
+    plant: patched(fast, {
+      pick: (reports: Parameters<typeof highest>[0], asked: number) => {
+        const bound = highest(reports, asked);
+        const last = reports.findLast(({ ballot }) => ballot === bound.ballot)!; // the highest is one of them
+        return { ...bound, hash: last.hash, holders: [last.by] };
+      },
+    }),
+    seed: 37,
+    seedsMax: 150,
+    by: FORKS,
+  },
+  {
+    name: 'an acceptor takes the last value of a fast round, not the first',
+    Replica: SimReplica,
+    plant: patched(Acceptor, {
+      accept(this: Acceptor, host, ballot, value, options) {
+        const held = this.acceptedIn(value.header.height);
+        // As if the slot were free.
+        if (options?.fast === true && held !== undefined) this.forget(value.header.height);
+        return accept.call(this, host, ballot, value, options);
+      },
+    }),
+    seedsMax: 20,
+    by: ['one-vote-per-place', 'durable-before-spoken', ...FORKS],
+  },
+];

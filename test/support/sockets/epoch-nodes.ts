@@ -1,0 +1,292 @@
+// Nodes that serve one history of several epochs over real sockets. The test chooses each node's key and lag. Answers are valid unless the
+// test replaces them.
+
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import type { WebSocket, WebSocketServer } from 'ws';
+import { bindingOf } from '../../../client/net/tls.ts';
+import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import type { SimulationKey } from '../../../keys/simulation-key.ts';
+import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import type { Place } from '../../../protocol/chain/block.ts';
+import { signingBytes } from '../../../protocol/verify/verify.ts';
+import type * as door from '../../../protocol/wire/client-messages.ts';
+import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
+import { Handshake, type HandshakeMessage, type Peer } from '../../../protocol/wire/handshake.ts';
+import { ConnectionKeys } from '../../../protocol/wire/rekey.ts';
+import { type EpochWorld, sha256 } from '../core/epoch-world.ts';
+import { tlsWebSocketServer } from './sockets.ts';
+
+export class EpochNode {
+  readonly world: EpochWorld;
+  key: SimulationKey;
+  /** The last epoch that the node serves; null: the whole history. */
+  epoch: number | null = null;
+  /** Replaces the answer to `query-epochs`. Null sends no answer. */
+  answer: ((query: door.QueryEpochs) => door.Epochs | Bytes | null) | undefined;
+  /** [EPO-28] False: as a node that does not know yet that an epoch has ended. */
+  places = true;
+  /** Replaces a chunk of the state. */
+  changesChunk: (answer: door.StateHere) => door.StateHere | null = (same) => same;
+  readonly heard: string[] = [];
+  readonly submitted: Bytes[] = [];
+  #server: WebSocketServer | null = null;
+  #port = 0;
+  readonly #doors = new Set<Door>();
+
+  constructor(world: EpochWorld, key: SimulationKey) {
+    this.world = world;
+    this.key = key;
+  }
+
+  get url(): string {
+    return `ws://127.0.0.1:${this.#port}`;
+  }
+
+  get known(): number {
+    return Math.min(this.epoch ?? Number.POSITIVE_INFINITY, this.world.epoch.epoch);
+  }
+
+  async start(): Promise<this> {
+    const server = tlsWebSocketServer(this.#port);
+    server.on('connection', (socket, request) => {
+      const door = new Door(socket, this, bindingOf(request.socket));
+      this.#doors.add(door);
+      socket.on('close', () => this.#doors.delete(door));
+    });
+    await once(server, 'listening');
+    this.#port = (server.address() as AddressInfo).port;
+    this.#server = server;
+    return this;
+  }
+
+  /** [EPO-23] Proves another key on the open connections. By default, then sends the epoch proofs that name the key's owner. */
+  prove(key: SimulationKey, tells: 'links' | 'nothing' = 'links'): void {
+    this.key = key;
+    for (const each of this.#doors) each.prove(tells === 'links');
+  }
+
+  /** Sends an invalid proof of a key. */
+  forge(key: SimulationKey): void {
+    this.key = key;
+    const transcript = asHash(new Uint8Array(32));
+    for (const each of this.#doors) each.send({ kind: 'rekey', epoch: asEpoch(1), transcript });
+  }
+
+  /** [WIRE-35] As at the start of an epoch. */
+  tellLinks(): void {
+    for (const each of this.#doors) each.tellLinks();
+  }
+
+  /** Drops all connections, as at the end of an epoch. */
+  dropAll(): void {
+    for (const socket of this.#server?.clients ?? []) socket.terminate();
+    this.#doors.clear();
+  }
+
+  async stop(): Promise<void> {
+    const server = this.#server;
+    this.#server = null;
+    if (server === null) return;
+    for (const socket of server.clients) socket.terminate();
+    await new Promise<void>((resolve) => server.close(() => resolve()));
+  }
+
+  /** Call this after a block is decided. */
+  pump(): void {
+    for (const each of this.#doors) each.pump();
+  }
+
+  placeAt(height: number): Place | null {
+    return this.places ? this.world.placeAt(height, this.known) : null;
+  }
+
+  sound({ from }: door.QueryEpochs): door.Epochs {
+    return { kind: 'epochs', from, links: this.world.links.slice(0, this.known).slice(from - 1, from + 63) };
+  }
+}
+
+class Door {
+  readonly #socket: WebSocket;
+  readonly #node: EpochNode;
+  readonly #handshake: Handshake;
+  readonly #opened: (peer: Peer) => ConnectionKeys;
+  #session: ConnectionKeys | null = null;
+  #stream: { next: number; to: number; headersOnly: boolean; credit: number } | null = null;
+  readonly #waiting = new Set<Bytes>();
+
+  constructor(socket: WebSocket, node: EpochNode, binding: Bytes | null) {
+    this.#socket = socket;
+    this.#node = node;
+    const { world, key, known } = node;
+    const own = {
+      crypto: native,
+      chainId: world.genesis.chainId,
+      epoch: world.documents[known]!.epoch,
+      side: 'responder',
+      key: key.publicKey,
+    } as const;
+    this.#opened = (peer) => new ConnectionKeys(own, peer);
+    this.#handshake = new Handshake({
+      ...own,
+      members: world.documents[known]!.members,
+      role: 'replica',
+      nonce: globalThis.crypto.getRandomValues(new Uint8Array(32)),
+      expected: null,
+      binding,
+    });
+    this.#handshake.start();
+    socket.on('message', (data) => this.#received(data as Buffer));
+    socket.on('error', () => socket.terminate());
+  }
+
+  prove(tells: boolean): void {
+    const { world, known, key } = this.#node;
+    // Without epoch proofs, the node claims an unknown epoch.
+    const epoch = asEpoch(world.documents[known]!.epoch + (tells ? 0 : 1));
+    const message = this.#session?.renew({ key: key.publicKey, epoch }) ?? null;
+    if (message === null) return;
+    this.send(message);
+    if (tells) this.tellLinks();
+    this.send(this.#head());
+  }
+
+  tellLinks(): void {
+    const { known } = this.#node;
+    if (this.#session !== null)
+      this.send(this.#node.sound({ kind: 'query-epochs', from: asEpoch(Math.max(1, known)) }));
+  }
+
+  #received(data: Buffer): void {
+    const { world } = this.#node;
+    const frame = decodeFrame(data);
+    if (isRefusal(frame)) throw new Error(`a bad frame: ${frame.refused}`);
+    if (this.#session === null) {
+      const step = this.#handshake.receive(frame);
+      if ('refused' in step) return this.#socket.close();
+      for (const message of step.send) this.send(message);
+      this.#session = step.peer === null ? null : this.#opened(step.peer);
+      return;
+    }
+    const message = decodeMessage(frame, { sha256, parameters: world.epoch.parameters });
+    if (isRefusal(message)) throw new Error(`a bad message: ${message.refused}`);
+    this.#node.heard.push(message.kind);
+    this.#hear(message as door.ClientMessage);
+  }
+
+  #hear(message: door.ClientMessage): void {
+    const { world, answer } = this.#node;
+    switch (message.kind) {
+      case 'query-epochs': {
+        const given = answer === undefined ? this.#node.sound(message) : answer(message);
+        if (given instanceof Uint8Array) this.#sendPayload('epochs', given);
+        else if (given !== null) this.send(given);
+        return;
+      }
+      case 'query-head':
+        return this.send(this.#head());
+      case 'query-checkpoint': {
+        const { state } = world;
+        const proof = state && { checkpoint: state.certificate, headerBytes: state.headerBytes };
+        return this.send({ kind: 'checkpoint-here', proof });
+      }
+      case 'query-state': {
+        const given = this.#node.changesChunk(world.chunk(message));
+        return given === null ? undefined : this.send(given);
+      }
+      case 'submit': {
+        const { digest } = message.bundle;
+        this.#waiting.add(digest);
+        const isThere = world.blocks.some(({ block }) =>
+          block.bundles.some((bundle) => equalBytes(bundle.digest, digest)),
+        );
+        if (!isThere) this.#node.submitted.push(digest);
+        this.send({ kind: 'admissions', admissions: [{ digest, code: 'pooled', height: world.height }] });
+        if (!isThere) world.onBundle?.(message.bundle);
+        return this.pump();
+      }
+      case 'query-bundle':
+        if (!world.blocks.some(({ block }) => block.bundles.some((each) => equalBytes(each.digest, message.digest))))
+          return this.#deny(message);
+        return this.pump();
+      case 'follow':
+        this.#stream = { ...message, next: message.from };
+        return this.pump();
+      case 'credit':
+        if (this.#stream !== null) this.#stream.credit += message.blocks;
+        return this.pump();
+    }
+  }
+
+  #deny({ question, digest }: door.QueryBundle): void {
+    const { height } = this.#head();
+    this.send({ kind: 'receipts', answer: { question, digest, lowest: asHeight(1), height }, receipts: [] });
+  }
+
+  #head(): door.Head {
+    const { world, known } = this.#node;
+    const tip = world.blocks.findLast(({ epoch }) => epoch.epoch <= known);
+    return {
+      kind: 'head',
+      epoch: world.documents[known]!.epoch,
+      view: asView(0),
+      primary: asReplicaId(0),
+      height: asHeight(tip?.block.header.height ?? 0),
+      lowest: asHeight(1),
+      quarantined: false,
+      certificate: tip?.certificate ?? null,
+    };
+  }
+
+  pump(): void {
+    const { world, known } = this.#node;
+    for (const digest of this.#waiting) {
+      const found = world.blocks.find(({ block }) => block.bundles.some((each) => equalBytes(each.digest, digest)));
+      if (found === undefined || found.epoch.epoch > known) continue;
+      this.#waiting.delete(digest);
+      const { block, certificate } = found;
+      const transactionCount = block.header.transactionCount;
+      const { headerBytes } = block;
+      const receipt = { digest: block.bundles[0]!.digest, headerBytes, links: [], certificate };
+      this.send({
+        kind: 'receipts',
+        answer: null,
+        receipts: [
+          {
+            ...receipt,
+            firstTransaction: 0,
+            transactionCount,
+            proof: [],
+            place: this.#node.placeAt(block.header.height),
+          },
+        ],
+      });
+    }
+    for (let stream = this.#stream; stream !== null && stream.credit > 0; stream.credit--) {
+      const found = world.blocks[stream.next - 1];
+      if (found === undefined || found.epoch.epoch > known || (stream.to !== 0 && stream.next > stream.to)) return;
+      const { block, certificate } = found;
+      const bundles = stream.headersOnly
+        ? null
+        : block.bundles.map(({ payload, signature }) => ({ payload, signature }));
+      stream.next += 1;
+      const place = this.#node.placeAt(block.header.height);
+      this.send({ kind: 'follow-blocks', blocks: [{ headerBytes: block.headerBytes, bundles, certificate, place }] });
+    }
+  }
+
+  send(message: door.GatewayMessage | HandshakeMessage): void {
+    this.#sendPayload(message.kind, encodePayload(message), message);
+  }
+
+  #sendPayload(
+    kind: door.GatewayMessage['kind'] | HandshakeMessage['kind'],
+    payload: Bytes,
+    message: object = { kind },
+  ): void {
+    const { key, world } = this.#node;
+    const signature = key.sign(signingBytes(world.genesis.chainId, message as never, payload));
+    this.#socket.send(encodeFrame({ kind, payload, sender: key.publicKey, signature }));
+  }
+}
