@@ -13,7 +13,7 @@ const lock = readJson('package-lock.json').packages;
 const browser = Object.fromEntries(Object.entries(project.browser).filter(([path]) => path.endsWith('.js')));
 const IMPORT = /(\bfrom |\bimport[ (])['"]([\w./@-]+)['"]/g;
 
-/** Packages that are copied in, because npm cannot install them safely (docs/adr/0005-dependencies.md). */
+/** Packages that are copied in, because npm cannot install them safely (docs/explain/adr/0005-dependencies.md). */
 const vendored = {
   msgpackr: { main: 'index.js', files: /^((index|pack|unpack|iterators)\.js|LICENSE)$/ },
   rocksdb: { main: 'leveldown.js', files: /^([\w-]+\.js|prebuilds|(.*\/)?(LICENSE|COPYING)[^/]*)$/ },
@@ -25,7 +25,7 @@ try {
   run(process.execPath, ['node_modules/typescript/bin/tsc', '-p', 'client', '--outDir', join(scratch, 'dist')]);
   pack({
     manifest: { name: 'synod-client', description: 'The SDK and the verifier of synod, for Node and browsers' },
-    readme: 'docs/client.md',
+    readme: 'docs/reference/sdk.md',
     dependencies: ['@noble/ed25519', '@noble/hashes', 'msgpackr', 'ws', 'zod'],
     files: filesIn('docs'),
   });

@@ -1,4 +1,4 @@
-// Measures what the busiest of four replicas uses at fixed loads: processor, memory, disk and network. docs/capacity.md has the result.
+// Measures what the busiest of four replicas uses at fixed loads: processor, memory, disk and network. docs/how-to/size-a-host.md has the result.
 
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // Measures the message delays of a decision, with real processes and sockets. The cluster tolerates two faults, and the delay between
-// replicas outweighs all work. One bundle at a time is sent by HTTP, without added delay, and awaited. docs/family.md counts the same in
+// replicas outweighs all work. One bundle at a time is sent by HTTP, without added delay, and awaited. docs/explain/protocols.md counts the same in
 // the simulator.
 
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-// `npm run bench`: measures floors, throughput, latency, failover and use of resources in one run. docs/benchmarks.md explains the results.
+// `npm run bench`: measures floors, throughput, latency, failover and use of resources in one run. docs/explain/benchmarks.md explains the results.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';

@@ -1,4 +1,4 @@
-// The critical path of one commit in each protocol on an idle cluster, from signing a bundle to verifying its receipt. docs/family.md
+// The critical path of one commit in each protocol on an idle cluster, from signing a bundle to verifying its receipt. docs/explain/protocols.md
 // counts the same, and test/protocol/crash/figures.test.ts checks it in the simulator.
 
 import { type Protocol, quorumsAmong } from '../protocol/base/modes.ts';

@@ -40,7 +40,7 @@ export interface ConnectRequest {
    * those of `genesis`, or none.
    */
   readonly recoveries?: readonly string[];
-  /** The known epochs. The client adds those that it learns (docs/client.md). Default: only the first. */
+  /** The known epochs. The client adds those that it learns (docs/reference/sdk.md). Default: only the first. */
   readonly epochs?: EpochChain;
   /**
    * At least f+1 members (one in crash-fault mode), preferably all. Members of an earlier epoch are enough if one of them knows the later

@@ -1,4 +1,4 @@
-// The client's errors, each with a stable code (docs/client.md, "Errors") and a message.
+// The client's errors, each with a stable code (docs/reference/sdk.md, "Errors") and a message.
 
 /** Codes never change their meaning; new ones may be added. */
 export type ClientErrorCode =

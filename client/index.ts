@@ -1,4 +1,4 @@
-// The client SDK: submit transactions, get proofs, follow the order. See docs/client.md.
+// The client SDK: submit transactions, get proofs, follow the order. See docs/reference/sdk.md.
 
 export { UserKey } from '../keys/user-key.ts';
 export { isGrant } from '../protocol/chain/grant.ts';

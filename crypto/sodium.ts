@@ -1,4 +1,4 @@
-// libsodium's Ed25519, if its binary loads. It verifies in half of OpenSSL's time (docs/adr/0005-dependencies.md). It checks (c) and (e) of
+// libsodium's Ed25519, if its binary loads. It verifies in half of OpenSSL's time (docs/explain/adr/0005-dependencies.md). It checks (c) and (e) of
 // rule.ts, cofactorless and byte by byte. Its further refusals are all covered by (b) and (d). Its curve arithmetic does the subgroup test
 // of (b) in a tenth of the portable time.
 

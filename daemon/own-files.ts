@@ -6,7 +6,7 @@ const isBuilt = import.meta.url.endsWith('.js');
 const modules = new URL('..', import.meta.url);
 const root = isBuilt ? new URL('..', modules) : modules;
 
-/** Returns the absolute path of a file or folder in the repository, such as `docs/spec.md`. */
+/** Returns the absolute path of a file or folder in the repository, such as `docs/reference/spec.md`. */
 export const projectPath = (path: string): string => fileURLToPath(new URL(path, root));
 
 /** Returns the module to run for a source file such as `cli/main.ts`. Built code gets the built module. */

@@ -33,4 +33,4 @@ install -d -o synod -g synod -m 0700 /var/lib/synod
 install -D -m 0644 "$target/synod.service" /etc/systemd/system/synod.service
 ln -sfn "$target" /opt/synod
 ln -sfn /opt/synod/bin/synod /usr/local/bin/synod
-echo "installed in $target; the next steps are in /opt/synod/lib/docs/install.md"
+echo "installed in $target; the next steps are in /opt/synod/lib/docs/how-to/install.md"

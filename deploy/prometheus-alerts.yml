@@ -1,4 +1,4 @@
-# Alert rules for synod (docs/monitoring.md). `member` is the replica that reports, and `peer` is the member that it reports about.
+# Alert rules for synod (docs/how-to/monitor.md). `member` is the replica that reports, and `peer` is the member that it reports about.
 groups:
   - name: synod
     rules:

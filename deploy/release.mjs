@@ -1,4 +1,4 @@
-// Builds one folder that runs without Node or npm, and its archive (docs/install.md). It needs no network.
+// Builds one folder that runs without Node or npm, and its archive (docs/how-to/install.md). It needs no network.
 
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';

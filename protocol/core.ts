@@ -1,11 +1,11 @@
-// Read this file first. It is the whole contract between a consensus protocol and the rest of the program. Terms: docs/glossary.md.
+// Read this file first. It is the whole contract between a consensus protocol and the rest of the program. Terms: docs/reference/glossary.md.
 //
 // A core is one protocol (PBFT, Paxos or Raft) as a deterministic state machine. `step(inputs, now)` returns a `Ready`: the work that
 // the caller must do. A core has no sockets, files, clock, randomness or keys, so the same inputs give the same Readys, bit for bit.
 // That is why the daemon, the simulator, the flight recorder and `synod why` all run the same code.
 //
 // A pledge is a message that binds this replica, such as a vote. A replica that forgot a pledge in a crash could contradict itself.
-// So the vote guard, which signs pledges, first records them on disk. Tags such as EPO-12 name rules in docs/spec.md.
+// So the vote guard, which signs pledges, first records them on disk. Tags such as EPO-12 name rules in docs/reference/spec.md.
 //
 // The caller's duties for every Ready (loop/ does them for the daemon and the simulator):
 //   1. Send `send` and `resend` at any time. Nothing in `send` binds this replica, and `resend` is already durable.
@@ -211,12 +211,12 @@ export interface Admission {
 /** Everything that any replica acknowledged before the read began is at or below `height`, which this replica has decided (CFT-RP-1). */
 export type ReadAnswer = { readonly id: number } & ({ readonly height: Height } | { readonly refused: ReadRefusal });
 
-/** Stable codes; docs/operations.md says what each means. */
+/** Stable codes; docs/how-to/operations.md says what each means. */
 export type ReadRefusal = 'reads-unsupported' | 'reads-full' | 'read-unconfirmed';
 
 export interface Refusal {
   readonly from: ReplicaId;
-  /** A stable kebab-case code: one for each rule of docs/spec.md that a peer can break. */
+  /** A stable kebab-case code: one for each rule of docs/reference/spec.md that a peer can break. */
   readonly code: string;
   readonly kind: string;
 }

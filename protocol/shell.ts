@@ -89,7 +89,7 @@ export abstract class Shell {
   step(inputs: readonly Input[], now: Millis): Ready {
     const { s } = this;
     assert(now >= s.now, 'time never runs back');
-    // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (docs/adversary.md, A32).
+    // [STALL-1] If the step is late, this replica stalled, and no peer is to blame (docs/explain/adversary.md, A32).
     const late = now - this.#wakeAt;
     s.now = now;
     this.beginStep();

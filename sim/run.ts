@@ -72,7 +72,7 @@ export interface Outcome {
   /** Quarantines that ended. */
   readonly readmissions: number;
   readonly faults: number;
-  /** Trials in which a member did not catch up under load (docs/simulator.md). */
+  /** Trials in which a member did not catch up under load (docs/explain/simulator.md). */
   readonly knownFailures: number;
 }
 

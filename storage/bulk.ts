@@ -1,6 +1,6 @@
 // Large batches of bodies go to separate files, and the engine stores their positions. So they are written once, not to the engine's log, a
 // table and every merged table. Small batches, including all that an acknowledgement waits for, stay in the engine and take one sync. A
-// batch with files takes two: first the bytes, then the references. See docs/adr/0002-storage.md.
+// batch with files takes two: first the bytes, then the references. See docs/explain/adr/0002-storage.md.
 
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // The store on disk for every Node that cannot load rocksdb: LevelDB through classic-level, whose binary is bound to Node-API and
-// not to one version of Node. docs/adr/0002-storage.md compares the two. Every option that matters is set explicitly.
+// not to one version of Node. docs/explain/adr/0002-storage.md compares the two. Every option that matters is set explicitly.
 
 import type { ClassicLevel } from 'classic-level';
 import type { Bytes } from '../crypto/bytes.ts';

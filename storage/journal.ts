@@ -1,5 +1,5 @@
 // The journal has one entry per batch, with the batch's writes and the hash of the previous entry. The engine may silently lose synced data
-// (docs/adr/0002-storage.md). The journal reveals a lost, changed or foreign batch at the next start.
+// (docs/explain/adr/0002-storage.md). The journal reveals a lost, changed or foreign batch at the next start.
 
 import { type Bytes, concat, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';

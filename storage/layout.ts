@@ -15,7 +15,7 @@ export const FORMAT_VERSION = 5;
 
 export const column = {
   // Bodies sort below all small, often rewritten records. So a table of new blocks overlaps no table of older blocks, and the engine does
-  // not rewrite the chain as it grows (docs/adr/0002-storage.md).
+  // not rewrite the chain as it grows (docs/explain/adr/0002-storage.md).
   body: 0x00,
   meta: 0x01,
   hardState: 0x02,

@@ -1,4 +1,4 @@
-// The store on disk if Node can load it: RocksDB through the rocksdb binding. docs/adr/0002-storage.md explains the choice and its
+// The store on disk if Node can load it: RocksDB through the rocksdb binding. docs/explain/adr/0002-storage.md explains the choice and its
 // weaknesses. Every option that matters is set explicitly.
 
 import type { RocksDatabase } from 'rocksdb';

@@ -1,6 +1,6 @@
 // The chain file that `synod export` writes and `synod verify` reads, for audits and archives. It holds a 16-byte tag, the chain id, the
 // epoch proofs up to the first block's epoch, and one record for each block. That record is the payload of a `follow-blocks` message with
-// the block and its certificate (docs/wire.md). Blocks are streamed, so memory does not grow with the chain.
+// the block and its certificate (docs/reference/wire.md). Blocks are streamed, so memory does not grow with the chain.
 
 import { createReadStream } from 'node:fs';
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';

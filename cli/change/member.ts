@@ -135,7 +135,7 @@ Examples:
     param
       .command('rules')
       .description('switch later rules on, once the members have signed that they know them')
-      .argument('<number>', 'docs/upgrades.md lists them', wholeNumber(1))
+      .argument('<number>', 'docs/how-to/upgrade.md lists them', wholeNumber(1))
       .option('--status <files...>', 'saved answers to GET /v1/status, of members that cannot be asked')
       .option('--leave-behind <names...>', 'go on without the statements of these members'),
   ).action(async (rules: number, options: ChangeOptions & RulesOptions) => {
@@ -174,7 +174,7 @@ Examples:
     param
       .command('protocol')
       .description('change the protocol, and with it the faults that the network tolerates')
-      .addArgument(new Argument('<protocol>', 'docs/operations.md compares them').choices(protocols)),
+      .addArgument(new Argument('<protocol>', 'docs/how-to/operations.md compares them').choices(protocols)),
   ).action((protocol: Protocol, options: ChangeOptions) => write(options, [{ change: 'set-protocol', protocol }]));
   return param;
 }

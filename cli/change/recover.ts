@@ -1,4 +1,4 @@
-// `synod recover`: lets operators restart a network that has lost its quorum of sign-states (docs/adr/0013-recovery.md). They seal and
+// `synod recover`: lets operators restart a network that has lost its quorum of sign-states (docs/explain/adr/0013-recovery.md). They seal and
 // collect the surviving state, sign the epoch's end and the next members, and give every member the hash of that recovery.
 
 import { existsSync, readFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-// `synod genesis`: founds a network from the public files of parties that do not trust each other (docs/founding.md).
+// `synod genesis`: founds a network from the public files of parties that do not trust each other (docs/how-to/found-a-network.md).
 
 import { rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -56,7 +56,7 @@ export function genesisCommand(): Command {
     .addHelpText(
       'after',
       `
-Each party begins with \`synod keys generate --party\`. docs/founding.md has all steps.
+Each party begins with \`synod keys generate --party\`. docs/how-to/found-a-network.md has all steps.
 
 Examples:
   $ synod genesis assemble north.json south.json east.json west.json --name harbour --out genesis.json

@@ -1,4 +1,4 @@
-// A founder's directory, and the signed file that the founder sends to the assembler (docs/founding.md).
+// A founder's directory, and the signed file that the founder sends to the assembler (docs/how-to/found-a-network.md).
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';

@@ -1,5 +1,5 @@
 // `synod repair`: checks a replica's files, and repairs it after a loss or a move. Damaged files are moved aside, never deleted. See REC-1
-// to REC-6 in docs/spec.md for the rules, and docs/adr/0006-amnesia.md for the reasons.
+// to REC-6 in docs/reference/spec.md for the rules, and docs/explain/adr/0006-amnesia.md for the reasons.
 
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, rename, rm } from 'node:fs/promises';

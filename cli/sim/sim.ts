@@ -59,7 +59,7 @@ export function simCommand(): Command {
 A seed determines one run of a cluster: its size, clients, faults and the delay of every message come from it. Faults of many kinds come and
 go; then a quorum is healed, up to f replicas stay broken for ever, and the quorum must order everything that was submitted. A seed
 that fails is printed with the check that failed, the command that replays it, and the few faults that cause the failure. The same seed
-always goes the same way. docs/simulator.md says what is checked, and what is not modelled.
+always goes the same way. docs/explain/simulator.md says what is checked, and what is not modelled.
 Exit code 1 if a seed fails. Progress goes to standard error.
 
 Examples:

@@ -1,4 +1,4 @@
-// A map with one hash for its whole content, and with proofs of presence and absence. docs/ledger.md defines the format.
+// A map with one hash for its whole content, and with proofs of presence and absence. docs/learn/ledger.md defines the format.
 // It is a crit-bit tree over the hashes of the keys. So its shape depends only on the keys, not on the order of changes.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';

@@ -1,4 +1,4 @@
-// A member's signed statement of the application hash at one height, in its JSON form (docs/wire.md, "Certified state").
+// A member's signed statement of the application hash at one height, in its JSON form (docs/reference/wire.md, "Certified state").
 
 import * as z from 'zod';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';

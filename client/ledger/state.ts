@@ -1,4 +1,4 @@
-// `synod/state`: the durable state of a ledger, with proofs and snapshots. Only for Node. See docs/ledger.md.
+// `synod/state`: the durable state of a ledger, with proofs and snapshots. Only for Node. See docs/learn/ledger.md.
 // All entries are in a Merkle map in memory. SQLite gets the changes and the height of each block in one transaction.
 
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-// The client's end of one connection: chooses the key to prove, runs the handshake, and signs the frames (docs/wire.md, "Binding").
+// The client's end of one connection: chooses the key to prove, runs the handshake, and signs the frames (docs/reference/wire.md, "Binding").
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

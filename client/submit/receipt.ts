@@ -103,7 +103,7 @@ export class BundleReceipt {
   }
 }
 
-/** Verifies a receipt file with only the genesis. Returns the proven transaction, or a refusal (docs/wire.md). Never throws. */
+/** Verifies a receipt file with only the genesis. Returns the proven transaction, or a refusal (docs/reference/wire.md). Never throws. */
 export function verifyReceiptFile(
   text: string,
   { genesis, crypto }: { readonly genesis: Genesis; readonly crypto: Crypto },

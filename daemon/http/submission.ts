@@ -6,7 +6,7 @@ import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { type Problem, problem } from './problem.ts';
 
-/** Upper bounds of the encoding overhead, per bundle and per transaction (docs/wire.md, "Bundles"). */
+/** Upper bounds of the encoding overhead, per bundle and per transaction (docs/reference/wire.md, "Bundles"). */
 const bundleOverheadBytes = 128;
 const transactionOverheadBytes = 5;
 /** More than a valid body has, so that a small mistake gets a precise error. */

@@ -1,4 +1,4 @@
-// The blocks that a log has accepted and not decided, as a chain. A recovery may end its epoch at one of them (docs/adr/0013-recovery.md).
+// The blocks that a log has accepted and not decided, as a chain. A recovery may end its epoch at one of them (docs/explain/adr/0013-recovery.md).
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

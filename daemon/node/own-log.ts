@@ -1,4 +1,4 @@
-// Opens the log that a node starts from. If a recovery has ended its epoch (docs/adr/0013-recovery.md), this file moves the log to the next
+// Opens the log that a node starts from. If a recovery has ended its epoch (docs/explain/adr/0013-recovery.md), this file moves the log to the next
 // epoch, without a core.
 
 import { native } from '../../crypto/native.ts';

@@ -1,5 +1,5 @@
 // The flight recorder writes the inputs of every core step to a ring of segments, so that `synod replay` can repeat the steps
-// (docs/adr/0007-flight-recorder.md). The loop never waits for it: it buffers in memory, writes in the background, and never syncs. A
+// (docs/explain/adr/0007-flight-recorder.md). The loop never waits for it: it buffers in memory, writes in the background, and never syncs. A
 // failure is counted and logged, and recording continues in a new segment.
 
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -1,5 +1,5 @@
 // Drives the loop (loop/loop.ts) with real sockets, timers and files. In production, only this class calls a core. It takes a turn when
-// input arrives or the core's timer is due, and passes decided blocks to the APIs. docs/architecture.md follows one transaction through it.
+// input arrives or the core's timer is due, and passes decided blocks to the APIs. docs/explain/architecture.md follows one transaction through it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

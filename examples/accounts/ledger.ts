@@ -1,4 +1,4 @@
-// Accounts and signed transfers. Copy this file to start a ledger of your own (docs/ledger.md).
+// Accounts and signed transfers. Copy this file to start a ledger of your own (docs/learn/ledger.md).
 
 import { type Application, type ChainFacts, type OrderedBlock, type Result, readSigned } from 'synod';
 import { State } from 'synod/state';

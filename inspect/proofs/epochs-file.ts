@@ -1,5 +1,5 @@
 // The file of epoch proofs. A replica stores and serves it (`GET /v1/epochs`), and verifiers read it beside the genesis document. Format:
-// `synod-v1:epochs` and a zero (16 bytes), the chain id, then each proof after its 4-byte big-endian length (docs/wire.md). The file is not
+// `synod-v1:epochs` and a zero (16 bytes), the chain id, then each proof after its 4-byte big-endian length (docs/reference/wire.md). The file is not
 // trusted: each proof is verified against the previous epoch.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';

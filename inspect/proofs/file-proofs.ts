@@ -1,5 +1,5 @@
 // Epoch proofs at the start of a chain file or a witness file. With them, a reader needs only the genesis document to verify the file's
-// signatures (docs/wire.md, "Chain files").
+// signatures (docs/reference/wire.md, "Chain files").
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Epoch } from '../../protocol/base/types.ts';

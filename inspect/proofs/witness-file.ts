@@ -1,5 +1,5 @@
 // A witness file holds signed messages for `synod verify` and `synod audit`. It has a 16-byte tag, the chain id, and then records. A record
-// is a type byte, a 4-byte big-endian length, and an epoch proof, a piece of evidence or a frame (docs/wire.md, "Witness files"). A file is
+// is a type byte, a 4-byte big-endian length, and an epoch proof, a piece of evidence or a frame (docs/reference/wire.md, "Witness files"). A file is
 // small enough to be read whole.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';

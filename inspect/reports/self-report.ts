@@ -1,4 +1,4 @@
-// A replica's report about itself, as JSON in an `explain-here` frame (docs/wire.md).
+// A replica's report about itself, as JSON in an `explain-here` frame (docs/reference/wire.md).
 
 import { z } from 'zod';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';

@@ -1,6 +1,6 @@
 // The vote guard: the only way to get a replica's signature. It never signs two different statements at one place, despite crashes,
 // restarts and protocol bugs. rules.ts and marks.ts hold the rules, without I/O; slots.ts and slot-file.ts handle the file.
-// docs/adr/0004-vote-guard.md explains why the guard has its own file.
+// docs/explain/adr/0004-vote-guard.md explains why the guard has its own file.
 //
 // For a pledge, call `remember` (checks, then persists), then `sign`. For proposals, call `lead` (persists, once per view), then
 // `signProposal` for each block, without waiting for the disk. A refusal changes nothing. After a failed write the guard signs nothing

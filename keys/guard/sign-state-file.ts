@@ -1,5 +1,5 @@
 // Locks and reads the sign-state file, and checks that it belongs to this key and chain. guard.ts uses it for signing. The functions at the
-// end repair the file, and need no secret (docs/adr/0006-amnesia.md).
+// end repair the file, and need no secret (docs/explain/adr/0006-amnesia.md).
 
 import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';

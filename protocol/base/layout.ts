@@ -1,5 +1,5 @@
 // Fixed binary layouts: what is hashed into a block and what a vote signs. Big-endian, no lengths, no options, so that
-// a page of documentation (docs/wire.md) is enough to rebuild the bytes in any language.
+// a page of documentation (docs/reference/wire.md) is enough to rebuild the bytes in any language.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from './assert.ts';

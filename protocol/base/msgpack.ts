@@ -1,4 +1,4 @@
-// MessagePack for untrusted bytes: a strict scan, then msgpackr (docs/wire.md, "MessagePack subset"; adversary A26).
+// MessagePack for untrusted bytes: a strict scan, then msgpackr (docs/reference/wire.md, "MessagePack subset"; adversary A26).
 //
 // msgpackr alone decodes any extension type, accepts several forms of one number, and allocates before it checks lengths. So a scan without
 // recursion or allocation runs first. It allows only nil, booleans, integers from 0 to 2^53 - 1, bin, UTF-8 str and arrays, each in its

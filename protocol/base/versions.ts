@@ -1,4 +1,4 @@
-// The wire formats and the rules that this build knows. docs/upgrades.md says when each number rises.
+// The wire formats and the rules that this build knows. docs/how-to/upgrade.md says when each number rises.
 
 const WIRE_MIN = 1;
 const WIRE_MAX = 2;

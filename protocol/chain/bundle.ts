@@ -19,7 +19,7 @@ export interface Bundle {
 
 /** A bundle with the bytes that were signed. Nobody encodes a bundle again to check it. */
 export interface SignedBundle extends Bundle {
-  /** The MessagePack bytes as they came from the client (docs/wire.md). */
+  /** The MessagePack bytes as they came from the client (docs/reference/wire.md). */
   readonly payload: Bytes;
   /** SHA-256 of the payload: the name of the bundle in indexes, pools and receipts. */
   readonly digest: Hash;
@@ -36,7 +36,7 @@ export function bundleSigningBytes(chainId: Hash, digest: Hash): Bytes {
   return new LayoutWriter(80, pooledBytes).bytes(bundleTag, 16).bytes(chainId, 32).bytes(digest, 32).done();
 }
 
-/** Stable codes; each is documented in docs/wire.md. */
+/** Stable codes; each is documented in docs/reference/wire.md. */
 export type AdmissionCode =
   | 'pooled'
   | 'known'

@@ -198,7 +198,7 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
   };
 }
 
-/** In the order of docs/wire.md, which is that of an epoch document: new ones are added at the end. */
+/** In the order of docs/reference/wire.md, which is that of an epoch document: new ones are added at the end. */
 export const parameterNames = Object.keys(parametersSchema.shape) as readonly (keyof Parameters)[]; // the schema has exactly these keys
 
 export const parameterDefaults: Parameters = parametersSchema.parse({});

@@ -135,7 +135,7 @@ export abstract class CrashCore extends Shell implements Core {
     () => this.s.reads.isIdle(this.s.parameters) || this.s.reads.tick(this.s, this.reading),
   ];
 
-  /** [CFT-T-1] [STALL-1] Records this replica's own stall, so that no peer is blamed (docs/adversary.md, A32). */
+  /** [CFT-T-1] [STALL-1] Records this replica's own stall, so that no peer is blamed (docs/explain/adversary.md, A32). */
   protected blameSelf(what: Stall['what'], ms: number): void {
     if (ms <= 0) return;
     const { s } = this;

@@ -1,5 +1,5 @@
 // Tracks the time that this replica lost in its event loop (including garbage collection) and on its disk. A replica blames itself before
-// others (docs/adversary.md, A32). A primary that stalls too often transfers leadership before the others must replace it.
+// others (docs/explain/adversary.md, A32). A primary that stalls too often transfers leadership before the others must replace it.
 
 import type { Millis } from '../base/types.ts';
 import type { Input, Stall } from '../core.ts';

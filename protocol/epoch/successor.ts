@@ -19,7 +19,7 @@ import {
 } from './document.ts';
 import { rulesField, rulesOf } from './rules.ts';
 
-/** Stable codes, explained in docs/wire.md. */
+/** Stable codes, explained in docs/reference/wire.md. */
 export type ControlCode =
   | 'control-chain'
   | 'control-epoch'

@@ -134,7 +134,7 @@ export function timeProblemOf(s: State, { header, hash }: Block): number {
   return timeProblem(s, header.time, { parent: parentOf(s).header.time, heldUpMs });
 }
 
-/** Returns or fetches a block that a quorum prepared, but that the primary withheld from this replica (docs/adversary.md, A6). */
+/** Returns or fetches a block that a quorum prepared, but that the primary withheld from this replica (docs/explain/adversary.md, A6). */
 function certifiedButUnproposed(s: State, height: Height): Block | undefined {
   const hash = s.view.votes.quorumHash('prepare', height);
   if (hash === undefined) return undefined;

@@ -1,4 +1,4 @@
-// Detects a slow primary, without extra messages or clock reads (docs/adr/0008-slow-primary.md).
+// Detects a slow primary, without extra messages or clock reads (docs/explain/adr/0008-slow-primary.md).
 // Amir et al., Prime, IEEE TDSC 2011, sections 4.2 and 4.3: load is no excuse, and backups compare the primary's delay with their own
 // rounds.
 // Clement et al., Aardvark, NSDI 2009, section 4.2: the limit adapts, so that honest primaries keep their role.

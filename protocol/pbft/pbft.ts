@@ -1,4 +1,4 @@
-// PBFT as a core: Castro and Liskov, OSDI 1999, over chained blocks (ADR 1). Dispatches each input to its rule in docs/spec.md.
+// PBFT as a core: Castro and Liskov, OSDI 1999, over chained blocks (ADR 1). Dispatches each input to its rule in docs/reference/spec.md.
 // [GEN-2] All information comes through `step` and the constructor.
 
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -1,6 +1,6 @@
 // A replica that has forgotten its votes follows the chain without voting, until those votes can no longer matter. Castro and Liskov,
 // "Proactive recovery in a Byzantine-fault-tolerant system" (OSDI 2000), section 4, estimate a recovering replica's highest sequence number
-// in the same way. docs/adr/0006-amnesia.md explains why the bounds hold.
+// in the same way. docs/explain/adr/0006-amnesia.md explains why the bounds hold.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

@@ -1,5 +1,5 @@
 // Encodes and decodes the flight recorder's data: the inputs of each step, and a short digest of the resulting Ready. This code is pure;
-// inspect/replay/format.ts handles files, segments and checksums. docs/adr/0007-flight-recorder.md explains the split.
+// inspect/replay/format.ts handles files, segments and checksums. docs/explain/adr/0007-flight-recorder.md explains the split.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader } from '../base/layout.ts';

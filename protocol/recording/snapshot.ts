@@ -1,4 +1,4 @@
-// Converts a core's state to bytes and back. Each flight recorder segment begins with a snapshot (docs/adr/0007-flight-recorder.md).
+// Converts a core's state to bytes and back. Each flight recorder segment begins with a snapshot (docs/explain/adr/0007-flight-recorder.md).
 //
 // The encoder walks plain values: null, booleans, numbers, strings, bytes, arrays, maps, sets and objects without a class. So new fields
 // are included automatically. A function or class instance is a bug and throws. Classes with private fields convert them to and from plain

@@ -1,5 +1,5 @@
 // A checkpoint vote signs the text of a C2SP checkpoint (c2sp.org/tlog-checkpoint). So a quorum of votes forms a signed note that
-// transparency log verifiers can read directly (docs/wire.md, "Checkpoint notes").
+// transparency log verifiers can read directly (docs/reference/wire.md, "Checkpoint notes").
 
 import { ascii, type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import {

@@ -1,5 +1,5 @@
 // A piece of evidence holds statements of one key that an honest replica never signs. The genesis document is enough to check it offline
-// (docs/wire.md, "Evidence"). A piece has two statements, or one vote and the epoch end that the vote's block extends.
+// (docs/reference/wire.md, "Evidence"). A piece has two statements, or one vote and the epoch end that the vote's block extends.
 
 import { type Bytes, compareBytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';

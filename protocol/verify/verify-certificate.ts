@@ -1,4 +1,4 @@
-// Is this a quorum of valid signatures by members? (docs/wire.md, "Votes and certificates".)
+// Is this a quorum of valid signatures by members? (docs/reference/wire.md, "Votes and certificates".)
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

@@ -1,5 +1,5 @@
 // Verifies a stream of blocks for a follower. A certificate covers its block and, through the parent hashes, every block below it (BLK-7).
-// So uncertified blocks wait here for the next certificate (docs/wire.md, "The client API"). If the end of the epoch is known, a certificate is
+// So uncertified blocks wait here for the next certificate (docs/reference/wire.md, "The client API"). If the end of the epoch is known, a certificate is
 // not enough: blocks wait for a Place (place.ts) or for the end itself (EPO-28).
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';

@@ -1,4 +1,4 @@
-// A receipt proves that transactions are in the decided log. The genesis document is enough to check it offline (docs/wire.md, "Receipts").
+// A receipt proves that transactions are in the decided log. The genesis document is enough to check it offline (docs/reference/wire.md, "Receipts").
 // Replicas send bundle receipts. A transaction receipt is a self-contained JSON file.
 
 import * as z from 'zod';

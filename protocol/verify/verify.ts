@@ -1,5 +1,5 @@
 // Verification of certificates, messages, chains and receipts, for ledgers, clients, auditors and the daemon. The code is portable, pure
-// and independent of protocol state. Each refusal is a value with a stable code. docs/wire.md lists the codes and their rules.
+// and independent of protocol state. Each refusal is a value with a stable code. docs/reference/wire.md lists the codes and their rules.
 
 export { mainMembers, type Trust } from '../base/modes.ts';
 export { type Seen, SeenSignatures, verifyOnce } from '../base/seen.ts';

@@ -1,4 +1,4 @@
-// Certificates and checkpoint places, inside payloads and in the store (docs/wire.md, "Votes and certificates").
+// Certificates and checkpoint places, inside payloads and in the store (docs/reference/wire.md, "Votes and certificates").
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate, ProofPhase, SignatureOf } from '../base/certificate.ts';

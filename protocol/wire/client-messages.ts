@@ -1,4 +1,4 @@
-// The messages between a client and a replica's gateway (docs/wire.md). A client need not trust the replica, because blocks, heads and
+// The messages between a client and a replica's gateway (docs/reference/wire.md). A client need not trust the replica, because blocks, heads and
 // receipts carry certificates.
 
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -1,4 +1,4 @@
-// The payloads of the client API (client-messages.ts), field by field as in docs/wire.md, "The client API".
+// The payloads of the client API (client-messages.ts), field by field as in docs/reference/wire.md, "The client API".
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeMsgpack, encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
@@ -53,7 +53,7 @@ const EPOCHS_OVERHEAD_BYTES_MAX = 512;
 /** Hashes of a range proof: two for each level. */
 export const RANGE_PROOF_HASHES_MAX = 106;
 
-/** In the order of docs/wire.md; the compiler checks that the union has no other. */
+/** In the order of docs/reference/wire.md; the compiler checks that the union has no other. */
 export const admissionCodes = [
   'pooled',
   'known',

@@ -1,4 +1,4 @@
-// The single import for the wire format: frames, payloads and stored forms. docs/wire.md defines the bytes.
+// The single import for the wire format: frames, payloads and stored forms. docs/reference/wire.md defines the bytes.
 //
 //   send:     encodeFrame({ kind, payload: encodePayload(message), sender, signature })
 //   receive:  decodeFrame(bytes), then decodeMessage(frame, context) or, with signatures and certificates, verify/verify.ts

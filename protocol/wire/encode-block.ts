@@ -1,4 +1,4 @@
-// Blocks on the wire, [header, body], and in the store. Body: [[bundle payload, signature], ...] (docs/wire.md, "Blocks").
+// Blocks on the wire, [header, body], and in the store. Body: [[bundle payload, signature], ...] (docs/reference/wire.md, "Blocks").
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { Frontier } from '../../crypto/merkle.ts';

@@ -1,7 +1,7 @@
 // The typed reader over decoded MessagePack: arrays of fields by position, each with its bounds (WIRE-8).
 //
 // A failed read returns a harmless value and records the first problem. The caller checks once, at the end of the message. So a decoder
-// looks like the table in docs/wire.md, and never throws.
+// looks like the table in docs/reference/wire.md, and never throws.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { WireValue } from '../base/msgpack.ts';

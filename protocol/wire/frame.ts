@@ -1,4 +1,4 @@
-// The frame: [version, kind, payload, sender, signature], one per WebSocket message (docs/wire.md, "Frame").
+// The frame: [version, kind, payload, sender, signature], one per WebSocket message (docs/reference/wire.md, "Frame").
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

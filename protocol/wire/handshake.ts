@@ -1,5 +1,5 @@
 // The handshake: both sides prove their keys over fresh nonces. The connection is bound to the chain, both epochs, both keys and its
-// direction (docs/wire.md, "Handshake"; adversary A10, A27). The code is pure; the daemon and the client supply the sockets.
+// direction (docs/reference/wire.md, "Handshake"; adversary A10, A27). The code is pure; the daemon and the client supply the sockets.
 //
 //   initiator                     responder
 //   hello  ------------------------->

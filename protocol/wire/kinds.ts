@@ -1,4 +1,4 @@
-// The kinds of frames and their numbers (docs/wire.md, "Kinds"). A number is never used again for another kind.
+// The kinds of frames and their numbers (docs/reference/wire.md, "Kinds"). A number is never used again for another kind.
 
 import { isByzantine, type Protocol } from '../base/modes.ts';
 import type { ClientMessage, GatewayMessage } from './client-messages.ts';

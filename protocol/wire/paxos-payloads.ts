@@ -1,4 +1,4 @@
-// The payloads of Paxos, field by field as in docs/wire.md, "Kinds". The value of an accept is a block on the wire: replica-payloads.ts
+// The payloads of Paxos, field by field as in docs/reference/wire.md, "Kinds". The value of an accept is a block on the wire: replica-payloads.ts
 // reads it, like every block.
 
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -1,4 +1,4 @@
-// The payloads of Raft, field by field as in docs/wire.md, "Kinds". The value of an entry is a block on the wire: replica-payloads.ts reads it.
+// The payloads of Raft, field by field as in docs/reference/wire.md, "Kinds". The value of an entry is a block on the wire: replica-payloads.ts reads it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeMsgpack } from '../base/msgpack.ts';

@@ -1,4 +1,4 @@
-// The payloads of reads in crash-fault mode, field by field as in docs/wire.md, "Kinds".
+// The payloads of reads in crash-fault mode, field by field as in docs/reference/wire.md, "Kinds".
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeMsgpack } from '../base/msgpack.ts';

@@ -1,4 +1,4 @@
-// Tracks a connection's keys after the handshake, so that it survives a key change (docs/wire.md, "Another key"; adversary A27). An end
+// Tracks a connection's keys after the handshake, so that it survives a key change (docs/reference/wire.md, "Another key"; adversary A27). An end
 // proves its new key with a statement that is valid once, for this connection and this pair of old and new key. The statement does not
 // prove membership: the epoch documents determine the key's owner (EPO-23).
 

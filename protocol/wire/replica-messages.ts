@@ -1,4 +1,4 @@
-// The types of all messages between replicas. codec.ts encodes them, and docs/wire.md defines the layout. The names follow the papers. All
+// The types of all messages between replicas. codec.ts encodes them, and docs/reference/wire.md defines the layout. The names follow the papers. All
 // protocols share the first group.
 
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -423,7 +423,7 @@ export interface Signed<M> {
   readonly sender: ReplicaId;
   readonly message: M;
   readonly payload: Bytes;
-  /** 64 bytes; what it covers depends on the kind (docs/wire.md). */
+  /** 64 bytes; what it covers depends on the kind (docs/reference/wire.md). */
   readonly signature: Bytes;
 }
 

@@ -1,4 +1,4 @@
-// The payloads of messages between replicas, field by field as in docs/wire.md, "Kinds".
+// The payloads of messages between replicas, field by field as in docs/reference/wire.md, "Kinds".
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { ACCEPTED_MAX } from '../base/bounds.ts';

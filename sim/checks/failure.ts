@@ -1,6 +1,6 @@
 // The names of the checks, and the error that a failed check throws.
 
-/** Each is one property; docs/simulator.md says what it means. */
+/** Each is one property; docs/explain/simulator.md says what it means. */
 export const CHECKS = [
   'one-block-per-height',
   'exactly-once',
@@ -48,7 +48,7 @@ export class CheckFailure extends Error {
   }
 }
 
-/** A promise that synod is known not to keep yet (docs/simulator.md). The run counts it, and continues. */
+/** A promise that synod is known not to keep yet (docs/explain/simulator.md). The run counts it, and continues. */
 export class KnownFailure extends Error {
   override readonly name = 'KnownFailure';
 }

@@ -1,4 +1,4 @@
-// Checks that each message of an honest PBFT replica is a step of the proved models (docs/proof.md), under the names of test/proof/.
+// Checks that each message of an honest PBFT replica is a step of the proved models (docs/explain/proof.md), under the names of test/proof/.
 // The conditions are computed from all that honest keys have sent in the epoch. No crash or lost memory erases that history.
 
 import { toHex } from '../../crypto/bytes.ts';

@@ -1,6 +1,6 @@
 // Runs the real log code (storage/) over a simulated disk, in one run out of ten. The log returns promises, which virtual time cannot
 // await. So a run records every write, crash, start and read of every disk, with the answer of the model (world/disk.ts). Then the real log
-// replays that history, and must give the same answers. docs/adr/0014-one-loop.md gives the reasons.
+// replays that history, and must give the same answers. docs/explain/adr/0014-one-loop.md gives the reasons.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

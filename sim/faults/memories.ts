@@ -1,4 +1,4 @@
-// Faults that lose or roll back disks, and the operator's repairs (docs/adr/0006-amnesia.md). A replica that has lost state counts among
+// Faults that lose or roll back disks, and the operator's repairs (docs/explain/adr/0006-amnesia.md). A replica that has lost state counts among
 // the f until it has recovered. A fault that would exceed f is skipped.
 
 import type { Cluster } from '../world/cluster.ts';

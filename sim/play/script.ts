@@ -5,7 +5,7 @@ import { isByzantine, isProtocol, membersMin, type Protocol, protocols } from '.
 
 export const SCRIPT_LIMITS = { characters: 4_096, acts: 100, replicas: 7, ms: 60_000, seed: 0xffff_ffff } as const;
 
-/** The number of replicas that each verb names. docs/playground.md explains the verbs. */
+/** The number of replicas that each verb names. docs/learn/playground.md explains the verbs. */
 const VERBS = {
   kill: 1,
   start: 1,
@@ -43,7 +43,7 @@ export class ScriptError extends Error {
   override readonly name = 'ScriptError';
 
   constructor(problem: string) {
-    super(`script-invalid: ${problem}. Copy the whole link again, or see docs/playground.md.`);
+    super(`script-invalid: ${problem}. Copy the whole link again, or see docs/learn/playground.md.`);
   }
 }
 

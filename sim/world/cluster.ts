@@ -389,7 +389,7 @@ export class Cluster {
     if (signed.sender === member) this.#modelOf(host)?.said(id, signed.message);
   }
 
-  /** Returns the model of the replica's epoch, if that runs PBFT. docs/proof.md says which replicas count as faulty there. */
+  /** Returns the model of the replica's epoch, if that runs PBFT. docs/explain/proof.md says which replicas count as faulty there. */
   #modelOf({ epoch }: SimReplica): ModelChecks | undefined {
     if (isByzantine(epoch.protocol) && !this.#models.has(epoch.epoch)) {
       const isFaulty = (id: number) =>

@@ -37,7 +37,7 @@ t.test('one line for each message, however many receive it, and for each action'
   ]);
 });
 
-const page = readFileSync(projectPath('docs/family.md'), 'utf8');
+const page = readFileSync(projectPath('docs/explain/protocols.md'), 'utf8');
 
 /** The messages of a decision without faults. A broadcast counts once. */
 const decisions: Readonly<Record<Protocol, string>> = {
@@ -66,7 +66,8 @@ for (const protocol of protocols)
       [...counted].map(([kind, count]) => (count === 1 ? kind : `${count} ${kind}`)).join(', '),
       decisions[protocol],
     );
-    if (protocol === 'multi-paxos') t.ok(page.includes(`\n\`\`\`\n${first}\n\`\`\``), 'docs/family.md shows it');
+    if (protocol === 'multi-paxos')
+      t.ok(page.includes(`\n\`\`\`\n${first}\n\`\`\``), 'docs/explain/protocols.md shows it');
     t.match(second, 'is given a bundle');
     t.match(crash, /✕.*crashes/);
     if (protocol !== 'basic-paxos') t.match(crash, 'view-change-started', 'somebody else takes over');

@@ -261,7 +261,7 @@ tap.test('a chain file is whole blocks, each in a record of its own', async (t) 
   await file.commit();
   t.strictSame(await found(), [2, 3, 4]);
   const whole = readFileSync(path);
-  // docs/wire.md, "Chain files": tag, chain id, and for each block a length and a follow-blocks payload.
+  // docs/reference/wire.md, "Chain files": tag, chain id, and for each block a length and a follow-blocks payload.
   const record = (i: number, body: boolean) => {
     const { headerBytes, bundles } = blocks[i]!;
     const followed = { headerBytes, bundles: body ? bundles : null, certificate: certificate(i) };

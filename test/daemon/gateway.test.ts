@@ -1,5 +1,5 @@
 // Tests the gateway (daemon/gateway/) and the metrics over real sockets, with a replica that the test controls. http.test.ts covers the
-// HTTP API. Rows A12 to A15, A25 and A26 of docs/adversary.md.
+// HTTP API. Rows A12 to A15, A25 and A26 of docs/explain/adversary.md.
 // Suite: short, every Node.
 
 import t from 'tap';
@@ -271,7 +271,7 @@ t.test('limits: bundles in flight and even shares (A14)', async (t) => {
 
 t.test('queries under overload: each is answered, or the connection is closed (A14)', async (t) => {
   const { queriesMax } = defaultGatewayLimits;
-  t.equal(queriesMax, 64, 'as docs/wire.md says');
+  t.equal(queriesMax, 64, 'as docs/reference/wire.md says');
   const { replica, client } = await world(t);
   const bundle = bundleOf('asked');
   await replica.decide([[bundle]]);

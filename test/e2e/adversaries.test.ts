@@ -1,4 +1,4 @@
-// The main rows of the adversary's book (docs/adversary.md) with real processes, keys, disks and sockets: three honest replicas, a liar, and
+// The main rows of the adversary's book (docs/explain/adversary.md) with real processes, keys, disks and sockets: three honest replicas, a liar, and
 // clients that submit all the while. The lies are those of the simulator (test/support/liars.ts). No assertion here has a clock: conditions are waited
 // for, with generous deadlines; the bounds are asserted in virtual time (adversary.test.ts).
 //

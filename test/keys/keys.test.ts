@@ -1,4 +1,4 @@
-// Tests keys/ against the rules KEY-n and GRD-n of docs/spec.md. Searches for forbidden signatures with a model, with torn and corrupt
+// Tests keys/ against the rules KEY-n and GRD-n of docs/reference/spec.md. Searches for forbidden signatures with a model, with torn and corrupt
 // files, and with real processes that are killed.
 // Suite: short, every Node, 30 s.
 

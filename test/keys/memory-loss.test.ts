@@ -1,4 +1,4 @@
-// Tests what the sign-state file keeps after a loss: a quarantine, a lost log, the request for a view (docs/adr/0006-amnesia.md).
+// Tests what the sign-state file keeps after a loss: a quarantine, a lost log, the request for a view (docs/explain/adr/0006-amnesia.md).
 
 import { copyFile, readFile, rename, rm } from 'node:fs/promises';
 import t from 'tap';

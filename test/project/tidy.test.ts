@@ -49,11 +49,14 @@ const tests = sourcesIn('test');
 const byPath = new Map(sources.map((source) => [source.path, source]));
 
 t.test('every rule appears in the documentation, in code and in a test', async (t) => {
-  const documented = new Set([...documentedRules('docs/spec.md'), ...documentedRules('docs/wire.md')]);
+  const documented = new Set([
+    ...documentedRules('docs/reference/spec.md'),
+    ...documentedRules('docs/reference/wire.md'),
+  ]);
   const families = new Set([...documented].map(familyOf));
   const inCode = rulesIn(sources, families);
   const inTests = rulesIn(tests, families);
-  t.ok(documented.size > 0, 'docs/spec.md defines rules');
+  t.ok(documented.size > 0, 'docs/reference/spec.md defines rules');
   const missing = (from: Iterable<string>, where: ReadonlyMap<string, string> | ReadonlySet<string>) =>
     [...from].filter((rule) => !where.has(rule)).sort();
   t.strictSame(
@@ -66,12 +69,12 @@ t.test('every rule appears in the documentation, in code and in a test', async (
   t.strictSame(
     [...undocumented].map(([rule, path]) => `${rule} in ${path}`).sort(),
     [],
-    'tags that docs/spec.md and docs/wire.md do not define',
+    'tags that docs/reference/spec.md and docs/reference/wire.md do not define',
   );
 });
 
-t.test('every row of docs/adversary.md has its test', async (t) => {
-  const page = readFileSync(join(root, 'docs/adversary.md'), 'utf8');
+t.test('every row of docs/explain/adversary.md has its test', async (t) => {
+  const page = readFileSync(join(root, 'docs/explain/adversary.md'), 'utf8');
   const rows = [...page.matchAll(/^\| (A\d+) \|.*$/gm)].map(([line, row = '']) => ({ row, cells: line.split(' | ') }));
   t.strictSame(
     rows.map(({ row }) => row).sort((a, b) => Number(a.slice(1)) - Number(b.slice(1))),
@@ -124,7 +127,7 @@ t.test('imports follow the arrows', async (t) => {
         broken.push(`${path} imports the package ${target}`);
     }
   }
-  t.strictSame(broken, [], 'imports against the arrows of docs/architecture.md');
+  t.strictSame(broken, [], 'imports against the arrows of docs/explain/architecture.md');
 });
 
 t.test('imports inside protocol/ run one way', async (t) => {
@@ -264,7 +267,7 @@ t.test('the checks of prose find planted faults', async (t) => {
   t.strictSame(rates({ path: 'a.ts', text: '// Skipped where members are trusted.\nlet a = b + c;' }), [0, 200]);
   for (const text of ['One. Two.', '- One that\n  goes on.']) t.equal(badLines(page(text)).length, 1, text);
   t.strictSame(badLines(page('1. Amir et al. say `a. B`.\nTwo.\n| A. B |\n```\nA. B\n```\n- a\n- b')), []);
-  t.strictSame(deadReferences(page('[a](spec.md#b) [b](no.md) [c](https://c) `loop/loop.ts` `loop/no.ts`')), [
+  t.strictSame(deadReferences(page('[a](moves.json#b) [b](no.md) [c](https://c) `loop/loop.ts` `loop/no.ts`')), [
     'docs/page.md:1: no.md does not exist',
     'docs/page.md:1: loop/no.ts does not exist',
   ]);

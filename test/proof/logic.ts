@@ -1,5 +1,5 @@
 // The language of the models: first-order formulas as SMT-LIB text, and state machines made of them.
-// This file turns a model into questions for the solver. A reader who checks the proof must trust it, so it stays small (docs/proof.md).
+// This file turns a model into questions for the solver. A reader who checks the proof must trust it, so it stays small (docs/explain/proof.md).
 
 /** A formula or a term in SMT-LIB. */
 export type Term = string;

@@ -1,4 +1,4 @@
-// The model of chained PBFT in one epoch, and its invariant. docs/proof.md explains how to read it, and docs/spec.md has the rules.
+// The model of chained PBFT in one epoch, and its invariant. docs/explain/proof.md explains how to read it, and docs/reference/spec.md has the rules.
 // A `Member` is an honest member. Faulty members sign everything, so a quorum has signed as soon as its honest members have.
 // sim/checks/model-checks.ts checks the conditions of these steps on the messages of the real core.
 

@@ -1,4 +1,4 @@
-// Z3 checks the proofs of docs/proof.md, refutes each planted mistake, and finds runs that show that the models are not empty.
+// Z3 checks the proofs of docs/explain/proof.md, refutes each planted mistake, and finds runs that show that the models are not empty.
 // Suite: long, 35 s.
 
 import t from 'tap';

@@ -1,4 +1,4 @@
-// Seeded simulator runs (docs/simulator.md) on all cores: whole clusters under all kinds of faults, then planted bugs that must be caught.
+// Seeded simulator runs (docs/explain/simulator.md) on all cores: whole clusters under all kinds of faults, then planted bugs that must be caught.
 // Replay a failing seed with the printed command or with SEED=n. SEEDS=5000 runs more seeds.
 // Suite: long, alone.
 

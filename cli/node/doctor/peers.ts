@@ -100,6 +100,6 @@ export function checkVersions(peers: readonly Answer[]): Finding {
   if (others.length === 0) return ok(`${own}; ${known.length} of ${peers.length} peers confirm this version`);
   const found = `synod ${ours}, but ${others.map(({ name, build }) => `${name} runs ${printable(buildInWords(build))}`).join(', ')}`;
   return others.some(({ build }) => commonWire(ownBuild(), build) === null)
-    ? fail(found, 'install versions that share a wire format (docs/upgrades.md)')
+    ? fail(found, 'install versions that share a wire format (docs/how-to/upgrade.md)')
     : warn(found, 'finish the upgrade, one member at a time');
 }

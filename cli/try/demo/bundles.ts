@@ -3,7 +3,7 @@
 import type { Bytes } from '../../../crypto/bytes.ts';
 import type { Parameters } from '../../../protocol/chain/genesis.ts';
 
-/** Upper bounds for the overhead of a bundle and of each transaction (docs/wire.md, "Bundles"). */
+/** Upper bounds for the overhead of a bundle and of each transaction (docs/reference/wire.md, "Bundles"). */
 const bundleOverheadBytes = 256;
 const transactionOverheadBytes = 8;
 

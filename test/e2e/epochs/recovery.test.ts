@@ -1,4 +1,4 @@
-// Two of four memories lost for good: the operators recover the network (docs/adr/0013-recovery.md). Real processes.
+// Two of four memories lost for good: the operators recover the network (docs/explain/adr/0013-recovery.md). Real processes.
 // Suite: long, 70 s.
 
 import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-// Runs the commands of docs/founding.md, in order, on hosts with their own directories and network namespaces.
+// Runs the commands of docs/how-to/found-a-network.md, in order, on hosts with their own directories and network namespaces.
 // Without namespaces the hosts are loopback addresses.
 // Suite: long, 55 s.
 
@@ -39,7 +39,9 @@ const parties = [hostOf('north', 0), hostOf('south', 1), hostOf('east', 2), host
 const [north, south, east, west] = parties;
 const newHost = hostOf('west', 4, 3);
 
-const commands = [...(readFileSync(projectPath('docs/founding.md'), 'utf8').match(/(?<=^synod ).*/gm) ?? [])];
+const commands = [
+  ...(readFileSync(projectPath('docs/how-to/found-a-network.md'), 'utf8').match(/(?<=^synod ).*/gm) ?? []),
+];
 /** Returns the page's next command. */
 function next(beginning: string): string {
   const command = commands.shift() ?? '';

@@ -41,7 +41,7 @@ const bundle = (entry: string, resolveDir: string) =>
 await node(projectPath('pack.mjs'), root);
 const { version } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
 const samples: string[] = [];
-for (const [name, document] of Object.entries({ synod: 'README.md', 'synod-client': 'docs/client.md' })) {
+for (const [name, document] of Object.entries({ synod: 'README.md', 'synod-client': 'docs/reference/sdk.md' })) {
   const folder = join(root, name);
   mkdirSync(folder);
   writeFileSync(join(folder, 'package.json'), '{ "type": "module" }');
@@ -93,7 +93,7 @@ t.test('synod-client needs no native module, no daemon and no types of Node', as
   await tsc('--noEmit', 'synod-client/typed.ts');
 });
 
-t.test('the samples of the README and of docs/client.md compile and run', async (t) => {
+t.test('the samples of the README and of docs/reference/sdk.md compile and run', async (t) => {
   await tsc(
     '--skipLibCheck',
     '--typeRoots',
@@ -113,7 +113,7 @@ t.test('the links in the README of each package lead to its own files', async (t
   for (const name of ['synod', 'synod-client']) {
     const path = join(root, name, 'node_modules', name, 'README.md');
     const text = readFileSync(path, 'utf8');
-    t.match(text, '](docs/operations.md');
+    t.match(text, '](docs/how-to/operations.md');
     t.strictSame(deadReferences({ path, text }), []);
   }
 });

@@ -1,4 +1,4 @@
-// The code of docs/ledger.md as it stands, on four replicas: with kills, and with a replica that lies about every value.
+// The code of docs/learn/ledger.md as it stands, on four replicas: with kills, and with a replica that lies about every value.
 // Suite: long, 25 s.
 
 import { execFile } from 'node:child_process';
@@ -19,7 +19,7 @@ t.setTimeout(600_000);
 
 const cwd = mkdtempSync(join(tmpdir(), 'synod-guide-'));
 const node = (file: string) => promisify(execFile)(process.execPath, [file], { cwd });
-const guide = readFileSync(projectPath('docs/ledger.md'), 'utf8');
+const guide = readFileSync(projectPath('docs/learn/ledger.md'), 'utf8');
 for (const [, name, code] of guide.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs)) writeFileSync(join(cwd, name!), code!);
 writeFileSync(join(cwd, 'package.json'), '{"type":"module"}');
 mkdirSync(join(cwd, 'node_modules'));

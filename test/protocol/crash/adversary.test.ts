@@ -1,4 +1,4 @@
-// Crash-fault mode: rows A28 to A31 of docs/adversary.md and the examples of the papers, on whole clusters in virtual time. A scenario that
+// Crash-fault mode: rows A28 to A31 of docs/explain/adversary.md and the examples of the papers, on whole clusters in virtual time. A scenario that
 // justifies a rule runs a second time without the rule, and must then fail.
 
 import t, { type Test } from 'tap';
@@ -34,7 +34,7 @@ function begin(protocol: Protocol, options: ClusterOptions = {}) {
 }
 
 /**
- * E of docs/adversary.md, counted from the loss of the leader. E is T to detect the loss, T/4 for the other voters, T/2 for each position
+ * E of docs/explain/adversary.md, counted from the loss of the leader. E is T to detect the loss, T/4 for the other voters, T/2 for each position
  * after the last leader, a heartbeat, and the message delays.
  */
 function electionMs(cluster: Cluster): number {

@@ -1,4 +1,4 @@
-// Measures the figures of docs/family.md in simulated delays and writes, and compares them with the page. FAMILY_PAGE=write updates it.
+// Measures the figures of docs/explain/protocols.md in simulated delays and writes, and compares them with the page. FAMILY_PAGE=write updates it.
 // Suite: long.
 
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -12,7 +12,7 @@ import { Cluster, calm } from '../../../sim/world/cluster.ts';
 
 t.setTimeout(0);
 
-const page = projectPath('docs/family.md');
+const page = projectPath('docs/explain/protocols.md');
 const STEP_MS = 10;
 const T = 500;
 /** Messages that are sent even if nothing is ordered. */
@@ -113,7 +113,7 @@ function row(protocol: Protocol): string {
   return `| ${cells.join(' | ')} |`;
 }
 
-t.test('docs/family.md says what the simulator measures', async (t) => {
+t.test('docs/explain/protocols.md says what the simulator measures', async (t) => {
   const written = readFileSync(page, 'utf8');
   const [begin, end] = ['<!-- measured -->\n', '<!-- /measured -->'];
   const [from, to] = [written.indexOf(begin) + begin.length, written.indexOf(end)];
@@ -123,7 +123,6 @@ t.test('docs/family.md says what the simulator measures', async (t) => {
   if (process.env.FAMILY_PAGE === 'write') writeFileSync(page, written.slice(0, from) + table + written.slice(to));
   else t.equal(written.slice(from, to), table, 'FAMILY_PAGE=write puts them there');
   t.match(head[0], /message delays/);
-  t.ok(join(page, '..').endsWith('docs'));
 });
 
 t.test('CHP-1: an auxiliary receives no message of a decision while the mains are healthy', async (t) => {

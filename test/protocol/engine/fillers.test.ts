@@ -1,4 +1,4 @@
-// A quarantine on a chain that nobody uses (docs/adr/0006-amnesia.md): the replica makes the blocks that it waits for.
+// A quarantine on a chain that nobody uses (docs/explain/adr/0006-amnesia.md): the replica makes the blocks that it waits for.
 
 import t from 'tap';
 import { isFiller } from '../../../protocol/engine/filler.ts';

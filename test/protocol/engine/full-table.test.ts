@@ -1,4 +1,4 @@
-// Sessions expire by height, so a full table must not keep a chain from making blocks (docs/adr/0026-rules-2.md).
+// Sessions expire by height, so a full table must not keep a chain from making blocks (docs/explain/adr/0026-rules-2.md).
 // Suite: long, 10 s.
 
 import t from 'tap';

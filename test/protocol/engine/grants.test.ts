@@ -1,4 +1,4 @@
-// Closed chains (docs/access.md): the ledger, one core, simulated clusters and both APIs.
+// Closed chains (docs/how-to/access.md): the ledger, one core, simulated clusters and both APIs.
 // Suite: long, 8 s.
 
 import t from 'tap';

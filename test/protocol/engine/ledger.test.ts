@@ -1,4 +1,4 @@
-// The rules of blocks, sessions and quorums (docs/spec.md) on the ledger alone: exact edges, and properties over random histories.
+// The rules of blocks, sessions and quorums (docs/reference/spec.md) on the ledger alone: exact edges, and properties over random histories.
 
 import { createHash } from 'node:crypto';
 import t from 'tap';

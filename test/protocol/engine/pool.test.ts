@@ -1,4 +1,4 @@
-// Tests the pool alone (REQ-1 to REQ-4 of docs/spec.md) against a model, in random runs.
+// Tests the pool alone (REQ-1 to REQ-4 of docs/reference/spec.md) against a model, in random runs.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';

@@ -1,4 +1,4 @@
-// Old keys keep signing in an epoch after its end (docs/wire.md, EVD-6). `synod audit` names them from any files that show this. Votes that
+// Old keys keep signing in an epoch after its end (docs/reference/wire.md, EVD-6). `synod audit` names them from any files that show this. Votes that
 // were in flight when the epoch ended accuse nobody.
 // Suite: long, 20 s.
 

@@ -1,4 +1,4 @@
-// The rules of epochs (docs/spec.md) without a cluster: documents, control transactions, the function that judges them, the ledger's part,
+// The rules of epochs (docs/reference/spec.md) without a cluster: documents, control transactions, the function that judges them, the ledger's part,
 // and the chain of epochs that a stranger follows from the genesis document.
 
 import t from 'tap';

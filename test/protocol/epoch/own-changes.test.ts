@@ -1,4 +1,4 @@
-// One operator ends epoch after epoch by changing its own member. That must void nothing that others have signed (docs/adr/0026-rules-2.md).
+// One operator ends epoch after epoch by changing its own member. That must void nothing that others have signed (docs/explain/adr/0026-rules-2.md).
 
 import t from 'tap';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';

@@ -1,4 +1,4 @@
-// Recoveries (docs/adr/0013-recovery.md) by rules and files, without a network. epochs/recovery.test.ts has the network.
+// Recoveries (docs/explain/adr/0013-recovery.md) by rules and files, without a network. epochs/recovery.test.ts has the network.
 
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,4 @@
-// Tests the rows of docs/adversary.md on whole clusters in virtual time. The attacker controls some keys, the network, the power or a
+// Tests the rows of docs/explain/adversary.md on whole clusters in virtual time. The attacker controls some keys, the network, the power or a
 // clock. Time bounds come from the chain's parameters (test/support/core/cluster-world.ts). Tests with real processes are in
 // e2e/adversaries.test.ts.
 // Suite: long, 60 s.

@@ -1,4 +1,4 @@
-// A19: a replica loses the record of its signatures (docs/spec.md, REC; docs/adr/0006-amnesia.md), on whole clusters in virtual time. The
+// A19: a replica loses the record of its signatures (docs/reference/spec.md, REC; docs/explain/adr/0006-amnesia.md), on whole clusters in virtual time. The
 // replica follows without voting, ends its quarantine by itself, and never signs conflicting messages across restarts.
 //
 // SEED=n one seed instead of the fixed ones; SEEDS=n that many.

@@ -1,4 +1,4 @@
-// Tests the rules of docs/spec.md on whole clusters, in virtual time and from seeds. rules.test.ts has the edge cases of one replica, and
+// Tests the rules of docs/reference/spec.md on whole clusters, in virtual time and from seeds. rules.test.ts has the edge cases of one replica, and
 // adversary.test.ts has the attacks.
 
 import t from 'tap';

@@ -1,4 +1,4 @@
-// Tests the edge cases of each rule of docs/spec.md on one core; the test plays its peers. rules-cluster.test.ts covers whole clusters,
+// Tests the edge cases of each rule of docs/reference/spec.md on one core; the test plays its peers. rules-cluster.test.ts covers whole clusters,
 // ledger.test.ts the ledger, and pool.test.ts the pool.
 
 import t from 'tap';

@@ -1,5 +1,5 @@
-// Tests slow and unfair primaries and a replica's own stalls (docs/adversary.md, A4, A5 and A32), each against its bound, on clusters in
-// virtual time. Also tests the edge cases of pace.ts and engine/stalls.ts. Reasons: docs/adr/0008-slow-primary.md.
+// Tests slow and unfair primaries and a replica's own stalls (docs/explain/adversary.md, A4, A5 and A32), each against its bound, on clusters in
+// virtual time. Also tests the edge cases of pace.ts and engine/stalls.ts. Reasons: docs/explain/adr/0008-slow-primary.md.
 // Suite: long, 60 s.
 
 import t from 'tap';

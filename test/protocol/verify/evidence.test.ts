@@ -1,4 +1,4 @@
-// Tests which messages prove a key guilty (docs/wire.md, "Evidence"; docs/spec.md, "Accountability"). Honest replicas must detect and keep
+// Tests which messages prove a key guilty (docs/reference/wire.md, "Evidence"; docs/reference/spec.md, "Accountability"). Honest replicas must detect and keep
 // evidence, and never accuse an honest member. Whole clusters in virtual time; SEEDS=500 gives more runs.
 
 import { mkdirSync, readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';

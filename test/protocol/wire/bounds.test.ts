@@ -198,5 +198,5 @@ t.test(
 t.test('[PBFT-B-2] the bounds above the decided block agree', async (t) => {
   t.equal(horizonAbove(asHeight(10), { window: WINDOW_MAX }), 10 + HORIZON_MAX);
   t.equal(LINKS_MAX, WINDOW_MAX, 'one certificate decides no more blocks than headers can link');
-  t.equal(GUARDED_HEIGHTS_MAX, 128, 'as docs/spec.md says (GRD-5)');
+  t.equal(GUARDED_HEIGHTS_MAX, 128, 'as docs/reference/spec.md says (GRD-5)');
 });

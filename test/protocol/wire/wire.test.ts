@@ -1244,7 +1244,7 @@ const exampleGenesis = JSON.stringify({
   members: fx.members.map(({ name, publicKey }) => ({ name, publicKey: toHex(publicKey) })),
 });
 
-/** Regenerates the worked example of docs/wire.md. */
+/** Regenerates the worked example of docs/reference/wire.md. */
 function workedExample(): string {
   const line = (name: string, bytes: Bytes | string) => {
     const hex = typeof bytes === 'string' ? bytes : toHex(bytes);
@@ -1292,8 +1292,8 @@ function workedExample(): string {
   ].join('\n');
 }
 
-t.test('docs/wire.md matches the code', async (t) => {
-  const page = read('docs/wire.md');
+t.test('docs/reference/wire.md matches the code', async (t) => {
+  const page = read('docs/reference/wire.md');
   const example = /<!-- example -->\n```\n([\s\S]*?)\n```\n<!-- end of example -->/.exec(page)?.[1];
   t.equal(example, workedExample(), 'the worked example is what the code makes');
   t.ok(page.includes(PAYLOAD_BYTES_MAX.toLocaleString('en-US')), 'the largest payload');

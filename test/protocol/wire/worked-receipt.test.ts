@@ -1,4 +1,4 @@
-// Verifies the worked receipt of docs/wire.md under the genesis document of the same page.
+// Verifies the worked receipt of docs/reference/wire.md under the genesis document of the same page.
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';
@@ -8,7 +8,7 @@ import { parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { verifyTransactionReceipt } from '../../../protocol/verify/verify.ts';
 
 t.test('[WIRE-26] the worked receipt proves its transaction', async (t) => {
-  const page = readFileSync(projectPath('docs/wire.md'), 'utf8');
+  const page = readFileSync(projectPath('docs/reference/wire.md'), 'utf8');
   const document = /blanks in front\)(.*?)its chain id/s.exec(page)![1]!.replace(/\s/g, '');
   const genesis = parseGenesis(native, Buffer.from(document), document);
   if ('refused' in genesis) throw new Error(genesis.problem);

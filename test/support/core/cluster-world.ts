@@ -26,7 +26,7 @@ export function clientOf({ genesis }: Cluster, name: string, { realSignatures = 
 
 // ---- bounds ---------------------------------------------------------------------------------------------------------------
 
-/** The times of docs/adversary.md, in milliseconds, from the chain's parameters and the network delays. */
+/** The times of docs/explain/adversary.md, in milliseconds, from the chain's parameters and the network delays. */
 export interface Bounds {
   /** T: the base view timeout. */
   readonly T: number;
