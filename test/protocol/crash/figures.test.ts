@@ -2,7 +2,6 @@
 // Suite: long.
 
 import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { mainsOf, membersMin, type Protocol, protocols, quorumsOf } from '../../../protocol/base/modes.ts';
