@@ -8,7 +8,7 @@ import { z } from 'zod';
 import { findNetwork, type KnownReplica } from '../cli/shared/network.ts';
 import { CONFIG_FILE, createNetwork, localReplicas } from '../cli/shared/network-files.ts';
 import { freePortRange } from '../cli/shared/ports.ts';
-import { fetchStatus, type ReplicaStatus } from '../cli/shared/replica-http.ts';
+import { fetchStatus, type NodeStatus } from '../cli/shared/replica-http.ts';
 import type { NodeConfigDocument } from '../daemon/config.ts';
 import { modulePath } from '../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../daemon/signals.ts';
@@ -194,7 +194,7 @@ export class BenchCluster {
     return join(this.#options.profileDirectory ?? this.#root, `${name}.log`);
   }
 
-  async status(name: string): Promise<ReplicaStatus | null> {
+  async status(name: string): Promise<NodeStatus | null> {
     return await fetchStatus(this.door(name), 2_000);
   }
 

@@ -6,8 +6,17 @@ import { equalBytes } from '../crypto/bytes.ts';
 import type { Epoch, Hash, ReplicaId } from '../protocol/base/types.ts';
 import type { Core, Input } from '../protocol/core.ts';
 import { epochIn } from '../protocol/verify/verify.ts';
-import type { PrePrepare, ReplicaMessage, Signed, Verified, Vote } from '../protocol/wire/replica-messages.ts';
-import { canBeCarried, isAnswer, isRequest, isRequestKind, isVote, type Lane, laneOf, type Request } from './kinds.ts';
+import type { PrePrepare, ReplicaMessage, SignedMessage, Verified, Vote } from '../protocol/wire/replica-messages.ts';
+import {
+  canBeCarried,
+  type FetchRequest,
+  isAnswer,
+  isRequest,
+  isRequestKind,
+  isVote,
+  type Lane,
+  laneOf,
+} from './kinds.ts';
 import { LOOP_LIMITS } from './limits.ts';
 import type { PeerShares } from './shares.ts';
 
@@ -28,9 +37,12 @@ export interface Opener<Frame> {
   sizeOf(frame: Frame): number;
   /** Returns undefined for an unknown kind. */
   kindOf(frame: Frame): string | undefined;
-  open(arrived: Arrived<Frame>): Signed<ReplicaMessage> | NotOpened;
+  open(arrived: Arrived<Frame>): SignedMessage<ReplicaMessage> | NotOpened;
   /** Verifies signatures and certificates. On failure, counts the refusal and returns null. May omit unwanted bundles of a forward. */
-  check(signed: Signed<ReplicaMessage>, arrived: Pick<Arrived<Frame>, 'from' | 'key'>): Verified<ReplicaMessage> | null;
+  check(
+    signed: SignedMessage<ReplicaMessage>,
+    arrived: Pick<Arrived<Frame>, 'from' | 'key'>,
+  ): Verified<ReplicaMessage> | null;
 }
 
 export interface InboxParts<Frame> {
@@ -43,7 +55,7 @@ export interface InboxParts<Frame> {
   /** Called for a frame that an honest peer would not send. */
   readonly refused: (from: ReplicaId, code: string, kind: string) => void;
   /** Called for a catch-up request, which is answered without the core. */
-  readonly requested: (from: ReplicaId, request: Request) => void;
+  readonly requested: (from: ReplicaId, request: FetchRequest) => void;
   /** Called when a frame is dropped because its sender's share of the queue is full. */
   readonly dropped: () => void;
 }
@@ -58,7 +70,7 @@ interface Queued<Frame> extends Arrived<Frame> {
   /** Counts the frames of all peers. */
   readonly number: number;
   /** Set if the frame was decoded on arrival. */
-  readonly signed: Signed<ReplicaMessage> | null;
+  readonly signed: SignedMessage<ReplicaMessage> | null;
 }
 
 /** The waiting frames of one peer. A frame's kind decides its lane, whichever connection brought it. */
@@ -158,7 +170,7 @@ export class PeerInbox<Frame> {
   }
 
   /** Decodes a frame of a kind that may wait. Returns null for other kinds and for irregular frames, which the turn handles. */
-  #glance(arrived: Arrived<Frame>, kind = ''): Signed<ReplicaMessage> | 'unwanted' | null {
+  #glance(arrived: Arrived<Frame>, kind = ''): SignedMessage<ReplicaMessage> | 'unwanted' | null {
     const { opener, core } = this.#parts;
     if (core.presses === undefined || arrived.key !== undefined || mayWait[kind] === undefined) return null;
     const signed = opener.open(arrived);
@@ -216,13 +228,13 @@ export class PeerInbox<Frame> {
   }
 
   /** Notes a verified vote or proposal. Returns false if this turn has already had one of that sender for the same place. */
-  #note({ message, sender }: Signed<ReplicaMessage>): boolean {
+  #note({ message, sender }: SignedMessage<ReplicaMessage>): boolean {
     if (isVote(message)) return this.#votes.add(message, sender);
     return message.kind !== 'pre-prepare' || this.#votes.proposed(message, sender);
   }
 
   /** [SHARE-1] Returns what the peer owes for a frame that cost `ms`. `signed` is null if the frame was of no use. */
-  #dueFor(signed: Signed<ReplicaMessage> | null, ms: number): number {
+  #dueFor(signed: SignedMessage<ReplicaMessage> | null, ms: number): number {
     const { core, shares } = this.#parts;
     if (signed === null || shares === undefined) return ms;
     const { message, sender } = signed;
@@ -252,7 +264,7 @@ export class PeerInbox<Frame> {
     return this.#check(arrived, signed);
   }
 
-  #check(arrived: Arrived<Frame>, signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> | null {
+  #check(arrived: Arrived<Frame>, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
     const { core, opener } = this.#parts;
     const { from } = arrived;
     const { message, sender } = signed;
@@ -291,12 +303,12 @@ export class PeerInbox<Frame> {
 }
 
 /** The hash that each replica has voted for. Null: its vote may be spent on an unknown one. */
-type VotesAtPlace = Record<Vote['kind'], Map<ReplicaId, Hash | null>>;
+type VotesAtPosition = Record<Vote['kind'], Map<ReplicaId, Hash | null>>;
 
 /** [LOOP-2] The votes of each replica. As in the core, only a replica's first vote at a place counts (PBFT-P-3). */
 class CastVotes {
   /** By height, then by view. */
-  readonly #places = new Map<number, Map<number, VotesAtPlace>>();
+  readonly #places = new Map<number, Map<number, VotesAtPosition>>();
 
   /** Returns the replicas that have cast this vote. Beyond a quorum, no further vote needs a check. */
   like({ kind, view, height, hash }: Vote): ReadonlySet<ReplicaId> {
@@ -309,7 +321,7 @@ class CastVotes {
 
   /** Returns true for the sender's first vote at this place. */
   add({ kind, view, height, hash }: Omit<Vote, 'epoch' | 'hash'> & { hash: Hash | null }, sender: ReplicaId): boolean {
-    const views = this.#places.get(height) ?? new Map<number, VotesAtPlace>();
+    const views = this.#places.get(height) ?? new Map<number, VotesAtPosition>();
     const place = views.get(view) ?? { prepare: new Map(), commit: new Map() };
     this.#places.set(height, views.set(view, place));
     if (place[kind].has(sender)) return false;

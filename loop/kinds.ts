@@ -15,8 +15,8 @@ import type {
 } from '../protocol/wire/replica-messages.ts';
 
 /** Catch-up requests and their answers. The core is not needed to serve them. */
-export type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
-export type Answer = BlockData | Blocks | CheckpointProof | StateChunk;
+export type FetchRequest = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
+export type FetchAnswer = BlockData | Blocks | CheckpointProof | StateChunk;
 
 /** Votes and other small frames overtake blocks and state, never the other way round. */
 export type Lane = 'vote' | 'bulk';
@@ -41,7 +41,7 @@ export function canBeCarried(kind: ReplicaMessage['kind']): boolean {
   );
 }
 
-export const isRequest = (message: ReplicaMessage): message is Request => isRequestKind(message.kind);
+export const isRequest = (message: ReplicaMessage): message is FetchRequest => isRequestKind(message.kind);
 
 export function isRequestKind(kind: string | undefined): boolean {
   return kind === 'fetch-block' || kind === 'fetch-blocks' || kind === 'fetch-checkpoint' || kind === 'fetch-state';

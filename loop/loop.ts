@@ -9,7 +9,7 @@ import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '..
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { contiguousFrom, type Extent } from '../protocol/chain/gaps.ts';
 import type { Core, Input, Ready, Stall } from '../protocol/core.ts';
-import { type Proven, type Witness, withProofs } from '../protocol/engine/crash-proof.ts';
+import { type BlockSigner, type Proven, withProofs } from '../protocol/engine/crash-proof.ts';
 import type { Arrived, PeerInbox } from './inbox.ts';
 import { LOOP_LIMITS } from './limits.ts';
 
@@ -18,7 +18,7 @@ export interface LoopParts<Frame> {
   readonly inbox: PeerInbox<Frame>;
   readonly log: Extent;
   /** [CFT-PR-1] In crash-fault mode: the proof of a block is this replica's signature. */
-  readonly witness?: Witness | undefined;
+  readonly witness?: BlockSigner | undefined;
   /** [STALL-5] How far the wall clock is ahead of the clock of the turns, in milliseconds. */
   readonly wallAheadMs: () => number;
   /** [DISK-2] Default: never. */

@@ -10,7 +10,7 @@ import type { Height, View } from '../protocol/base/types.ts';
 import type { LogPosition, LogRecord } from '../protocol/chain/log-records.ts';
 import type { Audience, Input, Pledged, Ready } from '../protocol/core.ts';
 import { encodeCertificate, encodePayload } from '../protocol/wire/codec.ts';
-import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, ReplicaPledge, SignedMessage, Verified } from '../protocol/wire/replica-messages.ts';
 import { gather, isEmpty, isUrgent, nothingPending, type Pending } from './pending.ts';
 import { WriteLag } from './write-lag.ts';
 
@@ -23,7 +23,7 @@ export interface Voice {
   sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): void;
   /** Returns null if the guard refuses to sign. */
   sign(pledge: EncodedPledge): Verified<ReplicaPledge> | null;
-  send(to: Audience, signed: Signed<ReplicaMessage>): void;
+  send(to: Audience, signed: SignedMessage<ReplicaMessage>): void;
   /** Called when the guard refuses to record a pledge or a `lead`. */
   refused(kind: string, why: GuardRefusal): void;
 }

@@ -27,7 +27,7 @@ import type {
   FetchState,
   StateChunk,
 } from '../protocol/wire/replica-messages.ts';
-import type { Answer, Request } from './kinds.ts';
+import type { FetchAnswer, FetchRequest } from './kinds.ts';
 import { type Eventually, now, type Reading, run } from './reading.ts';
 
 /** Blocks in one answer; the frame is the tighter bound for all but tiny ones. */
@@ -49,7 +49,7 @@ export interface ServedLog {
   readStateChunk(checkpointHeight: Height, chunk: number): Eventually<Bytes | undefined>;
 }
 
-export class Server {
+export class FetchServer {
   readonly #log: ServedLog;
   readonly #sha256: Sha256;
   readonly #wire: WireContext;
@@ -63,12 +63,12 @@ export class Server {
   }
 
   /** The answer; null if this replica does not have what is asked for. Rejects only if the log does. */
-  answer(request: Request): Eventually<Answer | null> {
+  answer(request: FetchRequest): Eventually<FetchAnswer | null> {
     return run(this.reading(request));
   }
 
   /** The same, for a caller that runs the steps itself. */
-  *reading(request: Request): Reading<Answer | null> {
+  *reading(request: FetchRequest): Reading<FetchAnswer | null> {
     switch (request.kind) {
       case 'fetch-blocks':
         return yield* this.#blocks(request);

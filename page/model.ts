@@ -11,7 +11,7 @@ export interface Verdict {
   readonly action: string | null;
 }
 
-export interface Seat {
+export interface SeatView {
   readonly id: number;
   readonly name: string;
   /** True if this member's votes are heard. */
@@ -39,7 +39,7 @@ export interface TransactionMark {
 }
 
 /** A label above the axis, such as the reason for a view change. */
-export interface Note {
+export interface AxisLabel {
   readonly at: number;
   readonly words: string;
 }
@@ -49,5 +49,5 @@ export interface Timeline {
   readonly views: readonly ViewSpan[];
   readonly blocks: readonly BlockMark[];
   readonly transactions: readonly TransactionMark[];
-  readonly notes: readonly Note[];
+  readonly notes: readonly AxisLabel[];
 }

@@ -160,7 +160,7 @@ export interface Ready {
   /** Answers to `read` inputs. If the epoch ends before a read is answered, the caller must ask the next core. */
   readonly reads: readonly ReadAnswer[];
   /** Messages from peers that the core refused. The caller counts them and may close the connection. */
-  readonly refusals: readonly Refusal[];
+  readonly refusals: readonly PeerRefusal[];
   /** Proofs of misbehaviour: pairs of contradicting statements, signed with the same key. */
   readonly evidence: readonly Evidence[];
   /** Events to show to the operator. */
@@ -214,7 +214,7 @@ export type ReadAnswer = { readonly id: number } & ({ readonly height: Height } 
 /** Stable codes; docs/how-to/operations.md says what each means. */
 export type ReadRefusal = 'reads-unsupported' | 'reads-full' | 'read-unconfirmed';
 
-export interface Refusal {
+export interface PeerRefusal {
   readonly from: ReplicaId;
   /** A stable kebab-case code: one for each rule of docs/reference/spec.md that a peer can break. */
   readonly code: string;

@@ -5,7 +5,7 @@ import { InvariantViolation } from './base/assert.ts';
 import { asMillis, asView, type Millis } from './base/types.ts';
 import type { Core } from './core.ts';
 import type { CrashCore } from './crash/core.ts';
-import type { CoreOptions, Recovery } from './engine/start.ts';
+import type { CoreOptions, CoreRecovery } from './engine/start.ts';
 import { BasicPaxos } from './paxos/basic.ts';
 import { CheapPaxos } from './paxos/cheap.ts';
 import { FastPaxos } from './paxos/fast.ts';
@@ -15,7 +15,7 @@ import { Raft } from './raft/raft.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
 
 /** Throws if the recovered data contradicts itself. */
-export function makeCore(options: CoreOptions, recovery: Recovery, now: Millis): Core {
+export function makeCore(options: CoreOptions, recovery: CoreRecovery, now: Millis): Core {
   switch (protocolOf(options)) {
     case 'pbft':
       return new Pbft(options, recovery, now);
@@ -32,9 +32,9 @@ export function restoreCore(options: CoreOptions, snapshot: Bytes): Core | Snaps
 
 const protocolOf = ({ genesis, document }: CoreOptions) => (document ?? genesis).protocol;
 
-const NOTHING: Recovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
+const NOTHING: CoreRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
 
-function makeCrashCore(options: CoreOptions, recovery: Recovery, now: Millis): CrashCore {
+function makeCrashCore(options: CoreOptions, recovery: CoreRecovery, now: Millis): CrashCore {
   switch (protocolOf(options)) {
     case 'pbft':
       throw new InvariantViolation('no protocol of the crash-fault family');

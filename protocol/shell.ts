@@ -8,12 +8,12 @@ import type { SignedBundle } from './chain/bundle.ts';
 import type { Evidence, Input, Ready, Stall } from './core.ts';
 import type { Grants } from './engine/grants.ts';
 import type { Ledger } from './engine/ledger.ts';
-import { Outbox } from './engine/outbox.ts';
+import { CoreOutbox } from './engine/outbox.ts';
 import { stalledMs } from './engine/stalls.ts';
-import type { Peer, SharedState } from './engine/state.ts';
+import type { SharedPeer, SharedState } from './engine/state.ts';
 import type { PoolExplanation } from './explanation.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
-import { loadSnapshot, type Part, snapshotOf } from './recording/state-snapshot.ts';
+import { loadSnapshot, type SnapshotPart, snapshotOf } from './recording/state-snapshot.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
 /** The inputs that each protocol handles in its own way. */
@@ -44,10 +44,10 @@ export abstract class Shell {
   /** Returns when the next step is due. `s.out` is already the outbox of that step. */
   protected abstract endStep(): Millis;
   protected abstract wantsMessage(message: ReplicaMessage, sender: ReplicaId, others?: ReadonlySet<ReplicaId>): boolean;
-  protected abstract peer(replica: ReplicaId): Peer;
+  protected abstract peer(replica: ReplicaId): SharedPeer;
 
   /** The protocol's state outside `s`, for snapshots. */
-  protected get ownState(): Part | undefined {
+  protected get ownState(): SnapshotPart | undefined {
     return undefined;
   }
 
@@ -99,7 +99,7 @@ export abstract class Shell {
     for (const input of inputs) if (!this.isOver) this.#take(input);
     this.runRules();
     const { out } = s;
-    s.out = new Outbox();
+    s.out = new CoreOutbox();
     this.#wakeAt = this.endStep();
     return out.ready(this.#wakeAt);
   }

@@ -22,7 +22,7 @@ import { type Habits, PatientClient } from './users/clients.ts';
 import { Courier } from './users/courier.ts';
 import { fillWhileQuiet } from './users/fillers.ts';
 import { Issuers } from './users/issuers.ts';
-import { Reader } from './users/readers.ts';
+import { SimReader } from './users/readers.ts';
 import { Cluster } from './world/cluster.ts';
 import { nodeOf } from './world/membership.ts';
 import type { SimReplica } from './world/replica.ts';
@@ -48,7 +48,7 @@ export interface Failure {
   readonly stack: string;
 }
 
-export interface Outcome {
+export interface RunOutcome {
   readonly seed: number;
   readonly n: number;
   readonly realSignatures: boolean;
@@ -91,7 +91,7 @@ const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 
 const BUSY = { clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 } as const;
 const NEWCOMER: Partial<Habits> = { ...STEADY, everyMs: 20, ahead: 2, sessionBundles: 1_000_000 };
 
-export function simulate(options: SimulationOptions): Outcome {
+export function simulate(options: SimulationOptions): RunOutcome {
   return new Simulation(options).run();
 }
 
@@ -134,7 +134,7 @@ class Simulation {
     this.#changes = new Changes(this.#cluster, { broken: this.#broken, realSignatures });
   }
 
-  run(): Outcome {
+  run(): RunOutcome {
     let failure: Failure | null = null;
     const restoreTables = this.#hasSmallTable ? shrinkTables() : null;
     try {
@@ -362,7 +362,7 @@ class Simulation {
       .join(', ');
   }
 
-  #readers(): Reader[] {
+  #readers(): SimReader[] {
     const { readEveryMs: everyMs } = this.#plan;
     if (everyMs === null) return [];
     const cluster = this.#cluster;
@@ -371,7 +371,7 @@ class Simulation {
       live: () => cluster.live(),
       read: (from: number) => cluster.nodes[from]!.input({ type: 'read', id: cluster.checks.history.begin() }),
     };
-    return [0, 1].map((i) => new Reader(service, { dice: new Dice(seedOf(this.#options.seed, 202, i)), everyMs }));
+    return [0, 1].map((i) => new SimReader(service, { dice: new Dice(seedOf(this.#options.seed, 202, i)), everyMs }));
   }
 
   #clients(prefix: string, habits: Habits): PatientClient[] {

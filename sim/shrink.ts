@@ -3,7 +3,7 @@
 
 import { simulateWithLog } from './checks/real-log.ts';
 import { drawPlan } from './plan.ts';
-import type { Failure, Outcome, SimulationOptions } from './run.ts';
+import type { Failure, RunOutcome, SimulationOptions } from './run.ts';
 
 export interface Shrunk {
   /** The numbers of the remaining faults. Each is needed, unless `runsMax` was reached. */
@@ -15,7 +15,7 @@ export interface Shrunk {
 
 export interface ShrinkOptions {
   readonly runsMax: number;
-  readonly run?: (options: SimulationOptions) => Outcome | Promise<Outcome>;
+  readonly run?: (options: SimulationOptions) => RunOutcome | Promise<RunOutcome>;
   readonly onRun?: (runs: number, faults: number) => void;
 }
 

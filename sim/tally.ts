@@ -1,6 +1,6 @@
 // Totals over many runs.
 
-import type { Outcome } from './run.ts';
+import type { RunOutcome } from './run.ts';
 
 /** The fields of an outcome that are added up. */
 const SUMS = {
@@ -23,14 +23,14 @@ type Summed = keyof typeof SUMS;
 /** `recoveryMsMax` is the longest time that a healed quorum took to order everything. */
 export type Totals = Readonly<Record<Summed | 'seeds' | 'failed' | 'recoveryMsMax', number>>;
 
-export class Tally {
+export class RunTotals {
   readonly #totals = { seeds: 0, failed: 0, ...SUMS, recoveryMsMax: 0 };
 
   get totals(): Totals {
     return { ...this.#totals };
   }
 
-  add(outcome: Outcome): void {
+  add(outcome: RunOutcome): void {
     const totals = this.#totals;
     totals.seeds += 1;
     if (outcome.failure !== null) totals.failed += 1;

@@ -4,7 +4,6 @@ import { type Bytes, concat } from '../crypto/bytes.ts';
 import type { JournalItem } from './journal.ts';
 import type { KvOp } from './kv.ts';
 import {
-  type Bounds,
   checksum,
   column,
   encodeBounds,
@@ -13,6 +12,7 @@ import {
   encodeHeight,
   type HeaderRecord,
   keys,
+  type LogBounds,
   seal,
 } from './layout.ts';
 
@@ -61,7 +61,7 @@ export class Batch {
     }
   }
 
-  putBounds(bounds: Bounds): void {
+  putBounds(bounds: LogBounds): void {
     if (bounds.gaps.length === 0) this.del(keys.gaps);
     else this.put(keys.gaps, encodeGaps(bounds));
     this.put(keys.bounds, encodeBounds(bounds));

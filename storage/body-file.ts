@@ -101,7 +101,7 @@ async function openDirect(path: string, flags: number, stage: Bytes): Promise<Fi
 }
 
 /** The position of a body in a file. */
-export interface Part {
+export interface FileSpan {
   readonly at: number;
   readonly bytes: number;
 }
@@ -110,7 +110,7 @@ export interface Part {
  * Returns the bodies at these positions, in order, or undefined if there is no such file. A truncated file gives short bodies, which the
  * caller detects by length and checksum. Throws system errors.
  */
-export async function readParts(path: string, parts: readonly Part[]): Promise<readonly Bytes[] | undefined> {
+export async function readParts(path: string, parts: readonly FileSpan[]): Promise<readonly Bytes[] | undefined> {
   let handle: FileHandle;
   try {
     handle = await open(path, 'r');
@@ -131,12 +131,12 @@ export async function readParts(path: string, parts: readonly Part[]): Promise<r
   }
 }
 
-interface Span extends Part {
-  readonly parts: readonly Part[];
+interface Span extends FileSpan {
+  readonly parts: readonly FileSpan[];
 }
 
 /** Joins adjacent parts into one read, and cuts them at the end of the file. */
-function spansOf(parts: readonly Part[], size: number): readonly Span[] {
+function spansOf(parts: readonly FileSpan[], size: number): readonly Span[] {
   const out: Span[] = [];
   for (const { at, bytes } of parts) {
     const part = { at: Math.min(at, size), bytes: Math.max(0, Math.min(bytes, size - at)) };
@@ -148,7 +148,7 @@ function spansOf(parts: readonly Part[], size: number): readonly Span[] {
   return out;
 }
 
-async function readSpan(handle: FileHandle, { at, bytes }: Part): Promise<Bytes> {
+async function readSpan(handle: FileHandle, { at, bytes }: FileSpan): Promise<Bytes> {
   const out = Buffer.allocUnsafeSlow(bytes);
   let have = 0;
   while (have < bytes) {

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
-import { BodyFile, makeStage, type Part, readParts } from './body-file.ts';
+import { BodyFile, type FileSpan, makeStage, readParts } from './body-file.ts';
 import { directoryBytes, readError, syncDirectory, UnderWay, writeError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
 import { BODY_KEY_BYTES, column, damaged, keys, placeOf, seal, unseal } from './layout.ts';
@@ -24,7 +24,7 @@ const PLACE = Uint8Array.of(1);
 /** Only nine digits are used, since the engine stores a file number in four bytes. */
 const fileNamePattern = /^bodies-0(\d{9})$/;
 
-interface Place extends Part {
+interface BodyLocation extends FileSpan {
   readonly file: number;
 }
 
@@ -216,7 +216,7 @@ class BulkStore implements KeyValueStore {
     await file?.close();
   }
 
-  async #read(places: readonly (Place | undefined)[]): Promise<readonly (Bytes | undefined)[]> {
+  async #read(places: readonly (BodyLocation | undefined)[]): Promise<readonly (Bytes | undefined)[]> {
     const out: (Bytes | undefined)[] = places.map(() => undefined);
     const files = new Map<number, number[]>();
     for (const [i, place] of places.entries()) {
@@ -288,12 +288,12 @@ function including(heights: Heights | undefined, height: number): Heights {
   return { lowest: Math.min(heights.lowest, height), highest: Math.max(heights.highest, height) };
 }
 
-function putPlace(body: Bytes, { file, at, bytes }: Place): KvOp {
+function putPlace(body: Bytes, { file, at, bytes }: BodyLocation): KvOp {
   const key = placeKey(body);
   return { type: 'put', key, value: seal(key, new LayoutWriter(12).u32(file).u32(at).u32(bytes).done()).value };
 }
 
-function decodePlace(key: Bytes, value: Bytes): Place {
+function decodePlace(key: Bytes, value: Bytes): BodyLocation {
   const payload = unseal(key, value);
   if (payload.length !== 12) throw damaged(bodyKey(key), 'length');
   const reader = new LayoutReader(payload);

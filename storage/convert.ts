@@ -14,7 +14,7 @@ import { type LogOptions, openLogStore } from './log-store.ts';
 import {
   assertAvailable,
   type Backend,
-  type EnginePlace,
+  type EngineLocation,
   findEngine,
   isBackend,
   lockEngine,
@@ -28,13 +28,13 @@ const BATCH_RECORDS_MAX = 16_384;
 const everyKey = { gte: Uint8Array.of(0), lt: new Uint8Array(6).fill(0xff) };
 const engineFile = /^(CURRENT|IDENTITY|LOCK|LOG(\.old.*)?|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|\d+\.(log|sst|ldb|dbtmp))$/;
 
-export type Progress =
+export type ConversionProgress =
   | { readonly phase: 'copying' | 'verifying'; readonly records: number; readonly bytes: number }
   | { readonly phase: 'switching' | 'cleaning' };
 
 export interface ConvertOptions extends Pick<LogOptions, 'sha256' | 'chainId'> {
   readonly to: Backend;
-  readonly progress: (progress: Progress) => void;
+  readonly progress: (progress: ConversionProgress) => void;
 }
 
 /**
@@ -77,7 +77,7 @@ export async function convertLog(directory: string, options: ConvertOptions): Pr
 }
 
 /** Returns the digest of the records that were copied. */
-async function copy(source: KeyValueStore, to: EnginePlace, { progress }: ConvertOptions): Promise<string> {
+async function copy(source: KeyValueStore, to: EngineLocation, { progress }: ConvertOptions): Promise<string> {
   const target = await openEngine(to);
   try {
     return await scan(source, async (batch, count) => {
@@ -90,7 +90,7 @@ async function copy(source: KeyValueStore, to: EnginePlace, { progress }: Conver
 }
 
 /** Opens the copy again. Throws unless it has exactly the copied records and opens as a log of this chain. */
-async function verify(directory: string, to: EnginePlace, digest: string, options: ConvertOptions): Promise<void> {
+async function verify(directory: string, to: EngineLocation, digest: string, options: ConvertOptions): Promise<void> {
   const { sha256, chainId, progress } = options;
   const engine = await openEngine(to);
   try {
@@ -126,7 +126,7 @@ async function scan(
 }
 
 /** Removes the files of every other engine. The caller holds the lock of the engine that stays. */
-async function removeAllBut(directory: string, { folder }: EnginePlace): Promise<void> {
+async function removeAllBut(directory: string, { folder }: EngineLocation): Promise<void> {
   // A killed conversion may have renamed the mark without syncing it.
   await syncDirectory(directory);
   for (const name of await readdir(directory)) {

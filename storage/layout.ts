@@ -69,7 +69,7 @@ function numbered(prefix: number, number: number): Bytes {
   return new LayoutWriter(9).u8(prefix).u64(number).done();
 }
 
-export interface KeyPlace {
+export interface DecodedKey {
   readonly kind: Column;
   /** The height, or the sequence of a journal entry; -1 if the key has none. */
   readonly number: number;
@@ -79,7 +79,7 @@ export interface KeyPlace {
 }
 
 /** Parses a key. Returns undefined for a key that this version never writes. */
-export function placeOf(key: Bytes): KeyPlace | undefined {
+export function placeOf(key: Bytes): DecodedKey | undefined {
   const kind = key.length === 0 ? undefined : columnNames.get(key[0]!);
   if (kind === undefined) return undefined;
   const none = { kind, number: -1, chunk: -1, hash: key.subarray(key.length) };
@@ -223,7 +223,7 @@ export function decodeCheckpoint(key: Bytes, value: Bytes): CheckpointRecord {
 }
 
 /** The lower bounds of the log. */
-export interface Bounds extends Extent {
+export interface LogBounds extends Extent {
   /** Nothing below this height exists any more for a reader. */
   readonly lowest: number;
   /** Everything below this height is deleted; between it and `lowest` the deletion is still under way. */
@@ -233,19 +233,19 @@ export interface Bounds extends Extent {
 }
 
 /** [LOG-19] Describes only the blocks above the last gap, so that release 0.1.0 neither reads nor deletes the older ones. */
-export function encodeBounds(bounds: Bounds): Bytes {
+export function encodeBounds(bounds: LogBounds): Bytes {
   const lowest = contiguousFrom(bounds);
   const purged = bounds.gaps.length === 0 ? bounds.purged : lowest;
   return new LayoutWriter(24).u64(lowest).u64(purged).u64(bounds.chunkFloor).done();
 }
 
-export function encodeGaps({ lowest, purged, gaps }: Bounds): Bytes {
+export function encodeGaps({ lowest, purged, gaps }: LogBounds): Bytes {
   const out = new LayoutWriter(16 + 16 * gaps.length).u64(lowest).u64(purged);
   for (const { from, to } of gaps) out.u64(from).u64(to);
   return out.done();
 }
 
-export function decodeBounds(value: Bytes, gapsValue: Bytes | undefined): Bounds {
+export function decodeBounds(value: Bytes, gapsValue: Bytes | undefined): LogBounds {
   const payload = unseal(keys.bounds, value);
   if (payload.length !== 24) throw damaged(keys.bounds, 'length');
   const reader = new LayoutReader(payload);
@@ -256,7 +256,7 @@ export function decodeBounds(value: Bytes, gapsValue: Bytes | undefined): Bounds
   return contiguousFrom(older) === bounds.lowest ? { ...bounds, ...older } : { ...bounds, purged: older.purged };
 }
 
-function decodeGaps(value: Bytes): Omit<Bounds, 'chunkFloor'> {
+function decodeGaps(value: Bytes): Omit<LogBounds, 'chunkFloor'> {
   const payload = unseal(keys.gaps, value);
   if (payload.length < 32 || payload.length % 16 !== 0) throw damaged(keys.gaps, 'length');
   const reader = new LayoutReader(payload);

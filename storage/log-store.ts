@@ -6,7 +6,7 @@ import { BoundedCache } from '../crypto/cache.ts';
 import type { Roots } from '../crypto/sparse-tree.ts';
 import { assert } from '../protocol/base/assert.ts';
 import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
-import type { Place } from '../protocol/chain/block.ts';
+import type { EpochInclusion } from '../protocol/chain/block.ts';
 import { type Gap, lacks, nextHeld, without } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } from '../protocol/chain/log-records.ts';
 import { type Applied, applyRecords } from './apply.ts';
@@ -243,7 +243,7 @@ class Log implements LogStore {
     return await readBlock(this.#reader(), height, hash);
   }
 
-  async readPlace(height: Height, end: Height): Promise<Place | undefined> {
+  async readPlace(height: Height, end: Height): Promise<EpochInclusion | undefined> {
     this.#assertUsable();
     return await readPlace(this.#reader(), this.#roots, height, end);
   }

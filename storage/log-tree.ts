@@ -14,7 +14,7 @@ import {
   sparseInclusionProof,
 } from '../crypto/sparse-tree.ts';
 import { asHash, asHeight, type Height } from '../protocol/base/types.ts';
-import { decodeHeader, logLeafData, type Place } from '../protocol/chain/block.ts';
+import { decodeHeader, type EpochInclusion, logLeafData } from '../protocol/chain/block.ts';
 import { lacks } from '../protocol/chain/gaps.ts';
 import type { StoredBlock } from '../protocol/chain/log-records.ts';
 import { damaged, decodeHeaderRecord, keys, placeOf, unseal } from './layout.ts';
@@ -29,7 +29,7 @@ export async function readPlace(
   roots: Roots,
   height: Height,
   end: Height,
-): Promise<Place | undefined> {
+): Promise<EpochInclusion | undefined> {
   if (lacks(context.view, height) || height >= end || end > context.view.head) return undefined;
   // Block h + 1 is the leaf with index h.
   const next = asHeight(height + 1);

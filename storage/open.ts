@@ -20,7 +20,7 @@ export interface StoreOptions {
   readonly bulkBytesMin?: number;
 }
 
-export interface EnginePlace {
+export interface EngineLocation {
   readonly backend: Backend;
   /** The folder of the engine's files: the log's directory, or after a conversion a folder in it with the engine's name. */
   readonly folder: string;
@@ -55,11 +55,11 @@ export async function openStore(directory: string, options: StoreOptions = {}): 
   return await withBulk({ engine: await lockEngine(directory, wanted), directory, bytesMin: options.bulkBytesMin });
 }
 
-export const openEngine = ({ backend, folder }: EnginePlace): Promise<KeyValueStore> =>
+export const openEngine = ({ backend, folder }: EngineLocation): Promise<KeyValueStore> =>
   backend === 'rocksdb' ? openRocks(folder) : openClassic(folder);
 
 /** [LOG-17] Opens the engine that `findEngine` has named. Throws `storage-locked` if a conversion has replaced it meanwhile. */
-export async function lockEngine(directory: string, place: EnginePlace): Promise<KeyValueStore> {
+export async function lockEngine(directory: string, place: EngineLocation): Promise<KeyValueStore> {
   const engine = await openEngine(place);
   try {
     if ((await findEngine(directory))?.folder === place.folder) return engine;
@@ -71,7 +71,7 @@ export async function lockEngine(directory: string, place: EnginePlace): Promise
 }
 
 /** Returns undefined if the directory has no engine yet. Throws `storage-damaged` if its mark and its files contradict each other. */
-export async function findEngine(directory: string): Promise<EnginePlace | undefined> {
+export async function findEngine(directory: string): Promise<EngineLocation | undefined> {
   const damaged = (why: string) => new StorageError('storage-damaged', { kind: 'engine', directory, why });
   const names = await namesIn(directory);
   if (names.includes(FORMAT)) await checkFormat(directory);
@@ -110,7 +110,7 @@ function backendByFiles(names: readonly string[]): Backend | undefined {
 }
 
 /** Names the directory's engine, atomically and durably. */
-export async function writeMark(directory: string, { backend, folder }: EnginePlace): Promise<void> {
+export async function writeMark(directory: string, { backend, folder }: EngineLocation): Promise<void> {
   await writeLine(directory, MARK, `${backend}${folder === directory ? '' : '/'}`);
 }
 

@@ -4,7 +4,7 @@
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';
 import type { Hash, Height } from '../protocol/base/types.ts';
-import type { Place } from '../protocol/chain/block.ts';
+import type { EpochInclusion } from '../protocol/chain/block.ts';
 import type { Gap } from '../protocol/chain/gaps.ts';
 import type {
   BlockBytes,
@@ -75,7 +75,7 @@ export interface LogStore {
   /** Returns a block, decided or not. Undefined if it is not stored. */
   readBlock(height: Height, hash: Hash): Promise<BlockBytes | undefined>;
   /** [LOG-15] Returns the proof that a decided block is below the decided block at `end`. Undefined if either is not stored. */
-  readPlace(height: Height, end: Height): Promise<Place | undefined>;
+  readPlace(height: Height, end: Height): Promise<EpochInclusion | undefined>;
   /** [WIRE-50] Returns a tile of the log tree, or the reason why the log cannot compute it. */
   readTile(tile: Tile): Promise<TileRead>;
   /** Returns the height of the block with this bundle. Undefined if no stored block holds it. */

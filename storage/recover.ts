@@ -10,7 +10,6 @@ import { StorageError } from './errors.ts';
 import { checkValues, type Journal, noPosition, readJournal } from './journal.ts';
 import type { KeyValueStore } from './kv.ts';
 import {
-  type Bounds,
   type CheckpointRecord,
   checkMeta,
   damaged,
@@ -21,6 +20,7 @@ import {
   decodeHeaderRecord,
   encodeMeta,
   keys,
+  type LogBounds,
   placeOf,
   seal,
   unseal,
@@ -35,12 +35,12 @@ const pendingBytesMax = 32 << 20;
 /** Decided blocks are loaded in pieces of this many bytes. */
 const loadBytes = 64 << 20;
 
-export interface Recovery {
+export interface LogRecovery {
   readonly state: LogState;
   readonly recovered: RecoveredLog;
 }
 
-export async function recover(kv: KeyValueStore, options: LogOptions, recent: RecentBlocks): Promise<Recovery> {
+export async function recover(kv: KeyValueStore, options: LogOptions, recent: RecentBlocks): Promise<LogRecovery> {
   await claim(kv, options);
   const journal = await readJournal(kv, options, options.floor);
   await checkValues(kv, journal, (await readBounds(kv)).lowest);
@@ -52,7 +52,7 @@ export async function load(
   kv: KeyValueStore,
   options: LogOptions,
   { journal, recent }: { readonly journal: Journal; readonly recent: RecentBlocks },
-): Promise<Recovery> {
+): Promise<LogRecovery> {
   // Read in parallel: other replicas wait while this one begins an epoch.
   const [bounds, decidedHead, chunkVersions, hardState] = await Promise.all([
     readBounds(kv),
@@ -119,7 +119,7 @@ async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise
   await kv.write([{ type: 'put', key: keys.meta, value: seal(keys.meta, encodeMeta(chainId)).value }]);
 }
 
-async function readBounds(kv: KeyValueStore): Promise<Bounds> {
+async function readBounds(kv: KeyValueStore): Promise<LogBounds> {
   const [value, gaps] = await kv.getMany([keys.bounds, keys.gaps]);
   return value === undefined ? { lowest: 1, purged: 1, chunkFloor: 0, gaps: [] } : decodeBounds(value, gaps);
 }
@@ -141,7 +141,7 @@ interface FoundCheckpoints {
   readonly previousStable: number;
 }
 
-async function readCheckpoints(kv: KeyValueStore, bounds: Bounds, head: number): Promise<FoundCheckpoints> {
+async function readCheckpoints(kv: KeyValueStore, bounds: LogBounds, head: number): Promise<FoundCheckpoints> {
   let newest: FoundCheckpoints['newest'] = null;
   let stable: StoredCheckpoint | null = null;
   const range = { gte: keys.checkpoint(bounds.chunkFloor), lt: keys.checkpoint(head + 1), reverse: true };

@@ -2,7 +2,7 @@
 
 import type { Hash } from '../protocol/base/types.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
-import type { Bounds } from './layout.ts';
+import type { LogBounds } from './layout.ts';
 import type { PendingBlocks } from './recent.ts';
 
 /** Belongs to the writer: it runs ahead of what is durable while a write is in flight. Readers have their own view. */
@@ -14,7 +14,7 @@ export interface LogState {
   head: number;
   /** Hash of the decided head; null before the first. */
   headHash: Hash | null;
-  bounds: Bounds;
+  bounds: LogBounds;
   /** Heights of the newest stable checkpoint and of the one before; 0: none. */
   stable: number;
   previousStable: number;

@@ -23,7 +23,7 @@ const remedies = {
     'Return { refused } for an invalid transaction. An exception in execute stops the ledger on every replica.',
 };
 
-export interface Plan {
+export interface TwinPlan {
   /** An absolute path. */
   readonly module: string;
   /** Each copy gets a new folder in the directory. */
@@ -36,14 +36,14 @@ export interface Plan {
 
 export class Twins {
   readonly counts = { blocks: 0, transactions: 0, changes: 0, kills: 0, snapshots: 0 };
-  readonly #plan: Plan;
+  readonly #plan: TwinPlan;
   readonly #random: Random;
   readonly #twinModule: string;
   readonly #running = new Set<AppProcess>();
   #twinChain: ChainFacts;
   #height = 0;
 
-  constructor(plan: Plan) {
+  constructor(plan: TwinPlan) {
     this.#plan = plan;
     this.#random = seeded(`kills ${plan.seed}`);
     this.#twinChain = this.#newChain();

@@ -8,11 +8,11 @@ import { native } from '../../crypto/native.ts';
 import { loadGenesis } from '../../daemon/config.ts';
 import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import {
+  type EvidenceFile,
   encodeProvenWitness,
   isWitnessFile,
   readWitness,
   WITNESS_BYTES_MAX,
-  type Witness,
   type WitnessProblem,
 } from '../../inspect/proofs/witness-file.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
@@ -38,8 +38,8 @@ import {
   continuationsIn,
   forkAfterEnd,
   forkOfEpochs,
-  type Gap,
   gapsBelowEnds,
+  type MissingBlocks,
   type ReadChains,
   readChains,
   type Source,
@@ -143,7 +143,7 @@ const lowest = (a: Fork | null, b: Fork | null): Fork | null =>
 
 interface OpenedWitness extends Source {
   readonly bytes: Bytes;
-  readonly witness: Witness | WitnessProblem;
+  readonly witness: EvidenceFile | WitnessProblem;
 }
 
 /** Verifies a file against its own epoch proofs. */
@@ -159,7 +159,7 @@ function heldBy(
   { file, bytes, epochs, witness }: OpenedWitness,
   genesis: Genesis,
   sources: readonly Source[],
-): Witness & { readonly epochs: EpochChain } {
+): EvidenceFile & { readonly epochs: EpochChain } {
   if (!('refused' in witness)) return { ...witness, epochs };
   if (epochs.links.length === 0)
     for (const other of sources) {
@@ -205,7 +205,7 @@ function signersOf({ certificates, epochs }: Branch): string[] {
   return signatures.map(({ replica }) => members[replica]?.name ?? `#${replica}`);
 }
 
-type Found = Pick<ReadChains, 'files' | 'fork'> & { readonly gaps: readonly Gap[] };
+type Found = Pick<ReadChains, 'files' | 'fork'> & { readonly gaps: readonly MissingBlocks[] };
 
 function inWords({ files, fork, gaps }: Found, { epoch, n, culprits, verdict, f, needs }: AuditReport): string {
   const lines: string[] = files.map(({ file, from, to }) => `${file}: blocks ${from} to ${to} hold`);

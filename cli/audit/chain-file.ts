@@ -12,7 +12,7 @@ import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import { ChainVerifier, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
-import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { decodePayload, encodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 
@@ -50,7 +50,7 @@ export class ChainFileWriter {
     await this.#record('link', link);
   }
 
-  async append({ headerBytes, bundles, certificate, place }: FollowedBlock): Promise<void> {
+  async append({ headerBytes, bundles, certificate, place }: StreamedBlock): Promise<void> {
     if (bundles === null) throw new Error('export: a block without its body');
     const payload = encodePayload({ kind: 'follow-blocks', blocks: [{ headerBytes, bundles, certificate, place }] });
     await this.#record('block', payload);

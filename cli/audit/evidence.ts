@@ -10,10 +10,10 @@ import { LeadingProofs } from '../../inspect/proofs/file-proofs.ts';
 import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import {
   decodeWitness,
+  type EvidenceFile,
   encodeProvenWitness,
   encodeWitness,
   readWitness,
-  type Witness,
   type WitnessRecord,
 } from '../../inspect/proofs/witness-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -64,7 +64,7 @@ Examples:
 /** The verified records from one source. */
 interface Given {
   readonly from: string;
-  readonly records: readonly { readonly record: WitnessRecord; readonly witness: Witness }[];
+  readonly records: readonly { readonly record: WitnessRecord; readonly witness: EvidenceFile }[];
 }
 
 interface Found {

@@ -12,7 +12,7 @@ import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { lackInWords, lacks } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 import { withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
@@ -104,8 +104,8 @@ async function exportLog(config: string, options: Options): Promise<void> {
 }
 
 /** Yields the blocks from a height up to the last one that has a certificate. */
-async function* certifiedBlocks(reader: LogReader, from: number): AsyncGenerator<FollowedBlock> {
-  let waiting: FollowedBlock[] = [];
+async function* certifiedBlocks(reader: LogReader, from: number): AsyncGenerator<StreamedBlock> {
+  let waiting: StreamedBlock[] = [];
   for (let next = from; ; ) {
     const range = {
       from: asHeight(next),
@@ -146,7 +146,7 @@ interface ExportedChain {
   /** Returns the epochs that are known when the first block arrives. */
   readonly epochs: () => EpochChain;
   readonly to: number;
-  readonly blocks: AsyncIterable<FollowedBlock>;
+  readonly blocks: AsyncIterable<StreamedBlock>;
 }
 
 /** Writes blocks up to the first certificate at or above `to`, or until they end. */
@@ -186,7 +186,7 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
 }
 
 /** [WIRE-41] Whether a file may end with this block: it has a certificate, and its place if its epoch has ended. */
-function endsWell({ certificate, place }: FollowedBlock, { epoch, height }: BlockHeader, epochs: EpochChain): boolean {
+function endsWell({ certificate, place }: StreamedBlock, { epoch, height }: BlockHeader, epochs: EpochChain): boolean {
   const end = epochs.endOf(epoch);
   return certificate !== null && (end === undefined || end.height === height || place != null);
 }

@@ -273,7 +273,7 @@ export function forkAfterEnd(sources: readonly Source[], files: readonly ChainSo
 }
 
 /** Returns the missing ranges between a file's last block and the end of its epoch. Without them, the two cannot be compared. */
-export function gapsBelowEnds(sources: readonly Source[], files: readonly ChainSource[]): Gap[] {
+export function gapsBelowEnds(sources: readonly Source[], files: readonly ChainSource[]): MissingBlocks[] {
   const ends = [...endsOf(sources).values()].flat().map(({ certificates }) => certificates[0]!); // one of each end
   return files.flatMap(({ file, runs, to: last }) => {
     const reached = reachedFrom(last, files);
@@ -289,7 +289,7 @@ function reachedFrom(height: number, files: readonly ChainSource[]): number {
   return farther === undefined ? height : reachedFrom(farther.to, files);
 }
 
-export type Gap = Extract<Need, { readonly what: 'blocks' }> & { readonly file: string };
+export type MissingBlocks = Extract<Need, { readonly what: 'blocks' }> & { readonly file: string };
 
 /** Yields the runs that build on a block with a control transaction but stay in its epoch. The end may come from another file. */
 export function* continuationsIn(sources: readonly Source[], files: readonly ChainSource[]) {

@@ -28,7 +28,7 @@ import { addNetworkOptions, epochsPath, findNetwork, type NetworkOptions } from 
 import { duration, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { accessWords, fetchEpochs, longestOf, postTransaction } from '../shared/replica-http.ts';
-import { type Later, nextHeight, planInWords, planOf, type Standing } from './epoch-plan.ts';
+import { type Later, nextHeight, planInWords, planOf, type ReportedHeight } from './epoch-plan.ts';
 import { askEpochs, askTwice } from './standings.ts';
 
 /** The sources for the current epoch, and the replicas to ask. */
@@ -43,7 +43,7 @@ export interface EpochAtHand {
   readonly genesis: Genesis;
   readonly epoch: EpochDocument;
   /** Null: nobody was asked. */
-  readonly standings: readonly Standing[] | null;
+  readonly standings: readonly ReportedHeight[] | null;
   /** A second sample, if a replica must catch up. */
   readonly later: Later | null;
 }

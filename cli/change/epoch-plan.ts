@@ -21,7 +21,7 @@ import {
 import { settingWarnings } from '../shared/setting-warnings.ts';
 
 /** A replica's reported height. */
-export interface Standing {
+export interface ReportedHeight {
   readonly name: string;
   /** Null: it did not answer. */
   readonly height: number | null;
@@ -31,11 +31,11 @@ export interface Standing {
 export interface Later {
   /** Since they were asked first. */
   readonly seconds: number;
-  readonly standings: readonly Standing[];
+  readonly standings: readonly ReportedHeight[];
 }
 
 /** The catch-up progress of a replica with a new key, from two samples. */
-export interface CatchUp {
+export interface CatchUpProgress {
   readonly name: string;
   /** In blocks; null: it was not asked, did not answer, or no member did. */
   readonly distance: number | null;
@@ -70,7 +70,7 @@ export interface EpochPlan {
   readonly policy: { readonly before: Authority; readonly after: Authority } | null;
   /** New replica keys, and how far behind each holder was when it signed (null if it has not signed). */
   readonly joins: readonly { readonly name: string; readonly behind: number | null; readonly behindMax: number }[];
-  readonly catchUp: readonly CatchUp[];
+  readonly catchUp: readonly CatchUpProgress[];
   /** The current refusals, in the order of the checks. The first one applies. */
   readonly refusals: readonly { readonly code: string; readonly field: string; readonly problem: string }[];
   /** Of the next epoch's members, those that were asked. */
@@ -88,7 +88,7 @@ export function planOf(
   epoch: EpochDocument,
   control: Control,
   height: Height,
-  standings: readonly Standing[] | null,
+  standings: readonly ReportedHeight[] | null,
   later: Later | null = null,
 ): EpochPlan {
   const { f, quorum } = quorumsOf(epoch);
@@ -212,11 +212,11 @@ function joinsOf(epoch: EpochDocument, successor: Successor, { joins }: Control,
 function catchUpsOf(
   epoch: EpochDocument,
   successor: Successor,
-  standings: readonly Standing[] | null,
+  standings: readonly ReportedHeight[] | null,
   later: Later | null,
-): CatchUp[] {
+): CatchUpProgress[] {
   const behindMax = behindMaxOf(epoch);
-  return freshMembers(epoch, successor).map(({ name }): CatchUp => {
+  return freshMembers(epoch, successor).map(({ name }): CatchUpProgress => {
     const unknown = { name, distance: null, gain: null, seconds: null };
     const own = (standings ?? []).find((standing) => standing.name === name);
     if (own === undefined) return { ...unknown, asked: 'no-door' };
@@ -233,7 +233,7 @@ function catchUpsOf(
 }
 
 /** Returns how far the replica is behind the highest other member. Null if either height is unknown. */
-function distanceOf({ members }: EpochDocument, name: string, standings: readonly Standing[]): number | null {
+function distanceOf({ members }: EpochDocument, name: string, standings: readonly ReportedHeight[]): number | null {
   const own = standings.find((standing) => standing.name === name)?.height ?? null;
   const heights = standings.flatMap((standing) =>
     standing.height !== null && standing.name !== name && members.some((member) => member.name === standing.name)
@@ -243,7 +243,7 @@ function distanceOf({ members }: EpochDocument, name: string, standings: readonl
   return own === null || heights.length === 0 ? null : Math.max(...heights) - own;
 }
 
-function liveOf(members: readonly Member[], standings: readonly Standing[]): NonNullable<EpochPlan['live']> {
+function liveOf(members: readonly Member[], standings: readonly ReportedHeight[]): NonNullable<EpochPlan['live']> {
   const of = (name: string) => standings.find((standing) => standing.name === name);
   const names = members.map(({ name }) => name);
   return {
@@ -313,7 +313,7 @@ const sizes = ({ protocol, n, f, quorum, members }: Sizes) =>
 
 const rate = (blocks: number) => (blocks < 10 ? blocks.toFixed(1) : blocks.toFixed(0));
 
-function catchUpInWords({ name, distance, gain, seconds, asked }: CatchUp, behindMax: number): string {
+function catchUpInWords({ name, distance, gain, seconds, asked }: CatchUpProgress, behindMax: number): string {
   if (asked === 'no-door')
     return `${name} was not asked how far it has come, so its catch-up time is unknown: its HTTP address is unknown (--http)`;
   if (asked === 'silent') return `${name} does not say how far it has come, so its catch-up time is unknown: no answer`;
@@ -378,5 +378,5 @@ export function planInWords(plan: EpochPlan): string[] {
   ];
 }
 
-export const nextHeight = (standings: readonly Standing[] | null): Height =>
+export const nextHeight = (standings: readonly ReportedHeight[] | null): Height =>
   asHeight(Math.max(0, ...(standings ?? []).map(({ height }) => height ?? 0)) + 1);

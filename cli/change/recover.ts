@@ -42,7 +42,7 @@ import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
 import { planInWords, planOf } from './epoch-plan.ts';
 import { keyOf, nameOf } from './member.ts';
 import { certifiedIn, readMemory, writeMemory } from './memory-file.ts';
-import { type Evidence, planRecovery, type RecoveryPlan } from './recovery-plan.ts';
+import { type FileCertificates, planRecovery, type RecoveryPlan } from './recovery-plan.ts';
 
 export function recoverCommand(): Command {
   const recover = new Command('recover')
@@ -175,7 +175,7 @@ async function draft(files: readonly string[], options: DraftOptions): Promise<v
   if (out !== undefined && existsSync(out)) throw usageError(`${out} already exists`, 'Give a new file.');
   const { genesis } = orComplain(loadGenesis(native, options.genesis));
   const epochs = loadEpochs(genesis, undefined);
-  const evidence: Evidence[] = [];
+  const evidence: FileCertificates[] = [];
   for (const file of files) evidence.push(await evidenceIn(file, genesis, epochs));
   const { last: epoch } = epochs;
   const plan = planRecovery(epoch, evidence);
@@ -258,7 +258,7 @@ function inWords(
 }
 
 /** Adds the epochs that the file proves. */
-async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): Promise<Evidence> {
+async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): Promise<FileCertificates> {
   const start = firstBytes(file);
   if (isChainFile(start)) {
     let last: Certificate | null = null;

@@ -11,21 +11,21 @@ import { type EpochDocument, verifyCertificate } from '../../protocol/verify/ver
 import type { Found } from './memory-file.ts';
 
 /** The certificates in one file. */
-export interface Evidence {
+export interface FileCertificates {
   readonly file: string;
   /** The member that wrote this file and the epoch that it sealed, if any. */
   readonly sealed: { readonly member: string; readonly epoch: number } | null;
   readonly found: readonly Found[];
 }
 
-export interface Base {
+export interface RecoveryBase {
   readonly certificate: Certificate;
   readonly header: Uint8Array;
 }
 
 export interface RecoveryPlan {
   /** Null if no certificate of this epoch has an available block. */
-  readonly base: Base | null;
+  readonly base: RecoveryBase | null;
   /** Files with invalid certificates. */
   readonly refused: readonly { readonly file: string; readonly code: string }[];
   /** Members that remember what they have signed, and sign nothing more in this epoch. */
@@ -39,7 +39,7 @@ export interface RecoveryPlan {
 /** [REC-21] The base is the latest certificate, by view and then height, whose block is available. */
 export function planRecovery(
   epoch: EpochDocument,
-  evidence: readonly Evidence[],
+  evidence: readonly FileCertificates[],
   crypto: Crypto = native,
 ): RecoveryPlan {
   const signers = signersOf(epoch, crypto);

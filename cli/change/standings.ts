@@ -6,16 +6,19 @@ import type { Change, EpochChain } from '../../protocol/verify/verify.ts';
 import type { Endpoint } from '../shared/endpoints.ts';
 import { note } from '../shared/output.ts';
 import { fetchEpochs, fetchStatus } from '../shared/replica-http.ts';
-import type { Later, Standing } from './epoch-plan.ts';
+import type { Later, ReportedHeight } from './epoch-plan.ts';
 
 const askMs = 2_000;
 /** The time between the two samples. */
 const APART_MS = 1_000;
 
 /** Omits replicas without a known HTTP address, because they may not be down. */
-export async function askStandings(endpoints: readonly Endpoint[], genesis: Genesis): Promise<readonly Standing[]> {
+export async function askStandings(
+  endpoints: readonly Endpoint[],
+  genesis: Genesis,
+): Promise<readonly ReportedHeight[]> {
   const standings = await Promise.all(
-    endpoints.map(async ({ name, http }): Promise<Standing | null> => {
+    endpoints.map(async ({ name, http }): Promise<ReportedHeight | null> => {
       if (http === null) return null;
       const status = await fetchStatus(http, askMs);
       const isOurs = status === null || status.chain.chainId === toHex(genesis.chainId);
@@ -35,7 +38,7 @@ export async function askTwice(
   endpoints: readonly Endpoint[],
   genesis: Genesis,
   changes: readonly Change[],
-): Promise<{ readonly standings: readonly Standing[]; readonly later: Later | null }> {
+): Promise<{ readonly standings: readonly ReportedHeight[]; readonly later: Later | null }> {
   const began = performance.now();
   const standings = await askStandings(endpoints, genesis);
   const comes = (name: string) => changes.some((change) => 'publicKey' in change && change.name === name);

@@ -94,7 +94,7 @@ function forked(height: number): Complaint {
   });
 }
 
-interface Place {
+interface StreamPosition {
   readonly height: number;
   readonly hash: Bytes;
 }
@@ -106,7 +106,7 @@ const placeSchema = z.strictObject({
   hash: z.string().regex(/^[0-9a-f]{64}$/),
 });
 
-function readPlace(file: string, genesis: Genesis): Place | null {
+function readPlace(file: string, genesis: Genesis): StreamPosition | null {
   if (!existsSync(file)) return null;
   const refuse = (problem: string) =>
     new Complaint({
@@ -131,7 +131,7 @@ function readPlace(file: string, genesis: Genesis): Place | null {
 class PlaceSaver {
   readonly #file: string | undefined;
   readonly #chainId: string;
-  #unsaved: Place | null = null;
+  #unsaved: StreamPosition | null = null;
   #savedAt = Number.NEGATIVE_INFINITY;
 
   constructor(file: string | undefined, genesis: Genesis) {
@@ -139,7 +139,7 @@ class PlaceSaver {
     this.#chainId = toHex(genesis.chainId);
   }
 
-  note(place: Place): void {
+  note(place: StreamPosition): void {
     this.#unsaved = place;
     if (performance.now() - this.#savedAt >= saveMs) this.save();
   }

@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
-import type { Progress } from '../../storage/convert.ts';
+import type { ConversionProgress } from '../../storage/convert.ts';
 import type { Backend } from '../../storage/open.ts';
 import { Complaint } from '../shared/errors.ts';
 import { note, writeLine } from '../shared/output.ts';
@@ -54,7 +54,7 @@ async function convert(configFile: string, { to }: { readonly to: Backend }): Pr
   await writeLine(`${logDir}: ${from === to ? `already uses ${to}` : `converted from ${from} to ${to}`}`);
 }
 
-function progressPrinter(): (progress: Progress) => void {
+function progressPrinter(): (progress: ConversionProgress) => void {
   let last = { phase: '', at: 0 };
   return (progress) => {
     const { phase } = progress;

@@ -88,7 +88,7 @@ const complaintOf = ({ refused, file, problem }: RecordingProblem): Complaint =>
     exit: EXIT.usage,
   });
 
-interface Standing {
+interface ReplayPosition {
   readonly view: number;
   readonly height: number;
 }
@@ -101,7 +101,7 @@ class Run {
   #segments = 0;
   #steps = 0;
   #missed = 0;
-  #first: { readonly at: number; readonly standing: Standing } | null = null;
+  #first: { readonly at: number; readonly standing: ReplayPosition } | null = null;
   #last: { readonly name: StepName; readonly at: number } | null = null;
   #member = '';
   #explanation: Explanation | null = null;
@@ -253,7 +253,7 @@ class Run {
     };
   }
 
-  #span(what: keyof Standing): readonly [number, number] | null {
+  #span(what: keyof ReplayPosition): readonly [number, number] | null {
     if (this.#first === null || this.#explanation === null) return null;
     return [this.#first.standing[what], this.#explanation[what]];
   }

@@ -1,7 +1,7 @@
 // `synod token`: creates, lists and revokes the tokens of one node's HTTP API.
 
 import { Command, InvalidArgumentError } from 'commander';
-import { type Role, roles } from '../../daemon/access/roles.ts';
+import { type AccessRole, roles } from '../../daemon/access/roles.ts';
 import { TOKEN_NAME, TOKENS_MAX, Tokens } from '../../daemon/access/tokens.ts';
 import { loadConfig } from '../../daemon/config.ts';
 import { orComplain, usageError } from '../shared/errors.ts';
@@ -42,7 +42,7 @@ Examples:
   return command;
 }
 
-function parseRoles(text: string, before: readonly Role[] = []): Role[] {
+function parseRoles(text: string, before: readonly AccessRole[] = []): AccessRole[] {
   const given = new Set([...before, ...text.split(',')]);
   const known = roles.filter((role) => given.has(role));
   if (known.length < given.size) throw new InvalidArgumentError(`one or more of ${roles.join(', ')}.`);
@@ -51,7 +51,7 @@ function parseRoles(text: string, before: readonly Role[] = []): Role[] {
 
 const tokensOf = ({ config }: Options): Tokens => new Tokens(orComplain(loadConfig(config)).dataDir);
 
-async function create(name: string, options: Options & { readonly role: readonly Role[] }): Promise<void> {
+async function create(name: string, options: Options & { readonly role: readonly AccessRole[] }): Promise<void> {
   const config = orComplain(loadConfig(options.config));
   const tokens = new Tokens(config.dataDir);
   const names = tokens.names();

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type Command, Option } from 'commander';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { addressOfRole, type Role } from '../../daemon/access/roles.ts';
+import { type AccessRole, addressOfRole } from '../../daemon/access/roles.ts';
 import { loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
@@ -147,7 +147,7 @@ function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
 }
 
 /** Returns the URL of the HTTP API, or null. If the API listens on every interface, the host comes from `url`. */
-export function httpOf(config: NodeConfig, url: string, role: Role = 'read'): string | null {
+export function httpOf(config: NodeConfig, url: string, role: AccessRole = 'read'): string | null {
   if (config.http === null) return null;
   const http = addressOfRole(config.http, role);
   const isAny = http.host === '0.0.0.0' || http.host === '::';

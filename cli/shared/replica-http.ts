@@ -54,10 +54,10 @@ const statusSchema = z.object({
   ),
 });
 
-export type ReplicaStatus = z.output<typeof statusSchema>;
+export type NodeStatus = z.output<typeof statusSchema>;
 
 /** Returns null if the answer is missing, late or malformed. */
-export async function fetchStatus(base: string, timeoutMs: number): Promise<ReplicaStatus | null> {
+export async function fetchStatus(base: string, timeoutMs: number): Promise<NodeStatus | null> {
   const parsed = statusSchema.safeParse(await fetchJson(`${base}/v1/status`, timeoutMs));
   return parsed.success ? parsed.data : null;
 }
@@ -154,9 +154,9 @@ export async function fetchJson(url: string, timeoutMs: number): Promise<unknown
 const answerBytesMax = 8 << 20;
 
 /** `problem`: a code from Node or synod that explains the missing answer. */
-export type Answer = { readonly status: number; readonly json: unknown } | { readonly problem: string };
+export type HttpAnswer = { readonly status: number; readonly json: unknown } | { readonly problem: string };
 
-export async function fetchAnswer(url: string, timeoutMs: number): Promise<Answer> {
+export async function fetchAnswer(url: string, timeoutMs: number): Promise<HttpAnswer> {
   const request = requestTo(url, timeoutMs);
   try {
     const response = await fetchFromNode(url, request);

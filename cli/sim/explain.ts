@@ -7,7 +7,7 @@ import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { Cluster, calm } from '../../sim/world/cluster.ts';
 import { Chart } from './chart.ts';
-import { Picture } from './picture.ts';
+import { SimPicture } from './picture.ts';
 
 /** The duration of each message and each synced write. */
 const STEP_MS = 10;
@@ -35,7 +35,7 @@ export function explainProtocol(
   const client = new SimClient(genesis, 'client');
   const mains = mainsOf(genesis).map(Number);
   const names = cluster.nodes.map(({ id }) => `node-${id}`);
-  const chart = svg ? new Picture(names, STEP_MS, write) : new Chart(names, write);
+  const chart = svg ? new SimPicture(names, STEP_MS, write) : new Chart(names, write);
   const order = (to: number, what: string) => {
     const bundle = client.bundle([Buffer.from(what)]);
     chart.did(ms(), to, `node-${to} is given a bundle by a client`);
@@ -105,7 +105,7 @@ export function explainProtocol(
 }
 
 /** Adds all further messages and events to the chart. */
-function listen(cluster: Cluster, chart: Chart | Picture, ms: () => number): void {
+function listen(cluster: Cluster, chart: Chart | SimPicture, ms: () => number): void {
   cluster.tamper = (from, to, message) => {
     if (!QUIET.has(message.kind) && !isBeat(message)) chart.said(ms(), { from, to, text: describeMessage(message) });
     return message;

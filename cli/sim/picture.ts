@@ -19,7 +19,7 @@ interface Scene {
   readonly marks: { ms: number; id: number; kind: 'crash' | 'decided' }[];
 }
 
-export class Picture {
+export class SimPicture {
   readonly #names: readonly string[];
   readonly #delayMs: number;
   readonly #write: (line: string) => void;

@@ -15,12 +15,12 @@ import {
   encodeThrew,
 } from '../../inspect/replay/format.ts';
 import type { Core } from '../../protocol/core.ts';
-import type { Recovery } from '../../protocol/engine/start.ts';
+import type { CoreRecovery } from '../../protocol/engine/start.ts';
 import { encodeEpoch } from '../../protocol/epoch/document.ts';
 import { digestOf, encodeStep } from '../../protocol/recording/recording.ts';
 import { drawPlan } from '../../sim/plan.ts';
 import type { SimulationOptions } from '../../sim/run.ts';
-import { type Interrupted, SimReplica } from '../../sim/world/replica.ts';
+import { type InterruptedWrites, SimReplica } from '../../sim/world/replica.ts';
 import { settingOf } from '../../sim/world/setting.ts';
 import { usageError } from '../shared/errors.ts';
 
@@ -82,7 +82,7 @@ export function recordTo(directory: string, life: SimulationOptions): Recorded {
   };
 
   class Replica extends SimReplica {
-    protected override makeCore(recovery: Recovery): Core {
+    protected override makeCore(recovery: CoreRecovery): Core {
       // Its epoch has ended, and it goes on in the next.
       if (running.has(this)) end(this, 'stopped');
       const core = super.makeCore(recovery);
@@ -103,7 +103,7 @@ export function recordTo(directory: string, life: SimulationOptions): Recorded {
       return core;
     }
 
-    override crash(interrupted: Interrupted): boolean {
+    override crash(interrupted: InterruptedWrites): boolean {
       if (running.has(this)) end(this, 'stopped');
       return super.crash(interrupted);
     }

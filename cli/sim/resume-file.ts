@@ -4,7 +4,7 @@
 import { appendFileSync, existsSync, readFileSync, statSync, truncateSync } from 'node:fs';
 import { z } from 'zod';
 import { protocols } from '../../protocol/base/modes.ts';
-import type { Outcome } from '../../sim/run.ts';
+import type { RunOutcome } from '../../sim/run.ts';
 import { Complaint, EXIT } from '../shared/errors.ts';
 
 /** A million seeds take about 400 MB. */
@@ -49,12 +49,12 @@ const outcomeSchema = z.strictObject({
 export class ResumeFile {
   readonly #path: string;
   /** By seed. */
-  readonly done: ReadonlyMap<number, Outcome>;
+  readonly done: ReadonlyMap<number, RunOutcome>;
 
   /** @throws Complaint if the file has other options, or is not a resume file */
   constructor(path: string, head: ResumeHead) {
     this.#path = path;
-    const done = new Map<number, Outcome>();
+    const done = new Map<number, RunOutcome>();
     this.done = done;
     if (!existsSync(path) || statSync(path).size === 0) {
       appendFileSync(path, `${JSON.stringify(head)}\n`);
@@ -75,12 +75,12 @@ export class ResumeFile {
     for (const [index, line] of lines.entries()) {
       const outcome = parsed(outcomeSchema, line);
       if (outcome === undefined) throw complaint(path, `line ${index + 2} is not an outcome`);
-      done.set(outcome.seed, outcome as Outcome); // the name of a check may be an older version's: it is only printed
+      done.set(outcome.seed, outcome as RunOutcome); // the name of a check may be an older version's: it is only printed
     }
     if (whole.length < text.length) truncateSync(path, Buffer.byteLength(whole));
   }
 
-  add(outcome: Outcome): void {
+  add(outcome: RunOutcome): void {
     appendFileSync(this.#path, `${JSON.stringify(outcome)}\n`);
   }
 }

@@ -6,9 +6,9 @@ import { encodeUtf8 } from '../../crypto/utf8.ts';
 import { simulateWithLog } from '../../sim/checks/real-log.ts';
 import { describeFault, type Fault } from '../../sim/faults/faults.ts';
 import { drawPlan } from '../../sim/plan.ts';
-import type { Failure, Outcome, SimulationOptions } from '../../sim/run.ts';
+import type { Failure, RunOutcome, SimulationOptions } from '../../sim/run.ts';
 import { type Shrunk, shrink } from '../../sim/shrink.ts';
-import { Tally, type Totals } from '../../sim/tally.ts';
+import { RunTotals, type Totals } from '../../sim/tally.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { note, paletteFor, writeLine } from '../shared/output.ts';
 import type { SimOptions } from './options.ts';
@@ -50,10 +50,10 @@ export async function runSim(options: SimOptions): Promise<number> {
           changes,
         });
   const began = performance.now();
-  const tally = new Tally();
-  const failures: Outcome[] = [];
+  const tally = new RunTotals();
+  const failures: RunOutcome[] = [];
   const digests = new Map<number, string>();
-  const took = (outcome: Outcome) => {
+  const took = (outcome: RunOutcome) => {
     tally.add(outcome);
     digests.set(outcome.seed, outcome.digest);
     if (outcome.failure !== null && failures.length < FAILURES_SHOWN_MAX) failures.push(outcome);
@@ -108,7 +108,7 @@ async function runOne(life: SimulationOptions, options: SimOptions): Promise<num
   });
   record?.end();
   const wallMs = performance.now() - began;
-  const tally = new Tally();
+  const tally = new RunTotals();
   tally.add(outcome);
   const mayShrink = options.shrink && options.faults === undefined && options.trace !== true;
   const found = outcome.failure === null ? [] : [await findingOf(life, outcome, mayShrink)];
@@ -142,7 +142,7 @@ interface Finding {
   readonly faults: readonly (Fault & { readonly number: number })[];
 }
 
-async function findingOf(life: SimulationOptions, outcome: Outcome, mayShrink: boolean): Promise<Finding> {
+async function findingOf(life: SimulationOptions, outcome: RunOutcome, mayShrink: boolean): Promise<Finding> {
   const failure = outcome.failure!; // asked for failures only
   let shrunk: Shrunk | null = null;
   if (mayShrink) {

@@ -15,7 +15,7 @@ import {
 } from '../shared/network.ts';
 import { duration } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
-import { fetchStatus, type ReplicaStatus } from '../shared/replica-http.ts';
+import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
 
 interface Options extends NetworkOptions {
   readonly json?: true;
@@ -44,8 +44,8 @@ interface Row {
   readonly name: string;
   readonly address: string;
   /** Null: no answer. */
-  readonly status: Pick<ReplicaStatus, 'view' | 'height' | 'lowest'> | null;
-  readonly detail: ReplicaStatus | null;
+  readonly status: Pick<NodeStatus, 'view' | 'height' | 'lowest'> | null;
+  readonly detail: NodeStatus | null;
 }
 
 async function status(options: Options): Promise<void> {

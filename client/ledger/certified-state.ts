@@ -14,7 +14,7 @@ import {
   confirming,
   hexSchema,
   parseAs,
-  type Statement,
+  type StateStatement,
   statementSchema,
   stateSchema,
 } from './state-statement.ts';
@@ -137,7 +137,7 @@ async function gather(
   const ending = new AbortController();
   const timeout = setTimeout(() => ending.abort(), timeoutMs);
   let grace: typeof timeout | undefined;
-  const found = new Map<string, Statement>();
+  const found = new Map<string, StateStatement>();
   let isForked = false;
   const fetchStatement = async (node: HttpNode, height: number | 'latest') => {
     const { epochs, ...statement } = await get(servedSchema, node, `/v1/statements/${height}`, ending.signal);

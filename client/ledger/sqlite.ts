@@ -6,10 +6,10 @@ import { ClientError } from '../errors.ts';
 /** The part that both drivers have in common. */
 export interface Database {
   exec(sql: string): void;
-  prepare(sql: string): Statement;
+  prepare(sql: string): SqlStatement;
 }
 
-export interface Statement {
+export interface SqlStatement {
   run(...parameters: (string | number)[]): unknown;
   all(...parameters: (string | number)[]): unknown[];
 }

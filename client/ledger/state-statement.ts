@@ -18,8 +18,8 @@ export const statementSchema = stateSchema.extend({
   key: hexSchema.length(64),
   signature: hexSchema.length(128),
 });
-export type State = z.output<typeof stateSchema>;
-export type Statement = z.output<typeof statementSchema>;
+export type StateAtHeight = z.output<typeof stateSchema>;
+export type StateStatement = z.output<typeof statementSchema>;
 
 /** Decodes text that `hexSchema` has accepted. */
 export const bytesOf = (hex: string): Bytes => fromHex(hex)!;
@@ -33,7 +33,7 @@ export function parseAs<Value>(schema: z.ZodType<Value>, text: string): Value | 
   }
 }
 
-export const statementPayload = (epoch: number, { height, blockHash, hash }: State): Bytes =>
+export const statementPayload = (epoch: number, { height, blockHash, hash }: StateAtHeight): Bytes =>
   encodePayload({
     kind: 'app-statement',
     epoch: asEpoch(epoch),
@@ -46,9 +46,9 @@ export const statementPayload = (epoch: number, { height, blockHash, hash }: Sta
 export function confirming(
   crypto: Crypto,
   document: EpochDocument,
-  state: State,
-  statements: readonly Statement[],
-): Statement[] {
+  state: StateAtHeight,
+  statements: readonly StateStatement[],
+): StateStatement[] {
   const { chainId, epoch, members, start } = document;
   if (state.height < start.height) return [];
   const signed = frameSigningBytes(chainId, 'app-statement', statementPayload(epoch, state));

@@ -16,7 +16,7 @@ import type {
   Snapshots,
 } from './application.ts';
 import { MerkleMap } from './merkle-map.ts';
-import { type Database, openSqlite, type Statement } from './sqlite.ts';
+import { type Database, openSqlite, type SqlStatement } from './sqlite.ts';
 
 const CHUNK_BYTES = 1 << 20;
 const ROWS_AT_ONCE = 4_096;
@@ -33,7 +33,9 @@ const schema = `
 export class State<Value = unknown> {
   #map = new MerkleMap();
   #height = 0;
-  #opened: { chain: ChainFacts; database: Database; put: Statement; remove: Statement; move: Statement } | undefined;
+  #opened:
+    | { chain: ChainFacts; database: Database; put: SqlStatement; remove: SqlStatement; move: SqlStatement }
+    | undefined;
   /** The previous values of the keys that the current transaction has changed. Null outside a transaction. */
   #undo: [key: string, text: string | undefined][] | null = null;
   /** The last two snapshots. */

@@ -5,7 +5,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import type { Height } from '../../protocol/base/types.ts';
 import { STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
-import type { CertifiedState } from '../../protocol/engine/observer.ts';
+import type { FetchedState } from '../../protocol/engine/observer.ts';
 import { verifyCheckpointProof } from '../../protocol/verify/verify.ts';
 import type { CheckpointHere, StateHere } from '../../protocol/wire/client-messages.ts';
 import { Conversation, type ConversationRequest } from './conversation.ts';
@@ -19,7 +19,7 @@ export interface CheckpointRequest extends ConversationRequest {
 }
 
 /** [EPO-20] [WIRE-36] Returns the state at the node's newest stable checkpoint, or a refusal. Never rejects. */
-export function fetchCheckpoint(request: CheckpointRequest): Promise<CertifiedState | { readonly refused: string }> {
+export function fetchCheckpoint(request: CheckpointRequest): Promise<FetchedState | { readonly refused: string }> {
   return new Promise((resolve) => {
     const { crypto, epochs, above } = request;
     let proof: CheckpointHere['proof'] = null;

@@ -10,7 +10,7 @@ import type { Epoch, Hash } from '../../protocol/base/types.ts';
 import { type BlockHeader, blockHash } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { type EpochChain, type VerifyCode, verifyDecided } from '../../protocol/verify/verify.ts';
-import type { BundleReceipt } from '../../protocol/wire/client-messages.ts';
+import type { WireReceipt } from '../../protocol/wire/client-messages.ts';
 import type { ChainView } from '../net/chain-view.ts';
 import { keyOf } from './in-flight.ts';
 
@@ -30,12 +30,12 @@ export interface CommittedBundle {
   readonly crypto: Crypto;
   readonly epochs?: EpochChain | undefined;
   readonly block: CertifiedHeader;
-  readonly receipt: BundleReceipt;
+  readonly receipt: WireReceipt;
   readonly transactions: readonly Bytes[];
 }
 
 export interface BundleClaim {
-  readonly receipt: BundleReceipt;
+  readonly receipt: WireReceipt;
   /** The digest of the bundle that the client sent. */
   readonly digest: Hash;
   /** The head that was proven when the bundle was signed. */
@@ -93,7 +93,7 @@ export class BlockTrust {
   }
 
   #proves(
-    { firstTransaction, proof }: BundleReceipt,
+    { firstTransaction, proof }: WireReceipt,
     { header }: CertifiedHeader,
     transactions: readonly Bytes[],
   ): boolean {
@@ -108,7 +108,7 @@ export class BlockTrust {
     links,
     certificate,
     place,
-  }: BundleReceipt): CertifiedHeader | { readonly refused: ReceiptRefusal } {
+  }: WireReceipt): CertifiedHeader | { readonly refused: ReceiptRefusal } {
     this.#forget();
     // Bundles of one block come one after the other.
     if (this.#last !== null && equalBytes(this.#last.headerBytes, headerBytes)) return this.#last;

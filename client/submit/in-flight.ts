@@ -12,7 +12,7 @@ import {
   isRefusal,
   type WireContext,
 } from '../../protocol/wire/codec.ts';
-import type { Batch } from './queue.ts';
+import type { QueuedBundle } from './queue.ts';
 
 /** Why a bundle can never be ordered; `outcome-unknown`: nobody can tell any more whether it was. */
 export type DoubtCode =
@@ -36,7 +36,7 @@ export interface Doubt {
 }
 
 export interface InFlight {
-  readonly batch: Batch;
+  readonly batch: QueuedBundle;
   readonly session: number;
   readonly sequence: number;
   readonly validUntil: Height;
@@ -59,7 +59,7 @@ export interface InFlight {
 }
 
 export interface SignRequest {
-  readonly batch: Batch;
+  readonly batch: QueuedBundle;
   readonly session: number;
   readonly sequence: number;
   readonly validUntil: Height;

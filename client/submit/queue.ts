@@ -12,7 +12,7 @@ import type { Settings } from '../options.ts';
 import type { Waiter } from './waiter.ts';
 
 /** The transactions of one future bundle. Waiters are in the order of their transactions. */
-export interface Batch {
+export interface QueuedBundle {
   readonly transactions: Bytes[];
   readonly waiters: Waiter[];
   /** Bytes of the payload, never less than the encoding takes. */
@@ -29,10 +29,10 @@ export class SubmitQueue {
   readonly #settings: Settings;
   /** Called when `take` may return a batch. */
   readonly #ready: () => void;
-  #closed: Batch[] = [];
+  #closed: QueuedBundle[] = [];
   /** The index of the first batch in `#closed` that was not taken. */
   #first = 0;
-  #open: Batch | null = null;
+  #open: QueuedBundle | null = null;
   /** The open bundle has waited long enough. */
   #ripe = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
@@ -113,7 +113,7 @@ export class SubmitQueue {
   }
 
   /** Returns the next bundle to sign, or undefined. If `idle`, nothing is in flight, and the open bundle does not wait. */
-  take(idle: boolean): Batch | undefined {
+  take(idle: boolean): QueuedBundle | undefined {
     let batch = this.#closed[this.#first];
     if (batch !== undefined) {
       this.#first += 1;
@@ -166,7 +166,7 @@ export class SubmitQueue {
     return this.#transactions <= queueTransactionsMax / 2 && this.#bytes <= queueBytesMax / 2;
   }
 
-  #begin(): Batch {
+  #begin(): QueuedBundle {
     const { bundleDelayMs } = this.#settings;
     if (bundleDelayMs === 0) this.#ripe = true;
     else

@@ -6,7 +6,7 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
 import type { ReplicaPort } from '../ports.ts';
-import type { Listening, Role } from './roles.ts';
+import type { AccessRole, Listening } from './roles.ts';
 import { type Bearer, Tokens } from './tokens.ts';
 
 /** True for the messages that only a reader may send. Grants decide about `submit`. */
@@ -91,7 +91,7 @@ export class Access {
   }
 
   /** [AUTH-1] Returns the holder of the request's token, null if the request may pass without one, or a refusal. */
-  admit(role: Role | 'public', authorization = ''): Bearer | Refusal | null {
+  admit(role: AccessRole | 'public', authorization = ''): Bearer | Refusal | null {
     if (role === 'public') return null;
     const isOpen = this.#isOpen(role);
     // Other credentials may be meant for a proxy.
@@ -108,7 +108,7 @@ export class Access {
       : { code: 'role-missing', message: `the token has other roles; ${remedy}` };
   }
 
-  #isOpen(role: Role): boolean {
+  #isOpen(role: AccessRole): boolean {
     const access = this.#config.http?.roles?.[role]?.access;
     if (access !== undefined) return access === 'open';
     return role === 'probe' || !(this.#isClosed || (role !== 'read' && this.#hasIssuers));

@@ -3,7 +3,7 @@
 import { z } from 'zod';
 
 export const roles = ['probe', 'metrics', 'read', 'submit'] as const;
-export type Role = (typeof roles)[number];
+export type AccessRole = (typeof roles)[number];
 
 export const roleSettingsSchema = z.partialRecord(
   z.enum(roles),
@@ -24,25 +24,25 @@ export interface Listening {
 }
 
 /** Returns the address at which a role is served. */
-export const addressOfRole = (http: Listening, role: Role) => ({
+export const addressOfRole = (http: Listening, role: AccessRole) => ({
   host: http.roles?.[role]?.host ?? http.host,
   port: http.roles?.[role]?.port ?? http.port,
 });
 
-export interface Listener {
+export interface HttpListener {
   readonly host: string;
   readonly port: number;
-  readonly serves: Set<Role | 'public'>;
+  readonly serves: Set<AccessRole | 'public'>;
 }
 
 /** [AUTH-2] Returns the addresses to listen on, the main one first. */
-export function listenersOf(http: Listening): Listener[] {
-  const listeners: Listener[] = [{ host: http.host, port: http.port, serves: new Set(['public']) }];
+export function listenersOf(http: Listening): HttpListener[] {
+  const listeners: HttpListener[] = [{ host: http.host, port: http.port, serves: new Set(['public']) }];
   for (const role of roles) {
     if (http.roles?.[role]?.access === 'off') continue;
     const { host, port } = addressOfRole(http, role);
     const known = listeners.find((each) => each.host === host && each.port === port);
-    const listener: Listener = known ?? { host, port, serves: new Set() };
+    const listener: HttpListener = known ?? { host, port, serves: new Set() };
     if (known === undefined) listeners.push(listener);
     listener.serves.add(role);
     // Readers and submitters need the public proofs to verify their answers.

@@ -11,7 +11,7 @@ import { errnoOf } from '../../keys/errors.ts';
 import { nameFirst } from '../../keys/first-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { syncDirectory, writeWhole } from '../../storage/files.ts';
-import { type Role, roles } from './roles.ts';
+import { type AccessRole, roles } from './roles.ts';
 
 export const TOKENS_MAX = 256;
 export const TOKEN_NAME = /^[a-z0-9-]{1,32}$/;
@@ -29,7 +29,7 @@ type TokenRecord = z.output<typeof recordSchema>;
 
 /** The holder of a valid token. */
 export interface Bearer {
-  readonly roles: readonly Role[];
+  readonly roles: readonly AccessRole[];
   /** The public half of `secret`, in hex. */
   readonly clientKey: string;
   secret(): SecretKey;
@@ -75,7 +75,7 @@ export class Tokens {
   }
 
   /** Returns the only copy of a new token. `name` must match TOKEN_NAME. Rejects with EEXIST if the name is taken. */
-  async create(name: string, given: readonly Role[]): Promise<{ token: string; clientKey: string }> {
+  async create(name: string, given: readonly AccessRole[]): Promise<{ token: string; clientKey: string }> {
     const token = `synod_${name}_${toHex(randomBytes(32))}`;
     const salt = toHex(randomBytes(32));
     const clientKey = toHex(keyOf(token, salt).publicKey);

@@ -2,7 +2,7 @@
 
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { State, Statement } from '../../client/ledger/state-statement.ts';
+import type { StateAtHeight, StateStatement } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppTrouble } from '../../inspect/why/application.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
@@ -100,7 +100,7 @@ export class AppService implements AppGate {
   }
 
   /** [APP-2] A failure to sign must not end the node. */
-  #reached(state: State): void {
+  #reached(state: StateAtHeight): void {
     try {
       this.statements.reached(state);
     } catch (error) {
@@ -109,7 +109,7 @@ export class AppService implements AppGate {
   }
 
   /** Returns the statement for a checkpoint or a recent height of the current epoch. Null for other heights, and on an observer. */
-  statement(height: number, account: Account): Statement | null {
+  statement(height: number, account: Account): StateStatement | null {
     const kept = this.statements.kept(height);
     const state = this.executor.states.get(height);
     if (kept !== null || state === undefined) return kept;

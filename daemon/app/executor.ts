@@ -4,7 +4,7 @@ import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Position } from '../../client/ledger/application.ts';
-import type { State } from '../../client/ledger/state-statement.ts';
+import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppTrouble } from '../../inspect/why/application.ts';
 import { asHeight } from '../../protocol/base/types.ts';
@@ -44,11 +44,11 @@ export interface ExecutorParts {
   readonly meter: Meter;
   readonly logger: Logger;
   readonly signal: AbortSignal;
-  readonly reached: (state: State) => void;
+  readonly reached: (state: StateAtHeight) => void;
 }
 
 export class Executor {
-  readonly states = new Recent<State>(STATES_MAX);
+  readonly states = new Recent<StateAtHeight>(STATES_MAX);
   readonly results = new Recent<string>(RESULTS_BYTES_MAX);
   /** Resolves after the abort, when the process is gone. */
   readonly ended: Promise<void>;

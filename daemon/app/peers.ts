@@ -2,7 +2,7 @@
 
 import type { z } from 'zod';
 import type { ReplicaAddress } from '../../client/connect.ts';
-import { confirming, parseAs, type State, statementSchema } from '../../client/ledger/state-statement.ts';
+import { confirming, parseAs, type StateAtHeight, statementSchema } from '../../client/ledger/state-statement.ts';
 import { Conversation } from '../../client/net/conversation.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -53,14 +53,14 @@ export class Peers {
   }
 
   /** Returns the state that so many members confirm that no other one can get a quorum. At least one of them is honest. */
-  async stateAt(height: number): Promise<State | null> {
+  async stateAt(height: number): Promise<StateAtHeight | null> {
     const answers = await Promise.all(
       this.urls.map((url) => this.talk(url, STATEMENT_MS_MAX, (ask) => ask('statement', height))),
     );
     const { last } = this.#epochs;
     const { n, quorum, oneHonest } = quorumsOf(last);
     const statements = answers.flatMap((bytes) => decodeAs(statementSchema, bytes) ?? []);
-    const isConfirmed = (state: State) => {
+    const isConfirmed = (state: StateAtHeight) => {
       const equal = statements.filter(({ hash }) => hash === state.hash);
       return confirming(native, last, state, equal).length >= Math.max(oneHonest, n - quorum + 1);
     };

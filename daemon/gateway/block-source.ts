@@ -4,10 +4,10 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { MerkleTree } from '../../crypto/tree.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import type { Hash } from '../../protocol/base/types.ts';
-import type { Block, Place, Sha256 } from '../../protocol/chain/block.ts';
+import type { Block, EpochInclusion, Sha256 } from '../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { transactionTree } from '../../protocol/chain/transaction-tree.ts';
-import type { BundleReceipt } from '../../protocol/wire/client-messages.ts';
+import type { WireReceipt } from '../../protocol/wire/client-messages.ts';
 
 /** A block with its proof: the headers up to a certified block, and that certificate. */
 export interface CertifiedChain {
@@ -15,12 +15,12 @@ export interface CertifiedChain {
   readonly links: readonly Bytes[];
   readonly certificate: Certificate;
   /** If the block's epoch has ended: the proof that the block lies below the end. */
-  readonly place?: Place | null;
+  readonly place?: EpochInclusion | null;
 }
 
 /** A bundle in a decided block. */
 export interface Delivered {
-  readonly receipt: BundleReceipt;
+  readonly receipt: WireReceipt;
   readonly bundle: SignedBundle;
   /** Makes the receipts of the bundle's block. */
   readonly maker: ReceiptMaker;

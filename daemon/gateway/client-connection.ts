@@ -27,16 +27,16 @@ import {
 import { needsReader, type Reader } from '../access/access.ts';
 import { type Account, type Budget, ownTurn } from '../access/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
-import type { ClientEvents, ClientSocket } from '../transport/client.ts';
+import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import type { AppGate, AppVerdict } from './app-gate.ts';
 import type { Delivered } from './block-source.ts';
 import type { FairTurns, Worker } from './fair-turns.ts';
 import type { FollowSource } from './follow-source.ts';
-import { FollowStream } from './follow-stream.ts';
+import { ServedStream } from './follow-stream.ts';
 import type { GatewayLimits } from './limits.ts';
-import { Outbox } from './outbox.ts';
+import { AnswerQueue } from './outbox.ts';
 import { type PoolShares, roomOf } from './pool-shares.ts';
-import type { ReceiptTracker, TrackerCode, Waiting } from './receipt-tracker.ts';
+import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
 import type { FrameSealer } from './seal-frames.ts';
 import { writeProblem } from './write-access.ts';
 
@@ -78,7 +78,7 @@ const POLL_MS_MIN = 900;
 /** A transaction costs two hashes however small it is. Below this size its bytes do not pay for them. */
 const TRANSACTION_BYTES_USUAL = 8;
 
-export class ClientConnection implements ClientEvents, Worker, Waiting {
+export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter {
   readonly account: Account;
   merit = 0;
   /** The owner of the pool share that this client uses: its address, or its key if that is named or granted. */
@@ -87,14 +87,14 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
   readonly #checked = new Map<string, SignedBundle>();
   readonly #socket: ClientSocket;
   readonly #gateway: GatewayParts;
-  readonly #outbox: Outbox;
+  readonly #outbox: AnswerQueue;
   #frames: Bytes[] = [];
   #framesBytes = 0;
   #paused = false;
   #open = true;
   /** By digest in hex: the bundles whose receipt is outstanding, and since when. */
   readonly #waiting = new Map<string, { readonly bundle: SignedBundle; readonly since: number }>();
-  #stream: FollowStream | null = null;
+  #stream: ServedStream | null = null;
   /** Queries for stored bundles are answered in order. */
   #queries: Promise<void> = Promise.resolve();
   #queriesOpen = 0;
@@ -108,7 +108,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.#gateway = door;
     this.account = door.budget.ofClient(socket.host, socket.clientKey);
     this.#holder = door.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
-    this.#outbox = new Outbox({ sealer: door.sealer, send: (frame) => this.send(frame) });
+    this.#outbox = new AnswerQueue({ sealer: door.sealer, send: (frame) => this.send(frame) });
   }
 
   // ---- from the transport ----
@@ -377,7 +377,7 @@ export class ClientConnection implements ClientEvents, Worker, Waiting {
     this.#stopStream();
     if (this.#gateway.draining()) return this.#streamEnded('draining', this.#gateway.source.lowest());
     this.#gateway.streams(1);
-    this.#stream = new FollowStream({
+    this.#stream = new ServedStream({
       request,
       source: this.#gateway.source,
       account: this.account,

@@ -3,11 +3,11 @@
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { nextHeld } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
-import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { type Account, ownTurn } from '../access/budget.ts';
 import { SpentBytes } from '../transport/minor-gc.ts';
 import type { LogReader } from './log-reader.ts';
-import { RecentBlocks } from './recent-blocks.ts';
+import { FrameCache } from './recent-blocks.ts';
 import type { FrameSealer } from './seal-frames.ts';
 
 export interface FrameWanted {
@@ -37,12 +37,12 @@ export interface FollowSourceOptions {
 
 export class FollowSource {
   readonly #options: FollowSourceOptions;
-  readonly #recent: RecentBlocks;
+  readonly #recent: FrameCache;
   readonly #spent = new SpentBytes();
 
   constructor(options: FollowSourceOptions) {
     this.#options = options;
-    this.#recent = new RecentBlocks({ blocksMax: options.recentBlocksMax, bytesMax: options.recentBytesMax });
+    this.#recent = new FrameCache({ blocksMax: options.recentBlocksMax, bytesMax: options.recentBytesMax });
   }
 
   push(blocks: readonly Decided[]): void {
@@ -97,7 +97,7 @@ export class FollowSource {
     return { frame, blocks: blocks.length };
   }
 
-  async #linksAbove(height: Height): Promise<readonly FollowedBlock[]> {
+  async #linksAbove(height: Height): Promise<readonly StreamedBlock[]> {
     const head = this.head();
     const recent = this.#recent.range({
       from: asHeight(height + 1),
@@ -111,6 +111,6 @@ export class FollowSource {
   }
 }
 
-function followed({ block, certificate }: Decided, headersOnly: boolean): FollowedBlock {
+function followed({ block, certificate }: Decided, headersOnly: boolean): StreamedBlock {
   return { headerBytes: block.headerBytes, bundles: headersOnly ? null : block.bundles, certificate };
 }

@@ -26,7 +26,7 @@ export interface FollowStreamParts {
   failed(error: unknown): void;
 }
 
-export class FollowStream {
+export class ServedStream {
   readonly #parts: FollowStreamParts;
   readonly #to: number;
   #next: number;

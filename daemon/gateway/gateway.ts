@@ -1,7 +1,7 @@
 // The gateway takes authenticated client connections from the transport, and serves them from the replica and its log.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import { Server } from '../../loop/server.ts';
+import { FetchServer } from '../../loop/server.ts';
 import { asHeight, type Epoch } from '../../protocol/base/types.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -16,7 +16,7 @@ import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../.
 import type { Reader } from '../access/access.ts';
 import { Budget } from '../access/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
-import type { ClientEvents, ClientSocket } from '../transport/client.ts';
+import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import type { AppGate } from './app-gate.ts';
 import { ClientConnection, type GatewayParts } from './client-connection.ts';
 import { FairTurns } from './fair-turns.ts';
@@ -61,7 +61,7 @@ export class Gateway {
   readonly #meter: Meter;
   readonly #unsubscribe: () => void;
   readonly #sealer: FrameSealer;
-  readonly #server: Server;
+  readonly #server: FetchServer;
   readonly #replica: ReplicaPort;
   #streams = 0;
   #draining = false;
@@ -89,7 +89,7 @@ export class Gateway {
     const [isBusy, isClosed] = [() => now() < this.#busyUntil, () => replica.document.issuers !== undefined];
     this.budget = new Budget({ isBusy, isClosed, isKnown, named: options.named, shareOf, now });
     this.#sealer = frameSealer({ publicKey, signStatement });
-    this.#server = new Server({
+    this.#server = new FetchServer({
       log: replica.log,
       sha256,
       wire: stored,
@@ -171,7 +171,7 @@ export class Gateway {
   }
 
   /** Takes over an authenticated client connection. Above the limit, closes it with a code. */
-  accept(socket: ClientSocket): ClientEvents {
+  accept(socket: ClientSocket): ClientSocketEvents {
     const connection = new ClientConnection(socket, this.#parts);
     if (this.#draining || this.#connections.size >= this.#parts.limits.connectionsMax) {
       connection.close(this.#draining ? 'draining' : 'clients-too-many');

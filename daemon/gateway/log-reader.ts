@@ -11,7 +11,7 @@ import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { StoredBlock } from '../../protocol/chain/log-records.ts';
 import { bodyMarks, prepareTransactionTree, stepCostOf } from '../../protocol/chain/transaction-tree.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import {
   type BundleBytes,
   decodeBundle,
@@ -24,7 +24,7 @@ import { splitBody } from '../../protocol/wire/encode-block.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { ownTurn } from '../access/budget.ts';
 import type { CertifiedChain } from './block-source.ts';
-import { Places } from './places.ts';
+import { Inclusions } from './places.ts';
 import type { RangeWanted } from './recent-blocks.ts';
 
 /** More than LINKS_MAX headers with the largest certificates. */
@@ -35,7 +35,7 @@ const turnCostMax = 1024;
 export class LogReader {
   readonly #log: LogStore;
   readonly #wire: WireContext;
-  readonly places: Places;
+  readonly places: Inclusions;
 
   /** @param options.epochs the epochs whose ends are known; default: none */
   constructor(options: {
@@ -44,7 +44,7 @@ export class LogReader {
     readonly epochs?: Pick<EpochChain, 'endOf'> | undefined;
   }) {
     this.#log = options.log;
-    this.places = new Places(options);
+    this.places = new Inclusions(options);
     const { wire } = options;
     this.#wire = { ...wire, parameters: storedParameters(wire.parameters) };
   }
@@ -78,7 +78,7 @@ export class LogReader {
   }
 
   /** Returns blocks for a stream, starting at `from`. Empty if that block is missing. */
-  async followed(wanted: RangeWanted & { readonly headersOnly: boolean }): Promise<readonly FollowedBlock[]> {
+  async followed(wanted: RangeWanted & { readonly headersOnly: boolean }): Promise<readonly StreamedBlock[]> {
     const { from, bytesMax, headersOnly } = wanted;
     const to = asHeight(Math.min(wanted.to, from + wanted.blocksMax - 1));
     const { blocks } = await this.#log.readDecidedRange({ from, to, bytesMax, headersOnly });
@@ -90,7 +90,7 @@ export class LogReader {
   }
 
   /** Returns the headers above a height, up to the first certified one. Empty if none is certified yet. */
-  async linksAbove(height: Height): Promise<readonly FollowedBlock[]> {
+  async linksAbove(height: Height): Promise<readonly StreamedBlock[]> {
     const from = asHeight(height + 1);
     const to = asHeight(height + LINKS_MAX);
     const links = await this.followed({ from, to, bytesMax: linksBytesMax, blocksMax: LINKS_MAX, headersOnly: true });

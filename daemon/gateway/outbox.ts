@@ -4,18 +4,18 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
-import type { BundleAdmission, BundleReceipt, QueryAnswer, QueryBundle } from '../../protocol/wire/client-messages.ts';
+import type { BundleAdmission, QueryAnswer, QueryBundle, WireReceipt } from '../../protocol/wire/client-messages.ts';
 import { ADMISSIONS_MAX, certificateBytesMax, RECEIPTS_MAX } from '../../protocol/wire/codec.ts';
 import type { FrameSealer } from './seal-frames.ts';
 
 /** Half a frame: the sizes below are upper bounds, and no reader should wait for a megabyte to see its first receipt. */
 const receiptsBytesMax = 512 << 10;
 
-export class Outbox {
+export class AnswerQueue {
   readonly #sealer: FrameSealer;
   readonly #send: (frame: Bytes) => void;
   #admissions: BundleAdmission[] = [];
-  #receipts: BundleReceipt[] = [];
+  #receipts: WireReceipt[] = [];
   #scheduled: NodeJS.Immediate | null = null;
 
   constructor(options: { readonly sealer: FrameSealer; readonly send: (frame: Bytes) => void }) {
@@ -28,13 +28,13 @@ export class Outbox {
     this.#schedule();
   }
 
-  receipts(receipts: readonly BundleReceipt[]): void {
+  receipts(receipts: readonly WireReceipt[]): void {
     for (const receipt of receipts) this.#receipts.push(receipt);
     this.#schedule();
   }
 
   /** Sends the answer to a query at once, after all queued messages. */
-  answer(answer: QueryAnswer, receipt: BundleReceipt | null): void {
+  answer(answer: QueryAnswer, receipt: WireReceipt | null): void {
     this.flush();
     this.#send(this.#sealer.seal({ kind: 'receipts', answer, receipts: receipt === null ? [] : [receipt] }));
   }
@@ -78,7 +78,7 @@ export class Outbox {
   }
 }
 
-function receiptBytesMax({ links, certificate, proof }: BundleReceipt): number {
+function receiptBytesMax({ links, certificate, proof }: WireReceipt): number {
   const certified = certificateBytesMax(certificate.signatures.length);
   return 64 + (links.length + 1) * (HEADER_BYTES + 3) + certified + proof.length * 34;
 }

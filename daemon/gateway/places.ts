@@ -1,35 +1,35 @@
 // [WIRE-39] The proof that a block lies below the end of its epoch. Old keys may have been stolen since, so a client that knows the end does not believe a
 // certificate of that epoch alone. The proof is made out of the log when the block is served.
 
-import { type BlockHeader, decodeHeader, type Place } from '../../protocol/chain/block.ts';
+import { type BlockHeader, decodeHeader, type EpochInclusion } from '../../protocol/chain/block.ts';
 import { type EpochChain, placeForm } from '../../protocol/verify/verify.ts';
-import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 
-export interface PlacesOptions {
+export interface InclusionsOptions {
   readonly log: Pick<LogStore, 'readPlace'>;
   /** The ends that are known here. Absent: none. */
   readonly epochs?: Pick<EpochChain, 'endOf'> | undefined;
 }
 
-type Standing = Pick<BlockHeader, 'epoch' | 'height'>;
+type EpochAndHeight = Pick<BlockHeader, 'epoch' | 'height'>;
 
-export class Places {
-  readonly #options: PlacesOptions;
+export class Inclusions {
+  readonly #options: InclusionsOptions;
 
-  constructor(options: PlacesOptions) {
+  constructor(options: InclusionsOptions) {
     this.#options = options;
   }
 
   /** True if the end of the block's epoch is known, and is above the block. */
-  isNeeded({ epoch, height }: Standing): boolean {
+  isNeeded({ epoch, height }: EpochAndHeight): boolean {
     const end = this.#options.epochs?.endOf(epoch);
     return end !== undefined && height < end.height;
   }
 
   /** Returns null if the block needs no such proof, or if the log lacks the block or the end. */
-  async of({ epoch, height }: Standing): Promise<Place | null> {
+  async of({ epoch, height }: EpochAndHeight): Promise<EpochInclusion | null> {
     const end = this.#options.epochs?.endOf(epoch);
     if (end === undefined || height >= end.height) return null;
     return (await this.#options.log.readPlace(height, end.height)) ?? null;
@@ -39,13 +39,13 @@ export class Places {
    * Adds to consecutive blocks the places that a follower needs: on the last certified block, and at least every LINKS_MAX blocks. The last
    * block of an epoch needs none. Returns synchronously if none of their epochs has ended.
    */
-  put(blocks: readonly FollowedBlock[]): readonly FollowedBlock[] | Promise<readonly FollowedBlock[]> {
+  put(blocks: readonly StreamedBlock[]): readonly StreamedBlock[] | Promise<readonly StreamedBlock[]> {
     const first = blocks[0] === undefined ? undefined : decodeHeader(blocks[0].headerBytes);
     // Epochs rise with the height.
     return first === undefined || this.#options.epochs?.endOf(first.epoch) === undefined ? blocks : this.#put(blocks);
   }
 
-  async #put(blocks: readonly FollowedBlock[]): Promise<readonly FollowedBlock[]> {
+  async #put(blocks: readonly StreamedBlock[]): Promise<readonly StreamedBlock[]> {
     const proving = provingIn(blocks);
     return Promise.all(
       blocks.map(async (block, index) => {
@@ -57,12 +57,12 @@ export class Places {
 }
 
 /** The field `place` of a block or receipt in JSON; no field if there is no place. */
-export function placeField(place: Place | null | undefined) {
+export function placeField(place: EpochInclusion | null | undefined) {
   return place ? { place: placeForm(place) } : {};
 }
 
 /** Returns the indexes of the blocks that prove the others. */
-function provingIn(blocks: readonly FollowedBlock[]): ReadonlySet<number> {
+function provingIn(blocks: readonly StreamedBlock[]): ReadonlySet<number> {
   const proving = new Set<number>();
   const certified = blocks.flatMap(({ certificate }, index) => (certificate === null ? [] : [index]));
   let last = -1;

@@ -13,7 +13,7 @@ import { type CertifiedChain, type Delivered, ReceiptMaker } from './block-sourc
 import type { LogReader } from './log-reader.ts';
 
 /** A waiter: a connection, or the HTTP API. The tracker never calls it from inside `wait`. */
-export interface Waiting {
+export interface ReceiptWaiter {
   /** Pays if a receipt must be made from the log. */
   readonly account?: Account;
   /** Decided; nothing more follows for these digests. */
@@ -49,7 +49,7 @@ const lookupsWaitingMax = 4096;
 
 interface Entry {
   readonly digest: Hash;
-  readonly waiting: Set<Waiting>;
+  readonly waiting: Set<ReceiptWaiter>;
 }
 
 export class ReceiptTracker {
@@ -88,7 +88,7 @@ export class ReceiptTracker {
   }
 
   /** Returns false if the tracker is full. A second call for the same digest and waiter has no effect. */
-  wait(digest: Hash, waiting: Waiting): boolean {
+  wait(digest: Hash, waiting: ReceiptWaiter): boolean {
     const key = keyOf(digest);
     const entry = this.#entries.get(key);
     if (entry !== undefined) {
@@ -100,7 +100,7 @@ export class ReceiptTracker {
     return true;
   }
 
-  forget(digest: Hash, waiting: Waiting): void {
+  forget(digest: Hash, waiting: ReceiptWaiter): void {
     const key = keyOf(digest);
     const entry = this.#entries.get(key);
     if (entry === undefined) return;
@@ -201,7 +201,7 @@ export class ReceiptTracker {
       -freshBlocksMax,
     );
     if (this.#entries.size === 0) return;
-    const deliveries = new Map<Waiting, Delivered[]>();
+    const deliveries = new Map<ReceiptWaiter, Delivered[]>();
     for (const maker of makers) {
       for (const [index, bundle] of maker.chain.block.bundles.entries()) {
         const key = keyOf(bundle.digest);

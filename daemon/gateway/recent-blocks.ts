@@ -23,7 +23,7 @@ interface Kept {
   readonly bytes: number;
 }
 
-export class RecentBlocks {
+export class FrameCache {
   readonly #blocksMax: number;
   readonly #bytesMax: number;
   /** Rising heights without a gap; the oldest is dropped first. */

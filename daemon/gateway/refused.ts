@@ -7,13 +7,13 @@ import type { ReplicaPort } from '../ports.ts';
 /** The newest ones are kept. */
 const REFUSED_MAX = 4_096;
 
-export interface Verdict {
+export interface RefusedBundle {
   readonly code: AdmissionCode | 'bundle-invalid';
   readonly at: Millis;
 }
 
 export class RecentRefusals {
-  readonly #verdicts = new Map<string, Verdict>();
+  readonly #verdicts = new Map<string, RefusedBundle>();
   readonly #unsubscribe: () => void;
 
   constructor(replica: Pick<ReplicaPort, 'subscribe'>) {
@@ -26,7 +26,7 @@ export class RecentRefusals {
     });
   }
 
-  of(digest: Hash): Verdict | null {
+  of(digest: Hash): RefusedBundle | null {
     return this.#verdicts.get(keyOf(digest)) ?? null;
   }
 
@@ -34,7 +34,7 @@ export class RecentRefusals {
     this.#unsubscribe();
   }
 
-  #keep(digest: Hash, verdict: Verdict): void {
+  #keep(digest: Hash, verdict: RefusedBundle): void {
     const key = keyOf(digest);
     this.#verdicts.delete(key);
     this.#verdicts.set(key, verdict);

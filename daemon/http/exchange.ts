@@ -3,7 +3,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Account } from '../access/budget.ts';
-import type { Role } from '../access/roles.ts';
+import type { AccessRole } from '../access/roles.ts';
 import type { Bearer } from '../access/tokens.ts';
 import { type Problem, problem } from './problem.ts';
 
@@ -37,7 +37,7 @@ export interface Exchange {
   readonly request: IncomingMessage;
   /** The path parameters, named by the braces in the route. Not validated. */
   readonly path: ReadonlyMap<string, string>;
-  readonly query: Query;
+  readonly query: QueryParameters;
   /** The client's address; for IPv6, its /64. */
   readonly address: string;
   /** The account of the client's address. */
@@ -52,7 +52,7 @@ export interface Exchange {
 
 export interface Route {
   /** A `public` route never needs a token. */
-  readonly role: Role | 'public';
+  readonly role: AccessRole | 'public';
   readonly method: 'GET' | 'POST';
   /** As in openapi.json: `/v1/blocks/{height}`. */
   readonly path: string;
@@ -61,7 +61,7 @@ export interface Route {
   answer(exchange: Exchange): Promise<Reply | Problem> | Reply | Problem;
 }
 
-export type Query = ReadonlyMap<string, string>;
+export type QueryParameters = ReadonlyMap<string, string>;
 
 /** Runs a step as soon as the account may go on. The step charges the account before the next one is let through. */
 export function whenSolvent<Result>(account: Account, step: () => Result): Promise<Result> {
@@ -88,7 +88,7 @@ export function problemReply({ status, code, message, field, retryAfterSeconds }
 }
 
 /** Refuses repeated and unknown parameters, so that a misspelt one is not silently ignored. */
-export function parseQuery(text: string, known: readonly string[]): Query | Problem {
+export function parseQuery(text: string, known: readonly string[]): QueryParameters | Problem {
   const query = new Map<string, string>();
   for (const [name, value] of new URLSearchParams(text)) {
     const field = name.slice(0, 64);

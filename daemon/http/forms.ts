@@ -59,7 +59,7 @@ function bundlesForm(block: Block, encoding: Encoding) {
 }
 
 /** The part of a bundle that an answer covers. */
-export interface Part {
+export interface BundleSlice {
   /** Index in the bundle. */
   readonly first: number;
   readonly count: number;
@@ -75,7 +75,7 @@ export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain
 }
 
 /** Returns the position of the transactions. Unless `epochs` is null, adds a receipt for each, in the format of `synod verify`. */
-export function committedForm(delivered: Delivered, { first, count }: Part, epochs: EpochChain | null) {
+export function committedForm(delivered: Delivered, { first, count }: BundleSlice, epochs: EpochChain | null) {
   const { bundle, receipt, maker } = delivered;
   const { header, hash } = maker.chain.block;
   return {
@@ -94,7 +94,7 @@ export function committedForm(delivered: Delivered, { first, count }: Part, epoc
 /** [WIRE-26] Returns the same as transactionReceipt in protocol/verify/verify.ts. Reuses the block's tree, so each receipt costs O(log n). */
 export function transactionReceipts(
   { bundle, receipt, maker }: Delivered,
-  { first, count }: Part,
+  { first, count }: BundleSlice,
   epochs: EpochChain,
 ): TransactionReceipt[] {
   const { chain } = maker;

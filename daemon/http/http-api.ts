@@ -11,7 +11,7 @@ import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Access } from '../access/access.ts';
 import type { Account } from '../access/budget.ts';
-import { type Listener, listenersOf, type RoleSettings } from '../access/roles.ts';
+import { type HttpListener, listenersOf, type RoleSettings } from '../access/roles.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
@@ -37,7 +37,7 @@ import { defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
 import { LoopHealth } from './loop-health.ts';
 import { pageRoutes } from './page.ts';
 import { type Problem, problem } from './problem.ts';
-import { Reads } from './reads.ts';
+import { BlockRoutes } from './reads.ts';
 import { matchRoute } from './router.ts';
 import { type MetricsSource, routesOf } from './routes.ts';
 import type { NodeInfo } from './status.ts';
@@ -87,7 +87,7 @@ export class HttpApi {
   readonly #limits: HttpLimits;
   readonly #served: readonly Route[];
   readonly #events: Events;
-  readonly #servers: ReadonlyMap<Listener, Server>;
+  readonly #servers: ReadonlyMap<HttpListener, Server>;
   readonly #names: HostNames;
   readonly #submitters: Submitters | null;
   readonly #health = new LoopHealth();
@@ -139,7 +139,7 @@ export class HttpApi {
       events: this.#events,
       app,
       replica,
-      reads: new Reads({ replica, reader, tracker, epochs }),
+      reads: new BlockRoutes({ replica, reader, tracker, epochs }),
       why: new Why({ replica, tracker, refusals: this.#refusals, draining, app, duplicates: options.duplicates }),
       transactions: new Transactions({
         app,
@@ -160,7 +160,7 @@ export class HttpApi {
     this.#servers = new Map(listenersOf(options.listen).map((listener) => [listener, this.#serverFor(listener)]));
   }
 
-  #serverFor(listener: Listener): Server {
+  #serverFor(listener: HttpListener): Server {
     const limits = this.#limits;
     const server = createServer(
       {
@@ -264,7 +264,7 @@ export class HttpApi {
   }
 
   /** Never rejects. */
-  async #answer(listener: Listener, request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #answer(listener: HttpListener, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const startedAt = performance.now();
     const { socket } = request;
     const gone = this.#track(socket, response);
@@ -298,7 +298,7 @@ export class HttpApi {
   }
 
   async #ask(
-    { serves }: Listener,
+    { serves }: HttpListener,
     route: Route,
     { search, ...rest }: Omit<Exchange, 'query'> & { readonly search: string },
   ): Promise<Reply | Problem> {

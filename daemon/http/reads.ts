@@ -26,7 +26,7 @@ const headersBytesMax = 4 << 20;
 /** Blocks and receipts that are read and rendered at once: each may be a few megabytes of JSON. */
 const bulkMax = 8;
 
-export class Reads {
+export class BlockRoutes {
   readonly #replica: ReplicaPort;
   readonly #reader: LogReader;
   readonly #tracker: ReceiptTracker;

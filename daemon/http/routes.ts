@@ -14,7 +14,7 @@ import { json, type Route } from './exchange.ts';
 import { grantsForm } from './grants.ts';
 import type { LoopHealth } from './loop-health.ts';
 import { problem } from './problem.ts';
-import type { Reads } from './reads.ts';
+import type { BlockRoutes } from './reads.ts';
 import { type NodeInfo, notReady, statusForm } from './status.ts';
 import { checkpointNote, tile } from './tiled-log.ts';
 import type { Transactions } from './transactions.ts';
@@ -29,7 +29,7 @@ export interface MetricsSource {
 export interface RouteParts {
   readonly replica: ReplicaPort;
   readonly app: AppService | undefined;
-  readonly reads: Reads;
+  readonly reads: BlockRoutes;
   readonly events: Events;
   readonly why: Why;
   readonly transactions: Transactions;

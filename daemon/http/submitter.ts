@@ -17,7 +17,7 @@ import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wir
 import { deferred } from '../deferred.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
-import type { ReceiptTracker, TrackerCode, Waiting } from '../gateway/receipt-tracker.ts';
+import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from '../gateway/receipt-tracker.ts';
 import { writeProblem } from '../gateway/write-access.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { Submission } from './submission.ts';
@@ -32,13 +32,13 @@ const attemptsMax = 3;
 export type SubmitRefusal = 'busy' | 'draining' | NoRoom | AccessProblem | 'control-refused' | 'not-ordered';
 
 /** The bundle that carries the transactions of a request. */
-export interface Placed {
+export interface CarryingBundle {
   readonly digest: Hash;
   /** Index in the bundle of the request's first transaction. */
   readonly firstInBundle: number;
 }
 
-export interface CommittedJob extends Placed {
+export interface CommittedJob extends CarryingBundle {
   /** Null if the bundle may be in blocks that this replica lacks. If there is a receipt, another replica has it. */
   readonly delivered: Delivered | null;
 }
@@ -48,18 +48,18 @@ type Outcome<T> = T | { readonly refused: SubmitRefusal };
 /** The pending transactions of one request. Both promises always resolve, unless the replica makes no more progress. */
 export interface Job {
   readonly transactions: readonly Bytes[];
-  readonly accepted: Promise<Outcome<Placed>>;
+  readonly accepted: Promise<Outcome<CarryingBundle>>;
   readonly committed: Promise<Outcome<CommittedJob>>;
   /** Set when the job's bundle is signed. Null until then. */
-  readonly placed: Placed | null;
+  readonly placed: CarryingBundle | null;
 }
 
 interface OpenJob extends Job {
-  placed: Placed | null;
+  placed: CarryingBundle | null;
   readonly address: string;
   readonly bundleBytes: number;
   attempts: number;
-  accept(outcome: Outcome<Placed>): void;
+  accept(outcome: Outcome<CarryingBundle>): void;
   commit(outcome: Outcome<CommittedJob>): void;
 }
 
@@ -85,7 +85,7 @@ interface Landed extends Flight {
   readonly session: Session;
 }
 
-export class Submitter implements Waiting {
+export class Submitter implements ReceiptWaiter {
   readonly #replica: ReplicaPort;
   readonly #tracker: ReceiptTracker;
   readonly #signer: ClientSigner;
@@ -342,7 +342,7 @@ function renew(session: Session): void {
 }
 
 function openJob(transactions: readonly Bytes[], bundleBytes: number, address: string): OpenJob {
-  const accepted = deferred<Outcome<Placed>>();
+  const accepted = deferred<Outcome<CarryingBundle>>();
   const committed = deferred<Outcome<CommittedJob>>();
   return {
     transactions,
@@ -357,7 +357,7 @@ function openJob(transactions: readonly Bytes[], bundleBytes: number, address: s
   };
 }
 
-function placeOf({ placed }: OpenJob): Placed {
+function placeOf({ placed }: OpenJob): CarryingBundle {
   assert(placed !== null, 'a job in flight has its place');
   return placed;
 }

@@ -9,7 +9,7 @@ import type { AppGate } from '../gateway/app-gate.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import { withBody } from './body.ts';
 import { type Exchange, integer, isFault, json, type Reply, whenSolvent, word } from './exchange.ts';
-import { committedForm, type Part, receiptsFit } from './forms.ts';
+import { type BundleSlice, committedForm, receiptsFit } from './forms.ts';
 import { IdempotencyKeys } from './idempotency.ts';
 import { type Problem, problem } from './problem.ts';
 import { parseSubmission } from './submission.ts';
@@ -142,7 +142,7 @@ export class Transactions {
     if (committed === null) return this.#late(following);
     if ('refused' in committed) return refusal(committed.refused);
     const { digest, delivered } = committed;
-    const part: Part = { first: committed.firstInBundle, count };
+    const part: BundleSlice = { first: committed.firstInBundle, count };
     if (delivered === null) return underWay('pending', toHex(digest), part);
     const { epochs } = this.#options;
     // A decided request must never look refused. If memory is short, omit the receipts: the client can fetch them.
@@ -174,7 +174,7 @@ interface Following {
 }
 
 /** Returns the reply for a request that is accepted but not known to be decided, with the URL of its receipt. */
-function underWay(status: 'accepted' | 'pending', bundle: string, { first, count }: Part): Reply {
+function underWay(status: 'accepted' | 'pending', bundle: string, { first, count }: BundleSlice): Reply {
   const location = `/v1/bundles/${bundle}?first=${first}&count=${count}`;
   return json(202, { status, bundle, firstInBundle: first, transactionCount: count, location }, { location });
 }

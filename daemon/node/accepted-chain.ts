@@ -5,13 +5,13 @@ import { native } from '../../crypto/native.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
-import type { EpochEnd } from '../../protocol/verify/place.ts';
+import type { EndBlock } from '../../protocol/verify/place.ts';
 import { decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 
 /** Returns the accepted blocks from the decided head up to `end`, in order. Null if one is missing. */
 export function blocksUpTo(
-  end: Pick<EpochEnd, 'height' | 'hash'>,
+  end: Pick<EndBlock, 'height' | 'hash'>,
   { log, recovered }: { readonly log: Pick<LogStore, 'head'>; readonly recovered: Pick<RecoveredLog, 'accepted'> },
   genesis: Genesis,
 ): Block[] | null {

@@ -17,7 +17,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Core } from '../../protocol/core.ts';
 import { makeCore } from '../../protocol/cores.ts';
 import { Ledger } from '../../protocol/engine/ledger.ts';
-import type { Recovery } from '../../protocol/engine/start.ts';
+import type { CoreRecovery } from '../../protocol/engine/start.ts';
 import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
 import { SeenSignatures, type VerifyContext } from '../../protocol/verify/verify.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -43,7 +43,7 @@ export interface Between {
 }
 
 /** The parts that outlive an epoch. */
-export interface Surroundings {
+export interface LastingParts {
   readonly config: NodeConfig;
   /** With the members of epoch 0. */
   readonly first: Genesis;
@@ -61,7 +61,7 @@ export interface Surroundings {
 export interface Beginning {
   readonly own: EpochDocument;
   /** The core's initial state, from the log or from the previous epoch run. */
-  readonly from: Pick<Recovery, 'log' | 'inherited' | 'connected'>;
+  readonly from: Pick<CoreRecovery, 'log' | 'inherited' | 'connected'>;
   /** The guard of this replica's key in this epoch. */
   readonly guard: Guard;
   /** The guard's state in this epoch. The guard need not enter the epoch until the replica starts. */
@@ -82,7 +82,7 @@ export interface EpochRun {
  * @throws GuardError guard-memory-lost
  */
 export function beginEpochRun(
-  surroundings: Surroundings,
+  surroundings: LastingParts,
   { own, from, guard, marks: state, self }: Beginning,
 ): EpochRun {
   const { config, first, log, clock, disk, metrics, evidence, recorder, logger, between } = surroundings;
@@ -148,7 +148,7 @@ export function beginEpochRun(
 /** Returns the recorder that all epochs share. Null if recording is off. */
 export function recorderOf(
   { recorderMiB, recorderDir, member }: NodeConfig,
-  beginning: Pick<Surroundings, 'first' | 'metrics' | 'logger'> &
+  beginning: Pick<LastingParts, 'first' | 'metrics' | 'logger'> &
     Pick<Beginning, 'own' | 'self'> & {
       /** The genesis document. */
       readonly document: Uint8Array;

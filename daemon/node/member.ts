@@ -35,8 +35,8 @@ import {
   type Between,
   beginEpochRun,
   type EpochRun,
+  type LastingParts,
   recorderOf,
-  type Surroundings,
 } from './epoch-run.ts';
 import { EpochScout, knownAddresses } from './epoch-scout.ts';
 import { forkedHistory, unknownRules } from './history-error.ts';
@@ -59,7 +59,7 @@ interface Guards {
 }
 
 /** The parts of a member that outlive an epoch. */
-interface Parts extends NodeContext, Surroundings {
+interface Parts extends NodeContext, LastingParts {
   readonly keys: readonly OwnKey[];
   readonly guards: Guards;
   readonly epochs: EpochChain;

@@ -101,7 +101,7 @@ export async function openLatestGuard(config: NodeConfig, keys: readonly OwnKey[
   return latest;
 }
 
-interface Place {
+interface Membership {
   readonly self: ReplicaId;
   readonly key: OwnKey;
 }
@@ -111,7 +111,7 @@ export function placeIn(
   { epoch, members }: EpochDocument,
   config: NodeConfig,
   keys: readonly OwnKey[],
-): Place | { readonly refused: KeyError } {
+): Membership | { readonly refused: KeyError } {
   const { member: name, key: path } = config;
   const member = members.find((each) => each.name === name);
   if (member === undefined) return { refused: new KeyError('not-a-member', { member: name, epoch }) };

@@ -4,13 +4,13 @@
 import { LOOP_LIMITS } from '../../loop/limits.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { type Passage as Epochs, goesOn } from '../../protocol/engine/begin-epoch.ts';
+import { type EpochTransition, goesOn } from '../../protocol/engine/begin-epoch.ts';
 import type { ReplicaEvents } from '../ports.ts';
 
 type Refuse = NonNullable<ReplicaEvents['admission']>;
 
 /** The next epoch and its replica. */
-export interface Destination extends Pick<Epochs, 'to' | 'crypto'> {
+export interface Destination extends Pick<EpochTransition, 'to' | 'crypto'> {
   /** Returns false if it has no room. */
   readonly submit: (bundle: SignedBundle) => boolean;
 }

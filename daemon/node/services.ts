@@ -43,7 +43,7 @@ export async function openContext(config: NodeConfig, logger: Logger): Promise<N
 }
 
 /** The parts that a member or an observer brings. */
-export interface Role {
+export interface RoleParts {
   readonly replica: ReplicaPort;
   readonly epochs: EpochChain;
   readonly disk: DiskWatch;
@@ -61,7 +61,7 @@ export interface Services {
   drain(finish?: () => Promise<void>): Promise<void>;
 }
 
-export async function openServices(context: NodeContext, role: Role): Promise<Services> {
+export async function openServices(context: NodeContext, role: RoleParts): Promise<Services> {
   const { config, logger, metrics, resources } = context;
   const { replica, epochs, disk } = role;
   if (replica.document.issuers === undefined)
@@ -166,7 +166,7 @@ export async function openServices(context: NodeContext, role: Role): Promise<Se
 }
 
 /** [VER-6] Signs once in each epoch, for the last agreed one, so that requests for the status cost no signatures. */
-function rulesStatus({ gateway, epochs }: Role): (epoch: Epoch) => RulesStatus {
+function rulesStatus({ gateway, epochs }: RoleParts): (epoch: Epoch) => RulesStatus {
   let last: { readonly epoch: Epoch; readonly statement: RulesStatus['statement'] } | undefined;
   return (epoch) => {
     const document = epochs.at(epoch);

@@ -7,7 +7,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Core } from '../../protocol/core.ts';
 import { epochOfFrame, openFrame, type VerifyContext, verifyMessage } from '../../protocol/verify/verify.ts';
 import { decodeFrame, encodePayload, isRefusal, kindInFrame } from '../../protocol/wire/codec.ts';
-import { asVerified, type ReplicaMessage, type Signed } from '../../protocol/wire/replica-messages.ts';
+import { asVerified, type ReplicaMessage, type SignedMessage } from '../../protocol/wire/replica-messages.ts';
 import type { Meter } from '../ports.ts';
 
 export type FrameInbox = PeerInbox<Bytes>;
@@ -49,7 +49,7 @@ export function frameInbox({ core, shares, verify, meter, now, refused, requeste
 
 /** [SHARE-5] Verifies a message. Of a forward, verifies and keeps only the bundles that the core wants; returns null if it wants none. */
 function verifyWanted(
-  signed: Signed<ReplicaMessage>,
+  signed: SignedMessage<ReplicaMessage>,
   { core, shares, verify }: Pick<FrameInboxParts, 'core' | 'shares' | 'verify'>,
   key: Bytes | undefined,
 ) {

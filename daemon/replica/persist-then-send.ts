@@ -14,7 +14,7 @@ import type {
   PrePrepare,
   ReplicaMessage,
   ReplicaPledge,
-  Signed,
+  SignedMessage,
   Verified,
 } from '../../protocol/wire/replica-messages.ts';
 import { asVerified } from '../../protocol/wire/replica-messages.ts';
@@ -195,7 +195,7 @@ export class Speaker implements Voice {
     }
   }
 
-  send(to: Audience, { message, payload, sender, signature }: Signed<ReplicaMessage>): void {
+  send(to: Audience, { message, payload, sender, signature }: SignedMessage<ReplicaMessage>): void {
     this.#sendFrame(to, { kind: message.kind, payload, sender: this.#publicKeys[sender]!, signature });
   }
 

@@ -11,8 +11,8 @@ import {
   encodeState,
   encodeStepRecord,
   encodeThrew,
-  type Gap,
   lengthOf,
+  type RecordingGap,
   SEGMENT_BYTES_MAX,
   type SegmentHead,
   STATE_BYTES_MAX,
@@ -102,7 +102,7 @@ export class Recorder implements StepRecorder {
   /** The inputs of the running step. Null if it is not recorded. */
   #running: readonly Bytes[] | null = null;
   #missed = 0;
-  #gap: Gap = 'start';
+  #gap: RecordingGap = 'start';
   #resumeAt = Number.NEGATIVE_INFINITY;
   #snapshotAt = Number.NEGATIVE_INFINITY;
   #snapshotMs = 0;
@@ -280,7 +280,7 @@ export class Recorder implements StepRecorder {
     this.#segment = null;
   }
 
-  #pause(gap: Gap, ms: number): false {
+  #pause(gap: RecordingGap, ms: number): false {
     this.#gap = gap;
     this.#resumeAt = this.#monotonic() + ms;
     return false;
@@ -301,7 +301,7 @@ export class Recorder implements StepRecorder {
     this.#miss();
   }
 
-  #complain(fields: object, why: Gap): void {
+  #complain(fields: object, why: RecordingGap): void {
     if (this.#complained) return;
     this.#complained = true;
     this.#options.logger.warn({ ...fields, why }, 'the flight recorder leaves out steps; the replica goes on');

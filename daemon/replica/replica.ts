@@ -4,11 +4,11 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
-import { type Lane, proposedIn, type Request } from '../../loop/kinds.ts';
+import { type FetchRequest, type Lane, proposedIn } from '../../loop/kinds.ts';
 import { LOOP_LIMITS } from '../../loop/limits.ts';
 import { type Left, Loop } from '../../loop/loop.ts';
 import { run, timed } from '../../loop/reading.ts';
-import { Server } from '../../loop/server.ts';
+import { FetchServer } from '../../loop/server.ts';
 import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../../loop/shares.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
@@ -17,7 +17,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { Grant } from '../../protocol/chain/grant.ts';
 import type { Admission, Core, EpochEnd, Input, Ready, Stall } from '../../protocol/core.ts';
-import type { Proven, Witness } from '../../protocol/engine/crash-proof.ts';
+import type { BlockSigner, Proven } from '../../protocol/engine/crash-proof.ts';
 import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../../protocol/explanation.ts';
@@ -51,14 +51,14 @@ export interface ReplicaParts {
   /** Null if recording is off. */
   readonly recorder: StepRecorder | null;
   /** [CFT-PR-1] Set in crash-fault mode, in which this replica's signature is the proof of a block. */
-  readonly witness?: Witness | undefined;
+  readonly witness?: BlockSigner | undefined;
   /** The head that was recovered. */
   readonly head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
 }
 
 export class Replica implements ReplicaPort, PeerEvents {
   readonly #parts: ReplicaParts;
-  readonly #server: Server;
+  readonly #server: FetchServer;
   readonly #speaker: Speaker;
   #transport: PeerTransport | null = null;
 
@@ -119,7 +119,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     this.#phases = new PhaseMeter(meter);
     this.#loopLag = new LoopLag(parts.genesis.parameters.heartbeatMs);
     const { sha256 } = parts.crypto;
-    this.#server = new Server({
+    this.#server = new FetchServer({
       log: parts.log,
       sha256,
       wire: { sha256, parameters: storedParameters(parts.genesis.parameters) },
@@ -315,7 +315,7 @@ export class Replica implements ReplicaPort, PeerEvents {
 
   // ---- requests of peers that are behind ---------------------------------------------------------------------------
 
-  #serve(from: ReplicaId, request: Request): void {
+  #serve(from: ReplicaId, request: FetchRequest): void {
     const open = this.#requests.get(from) ?? 0;
     if (open >= LOOP_LIMITS.requestsPerPeerMax) return;
     this.#requests.set(from, open + 1);

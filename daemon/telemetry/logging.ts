@@ -8,7 +8,7 @@ import { LogOutput } from './log-output.ts';
 
 export type { Logger } from 'pino';
 
-export interface LogOptions {
+export interface LoggingOptions {
   readonly level: LogLevel;
   readonly format: LogFormat;
   /** Appears in every line. */
@@ -21,7 +21,7 @@ export interface Logs {
   flush(): void;
 }
 
-export function createLogs({ level, format, member }: LogOptions): Logs {
+export function createLogs({ level, format, member }: LoggingOptions): Logs {
   const output = new LogOutput(1);
   const options = {
     level,

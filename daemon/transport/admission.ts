@@ -20,7 +20,7 @@ interface Entry {
   readonly deadline: number;
 }
 
-export class Admission {
+export class HandshakeAdmission {
   readonly #limits: AdmissionLimits;
   readonly #sockets = new Set<Socket>();
   /** Oldest first, by `address:port` of the other end. That is the same on a TLS socket and on the TCP socket under it. */

@@ -10,7 +10,7 @@ import {
   encodeHandshakePayload,
   Handshake,
   type HandshakeMessage,
-  type Peer,
+  type RemoteEnd,
 } from '../../protocol/wire/handshake.ts';
 import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import { ownBuild } from '../version.ts';
@@ -32,7 +32,7 @@ export interface Credentials {
   /** The guard's function for signing statements that are not votes. Returns 64 bytes. */
   readonly signStatement: (kind: string, payload: Bytes) => Bytes;
   /** Called when the other end has proved its key and its build, even if that build is refused. */
-  readonly met?: (peer: Peer) => void;
+  readonly met?: (peer: RemoteEnd) => void;
   /** 32 bytes that nobody can predict. */
   readonly nonce: () => Bytes;
 }
@@ -48,7 +48,7 @@ export interface AuthenticateOptions {
   /** Gets the key that the first frame claims, before any signature is checked. Calls `goOn` now, later or never. Default: now. */
   readonly admit?: (key: Bytes, goOn: () => void) => void;
   /** Called once on success. The callee then owns the connection's handlers. */
-  readonly done: (peer: Peer, session: ConnectionKeys) => void;
+  readonly done: (peer: RemoteEnd, session: ConnectionKeys) => void;
   /** Called once on failure, after the connection is closed. */
   readonly refused: (code: string) => void;
 }

@@ -2,7 +2,7 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Member } from '../../protocol/base/types.ts';
-import type { Peer } from '../../protocol/wire/handshake.ts';
+import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
 import { buildInWords, ownBuild } from '../version.ts';
 import type { Context } from './context.ts';
 
@@ -25,7 +25,7 @@ export class RefusedBuilds {
   }
 
   /** [VER-3] Records the result of a handshake. Logs only the first of a series of refusals. */
-  met({ key, role, build, wire }: Peer, members: readonly Member[]): void {
+  met({ key, role, build, wire }: RemoteEnd, members: readonly Member[]): void {
     const name = role === 'replica' ? members.find(({ publicKey }) => equalBytes(publicKey, key))?.name : undefined;
     if (name === undefined) return;
     if (wire !== null) return void this.#byName.delete(name);

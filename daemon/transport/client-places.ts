@@ -18,7 +18,7 @@ const GRANTED_CONNECTIONS_MAX = 4;
 
 type Limits = Pick<TransportOptions, 'clientsMax' | 'connectionsPerAddressMax' | 'regularAfterMs'>;
 
-export class ClientPlaces<Client extends PlacedClient> {
+export class ClientSlots<Client extends PlacedClient> {
   readonly all = new Set<Client>();
   readonly #limits: Limits;
   readonly #granted = new Set<Client>();

@@ -1,7 +1,7 @@
 // A client's connection after the handshake, as the gateway gets it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { Peer } from '../../protocol/wire/handshake.ts';
+import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
 import { type SignedPart, signedPartsOf } from '../../protocol/wire/signed-part.ts';
 import { type Connection, closeCode } from './connection.ts';
 
@@ -30,7 +30,7 @@ export interface ClientSocket {
 }
 
 /** The transport's callbacks for one client. They must not throw or block. */
-export interface ClientEvents {
+export interface ClientSocketEvents {
   /** Receipts and blocks that the client has been given. If places are short, the client with the fewest leaves. */
   readonly merit?: number;
   /** A whole frame, not yet decoded. The memory belongs to the receiver. */
@@ -41,17 +41,24 @@ export interface ClientEvents {
   closed(): void;
 }
 
-export interface ClientParts {
+export interface ClientSocketParts {
   readonly connection: Connection;
-  readonly peer: Peer;
+  readonly peer: RemoteEnd;
   readonly bufferedBytesMax: number;
   /** [EPO-23] Returns a frame that must be sent before any other, or null. */
   readonly due: () => Bytes | null;
-  readonly onClient: (socket: ClientSocket) => ClientEvents;
+  readonly onClient: (socket: ClientSocket) => ClientSocketEvents;
   readonly closed: () => void;
 }
 
-export function clientSocket({ connection, peer, bufferedBytesMax, due, onClient, closed }: ClientParts): ClientEvents {
+export function clientSocket({
+  connection,
+  peer,
+  bufferedBytesMax,
+  due,
+  onClient,
+  closed,
+}: ClientSocketParts): ClientSocketEvents {
   const socket: ClientSocket = {
     clientKey: peer.key,
     isBound: peer.boundTo !== null,

@@ -8,7 +8,7 @@ import { Connection } from './connection.ts';
 import { Flusher } from './flusher.ts';
 import { LimitedLog, type Log } from './log.ts';
 import type { TransportOptions } from './options.ts';
-import { type Channel, Tally } from './tally.ts';
+import { type Channel, TrafficCounters } from './tally.ts';
 
 export interface ContextParts {
   readonly options: TransportOptions;
@@ -25,7 +25,7 @@ export class Context {
   readonly log: Log;
   readonly now: () => number;
   readonly random: () => number;
-  readonly tally: Tally;
+  readonly tally: TrafficCounters;
   readonly #refusals: LimitedLog;
   readonly #flusher = new Flusher();
 
@@ -34,7 +34,7 @@ export class Context {
     this.log = log;
     this.now = now;
     this.random = random;
-    this.tally = new Tally(meter);
+    this.tally = new TrafficCounters(meter);
     this.#refusals = new LimitedLog(log, options.refusalLogsPerSecondMax);
   }
 

@@ -57,14 +57,14 @@ export interface PeerConnectionParts {
 }
 
 /** The keys that the other end has proved (EPO-23). `present`: the current one. `ahead`: also the next one. `nobody`: neither. */
-type Standing = 'present' | 'ahead' | 'nobody';
+type ProvenKeys = 'present' | 'ahead' | 'nobody';
 
 interface Live {
   readonly connection: Connection;
   readonly session: ConnectionKeys;
   readonly dialledBySelf: boolean;
   readonly since: number;
-  standing: Standing;
+  standing: ProvenKeys;
   /** When an epoch switch last changed `standing`. */
   judgedAt: number;
   /** The peer's key changes since the current epoch began here. */

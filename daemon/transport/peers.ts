@@ -11,7 +11,7 @@ import { Budget } from '../access/budget.ts';
 import type { Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
 import { type Mismatch, RefusedBuilds } from './builds.ts';
-import type { ClientEvents, ClientSocket } from './client.ts';
+import type { ClientSocket, ClientSocketEvents } from './client.ts';
 import { type Connection, closeCode } from './connection.ts';
 import { Context } from './context.ts';
 import type { DialTls } from './dial.ts';
@@ -20,7 +20,7 @@ import { defaultOptions, lanes, type TransportOptions } from './options.ts';
 import { type LinkEnds, PeerConnection } from './peer-connection.ts';
 import { Penalty } from './penalties.ts';
 import { markedNonces, Processes } from './processes.ts';
-import { type Arrival, type Listen, Server } from './server.ts';
+import { type Arrival, type Listen, SocketServer } from './server.ts';
 
 /** The settings for one epoch. */
 export interface TransportEpoch {
@@ -38,7 +38,7 @@ export interface TransportConfig extends TransportEpoch {
   readonly budget?: Budget;
   readonly events: PeerEvents;
   /** A client has proved its key. Absent: clients are refused. */
-  readonly onClient?: (socket: ClientSocket) => ClientEvents;
+  readonly onClient?: (socket: ClientSocket) => ClientSocketEvents;
   /** [SHARE-2] While this returns true, the peer's lane is not read. For the vote lane, its new connections are refused too. */
   readonly overloaded: (peer: ReplicaId, lane: Lane) => boolean;
   readonly meter: Meter;
@@ -74,7 +74,7 @@ export class Transport implements PeerTransport {
   #leavers: readonly Peer[] = [];
   readonly #builds: RefusedBuilds;
   #credentials: Credentials;
-  #server: Server | undefined;
+  #server: SocketServer | undefined;
   #meeting: NodeJS.Timeout | undefined;
   #sweeper: NodeJS.Timeout | undefined;
   #closed = false;
@@ -193,7 +193,7 @@ export class Transport implements PeerTransport {
 
   async #open(): Promise<void> {
     const { listen, onClient, budget = new Budget({ isBusy: () => false }) } = this.#config;
-    this.#server = await Server.listen({
+    this.#server = await SocketServer.listen({
       context: this.#context,
       listen,
       budget,

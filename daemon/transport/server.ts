@@ -7,14 +7,14 @@ import type { Duplex } from 'node:stream';
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:tls';
 import { type WebSocket, WebSocketServer } from 'ws';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
-import type { Peer } from '../../protocol/wire/handshake.ts';
+import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
 import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import type { Account, Budget } from '../access/budget.ts';
 import type { Lane } from '../ports.ts';
-import { Admission, addressGroup } from './admission.ts';
+import { addressGroup, HandshakeAdmission } from './admission.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
-import { type ClientEvents, type ClientSocket, clientSocket } from './client.ts';
-import { ClientPlaces, type PlacedClient } from './client-places.ts';
+import { type ClientSocket, type ClientSocketEvents, clientSocket } from './client.ts';
+import { ClientSlots, type PlacedClient } from './client-places.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { Context } from './context.ts';
 import { PROXY_HEADER } from './dial.ts';
@@ -45,7 +45,7 @@ export interface ServerParts {
   readonly credentials: () => Credentials;
   readonly onPeer: (arrival: Arrival) => void;
   /** Absent: clients are refused. */
-  readonly onClient?: (socket: ClientSocket) => ClientEvents;
+  readonly onClient?: (socket: ClientSocket) => ClientSocketEvents;
 }
 
 /** The URL paths. Each role may use only its own. */
@@ -65,7 +65,7 @@ interface Call {
   readonly isBound: boolean;
 }
 
-export class Server {
+export class SocketServer {
   readonly #parts: ServerParts;
   readonly #context: Context;
   /** Only this one listens. It hands each socket to one of the next two, by its first byte. */
@@ -74,16 +74,16 @@ export class Server {
   readonly #http: HttpServer;
   readonly #knocks: Knocks;
   readonly #ws: WebSocketServer;
-  readonly #admission: Admission;
+  readonly #admission: HandshakeAdmission;
   readonly #connections = new Set<Connection>();
-  readonly #places: ClientPlaces<PlacedClient & { readonly connection: Connection }>;
+  readonly #places: ClientSlots<PlacedClient & { readonly connection: Connection }>;
   #closing = false;
   /** Postponed handshakes. Null if handshakes are not being held. */
   #held: (() => void)[] | null = null;
 
   /** Resolves when the server listens. Rejects if it cannot bind the address. */
-  static async listen(parts: ServerParts): Promise<Server> {
-    const server = new Server(parts);
+  static async listen(parts: ServerParts): Promise<SocketServer> {
+    const server = new SocketServer(parts);
     await new Promise<void>((resolve, reject) => {
       server.#tcp.once('error', reject);
       server.#tcp.listen(parts.listen.port, parts.listen.host, () => {
@@ -99,11 +99,11 @@ export class Server {
     this.#parts = parts;
     this.#context = parts.context;
     const { options, tally } = parts.context;
-    this.#admission = new Admission(options, (code) =>
+    this.#admission = new HandshakeAdmission(options, (code) =>
       tally.count('synod_transport_connections_refused_total', { code }),
     );
     this.#knocks = new Knocks((key) => parts.budget.hasOwnShare(key));
-    this.#places = new ClientPlaces(options);
+    this.#places = new ClientSlots(options);
     this.#http = createServer({ maxHeaderSize: options.headerBytesMax }, upgradeRequired);
     this.#tls = createTlsServer({ ...(parts.listen.tls ?? makeTlsIdentity()), minVersion: 'TLSv1.3' }, (socket) =>
       this.#http.emit('connection', socket),
@@ -269,7 +269,7 @@ export class Server {
     });
   }
 
-  #authenticated(connection: Connection, peer: Peer, session: ConnectionKeys, path: Lane | 'client'): void {
+  #authenticated(connection: Connection, peer: RemoteEnd, session: ConnectionKeys, path: Lane | 'client'): void {
     const { role } = peer;
     if (role === 'replica' && path !== 'client') {
       this.#parts.onPeer({ lane: path, connection, session });
@@ -283,10 +283,10 @@ export class Server {
     this.#context.handshakeRefused('role-path', connection.address, 'in');
   }
 
-  #client(connection: Connection, peer: Peer, session: ConnectionKeys): void {
+  #client(connection: Connection, peer: RemoteEnd, session: ConnectionKeys): void {
     const clientKey = peer.key;
     const { onClient, context, credentials, budget } = this.#parts;
-    let events: ClientEvents | undefined;
+    let events: ClientSocketEvents | undefined;
     const isNamed = budget.isNamed(clientKey);
     const holds = () => budget.hasOwnShare(clientKey);
     const client = {

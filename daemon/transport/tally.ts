@@ -10,7 +10,7 @@ export type Channel = Lane | 'client';
 /** Series above this limit are counted as `other`. Codes come from a closed set, so the limit is only a precaution. */
 const seriesMax = 512;
 
-export class Tally {
+export class TrafficCounters {
   readonly #meter: Meter;
   readonly #counts = new Map<
     string,

@@ -17,7 +17,7 @@ import {
   type TrustedHead,
   type VerifyRefusal,
 } from '../../protocol/verify/verify.ts';
-import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 
 /** Checks each block by the members of the epoch that it names, and does not ask whether that epoch has ended. */
@@ -40,7 +40,7 @@ export class Testimony {
   }
 
   /** The blocks that this one proves, as ChainVerifier gives them. */
-  feed(block: FollowedBlock): readonly ProvenBlock[] | VerifyRefusal {
+  feed(block: StreamedBlock): readonly ProvenBlock[] | VerifyRefusal {
     this.#enterEpochOf(decodeHeader(block.headerBytes));
     const proven = this.#verifier.feed(block);
     if ('refused' in proven) return proven;
@@ -78,14 +78,14 @@ const controlOf = (block: ProvenBlock | undefined): Bytes | null =>
 const RUN_MAX = LINKS_MAX + 1;
 
 /** Blocks of one file, in ascending order. */
-export interface Run {
+export interface BlockRun {
   readonly headers: Bytes[];
   readonly certificates: Certificate[];
 }
 
 /** The blocks that an audit keeps: a file's first ones, and those after each possible end of an epoch. The size does not grow with the file. */
 export class Runs {
-  readonly all: Run[] = [{ headers: [], certificates: [] }];
+  readonly all: BlockRun[] = [{ headers: [], certificates: [] }];
   /** The blocks with a control transaction. */
   readonly ends: Continuation['end'][] = [];
   #endedEpoch: Epoch | null = null;

@@ -36,7 +36,7 @@ export interface WitnessRecord {
 }
 
 /** The verified content of a file. Every piece is valid, and every statement is valid and signed by its sender. */
-export interface Witness {
+export interface EvidenceFile {
   readonly pieces: readonly { readonly bytes: Bytes; readonly proven: ProvenEvidence }[];
   readonly statements: readonly { readonly frame: Bytes; readonly signed: Verified<ReplicaMessage> }[];
 }
@@ -123,11 +123,11 @@ export function readWitness(
   genesis: Genesis,
   crypto: Crypto,
   epochs: EpochChain = new EpochChain({ genesis, crypto }),
-): Witness | WitnessProblem {
+): EvidenceFile | WitnessProblem {
   const records = decodeWitness(bytes, genesis.chainId);
   if ('refused' in records) return records;
-  const pieces: Witness['pieces'][number][] = [];
-  const statements: Witness['statements'][number][] = [];
+  const pieces: EvidenceFile['pieces'][number][] = [];
+  const statements: EvidenceFile['statements'][number][] = [];
   const links = new LeadingProofs(epochs);
   for (const [index, record] of records.entries()) {
     const refuse = ({ refused, field }: { readonly refused: string; readonly field: string }): WitnessProblem => ({

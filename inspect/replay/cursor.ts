@@ -2,7 +2,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHash } from '../../protocol/base/types.ts';
-import { ENDS_EARLY, type Entry, entryAt, readStart, SEGMENT_BYTES_MAX } from './format.ts';
+import { ENDS_EARLY, entryAt, readStart, SEGMENT_BYTES_MAX, type SegmentEntry } from './format.ts';
 import { type Origin, originOf, type RecordingProblem } from './origin.ts';
 import { type Difference, type ReplayedStep, SegmentReplay, stepText } from './replay.ts';
 
@@ -13,7 +13,7 @@ export interface FlightFile {
   slice(from: number, to: number): { arrayBuffer(): Promise<ArrayBuffer> };
 }
 
-export type ProblemCode =
+export type ReplayProblemCode =
   | RecordingProblem['refused']
   | 'replay-differs'
   | 'recording-foreign'
@@ -22,9 +22,9 @@ export type ProblemCode =
 
 /** Says why a file cannot be replayed any further. */
 export class Unplayable extends Error {
-  readonly code: ProblemCode;
+  readonly code: ReplayProblemCode;
 
-  constructor(code: ProblemCode, problem: string) {
+  constructor(code: ReplayProblemCode, problem: string) {
     super(problem);
     this.code = code;
   }
@@ -66,7 +66,7 @@ export async function openSegment(file: FlightFile): Promise<{ origin: Origin; s
   }
 }
 
-export class Cursor {
+export class ReplayCursor {
   readonly #file: FlightFile;
   readonly #software: string;
   readonly #replay: SegmentReplay;
@@ -113,7 +113,7 @@ export class Cursor {
     return step;
   }
 
-  async #entry(): Promise<Entry> {
+  async #entry(): Promise<SegmentEntry> {
     for (let length = WINDOW_BYTES; ; length *= 2) {
       const entry = entryAt(this.#window, this.offset - this.#windowAt, this.done);
       const isLast = this.#windowAt + this.#window.length >= this.#file.size;

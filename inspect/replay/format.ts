@@ -34,7 +34,7 @@ export const gaps = [
   'step-too-large',
   'paced',
 ] as const;
-export type Gap = (typeof gaps)[number];
+export type RecordingGap = (typeof gaps)[number];
 
 export const endings = ['full', 'stopped', 'disk-slow', 'paced'] as const;
 export type Ending = (typeof endings)[number];
@@ -50,7 +50,7 @@ export interface SegmentHead {
   /** When the process started, in milliseconds since 1970. The same in all its segments. */
   readonly startedAt: number;
   /** Steps that were not recorded between the segment before and this one, and why. */
-  readonly gap: Gap;
+  readonly gap: RecordingGap;
   readonly missed: number;
   /** The genesis document, byte for byte. */
   readonly genesis: Bytes;
@@ -191,10 +191,10 @@ export function readStart(bytes: Bytes): (SegmentStart & { readonly next: number
   return { head, snapshot: second.subarray(1), next: at };
 }
 
-export type Entry = { readonly step: StepRecord; readonly next: number } | Pick<Segment, 'stop' | 'end'>;
+export type SegmentEntry = { readonly step: StepRecord; readonly next: number } | Pick<Segment, 'stop' | 'end'>;
 
 /** Returns the step at this offset, or how the segment ends there. */
-export function entryAt(bytes: Bytes, at: number, stepsBefore: number): Entry {
+export function entryAt(bytes: Bytes, at: number, stepsBefore: number): SegmentEntry {
   const body = recordAt(bytes, at);
   if (!(body instanceof Uint8Array)) return { stop: body, end: null };
   if (stepsBefore === STEPS_MAX && body[0] !== TYPE.end)

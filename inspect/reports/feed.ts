@@ -12,7 +12,7 @@ export interface Update {
   readonly first: boolean;
   readonly picture: Picture;
   /** The entries since the last update, oldest first. Under load, blocks are sampled, so heights may have gaps. */
-  readonly entries: readonly Entry[];
+  readonly entries: readonly FeedEntry[];
 }
 
 /** The present state, which replaces the previous picture. */
@@ -86,7 +86,7 @@ export interface ChangeUnderWay {
   readonly need: number;
 }
 
-export type Entry = { readonly at: number } & (
+export type FeedEntry = { readonly at: number } & (
   | {
       readonly type: 'block';
       readonly height: number;

@@ -21,7 +21,7 @@ import { changeInWords } from '../why/change.ts';
 import { answers, type Cause, diagnose, isBetweenViews } from '../why/diagnosis.ts';
 import type { Margin } from '../why/margin.ts';
 import { age, causeWords, counted, headline, type Speech, speechOf } from '../why/words.ts';
-import type { ChangeUnderWay, Entry, Finding, Seat } from './feed.ts';
+import type { ChangeUnderWay, FeedEntry, Finding, Seat } from './feed.ts';
 import type { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
 
@@ -75,7 +75,7 @@ export const findingOf = (cause: Cause, speech: Speech): Finding => ({
   words: causeWords(cause, speech),
 });
 
-export const blockEntry = (header: BlockHeader, hash: string, { members }: EpochDocument): Entry => ({
+export const blockEntry = (header: BlockHeader, hash: string, { members }: EpochDocument): FeedEntry => ({
   type: 'block',
   at: Date.now(),
   height: header.height,

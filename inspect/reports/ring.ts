@@ -1,19 +1,19 @@
 // The newest entries of the event feed. A reader keeps only its position.
 
-import { type Entry, RING_ENTRIES_MAX } from './feed.ts';
+import { type FeedEntry, RING_ENTRIES_MAX } from './feed.ts';
 
 export class Ring {
   /** The number of entries ever added. */
   end = 0;
-  readonly #entries: Entry[] = [];
+  readonly #entries: FeedEntry[] = [];
 
-  add(entry: Entry): void {
+  add(entry: FeedEntry): void {
     this.end += 1;
     if (this.#entries.push(entry) > RING_ENTRIES_MAX) this.#entries.shift();
   }
 
   /** Returns the entries that were added since `end` had this value, as far as they are kept. */
-  since(position: number): Entry[] {
+  since(position: number): FeedEntry[] {
     return this.#entries.slice(Math.max(0, this.#entries.length - (this.end - position)));
   }
 

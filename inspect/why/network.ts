@@ -38,7 +38,7 @@ export interface NetworkDiagnosis {
 }
 
 /** A replica that answered. Its times are shifted to a common clock, since all were asked at once. */
-interface Witness {
+interface Respondent {
   readonly replica: ReplicaId;
   readonly explanation: Explanation;
   readonly diagnosis: Diagnosis;
@@ -94,9 +94,9 @@ export function diagnoseNetwork({
 }
 
 /** [WHY-8] True if the replica votes, according to itself and most others. False if any replica has evidence against it. */
-function isVoting(id: ReplicaId, witnesses: readonly Witness[], { out }: Links): boolean {
+function isVoting(id: ReplicaId, witnesses: readonly Respondent[], { out }: Connectivity): boolean {
   if (out.has(id) || witnesses.some(({ explanation }) => explanation.proven.includes(id))) return false;
-  const saysSo = ({ diagnosis }: Witness) => diagnosis.margin.voting.includes(id);
+  const saysSo = ({ diagnosis }: Respondent) => diagnosis.margin.voting.includes(id);
   const itself = witnesses.find(({ replica }) => replica === id);
   const others = witnesses.filter(({ replica }) => replica !== id && !out.has(replica));
   return (itself === undefined || saysSo(itself)) && 2 * others.filter(saysSo).length >= others.length;
@@ -111,7 +111,7 @@ function lessAway(cause: Cause, set: readonly ReplicaId[]): Cause[] {
   return who.length === 0 && cause.who.length > 0 ? [] : [{ ...cause, who }];
 }
 
-function witnessesOf(asked: readonly Asked[]): Witness[] {
+function witnessesOf(asked: readonly Asked[]): Respondent[] {
   const reports = asked.flatMap(({ replica, report }) => (report === null ? [] : [{ replica, report }]));
   const latest = Math.max(...reports.map(({ report }) => report.explanation.at));
   return reports.map(({ replica, report }) => {
@@ -140,7 +140,7 @@ function moved(explanation: Explanation, by: number): Explanation {
 
 // ---- who runs, and who hears whom -------------------------------------------------------------------------------------
 
-interface Links {
+interface Connectivity {
   readonly causes: readonly Cause[];
   /** Nothing can be ordered. */
   readonly stopped: boolean;
@@ -158,8 +158,8 @@ function linksOf({
   readonly all: readonly ReplicaId[];
   readonly quorum: number;
   readonly asked: readonly Asked[];
-  readonly witnesses: readonly Witness[];
-}): Links {
+  readonly witnesses: readonly Respondent[];
+}): Connectivity {
   const answered = new Set(witnesses.map(({ replica }) => replica));
   const isHeard = (id: ReplicaId) => witnesses.some(({ replica, hears }) => replica !== id && hears.has(id));
   const down = all.filter((id) => !answered.has(id) && !isHeard(id));
@@ -197,12 +197,12 @@ function linksOf({
 }
 
 /** Returns when the `nth` last of these replicas became silent. Null if it was never heard. */
-function silentSince(who: readonly ReplicaId[], witnesses: readonly Witness[], nth: number): Millis | null {
+function silentSince(who: readonly ReplicaId[], witnesses: readonly Respondent[], nth: number): Millis | null {
   const times = who.map((id) => lastHeardBy(witnesses, id));
   return times.sort((a, b) => (b ?? 0) - (a ?? 0))[nth - 1] ?? null;
 }
 
-function lastHeardBy(witnesses: readonly Witness[], id: ReplicaId): Millis | null {
+function lastHeardBy(witnesses: readonly Respondent[], id: ReplicaId): Millis | null {
   const times = witnesses.flatMap(({ explanation }) => {
     const heardAt = explanation.peers.find(({ replica }) => replica === id)?.heardAt ?? null;
     return heardAt === null ? [] : [heardAt];
@@ -211,17 +211,17 @@ function lastHeardBy(witnesses: readonly Witness[], id: ReplicaId): Millis | nul
 }
 
 /** Returns the earliest reported time of losing the quorum. */
-function lostSince(witnesses: readonly Witness[]): Millis | null {
+function lostSince(witnesses: readonly Respondent[]): Millis | null {
   const times = witnesses.flatMap(({ diagnosis }) =>
     diagnosis.causes.flatMap(({ code, since }) => (code === 'no-quorum' && since !== null ? [since] : [])),
   );
   return earliestOf(times);
 }
 
-const hearEachOther = (a: Witness, b: Witness): boolean => a.hears.has(b.replica) && b.hears.has(a.replica);
+const hearEachOther = (a: Respondent, b: Respondent): boolean => a.hears.has(b.replica) && b.hears.has(a.replica);
 
 /** Returns the groups of directly or indirectly connected replicas, the largest first. */
-function groupsOf(witnesses: readonly Witness[]): ReplicaId[][] {
+function groupsOf(witnesses: readonly Respondent[]): ReplicaId[][] {
   const left = new Set(witnesses);
   const groups: ReplicaId[][] = [];
   for (const first of witnesses) {
@@ -238,7 +238,7 @@ function groupsOf(witnesses: readonly Witness[]): ReplicaId[][] {
   return groups.sort((a, b) => b.length - a.length);
 }
 
-function brokenPairs(witnesses: readonly Witness[]): [ReplicaId, ReplicaId][] {
+function brokenPairs(witnesses: readonly Respondent[]): [ReplicaId, ReplicaId][] {
   return witnesses.flatMap((a, index) =>
     witnesses
       .slice(index + 1)
@@ -261,7 +261,7 @@ const lackingCodes: readonly CauseCode[] = [
   'behind',
 ];
 
-function ownCauses(witnesses: readonly Witness[], links: Links): { cause: Cause; by: ReplicaId[] }[] {
+function ownCauses(witnesses: readonly Respondent[], links: Connectivity): { cause: Cause; by: ReplicaId[] }[] {
   const { stopped, out, inQuorum } = links;
   const isLed = witnesses.some(({ replica, explanation }) => inQuorum.has(replica) && !isBetweenViews(explanation));
   const found = new Map<string, { cause: Cause; by: ReplicaId[] }>();
@@ -298,7 +298,12 @@ const isRunning = (cause: Cause): boolean => isStage(cause, 'promise', 'vote');
 const isElection = (cause: Cause): boolean => isRunning(cause) || isStage(cause, 'leader');
 
 /** [WHY-4] True if this cause only follows from another: a reported broken connection, a missing working set, or a running election. */
-function isFollowing(cause: Cause, { replica }: Witness, witnesses: readonly Witness[], { causes }: Links): boolean {
+function isFollowing(
+  cause: Cause,
+  { replica }: Respondent,
+  witnesses: readonly Respondent[],
+  { causes }: Connectivity,
+): boolean {
   if (causes.some(({ code, who }) => code === 'link-down' && who.includes(replica))) return true;
   if (witnesses.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'working-set'))) return true;
   const isWaiting = isStage(cause, 'leader') && cause.who.length === 0;
@@ -306,7 +311,7 @@ function isFollowing(cause: Cause, { replica }: Witness, witnesses: readonly Wit
 }
 
 /** [WHY-4] True if a replica reports that it cannot vote or propose. That explains a view change which no member delays. */
-const somebodyLacks = (witnesses: readonly Witness[]): boolean =>
+const somebodyLacks = (witnesses: readonly Respondent[]): boolean =>
   witnesses.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => lackingCodes.includes(code)));
 
 /** Several members with one of these are one cause. */
@@ -335,7 +340,7 @@ function merged(
 }
 
 /** [WHY-4] True if the blamed replica reports a problem of its own that explains this cause. */
-function isExplained(cause: ReplicaCause, blamed: ReplicaId, witnesses: readonly Witness[]): boolean {
+function isExplained(cause: ReplicaCause, blamed: ReplicaId, witnesses: readonly Respondent[]): boolean {
   const other = witnesses.find(({ replica }) => replica === blamed);
   if (other === undefined) return false;
   const { causes } = other.diagnosis;
@@ -368,17 +373,17 @@ function isExplained(cause: ReplicaCause, blamed: ReplicaId, witnesses: readonly
 
 // ---- the whole --------------------------------------------------------------------------------------------------------
 
-function stateOf(main: readonly Witness[], quorum: number): 'idle' | 'ordering' | 'view-change' {
+function stateOf(main: readonly Respondent[], quorum: number): 'idle' | 'ordering' | 'view-change' {
   const states = main.map(({ diagnosis }) => diagnosis.state);
   const between = states.filter((state) => state === 'view-change').length;
   if (between > 0 && states.length - between < quorum) return 'view-change';
   return states.includes('ordering') ? 'ordering' : 'idle';
 }
 
-function differing(witnesses: readonly Witness[]): ReplicaId[] {
+function differing(witnesses: readonly Respondent[]): ReplicaId[] {
   // Ordering and idle differ by a moment only.
   const kindOf = ({ state }: Diagnosis): ReplicaState => (state === 'idle' ? 'ordering' : state);
-  const standing = ({ diagnosis, explanation }: Witness) => `${kindOf(diagnosis)} ${explanation.view}`;
+  const standing = ({ diagnosis, explanation }: Respondent) => `${kindOf(diagnosis)} ${explanation.view}`;
   const counts = new Map<string, number>();
   for (const witness of witnesses) counts.set(standing(witness), (counts.get(standing(witness)) ?? 0) + 1);
   const usual = [...counts].sort(([, a], [, b]) => b - a)[0]?.[0];

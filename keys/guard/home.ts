@@ -37,13 +37,13 @@ export async function settleHere(path: string): Promise<void> {
   await note(homeFileOf(path), await placeOf(path));
 }
 
-interface Place {
+interface FileIdentity {
   readonly inode: string;
   /** Nanoseconds since 1970; 0: not known. */
   readonly born: string;
 }
 
-async function placeOf(path: string): Promise<Place> {
+async function placeOf(path: string): Promise<FileIdentity> {
   const first = await stat(path, { bigint: true });
   // A new file or copy has equal times too, and may reuse the original's inode. A later change reveals a true birth time.
   if (first.birthtimeNs === first.ctimeNs) {
@@ -66,7 +66,7 @@ async function readNote(home: string): Promise<string | undefined> {
 }
 
 /** Writes the note atomically. */
-async function note(home: string, { inode, born }: Place): Promise<void> {
+async function note(home: string, { inode, born }: FileIdentity): Promise<void> {
   const draft = `${home}.${process.pid}.new`;
   const file = await open(draft, 'w', 0o600);
   try {

@@ -6,7 +6,7 @@
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { assert, unreachable } from '../../protocol/base/assert.ts';
 import { GUARDED_HEIGHTS_MAX } from '../../protocol/base/bounds.ts';
-import type { VotePhase, VotePlace } from '../../protocol/base/certificate.ts';
+import type { VotePhase, VotePosition } from '../../protocol/base/certificate.ts';
 import {
   asHeight,
   asView,
@@ -23,7 +23,7 @@ export const heightsMax = GUARDED_HEIGHTS_MAX;
 export const checkpointsMax = 8;
 
 /** The place of a pledge, and the digest of its content. A key signs only one digest at each place. */
-export type Place =
+export type PledgePosition =
   | {
       readonly kind: VotePhase;
       readonly epoch: Epoch;
@@ -49,7 +49,7 @@ export type Place =
       readonly digest: Bytes;
     };
 
-type ViewPlace = Extract<Place, { readonly kind: 'view-change' | 'new-view' | 'vote' }>;
+type ViewPosition = Extract<PledgePosition, { readonly kind: 'view-change' | 'new-view' | 'vote' }>;
 
 /** Pledges that mark only their ballot or term (GRD-19). */
 export type BallotKind = 'promise' | 'accepted' | 'configured' | 'fast-accepted' | 'appended';
@@ -142,7 +142,7 @@ export class MarksDraft {
   }
 
   /** Marks the place, unless it is already marked with the same digest. Copies the digest. @throws GuardRefusal */
-  mark(place: Place): void {
+  mark(place: PledgePosition): void {
     assertEpoch(this.#marks, place.epoch);
     assert(place.digest.length === 32, 'a place is taken for a digest of 32 bytes');
     if ('view' in place) assertCount(place.view, 'view');
@@ -267,7 +267,7 @@ export class MarksDraft {
 
   /** [GRD-9] [GRD-18] Allows one payload per view. Below the highest marked view, allows only the payload that is already marked. */
   /** @param request the payload to retransmit after a restart (GRD-18) */
-  #viewMark(field: 'viewChange' | 'newView', { kind, view, digest }: ViewPlace, request: Bytes | null): void {
+  #viewMark(field: 'viewChange' | 'newView', { kind, view, digest }: ViewPosition, request: Bytes | null): void {
     const held = this.#marks[field];
     const { abstainedView } = this.#marks;
     if (abstainedView !== null && view <= abstainedView) throw new GuardRefusal('guard-view-burned', { kind, view });
@@ -374,7 +374,7 @@ export class DecidedWords {
 }
 
 /** Returns a name for the place, without the digest. If a place allows several pledges, `of` distinguishes them. */
-export function placeName(place: Place, of: Bytes | undefined): string {
+export function placeName(place: PledgePosition, of: Bytes | undefined): string {
   switch (place.kind) {
     case 'prepare':
     case 'commit':
@@ -430,8 +430,8 @@ export function assertVoteFree(
 }
 
 /** Returns the marked votes as places, by rising height. */
-export function votesOf({ view, votes }: Marks): Omit<VotePlace, 'epoch'>[] {
-  const marks: Omit<VotePlace, 'epoch'>[] = [];
+export function votesOf({ view, votes }: Marks): Omit<VotePosition, 'epoch'>[] {
+  const marks: Omit<VotePosition, 'epoch'>[] = [];
   for (const [height, held] of [...votes].sort(([a], [b]) => a - b)) {
     for (const phase of ['prepare', 'commit'] as const) {
       const hash = held[phase];

@@ -4,20 +4,20 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { voteSigningBytes } from '../../protocol/base/certificate.ts';
 import type { Hash } from '../../protocol/base/types.ts';
-import type { CheckpointPlace, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
+import type { CheckpointContent, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { assertFrame, assertNote, type FrameSigningBytes } from '../statement.ts';
-import { type Place, PROMISED, votedDigest } from './marks.ts';
+import { type PledgePosition, PROMISED, votedDigest } from './marks.ts';
 
 /** The layouts of one chain. */
 export interface PledgeLayouts {
   readonly chainId: Hash;
   /** The UTF-8 text of the checkpoint note, its final newline included. */
-  readonly checkpointSigningBytes: (place: CheckpointPlace) => Bytes;
+  readonly checkpointSigningBytes: (place: CheckpointContent) => Bytes;
   readonly frameSigningBytes: FrameSigningBytes;
 }
 
 export interface ReadPledge {
-  readonly place: Place;
+  readonly place: PledgePosition;
   readonly signingBytes: Bytes;
   /** Distinguishes the pledges of a place at which several may be signed. */
   readonly of?: Bytes;

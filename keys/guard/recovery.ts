@@ -3,11 +3,11 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHeight, asView } from '../../protocol/base/types.ts';
-import type { Recovery } from '../../protocol/engine/start.ts';
+import type { CoreRecovery } from '../../protocol/engine/start.ts';
 import { decodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { GuardState } from './rules.ts';
 
-export function recoveryOf({ view, led, lock, request, abstained, marks }: GuardState): Recovery['guard'] {
+export function recoveryOf({ view, led, lock, request, abstained, marks }: GuardState): CoreRecovery['guard'] {
   return {
     view: asView(Math.max(view, abstained.view ?? 0)),
     led,

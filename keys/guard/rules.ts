@@ -8,7 +8,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { GUARDED_HEIGHTS_MAX } from '../../protocol/base/bounds.ts';
-import { decidedSigningBytes, type VotePlace, voteSigningBytes } from '../../protocol/base/certificate.ts';
+import { decidedSigningBytes, type VotePosition, voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { asHash, asView, type Epoch, type Height, type View } from '../../protocol/base/types.ts';
 import { bundleSigningBytes } from '../../protocol/chain/bundle.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
@@ -50,7 +50,7 @@ export interface PledgeBatch<P extends PledgePayload = PledgePayload> {
 }
 
 /** A proposal: its signature is the primary's prepare vote. */
-export type ProposalPlace = Omit<VotePlace, 'phase'>;
+export type ProposalPosition = Omit<VotePosition, 'phase'>;
 
 /** The guard's memory, for recovery. Never needed to decide whether to sign. */
 export interface GuardState {
@@ -72,7 +72,7 @@ export interface GuardState {
   /** The payload of the view-change for `view` (GRD-18). Null if there is none, or if the key has signed anything else in that view. */
   readonly request: Bytes | null;
   /** Votes of `view`, by rising height. */
-  readonly marks: readonly Omit<VotePlace, 'epoch'>[];
+  readonly marks: readonly Omit<VotePosition, 'epoch'>[];
 }
 
 /** If the log is this many batches ahead of the floor, the floor is written even without another change. */
@@ -282,7 +282,7 @@ export class VoteGuard {
   }
 
   /** Returns the bytes to sign. A proposal needs no mark, because its view is burned at the next start. @throws GuardRefusal */
-  proposalBytes({ epoch, view, height, hash }: ProposalPlace): Bytes {
+  proposalBytes({ epoch, view, height, hash }: ProposalPosition): Bytes {
     const { marks } = this.#state;
     assertEpoch(marks, epoch);
     assertVotable(marks, { burned: this.#burned, proposals: this.#proposals }, view);
@@ -304,7 +304,7 @@ export class VoteGuard {
   }
 
   /** [GRD-20] Returns the bytes to sign. @throws GuardRefusal guard-conflict */
-  decidedBytes({ epoch, height, hash }: Omit<ProposalPlace, 'view'>): Bytes {
+  decidedBytes({ epoch, height, hash }: Omit<ProposalPosition, 'view'>): Bytes {
     assertEpoch(this.#state.marks, epoch);
     this.#decided.say(height, hash);
     return decidedSigningBytes(this.#layouts.chainId, { epoch, height, hash });

@@ -70,7 +70,7 @@ export async function createUnbound(path: string, publicKey: Bytes): Promise<voi
  * @returns false, without a change, if the file is missing or already bound to this chain
  * @throws GuardError as `inspectSignState`; guard-copied
  */
-export async function bindSignState({ path, owner }: SignStatePlace, hasRun: boolean): Promise<boolean> {
+export async function bindSignState({ path, owner }: SignStateLocation, hasRun: boolean): Promise<boolean> {
   const opened = await openSignState(path, owner);
   if (opened === undefined) return false;
   const { file, state } = opened;
@@ -133,7 +133,7 @@ export async function inspectSignState(path: string, owner: SignStateOwner): Pro
  * @returns false, without a change, if the file is not in quarantine or no other file holds the replaced state
  * @throws GuardError as `inspectSignState`; guard-missing; guard-copied if one of the two files is a copy
  */
-export async function undoQuarantine({ path, owner }: SignStatePlace, aside: readonly string[]): Promise<boolean> {
+export async function undoQuarantine({ path, owner }: SignStateLocation, aside: readonly string[]): Promise<boolean> {
   const opened = await openSignState(path, owner);
   if (opened === undefined) throw new GuardError('guard-missing', { path });
   const { file, state } = opened;
@@ -182,7 +182,7 @@ async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Pro
  * a crash could leave a damaged log without the floor that reveals the damage. Missing files have no floor and are skipped.
  * @throws GuardError as `inspectSignState`; guard-missing if none of the files exists
  */
-export async function giveUpLog(files: readonly SignStatePlace[], moveAside: () => Promise<void>): Promise<void> {
+export async function giveUpLog(files: readonly SignStateLocation[], moveAside: () => Promise<void>): Promise<void> {
   const opened: { readonly file: SlotFile; readonly state: SignState }[] = [];
   try {
     for (const { path, owner } of files) {
@@ -203,7 +203,7 @@ export async function giveUpLog(files: readonly SignStatePlace[], moveAside: () 
  * quarantine: then nothing changes, and the key cannot vote anyway
  * @throws GuardError as `inspectSignState`; guard-copied; guard-epoch-passed if the marks belong to a later epoch
  */
-export async function sealEpoch({ path, owner }: SignStatePlace, epoch: Epoch): Promise<Bytes | null | 'forgotten'> {
+export async function sealEpoch({ path, owner }: SignStateLocation, epoch: Epoch): Promise<Bytes | null | 'forgotten'> {
   const opened = await openSignState(path, owner);
   if (opened === undefined) return 'forgotten';
   const { file, state } = opened;
@@ -220,7 +220,7 @@ export async function sealEpoch({ path, owner }: SignStatePlace, epoch: Epoch): 
   }
 }
 
-export interface SignStatePlace {
+export interface SignStateLocation {
   readonly path: string;
   readonly owner: SignStateOwner;
 }

@@ -1,6 +1,6 @@
 // The recent past of a live network. Its size is bounded, however many events arrive and whatever their times are.
 
-import type { Entry, Picture, Update } from '../../inspect/reports/feed.ts';
+import type { FeedEntry, Picture, Update } from '../../inspect/reports/feed.ts';
 import type { Timeline, ViewSpan } from '../model.ts';
 
 export const HISTORY_MS = 600_000;
@@ -11,7 +11,7 @@ export const TURNS_MAX = 256;
 /** A shorter wait is normal, and gets no red mark. */
 const LONG_WAIT_MS = 500;
 
-type Of<Type> = Extract<Entry, { type: Type }>;
+type Of<Type> = Extract<FeedEntry, { type: Type }>;
 
 export interface History {
   readonly picture: Picture;
@@ -46,9 +46,9 @@ export function advance(before: History | null, { first, picture, entries }: Upd
 }
 
 /** A commit belongs to the slot of its submission. After an outage many are decided at once, and together they draw the cliff. */
-const slotOf = (entry: Entry) => Math.floor((entry.at - (entry.type === 'commit' ? entry.ms : 0)) / SLOT_MS);
+const slotOf = (entry: FeedEntry) => Math.floor((entry.at - (entry.type === 'commit' ? entry.ms : 0)) / SLOT_MS);
 
-function mark<Mark extends Entry>(marks: Mark[], entry: Mark, rank: (mark: Mark) => number): void {
+function mark<Mark extends FeedEntry>(marks: Mark[], entry: Mark, rank: (mark: Mark) => number): void {
   const last = marks.at(-1);
   if (last === undefined || slotOf(last) !== slotOf(entry)) marks.push(entry);
   else if (rank(entry) > rank(last)) marks[marks.length - 1] = entry;

@@ -2,12 +2,12 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import { Card } from './cards.tsx';
-import type { Outcome } from './verifier.ts';
+import type { VerifierOutcome } from './verifier.ts';
 
 export function Receipt() {
   const [receipt, setReceipt] = useState<File>();
   const [genesis, setGenesis] = useState<File>();
-  const [outcome, setOutcome] = useState<Outcome>();
+  const [outcome, setOutcome] = useState<VerifierOutcome>();
   useEffect(() => {
     if (receipt === undefined) return;
     let wanted = true;
@@ -15,7 +15,7 @@ export function Receipt() {
     void import('./verifier.ts')
       .then(({ check }) => check(receipt, genesis))
       .catch(
-        (error): Outcome => ({
+        (error): VerifierOutcome => ({
           tone: 'warn',
           title: 'Not checked.',
           lines: [String(error), 'Reload the page, or use "synod verify".'],

@@ -9,7 +9,7 @@ import { count } from '../format.ts';
 import type { Tone } from '../model.ts';
 import { ask } from './source.ts';
 
-export interface Outcome {
+export interface VerifierOutcome {
   readonly tone: Tone;
   readonly title: string;
   readonly lines: readonly string[];
@@ -29,9 +29,9 @@ const served = (path: string) =>
   ask(path)
     .then(bytesOf)
     .catch(() => null);
-const unchecked = (...lines: string[]): Outcome => ({ tone: 'warn', title: 'Not checked.', lines });
+const unchecked = (...lines: string[]): VerifierOutcome => ({ tone: 'warn', title: 'Not checked.', lines });
 
-export async function check(receipt: File, ownGenesis: File | undefined): Promise<Outcome> {
+export async function check(receipt: File, ownGenesis: File | undefined): Promise<VerifierOutcome> {
   if (Math.max(receipt.size, ownGenesis?.size ?? 0) > FILE_BYTES_MAX)
     return unchecked('The file is larger than any receipt or genesis document. Choose another file.');
   const [bytes, proofs] = await Promise.all([

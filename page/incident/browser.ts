@@ -1,7 +1,7 @@
 // Gets files from the user, and shares the thread with the browser.
 
 import type { FlightFile } from '../../inspect/replay/cursor.ts';
-import type { Pace } from './load.ts';
+import type { LoadProgress } from './load.ts';
 
 /** The replay lets the browser draw after this much work. */
 const SLICE_MS = 20;
@@ -9,7 +9,7 @@ const PROGRESS_MS = 200;
 /** The most entries that are searched in dropped folders. */
 const ENTRIES_MAX = 20_000;
 
-export function paced(signal: AbortSignal, onProgress: (share: number) => void): Pace {
+export function paced(signal: AbortSignal, onProgress: (share: number) => void): LoadProgress {
   let yieldedAt = performance.now();
   let reportedAt = yieldedAt;
   return (share) => {

@@ -5,12 +5,12 @@ import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
 import type { FlightFile } from '../../inspect/replay/cursor.ts';
 import { count, sentence } from '../format.ts';
 import { chosenFiles, droppedFiles, paced } from './browser.ts';
-import { load, type Problem, type Track } from './load.ts';
+import { type FileProblem, load, type Track } from './load.ts';
 import { Viewer } from './viewer.tsx';
 
 export function Incident() {
   const [files, setFiles] = useState<readonly FlightFile[]>([]);
-  const [result, setResult] = useState<{ files: typeof files; tracks: Track[]; problems: Problem[] } | null>(null);
+  const [result, setResult] = useState<{ files: typeof files; tracks: Track[]; problems: FileProblem[] } | null>(null);
   const [share, setShare] = useState(0);
   const [notice, setNotice] = useState('');
   const loaded = result?.files === files ? result : null;

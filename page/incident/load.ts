@@ -3,10 +3,10 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import {
   type Bookmark,
-  Cursor,
   type FlightFile,
   openSegment,
-  type ProblemCode,
+  ReplayCursor,
+  type ReplayProblemCode,
   Unplayable,
 } from '../../inspect/replay/cursor.ts';
 import { advice, type Origin } from '../../inspect/replay/origin.ts';
@@ -35,9 +35,9 @@ export interface Track {
 export const isSameProcess = ({ origin: a }: Track, { origin: b }: Track): boolean =>
   a.head.member === b.head.member && a.head.startedAt === b.head.startedAt;
 
-export interface Problem {
+export interface FileProblem {
   readonly file: string;
-  readonly code: ProblemCode;
+  readonly code: ReplayProblemCode;
   readonly words: string;
   readonly remedy: string;
   /** The number of steps before the problem, which are shown. */
@@ -45,9 +45,9 @@ export interface Problem {
 }
 
 /** Called before each step with the share of the work that is done. It may let the page draw, and returns false to cancel. */
-export type Pace = (share: number) => boolean | Promise<boolean>;
+export type LoadProgress = (share: number) => boolean | Promise<boolean>;
 
-const remedies: Record<ProblemCode, string> = {
+const remedies: Record<ReplayProblemCode, string> = {
   ...advice,
   'recording-missing': 'Copy the files first, and open the copies: a running replica changes them.',
   'replay-differs':
@@ -57,7 +57,7 @@ const remedies: Record<ProblemCode, string> = {
   'recording-limit': 'Choose only the segments around the incident.',
 };
 
-export function problemOf(file: string, error: unknown, steps = 0): Problem {
+export function problemOf(file: string, error: unknown, steps = 0): FileProblem {
   // A state with the right fields may still hold values that make a core throw.
   const { code, message } =
     error instanceof Unplayable ? error : new Unplayable('recording-malformed', `its content makes no sense: ${error}`);
@@ -67,10 +67,10 @@ export function problemOf(file: string, error: unknown, steps = 0): Problem {
 /** Returns the tracks by member and number, or null if cancelled. A bad file becomes a problem, and does not affect the others. */
 export async function load(
   files: readonly FlightFile[],
-  pace: Pace,
+  pace: LoadProgress,
   limits = LIMITS,
-): Promise<{ tracks: Track[]; problems: Problem[] } | null> {
-  const problems: Problem[] = [];
+): Promise<{ tracks: Track[]; problems: FileProblem[] } | null> {
+  const problems: FileProblem[] = [];
   const chosen = await choose(files.slice(0, limits.files), problems);
   if (files.length > limits.files)
     problems.push(
@@ -87,7 +87,7 @@ export async function load(
     let track: Track | undefined;
     try {
       const { origin, start } = await openSegment(file);
-      const cursor = new Cursor(file, origin, start);
+      const cursor = new ReplayCursor(file, origin, start);
       track = { file, origin, survey: new Survey(origin, cursor.core.explain()), bookmarks: [], ending: 'broken' };
       tracks.push(track);
       while (track.survey.threw === '') {
@@ -112,7 +112,7 @@ export async function load(
 }
 
 /** Returns the segments of the chain that most files belong to. Of several copies of a segment, takes the longest. */
-async function choose(files: readonly FlightFile[], problems: Problem[]): Promise<FlightFile[]> {
+async function choose(files: readonly FlightFile[], problems: FileProblem[]): Promise<FlightFile[]> {
   const opened: (Origin['head'] & { file: FlightFile })[] = [];
   for (const file of files) {
     try {
@@ -128,7 +128,7 @@ async function choose(files: readonly FlightFile[], problems: Problem[]): Promis
   const chosen = new Map<string, FlightFile>();
   for (const { file, chainId, member, number, startedAt } of opened) {
     const key = `${number} ${startedAt} ${member}`;
-    const refuse = (code: ProblemCode, words: string) =>
+    const refuse = (code: ReplayProblemCode, words: string) =>
       problems.push(problemOf(file.name, new Unplayable(code, words)));
     if (!equalBytes(chainId, chain))
       refuse('recording-foreign', `it belongs to another network: chain ${short(chainId)}, not ${short(chain)}`);
@@ -142,7 +142,7 @@ async function choose(files: readonly FlightFile[], problems: Problem[]): Promis
 function bookmarker(tracks: readonly Track[], { bookmarkBytes, spacingBytes }: typeof LIMITS) {
   const largest = bookmarkBytes / 8;
   let [spacing, dueAt, held] = [spacingBytes, 0, 0];
-  return (track: Track, { done, offset, core }: Cursor): void => {
+  return (track: Track, { done, offset, core }: ReplayCursor): void => {
     if (done === 0) dueAt = offset + spacing;
     if (offset < dueAt) return;
     const snapshot = core.snapshot(largest)?.slice();

@@ -1,19 +1,19 @@
 // Merges the surveys of all tracks on the network's clock.
 
-import type { BlockMark, Note, Timeline, ViewSpan } from '../model.ts';
+import type { AxisLabel, BlockMark, Timeline, ViewSpan } from '../model.ts';
 import type { Track } from './load.ts';
-import { type Place, timeOf } from './player.ts';
+import { type TrackPosition, timeOf } from './player.ts';
 import { namesOf, type Survey, type Trouble } from './survey.ts';
 
 const EPISODES_MAX = 50;
 
 /** Troubles of one kind that overlap in time. The words and the place are those of the first. */
 export interface Episode extends Trouble {
-  readonly place: Place;
+  readonly place: TrackPosition;
   readonly members: Set<string>;
 }
 
-export interface Overview {
+export interface IncidentOverview {
   /** The members of all epochs. The timeline refers to them by index. */
   readonly names: readonly string[];
   readonly from: number;
@@ -28,7 +28,7 @@ export interface Overview {
 const byTime = (a: { at: number }, b: { at: number }): number => a.at - b.at;
 export const endOf = (track: Track): number => timeOf(track, track.survey.times.length);
 
-export function overviewOf(tracks: readonly Track[]): Overview {
+export function overviewOf(tracks: readonly Track[]): IncidentOverview {
   const origins = tracks.map(({ origin }) => origin).sort((a, b) => a.document.epoch - b.document.epoch);
   const names = [...new Set(origins.flatMap(namesOf))];
   const indexOf = ({ origin }: Track, id: number | null) =>
@@ -110,7 +110,7 @@ function mergeViews(spans: readonly (ViewSpan & { epoch: number })[], blocks: re
 /** Copies of running replicas' files all end at about the same time, which is not worth a note. */
 const COPY_MS = 1_000;
 
-function notesOf(track: Track, to: number): Note[] {
+function notesOf(track: Track, to: number): AxisLabel[] {
   const { member } = track.origin.head;
   const at = endOf(track);
   if (track.survey.threw !== '') return [{ at, words: `the core of ${member} throws` }];

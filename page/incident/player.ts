@@ -1,6 +1,6 @@
 // Moves through the steps of all tracks, which are ordered by time, then by track. Holds one core for each member.
 
-import { Cursor, openSegment, Unplayable } from '../../inspect/replay/cursor.ts';
+import { openSegment, ReplayCursor, Unplayable } from '../../inspect/replay/cursor.ts';
 import { type ReplayedStep, stepText } from '../../inspect/replay/replay.ts';
 import { effectsTold, inputTold, type Told } from '../../inspect/replay/words.ts';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
@@ -8,8 +8,8 @@ import { diagnoseNetwork, networkSpeech } from '../../inspect/why/network.ts';
 import { actionWords, headline, networkHeadline, speechOf } from '../../inspect/why/words.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
-import type { Seat, Verdict } from '../model.ts';
-import { isSameProcess, type Pace, type Track } from './load.ts';
+import type { SeatView, Verdict } from '../model.ts';
+import { isSameProcess, type LoadProgress, type Track } from './load.ts';
 import { namesOf, reportOf } from './survey.ts';
 
 /** The frames that are kept for each member, so that a step back seldom needs a replay. */
@@ -18,13 +18,13 @@ const FRAMES_MAX = 64;
 const LINES_MAX = 12;
 
 /** A track's index, and a step in it, from 1. */
-export interface Place {
+export interface TrackPosition {
   readonly track: number;
   readonly step: number;
 }
 
 /** One step of a replica, and its state afterwards. */
-export interface Frame {
+export interface IncidentFrame {
   /** As in `synod replay`: `17.204`. */
   readonly name: string;
   readonly inputs: readonly string[];
@@ -37,15 +37,15 @@ export interface Frame {
 }
 
 export interface Moment {
-  readonly place: Place;
+  readonly place: TrackPosition;
   readonly at: number;
   /** The replica that takes this step. */
   readonly member: string;
-  readonly frame: Frame;
+  readonly frame: IncidentFrame;
   /** The members of that replica's epoch. */
-  readonly seats: readonly Seat[];
+  readonly seats: readonly SeatView[];
   /** By name, for the members whose recordings cover this moment. */
-  readonly frames: ReadonlyMap<string, Frame>;
+  readonly frames: ReadonlyMap<string, IncidentFrame>;
   readonly verdict: Verdict;
 }
 
@@ -53,20 +53,20 @@ export const timeOf = ({ survey }: Track, step: number): number => survey.times[
 
 export class Player {
   readonly #tracks: readonly Track[];
-  readonly #running = new Map<string, { track: Track; cursor: Cursor; frames: Map<number, Frame> }>();
+  readonly #running = new Map<string, { track: Track; cursor: ReplayCursor; frames: Map<number, IncidentFrame> }>();
 
   constructor(tracks: readonly Track[]) {
     this.#tracks = tracks;
   }
 
   /** Returns the last step at or before this time, or else the first step. */
-  placeAt(at: number): Place {
+  placeAt(at: number): TrackPosition {
     const before = this.#sorted((track) => stepsUntil(track, at, true));
     return before.at(-1) ?? this.#sorted(() => 1)[0]!;
   }
 
   /** Returns the next or the previous step, or null if there is none. */
-  beside(place: Place, direction: 1 | -1, skipQuiet: boolean): Place | null {
+  beside(place: TrackPosition, direction: 1 | -1, skipQuiet: boolean): TrackPosition | null {
     const candidates = this.#sorted(({ survey }, index) => {
       let step = this.#doneAt(index, place);
       if (direction === 1 || index === place.track) step += direction;
@@ -77,14 +77,14 @@ export class Player {
   }
 
   /** Returns the state after this step, or null if cancelled. Calls must not overlap. @throws Unplayable if a file has changed */
-  async moment(place: Place, pace: Pace): Promise<Moment | null> {
+  async moment(place: TrackPosition, pace: LoadProgress): Promise<Moment | null> {
     const own = this.#tracks[place.track]!;
     const at = timeOf(own, place.step);
-    const wanted = new Map<string, Place>();
+    const wanted = new Map<string, TrackPosition>();
     // This place sorts last, so it wins if two segments of its member overlap.
     for (const each of this.#sorted((_, index) => this.#doneAt(index, place)))
       if (this.#covers(each.track, at)) wanted.set(this.#tracks[each.track]!.origin.head.member, each);
-    const frames = new Map<string, Frame>();
+    const frames = new Map<string, IncidentFrame>();
     for (const [member, { track, step }] of wanted) {
       const frame = await this.#frame(this.#tracks[track]!, step, (share) => pace((frames.size + share) / wanted.size));
       if (frame === null) return null;
@@ -104,26 +104,26 @@ export class Player {
     return isSameProcess(track, next) && a.number + 1 === b.number && b.missed === 0;
   }
 
-  #doneAt(index: number, { track, step }: Place): number {
+  #doneAt(index: number, { track, step }: TrackPosition): number {
     return index === track ? step : stepsUntil(this.#tracks[index]!, timeOf(this.#tracks[track]!, step), index < track);
   }
 
   /** Picks a step of each track, and returns those that exist in order. */
-  #sorted(pick: (track: Track, index: number) => number): Place[] {
-    const time = ({ track, step }: Place) => timeOf(this.#tracks[track]!, step);
+  #sorted(pick: (track: Track, index: number) => number): TrackPosition[] {
+    const time = ({ track, step }: TrackPosition) => timeOf(this.#tracks[track]!, step);
     return this.#tracks
       .map((each, track) => ({ track, step: pick(each, track) }))
       .filter(({ track, step }) => step >= 1 && step <= this.#tracks[track]!.survey.times.length)
       .sort((a, b) => time(a) - time(b));
   }
 
-  async #frame(track: Track, step: number, pace: Pace): Promise<Frame | null> {
+  async #frame(track: Track, step: number, pace: LoadProgress): Promise<IncidentFrame | null> {
     const { file, origin, bookmarks } = track;
     let running = this.#running.get(origin.head.member);
     if (running?.track === track && running.frames.has(step)) return running.frames.get(step)!;
     const bookmark = bookmarks.findLast(({ done }) => done < step);
     if (running?.track !== track || running.cursor.done >= step || running.cursor.done < (bookmark?.done ?? 0)) {
-      const cursor = new Cursor(file, origin, bookmark ?? (await openSegment(file)).start);
+      const cursor = new ReplayCursor(file, origin, bookmark ?? (await openSegment(file)).start);
       running = { track, cursor, frames: new Map() };
       this.#running.set(origin.head.member, running);
     }
@@ -155,7 +155,7 @@ function stepsUntil(track: Track, at: number, including: boolean): number {
   return low;
 }
 
-function stateOf({ core }: Cursor): Pick<Frame, 'explanation' | 'next'> {
+function stateOf({ core }: ReplayCursor): Pick<IncidentFrame, 'explanation' | 'next'> {
   const explanation = core.explain();
   return { explanation, next: core.explainHeight(asHeight(explanation.height + 1)) };
 }
@@ -164,7 +164,7 @@ function frameOf(
   { name, inputs, ready, threw }: ReplayedStep,
   { explanation, next }: ReturnType<typeof stateOf>,
   names: readonly string[],
-): Frame {
+): IncidentFrame {
   const speech = speechOf(explanation, names);
   const messages = inputs.flatMap((input) => (input.type === 'message' ? [input.signed] : []));
   return {
@@ -185,8 +185,8 @@ function linesOf(told: readonly Told[]): string[] {
 
 /** Returns what `synod why` would have said if it had asked the recorded replicas of this frame's epoch. */
 function judge(
-  { explanation: own }: Frame,
-  frames: readonly Frame[],
+  { explanation: own }: IncidentFrame,
+  frames: readonly IncidentFrame[],
   names: readonly string[],
 ): Pick<Moment, 'verdict' | 'seats'> {
   const known = frames.map(({ explanation }) => explanation).filter(({ epoch }) => epoch === own.epoch);

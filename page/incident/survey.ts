@@ -1,7 +1,7 @@
 // What the first replay of a segment keeps: the time of each step, and bounded samples for the time axis.
 
 import { toHex } from '../../crypto/bytes.ts';
-import { type Cursor, Unplayable } from '../../inspect/replay/cursor.ts';
+import { type ReplayCursor, Unplayable } from '../../inspect/replay/cursor.ts';
 import type { Origin } from '../../inspect/replay/origin.ts';
 import type { ReplayedStep } from '../../inspect/replay/replay.ts';
 import { type CauseCode, diagnose, isDiskStop, waitBetweenViews } from '../../inspect/why/diagnosis.ts';
@@ -97,7 +97,7 @@ export class Survey {
   }
 
   /** @throws Unplayable */
-  add(step: ReplayedStep, core: Cursor['core']): void {
+  add(step: ReplayedStep, core: ReplayCursor['core']): void {
     const { now, inputs, ready } = step;
     if (!(now >= (this.times.at(-1) ?? 0) && now <= TIME_MAX))
       throw new Unplayable('recording-malformed', 'a step has an impossible time');

@@ -7,10 +7,10 @@ import { Headline } from '../views/headline.tsx';
 import { Seats, Who } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
 import { paced } from './browser.ts';
-import { type Problem, problemOf, type Track } from './load.ts';
+import { type FileProblem, problemOf, type Track } from './load.ts';
 import { type Episode, endOf, overviewOf } from './overview.ts';
 import { DRAWN_MAX, Picture } from './picture.tsx';
-import { type Moment, type Place, Player, timeOf } from './player.ts';
+import { type Moment, Player, type TrackPosition, timeOf } from './player.ts';
 
 const SPAN_MS_MIN = 100;
 const LONG_MS = 10_000;
@@ -32,7 +32,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   const [[left, right], setRange] = useState<[number, number]>([from, to]);
   const [skipQuiet, setSkipQuiet] = useState(true);
   const { moment, share, problem } = useMoment(player, place);
-  const timeAt = ({ track, step }: Place) => timeOf(tracks[track]!, step);
+  const timeAt = ({ track, step }: TrackPosition) => timeOf(tracks[track]!, step);
   const at = timeAt(place);
   const span = right - left;
 
@@ -42,7 +42,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
     // Ticks count from the start, and a long axis labels them in whole seconds.
     setRange([length > LONG_MS ? start - (start % 1000) : start, start + length]);
   };
-  const go = (next: Place | null) => {
+  const go = (next: TrackPosition | null) => {
     if (next === null) return;
     setPlace(next);
     setSought(null);
@@ -253,10 +253,10 @@ function remarksOf({ origin: { head }, survey: { shiftMs, threw }, ending }: Tra
 }
 
 /** Returns the last moment that was reached. A new place cancels the replay to the one before. */
-function useMoment(player: Player, place: Place) {
+function useMoment(player: Player, place: TrackPosition) {
   const [moment, setMoment] = useState<Moment | null>(null);
   const [share, setShare] = useState<number | null>(null);
-  const [problem, setProblem] = useState<Problem | null>(null);
+  const [problem, setProblem] = useState<FileProblem | null>(null);
   const queue = useRef(Promise.resolve());
   useEffect(() => {
     const stop = new AbortController();

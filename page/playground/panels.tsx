@@ -1,7 +1,7 @@
 // The panels beside the picture.
 
 import { isByzantine, type Protocol, protocols } from '../../protocol/base/modes.ts';
-import { type Frame, outcomeWords, type Run } from '../../sim/play/play.ts';
+import { outcomeWords, type PlayFrame, type Run } from '../../sim/play/play.ts';
 import { canRun, SCENE_NAMES, sceneOf } from '../../sim/play/scenes.ts';
 import { type Act, act, applies, type Script, scriptText, type Verb } from '../../sim/play/script.ts';
 import { hue } from '../format.ts';
@@ -196,7 +196,7 @@ export function Moves({
   make,
 }: {
   run: Run;
-  frame: Frame;
+  frame: PlayFrame;
   id: number;
   make: (...moves: Move[]) => void;
 }) {

@@ -5,21 +5,21 @@ import { diagnoseNetwork, networkSpeech } from '../../inspect/why/network.ts';
 import { actionWords, networkHeadline } from '../../inspect/why/words.ts';
 import { hasLeader, isByzantine, quorumsAmong } from '../../protocol/base/modes.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
-import { FRAME_MS, type Frame, outcomeWords, type Run } from '../../sim/play/play.ts';
+import { FRAME_MS, outcomeWords, type PlayFrame, type Run } from '../../sim/play/play.ts';
 import type { Act } from '../../sim/play/script.ts';
 import type { BlockMark, Timeline, Verdict, ViewSpan } from '../model.ts';
 
 export const nameOf = (id: number): string => `node-${id}`;
 export const fingerprint = (hash: Bytes): string => toHex(hash.subarray(0, 2));
-export const frameAt = ({ frames }: Run, at: number): Frame => frames[Math.floor(at / FRAME_MS)] ?? frames.at(-1)!;
+export const frameAt = ({ frames }: Run, at: number): PlayFrame => frames[Math.floor(at / FRAME_MS)] ?? frames.at(-1)!;
 export const actWords = ({ verb, ids }: Act): string => `${verb} ${ids.map(nameOf).join(' to ')}`.trim();
-export const isBroken = (run: Run, frame: Frame): boolean =>
+export const isBroken = (run: Run, frame: PlayFrame): boolean =>
   frame === run.frames.at(-1) && (run.fork !== null || run.failure !== null);
 
-const running = ({ replicas }: Frame) => replicas.flatMap((each) => each?.explanation ?? []);
+const running = ({ replicas }: PlayFrame) => replicas.flatMap((each) => each?.explanation ?? []);
 
 /** Returns what `synod why` would say about the replicas of the latest epoch. */
-export function verdictOf(run: Run, frame: Frame): Verdict {
+export function verdictOf(run: Run, frame: PlayFrame): Verdict {
   if (isBroken(run, frame)) return { tone: 'bad', words: outcomeWords(run), action: null };
   const [furthest = null] = running(frame).sort((a, b) => b.epoch - a.epoch || b.height - a.height);
   const asked = frame.replicas.map((each, id) => ({
@@ -40,7 +40,7 @@ export function verdictOf(run: Run, frame: Frame): Verdict {
 }
 
 /** Names the rule that protects the chain in this frame, or says why none does. */
-export function safetyOf({ script }: Run, frame: Frame): { readonly isSafe: boolean; readonly words: string } {
+export function safetyOf({ script }: Run, frame: PlayFrame): { readonly isSafe: boolean; readonly words: string } {
   const { members, stolen } = frame;
   const { quorum, f } = quorumsAmong(script.protocol, members);
   const isPbft = isByzantine(script.protocol);

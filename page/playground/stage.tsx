@@ -3,7 +3,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { hasLeader, isByzantine } from '../../protocol/base/modes.ts';
 import { describeMessage, valueIn } from '../../protocol/wire/describe.ts';
-import { type Flight, type Frame, linkName, type Run } from '../../sim/play/play.ts';
+import { type Flight, linkName, type PlayFrame, type Run } from '../../sim/play/play.ts';
 import { hue } from '../format.ts';
 import { useWidth } from '../views/time-axis.tsx';
 import { fingerprint, frameAt, nameOf } from './reading.ts';
@@ -88,7 +88,7 @@ function Replica({
   onClick,
 }: {
   run: Run;
-  frame: Frame;
+  frame: PlayFrame;
   id: number;
   point: Point;
   isChosen: boolean;
@@ -134,7 +134,7 @@ function Replica({
   );
 }
 
-function roleOf({ script }: Run, { replicas, stolen, deceived }: Frame, id: number): string {
+function roleOf({ script }: Run, { replicas, stolen, deceived }: PlayFrame, id: number): string {
   const explanation = replicas[id]?.explanation;
   if (explanation === undefined) return 'down';
   const { phase, primary } = explanation;

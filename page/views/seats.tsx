@@ -1,10 +1,10 @@
 // A seat for each member, and a line at the quorum. Filled seats come first, so those beyond the line are spare.
 
 import { hue } from '../format.ts';
-import type { Seat } from '../model.ts';
+import type { SeatView } from '../model.ts';
 
 /** `words` replaces the caption, for protocols whose margin is not a simple count. */
-export function Seats({ seats, quorum, words }: { seats: readonly Seat[]; quorum: number; words?: string }) {
+export function Seats({ seats, quorum, words }: { seats: readonly SeatView[]; quorum: number; words?: string }) {
   const voting = seats.filter(({ counts }) => counts);
   const spare = voting.length - quorum;
   const margin = spare > 0 ? `${spare} more may fail` : spare === 0 ? 'no more may fail' : `${-spare} too few`;

@@ -14,7 +14,7 @@ export type VotePhase = 'prepare' | 'commit';
 export type ProofPhase = VotePhase | 'decided';
 
 /** The subject of a vote. Two hashes for one (epoch, view, height, phase) under one key prove guilt. */
-export interface VotePlace {
+export interface VotePosition {
   readonly phase: ProofPhase;
   readonly epoch: Epoch;
   readonly view: View;
@@ -29,7 +29,7 @@ export interface SignatureOf {
 }
 
 /** At least a quorum of signatures over one place, by strictly rising replica. */
-export interface Certificate extends VotePlace {
+export interface Certificate extends VotePosition {
   readonly signatures: readonly SignatureOf[];
 }
 
@@ -37,7 +37,7 @@ const voteTag = domainTag('synod-v1:vote');
 const phaseByte: Record<ProofPhase, number> = { prepare: 1, commit: 2, decided: 3 };
 
 /** Returns the 105 bytes that are signed for a prepare, a commit or a proposal (the primary's prepare). */
-export function voteSigningBytes(chainId: Hash, vote: VotePlace): Bytes {
+export function voteSigningBytes(chainId: Hash, vote: VotePosition): Bytes {
   return new LayoutWriter(16 + 32 + 8 + 1 + 8 + 8 + 32, pooledBytes)
     .bytes(voteTag, 16)
     .bytes(chainId, 32)
@@ -50,11 +50,11 @@ export function voteSigningBytes(chainId: Hash, vote: VotePlace): Bytes {
 }
 
 /** [CFT-PR-1] Returns the bytes that a replica signs to state that a block is decided. The view is 0, because the ballot does not matter. */
-export function decidedSigningBytes(chainId: Hash, place: Pick<VotePlace, 'epoch' | 'height' | 'hash'>): Bytes {
+export function decidedSigningBytes(chainId: Hash, place: Pick<VotePosition, 'epoch' | 'height' | 'hash'>): Bytes {
   return voteSigningBytes(chainId, { ...place, phase: 'decided', view: asView(0) });
 }
 
 /** True if `a` is later by view, then height. A new view starts from the latest certificate (PBFT-NV-2). */
-export function isLater(a: VotePlace, b: VotePlace): boolean {
+export function isLater(a: VotePosition, b: VotePosition): boolean {
   return a.view !== b.view ? a.view > b.view : a.height > b.height;
 }

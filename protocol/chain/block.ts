@@ -153,7 +153,7 @@ export function logLeafData(header: Omit<BlockHeader, 'logRoot'>): Bytes {
 }
 
 /** Proves a block's position in an epoch that has ended. */
-export interface Place {
+export interface EpochInclusion {
   /** The data of the next block's leaf in the log tree: LOG_LEAF_BYTES bytes (logLeafData). */
   readonly nextLeaf: Bytes;
   /** RFC 6962 inclusion proof of that leaf under the log root of the epoch's last header, from the leaf up; at most 53 hashes. */

@@ -8,13 +8,13 @@ import { asReplicaId, hexOf, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Core, Stall } from '../core.ts';
-import { adoptState, type CertifiedState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
+import { adoptState, type CheckpointState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
 import { handOn } from '../engine/forward.ts';
 import type { Extension } from '../engine/ledger.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverLedger } from '../engine/recover.ts';
-import type { CoreOptions, Recovery } from '../engine/start.ts';
-import type { Peer } from '../engine/state.ts';
+import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
+import type { SharedPeer } from '../engine/state.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, Wait } from '../explanation.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
@@ -22,14 +22,14 @@ import { encodeBody } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { explainBundle, explainHeight, explainOf } from './explain.ts';
 import { beginHandOver, handOver, type Lead } from './leadership-transfer.ts';
-import type { Reading } from './reads.ts';
+import type { ReadContext } from './reads.ts';
 import { type CrashState, heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
 import { chained, makeValue } from './value.ts';
 
 export abstract class CrashCore extends Shell implements Core {
   protected readonly s: CrashState;
 
-  constructor(options: CoreOptions, { inherited }: Recovery, now: Millis) {
+  constructor(options: CoreOptions, { inherited }: CoreRecovery, now: Millis) {
     super(now);
     this.s = newState(options, inherited?.ledger ?? null, now, {
       noteCertificate: () => {},
@@ -77,7 +77,7 @@ export abstract class CrashCore extends Shell implements Core {
   abstract load(fields: never): void;
 
   /** [CFT-RP-2] The data for read points. Null if this replica serves no reads. */
-  protected abstract get reading(): Reading | null;
+  protected abstract get reading(): ReadContext | null;
 
   /** Called before a fetched block is decided. */
   protected fetched(_block: Block): void {}
@@ -85,7 +85,7 @@ export abstract class CrashCore extends Shell implements Core {
   protected installing(_header: BlockHeader): void {}
 
   /** Recovers the ledger, and returns this epoch's hard state and accepted values. Each subclass calls this in its constructor. */
-  protected recoverDecided({ log, inherited, connected = [], quarantine }: Recovery): {
+  protected recoverDecided({ log, inherited, connected = [], quarantine }: CoreRecovery): {
     readonly hardState: Uint8Array | null;
     readonly accepted: readonly { readonly height: Height; readonly ballot: View; readonly value: Block }[];
   } {
@@ -222,7 +222,7 @@ export abstract class CrashCore extends Shell implements Core {
     if (height % s.parameters.checkpointInterval === 0) s.checkpoints.take(s, block);
   }
 
-  #install(state: CertifiedState): void {
+  #install(state: CheckpointState): void {
     const { s } = this;
     this.dropChain();
     this.installing(state.header);
@@ -302,7 +302,7 @@ export abstract class CrashCore extends Shell implements Core {
 
   // ---- who is there -------------------------------------------------------------------------------------------------
 
-  protected peer(replica: ReplicaId): Peer {
+  protected peer(replica: ReplicaId): SharedPeer {
     return peerOf(this.s, replica);
   }
 

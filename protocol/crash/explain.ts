@@ -12,7 +12,7 @@ import type { BundleExplanation, Candidate, Explanation, HeightExplanation, Wait
 import { leaderless } from './election.ts';
 import type { CrashState } from './state.ts';
 
-export interface Standing {
+export interface CrashStatus {
   readonly ballot: View;
   readonly primary: ReplicaId;
   readonly active: boolean;
@@ -20,7 +20,7 @@ export interface Standing {
   readonly waits: readonly Wait[];
 }
 
-export function explainOf(s: CrashState, { ballot, primary, active, elections, waits }: Standing): Explanation {
+export function explainOf(s: CrashState, { ballot, primary, active, elections, waits }: CrashStatus): Explanation {
   const undecided = new Set([...s.known.values()].map(({ block }) => block.header.height)).size;
   const catchUp = s.catchUp.view(s);
   return {

@@ -18,7 +18,7 @@ export const READS_PENDING_MAX = 1_024;
 const PATIENCE_TIMEOUTS = 4;
 
 /** The protocol's current state, as reads need it. */
-export interface Reading {
+export interface ReadContext {
   /** The ballot that this replica leads; null: it leads none. */
   readonly leads: View | null;
   /** The ballot of the live leader that this replica follows. */
@@ -69,19 +69,19 @@ export class Reads {
   }
 
   /** [CFT-RP-4] */
-  ask(s: CrashState, id: number, reading: Reading | null): void {
+  ask(s: CrashState, id: number, reading: ReadContext | null): void {
     if (reading === null) s.out.reads.push({ id, refused: 'reads-unsupported' });
     else if (this.#own.length >= READS_PENDING_MAX) s.out.reads.push({ id, refused: 'reads-full' });
     else this.#own.push({ id, since: s.now, round: 0, height: null });
   }
 
-  onMessage(s: CrashState, message: ReadMessage, from: ReplicaId, reading: Reading | null): void {
+  onMessage(s: CrashState, message: ReadMessage, from: ReplicaId, reading: ReadContext | null): void {
     if (reading === null) return;
     if (message.kind === 'read-query') this.#onQuery(s, message, from, reading);
     else this.#onReply(s, message, from);
   }
 
-  #onQuery(s: CrashState, { ballot, round }: ReadQuery, from: ReplicaId, reading: Reading): void {
+  #onQuery(s: CrashState, { ballot, round }: ReadQuery, from: ReplicaId, reading: ReadContext): void {
     if (ballot % s.genesis.members.length === from) {
       if (!reading.back(ballot)) return;
       return s.out.say(from, { kind: 'read-reply', epoch: s.epoch, ballot, round, height: reading.held });
@@ -109,7 +109,7 @@ export class Reads {
   }
 
   /** Runs once per step, after all inputs. */
-  tick(s: CrashState, reading: Reading | null): void {
+  tick(s: CrashState, reading: ReadContext | null): void {
     if (reading === null) return;
     const ballot = reading.leads ?? reading.follows;
     if (this.#ballot !== ballot) this.#begin(ballot);
@@ -131,7 +131,7 @@ export class Reads {
   }
 
   /** [CFT-RP-2] [PXS-R-1] Gives out read points once replies or a lease confirm this leader. */
-  #lead(s: CrashState, ballot: View, reading: Reading): void {
+  #lead(s: CrashState, ballot: View, reading: ReadContext): void {
     const asked = this.#asked;
     if (asked !== null && reading.confirms(new Set([s.self, ...asked.backers]))) {
       this.#confirmed = { ballot, round: asked.round };
@@ -158,7 +158,7 @@ export class Reads {
   }
 
   /** [CFT-RP-2] [CFT-RP-3] Sends one query at a time for all waiting reads, and retransmits it at each heartbeat. */
-  #question(s: CrashState, ballot: View, reading: Reading): void {
+  #question(s: CrashState, ballot: View, reading: ReadContext): void {
     const { now, parameters } = s;
     if (this.#asked === null) {
       if (!this.#isQuestionDue(s, reading) || now <= this.#lastRound) return;
@@ -181,7 +181,7 @@ export class Reads {
   }
 
   /** True if reads wait, or if the lease needs its renewal, which is due at each heartbeat. */
-  #isQuestionDue({ now, parameters }: CrashState, { leads }: Reading): boolean {
+  #isQuestionDue({ now, parameters }: CrashState, { leads }: ReadContext): boolean {
     if (this.#waits) return true;
     if (leads === null || parameters.leaseMs === 0) return false;
     return this.#confirmed?.ballot !== leads || now - this.#confirmed.round >= parameters.heartbeatMs;

@@ -7,11 +7,11 @@ import { asHeight, type Hash, type Height, type Millis, type ReplicaId } from '.
 import { CatchUp } from '../engine/catch-up.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
 import type { Extension, Ledger } from '../engine/ledger.ts';
-import { Outbox } from '../engine/outbox.ts';
+import { CoreOutbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
 import { type CoreOptions, startOf } from '../engine/start.ts';
-import type { Peer, SharedState } from '../engine/state.ts';
+import type { SharedPeer, SharedState } from '../engine/state.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import type { Status } from '../wire/replica-messages.ts';
 import type { HandOver } from './leadership-transfer.ts';
@@ -34,7 +34,7 @@ export interface CrashState extends SharedState {
   handOver: HandOver | null;
 
   // ---- pool and timers
-  readonly peers: Map<ReplicaId, Peer>;
+  readonly peers: Map<ReplicaId, SharedPeer>;
   /** Reads of local clients and, at a leader, of followers. */
   readonly reads: Reads;
   decidedAt: Millis;
@@ -68,7 +68,7 @@ export function newState(
     now,
     wallAheadMs: 0,
     stalls: new Stalls(now),
-    out: new Outbox(),
+    out: new CoreOutbox(),
     ledger,
     checkpoints: new Checkpoints(votes, checkpointInterval, ledger.document.start.height),
     catchUp: new CatchUp(actions),
@@ -94,7 +94,7 @@ export function newState(
   };
 }
 
-export function peerOf({ peers }: CrashState, replica: ReplicaId): Peer {
+export function peerOf({ peers }: CrashState, replica: ReplicaId): SharedPeer {
   let peer = peers.get(replica);
   if (peer === undefined) {
     peer = { connected: false, heardAt: null, heard: null, status: null, wallAheadMs: null };

@@ -27,14 +27,14 @@ export function fits({ payload, transactions }: SignedBundle, limits: Parameters
 }
 
 /** The transition from one epoch to the next. */
-export interface Passage {
+export interface EpochTransition {
   readonly from: Protocol;
   readonly to: EpochDocument;
   readonly crypto: Crypto;
 }
 
 /** [CFT-W-2] True if a bundle may stay in the pool. On a switch to Byzantine mode, checks the signatures that crash-fault mode skipped. */
-export function goesOn(bundle: SignedBundle, { from, to, crypto }: Passage): boolean {
+export function goesOn(bundle: SignedBundle, { from, to, crypto }: EpochTransition): boolean {
   if (!fits(bundle, to.parameters)) return false;
   return (
     isByzantine(from) ||

@@ -8,7 +8,7 @@ import type { Block } from '../chain/block.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import type { CoreEvent, Evidence } from '../core.ts';
 import { encodeCheckpointCertificate, encodeCheckpointPlace } from '../wire/codec.ts';
-import type { CheckpointCertificate, CheckpointPlace, CheckpointVote, Verified } from '../wire/replica-messages.ts';
+import type { CheckpointCertificate, CheckpointContent, CheckpointVote, Verified } from '../wire/replica-messages.ts';
 import type { Ledger } from './ledger.ts';
 import { Tally } from './votes.ts';
 
@@ -32,7 +32,7 @@ interface StableHost {
 /** Votes for checkpoints are kept for this many intervals above the stable one. */
 const INTERVALS_MAX = 16;
 
-const keyOf = (place: CheckpointPlace): string =>
+const keyOf = (place: CheckpointContent): string =>
   [
     place.epoch,
     place.height,
@@ -54,12 +54,12 @@ export function logTreeOf({ height, logFrontier }: Ledger): LogRecord {
 }
 
 /** Returns the place of the checkpoint at the head, which must have just been taken or restored. */
-export function placeOf({ document, height, head, logRoot, stateDigest }: Ledger): CheckpointPlace {
+export function placeOf({ document, height, head, logRoot, stateDigest }: Ledger): CheckpointContent {
   const { epoch, hash: memberSetHash } = document;
   return { epoch, height, hash: head.hash, logRoot, memberSetHash, stateDigest };
 }
 
-function recordsOf(place: CheckpointPlace, changed: ReturnType<Ledger['checkpoint']>['changed']): LogRecord[] {
+function recordsOf(place: CheckpointContent, changed: ReturnType<Ledger['checkpoint']>['changed']): LogRecord[] {
   const { height } = place;
   return [
     ...changed.map(({ chunk, bytes }) => ({ type: 'state-chunk', height, chunk, bytes }) as const),
@@ -74,7 +74,7 @@ export class Checkpoints {
   readonly #start: Height;
   #votes: Map<Height, Tally<Verified<CheckpointVote>>> = new Map();
   /** The checkpoints that this replica computed and that are not yet stable. */
-  #own: Map<Height, CheckpointPlace> = new Map();
+  #own: Map<Height, CheckpointContent> = new Map();
   #stable: CheckpointCertificate | null = null;
   /** The height of a vote that must still be cast after a restart or at the start of an epoch. */
   #resumed: Height | null = null;
@@ -111,7 +111,7 @@ export class Checkpoints {
   }
 
   /** Schedules the vote for a stored checkpoint that is not yet stable, after a restart or at the start of an epoch. */
-  resume(place: CheckpointPlace): void {
+  resume(place: CheckpointContent): void {
     this.#own.set(place.height, place);
     this.#resumed = place.height;
   }

@@ -57,7 +57,7 @@ export function bucketOf(sha256: Sha256, bundle: Pick<Bundle, 'client' | 'sessio
 }
 
 /** A session, and the bucket that holds it until it is forgotten. */
-export interface Placed {
+export interface BucketedSession {
   readonly bucket: number;
   readonly session: ClientSession;
 }
@@ -70,7 +70,7 @@ const NO_BYTES = new Uint8Array(0);
 
 /** The sessions after the last decided block. A checkpoint encodes only those that have changed, and copies the bytes of their neighbours. */
 export class SessionTable {
-  readonly #all = new Map<SessionKey, Placed>();
+  readonly #all = new Map<SessionKey, BucketedSession>();
   readonly #buckets: Map<SessionKey, ClientSession>[] = Array.from({ length: SESSION_BUCKETS }, () => new Map());
   /** Each bucket as it was last encoded. */
   readonly #chunks: Bytes[] = Array.from({ length: SESSION_BUCKETS }, () => NO_BYTES);
@@ -83,11 +83,11 @@ export class SessionTable {
     return this.#all.size;
   }
 
-  get(key: SessionKey): Placed | undefined {
+  get(key: SessionKey): BucketedSession | undefined {
     return this.#all.get(key);
   }
 
-  set(key: SessionKey, placed: Placed): void {
+  set(key: SessionKey, placed: BucketedSession): void {
     const old = this.#all.get(key);
     if (old === undefined) this.#watch(key, placed.session);
     else if (old.bucket !== placed.bucket) this.#remove(key, old);
@@ -96,13 +96,13 @@ export class SessionTable {
     this.#changed(key, placed);
   }
 
-  #remove(key: SessionKey, placed: Placed): void {
+  #remove(key: SessionKey, placed: BucketedSession): void {
     this.#buckets[placed.bucket]!.delete(key);
     this.#all.delete(key);
     this.#changed(key, placed);
   }
 
-  #changed(key: SessionKey, { bucket, session }: Placed): void {
+  #changed(key: SessionKey, { bucket, session }: BucketedSession): void {
     this.#dirty.set(bucket, (this.#dirty.get(bucket) ?? new Map()).set(key, session));
   }
 

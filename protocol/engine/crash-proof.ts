@@ -7,7 +7,7 @@ import type { LogRecord } from '../chain/log-records.ts';
 import type { Decided, Ready } from '../core.ts';
 import { encodeCertificate } from '../wire/codec.ts';
 
-export interface Witness {
+export interface BlockSigner {
   readonly self: ReplicaId;
   readonly epoch: Epoch;
   /** 64 bytes over the layout of decidedSigningBytes. */
@@ -20,12 +20,12 @@ export type Proven = Decided & { readonly [proven]: true };
 type ProvenReady = Omit<Ready, 'deliver'> & { readonly deliver: readonly Proven[] };
 
 /** Returns the Ready with proven blocks. PBFT has no witness: its core delivers the commit certificates. */
-export function withProofs(ready: Ready, witness: Witness | undefined): ProvenReady {
+export function withProofs(ready: Ready, witness: BlockSigner | undefined): ProvenReady {
   return (witness === undefined ? ready : attested(ready, witness)) as ProvenReady; // both ways give every block its proof
 }
 
 /** Returns the Ready with a proof for every decided block: in the deliveries, in the log records, and in the epoch proof. */
-export function attested(ready: Ready, { self, epoch, sign }: Witness): Ready {
+export function attested(ready: Ready, { self, epoch, sign }: BlockSigner): Ready {
   if (ready.deliver.length === 0) return ready;
   const proofs = new Map<Height, Certificate>();
   const deliver = ready.deliver.map((decided): Decided => {

@@ -90,7 +90,7 @@ export function hadRoom(parameters: Parameters, { header, bundles }: Block): boo
 }
 
 /** The state at a stable checkpoint, every chunk proved against its digest. */
-export interface CertifiedState {
+export interface CheckpointState {
   readonly certificate: CheckpointCertificate;
   readonly header: BlockHeader;
   readonly headerBytes: Bytes;
@@ -98,7 +98,7 @@ export interface CertifiedState {
 }
 
 /** [PBFT-CU-3] Moves the ledger and the log up to the checkpoint. The log keeps its decided blocks (LOG-10). */
-export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, chunks }: CertifiedState): void {
+export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, chunks }: CheckpointState): void {
   const { height } = certificate;
   assert(height > s.ledger.height, 'a checkpoint is installed only above the head');
   s.ledger.restore(header, certificate.hash, chunks);

@@ -18,7 +18,7 @@ import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { rulesOf } from '../epoch/rules.ts';
 import { type ControlRefusal, judgeControl, nextEpoch, type Successor } from '../epoch/successor.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
-import type { ClientSession, Placed, SessionKey } from './client-sessions.ts';
+import type { BucketedSession, ClientSession, SessionKey } from './client-sessions.ts';
 import {
   BLOCK_OPENINGS_MAX,
   BUCKET_SESSIONS_MAX,
@@ -45,7 +45,7 @@ export { documentIn } from './log-chunk.ts';
 export interface Extension {
   readonly block: Block;
   readonly frontier: Frontier;
-  readonly sessions: ReadonlyMap<SessionKey, Placed>;
+  readonly sessions: ReadonlyMap<SessionKey, BucketedSession>;
   /** New sessions per bucket. */
   readonly opened: ReadonlyMap<number, number>;
   /** The grants after this block. Null if the block changes none. */
@@ -81,7 +81,7 @@ export const STATE_CHUNKS = 1 + SESSION_BUCKETS;
 
 /** The session changes from the bundles of one block that have been executed so far. */
 class Execution {
-  readonly sessions = new Map<SessionKey, Placed>();
+  readonly sessions = new Map<SessionKey, BucketedSession>();
   readonly opened = new Map<number, number>();
   /** The sessions whose first bundle was ordered without a place. */
   readonly unplaced = new Set<SessionKey>();
@@ -169,8 +169,8 @@ export class Ledger {
   }
 
   /** Returns the newest record of a session, even if it has expired. */
-  #placed(chain: readonly Extension[], key: SessionKey): Placed | undefined {
-    let found: Placed | undefined;
+  #placed(chain: readonly Extension[], key: SessionKey): BucketedSession | undefined {
+    let found: BucketedSession | undefined;
     for (let i = chain.length - 1; i >= 0 && found === undefined; i--) found = chain[i]!.sessions.get(key);
     return found ?? this.#sessions.get(key);
   }

@@ -26,7 +26,7 @@ import type { Grants } from './grants.ts';
 import { documentIn, Ledger } from './ledger.ts';
 
 /** A stable checkpoint and its state. Each chunk was verified against the digest that a quorum signed (verify/verify-message.ts). */
-export interface CertifiedState {
+export interface FetchedState {
   readonly certificate: CheckpointCertificate;
   readonly headerBytes: Bytes;
   /** All chunks. Empty ones may be left out. */
@@ -123,7 +123,7 @@ export class Observer {
   }
 
   /** [EPO-20] Installs a certified checkpoint above the head, from any epoch. Returns the records for one synced write. */
-  install({ certificate, headerBytes, chunks }: CertifiedState): LogRecord[] {
+  install({ certificate, headerBytes, chunks }: FetchedState): LogRecord[] {
     const { height } = certificate;
     assert(height > this.height, 'a checkpoint is installed only above the head');
     const header = decodeHeader(headerBytes);

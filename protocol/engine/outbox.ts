@@ -11,14 +11,14 @@ import type {
   EpochEnd,
   Evidence,
   Outgoing,
+  PeerRefusal,
   Pledged,
   ReadAnswer,
   Ready,
-  Refusal,
 } from '../core.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 
-export class Outbox {
+export class CoreOutbox {
   readonly records: LogRecord[] = [];
   readonly pledges: Pledged[] = [];
   readonly send: Outgoing<Exclude<ReplicaMessage, ReplicaPledge>>[] = [];
@@ -26,7 +26,7 @@ export class Outbox {
   readonly deliver: Decided[] = [];
   readonly admissions: Admission[] = [];
   readonly reads: ReadAnswer[] = [];
-  readonly refusals: Refusal[] = [];
+  readonly refusals: PeerRefusal[] = [];
   readonly evidence: Evidence[] = [];
   readonly events: CoreEvent[] = [];
   lock: Certificate | null = null;

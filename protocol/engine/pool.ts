@@ -11,7 +11,7 @@ import { controlIn } from '../verify/epoch-chain.ts';
 import { BLOCK_OPENINGS_MAX, type SessionKey, sessionKey, validBlocksMax } from './client-sessions.ts';
 import { isSelfAuthorised } from './grants.ts';
 import type { Extension, Ledger } from './ledger.ts';
-import type { Blocks, Client, Entry, Queue, Waiting } from './pool-entry.ts';
+import type { BlockCounters, OverdueBundle, PoolClient, PoolEntry, Queue } from './pool-entry.ts';
 import { costOf, POOL_LIMITS } from './pool-limits.ts';
 
 const hex = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is what Hex means
@@ -33,20 +33,20 @@ interface PoolHost {
 export class Pool {
   /** [DISK-2] While true, all but control and grant transactions are refused. Waiting ones are held back, and no primary is blamed for them. */
   controlOnly = false;
-  readonly #entries = new Map<Hex, Entry>();
+  readonly #entries = new Map<Hex, PoolEntry>();
   /** In round-robin order: a client that was served moves to the end. */
-  readonly #clients = new Map<Hex, Client>();
+  readonly #clients = new Map<Hex, PoolClient>();
   /** Admitted since takeFresh was last called. */
-  #fresh: Entry[] = [];
+  #fresh: PoolEntry[] = [];
   /** Bundles that were forwarded to this view's primary and not yet proposed, in forwarding order. */
-  readonly #owed = new Map<Hex, Entry>();
+  readonly #owed = new Map<Hex, PoolEntry>();
   /** When a full block was last accepted. The primary is not blamed for waiting time before that. */
   #fullAt: Millis | null = null;
   #bytes = 0;
   #cost = 0;
-  #blocks: Blocks = { all: 0, roomy: 0 };
+  #blocks: BlockCounters = { all: 0, roomy: 0 };
   /** The block counters and the number of waiting bundles when the view began. */
-  #view: { readonly blocks: Blocks; readonly waiting: number } = { blocks: { all: 0, roomy: 0 }, waiting: 0 };
+  #view: { readonly blocks: BlockCounters; readonly waiting: number } = { blocks: { all: 0, roomy: 0 }, waiting: 0 };
   readonly #limits = POOL_LIMITS;
 
   get bundles(): number {
@@ -125,7 +125,7 @@ export class Pool {
     const name = toHex(bundle.client) as Hex; // as above
     const client = this.#clients.get(name) ?? { name, sessions: new Map(), bundles: 0, cost: 0 };
     const key = sessionKey(bundle);
-    const session = client.sessions.get(key) ?? { key, bySequence: new Map<number, Entry>(), advanced: null };
+    const session = client.sessions.get(key) ?? { key, bySequence: new Map<number, PoolEntry>(), advanced: null };
     if (session.bySequence.has(bundle.sequence)) return 'sequence-taken';
     // Refuse gaps, so that no client can fill the pool with bundles that can never be ordered (REQ-4).
     const isNext = bundle.sequence <= ledger.nextSequence(chain, bundle, nextHeight);
@@ -142,7 +142,7 @@ export class Pool {
     // Always allow one bundle. Otherwise a bundle larger than the share would be refused forever.
     if (isOver && client.bundles > 0) return 'client-quota';
 
-    const entry: Entry = {
+    const entry: PoolEntry = {
       bundle,
       client,
       session,
@@ -171,10 +171,10 @@ export class Pool {
     const nextOf = new Map<SessionKey, number>();
     let openings = 0;
     /** The first client whose new session found no room. */
-    let postponed: Client | undefined;
+    let postponed: PoolClient | undefined;
     /** [GRANT-7] The last picked serial of each issuer. Copies of a grant would take the places of others, and the block would have room. */
     const serials = new Map<string, number>();
-    const mayStand = ({ bundle, client }: Entry): boolean => {
+    const mayStand = ({ bundle, client }: PoolEntry): boolean => {
       if (bundle.validUntil < height || this.#holdsBack(bundle)) return false;
       if (ledger.accessProblem(chain, bundle) !== null) return false;
       const change = grantIn(bundle);
@@ -186,7 +186,7 @@ export class Pool {
     };
     let turn = [...this.#clients.values()];
     while (turn.length > 0) {
-      const again: Client[] = [];
+      const again: PoolClient[] = [];
       for (const client of turn) {
         const entry = this.#nextOf(client, nextOf, (bundle) => ledger.nextSequence(chain, bundle, height), mayStand);
         if (entry === undefined) continue;
@@ -218,11 +218,11 @@ export class Pool {
   }
 
   #nextOf(
-    client: Client,
+    client: PoolClient,
     nextOf: Map<SessionKey, number>,
     fromLedger: (bundle: SignedBundle) => number,
-    mayStand: (entry: Entry) => boolean,
-  ): Entry | undefined {
+    mayStand: (entry: PoolEntry) => boolean,
+  ): PoolEntry | undefined {
     for (const session of client.sessions.values()) {
       let sequence = nextOf.get(session.key);
       if (sequence === undefined) {
@@ -241,7 +241,7 @@ export class Pool {
     return this.controlOnly && !isSelfAuthorised(bundle);
   }
 
-  #rotateTo(first: Client): void {
+  #rotateTo(first: PoolClient): void {
     for (const client of [...this.#clients.values()]) {
       if (client === first) return;
       this.#clients.delete(client.name);
@@ -275,7 +275,7 @@ export class Pool {
   sweep(ledger: Ledger, chain: readonly Extension[] = []): { readonly digest: Hash; readonly code: AdmissionCode }[] {
     const nextHeight = plus.height(ledger.height, 1);
     const dropped: { digest: Hash; code: AdmissionCode }[] = [];
-    const drop = (entry: Entry, code: AdmissionCode) => {
+    const drop = (entry: PoolEntry, code: AdmissionCode) => {
       this.#remove(entry);
       dropped.push({ digest: entry.bundle.digest, code });
     };
@@ -311,7 +311,7 @@ export class Pool {
     }
   }
 
-  #handOn(entry: Entry, now: Millis): void {
+  #handOn(entry: PoolEntry, now: Millis): void {
     entry.forwardedAt = now;
     if (entry.handedAt !== null) return;
     entry.handedAt = now;
@@ -385,9 +385,9 @@ export class Pool {
   }
 
   /** [REQ-2] Returns up to `most` bundles that could already have been ordered at `before`, oldest first. */
-  overdue(ledger: Ledger, before: Millis, most: number): Waiting[] {
+  overdue(ledger: Ledger, before: Millis, most: number): OverdueBundle[] {
     const nextHeight = plus.height(ledger.height, 1);
-    const found: Waiting[] = [];
+    const found: OverdueBundle[] = [];
     for (const { arrivedAt, bundle, session, blocksBefore, waitingBefore } of this.#entries.values()) {
       if (arrivedAt > before || found.length >= most) break; // in order of arrival
       const since = session.advanced !== null && session.advanced.at > arrivedAt ? session.advanced.at : arrivedAt;
@@ -397,7 +397,8 @@ export class Pool {
       if (ledger.controlProblem(bundle, nextHeight) !== null) continue;
       if (ledger.accessProblem([], bundle) !== null) continue; // GRANT-7
       const from = [blocksBefore, session.advanced?.blocks ?? blocksBefore, this.#view.blocks];
-      const passed = (kind: keyof Blocks) => this.#blocks[kind] - Math.max(...from.map((blocks) => blocks[kind]));
+      const passed = (kind: keyof BlockCounters) =>
+        this.#blocks[kind] - Math.max(...from.map((blocks) => blocks[kind]));
       found.push({
         bundle,
         since,
@@ -417,7 +418,7 @@ export class Pool {
       sessions: [...sessions.values()].map(({ key, advanced }) => ({ key, advanced })),
     }));
     // Skip the entries that takeFresh would skip: their bundles were removed, or readmitted as later entries.
-    const placesOf = (some: Iterable<Entry>) => [...some].flatMap((entry) => places.get(entry) ?? []);
+    const placesOf = (some: Iterable<PoolEntry>) => [...some].flatMap((entry) => places.get(entry) ?? []);
     return {
       // The other fields of an entry are not shared.
       entries: entries.map(({ client: _client, session: _session, ...fields }) => fields),
@@ -444,7 +445,7 @@ export class Pool {
       ]);
       this.#clients.set(name, { name, sessions: new Map(queues), bundles: 0, cost: 0 });
     }
-    const loaded = entries.map((fields): Entry => {
+    const loaded = entries.map((fields): PoolEntry => {
       const { bundle } = fields;
       const client = this.#clients.get(toHex(bundle.client) as Hex); // as above
       const session = client?.sessions.get(sessionKey(bundle));
@@ -453,7 +454,7 @@ export class Pool {
       this.#put(entry);
       return entry;
     });
-    const entryAt = (at: number): Entry => {
+    const entryAt = (at: number): PoolEntry => {
       const entry = loaded[at];
       assert(entry !== undefined, 'what is fresh or owed is in the pool');
       return entry;
@@ -466,7 +467,7 @@ export class Pool {
     this.controlOnly = controlOnly;
   }
 
-  #put(entry: Entry): void {
+  #put(entry: PoolEntry): void {
     const { bundle, client, session } = entry;
     session.bySequence.set(bundle.sequence, entry);
     client.bundles += 1;
@@ -477,7 +478,7 @@ export class Pool {
     this.#entries.set(hex(bundle.digest), entry);
   }
 
-  #remove(entry: Entry): void {
+  #remove(entry: PoolEntry): void {
     const key = hex(entry.bundle.digest);
     this.#entries.delete(key);
     this.#owed.delete(key);

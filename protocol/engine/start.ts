@@ -19,7 +19,7 @@ export interface CoreOptions {
   readonly sha256: Sha256;
 }
 
-export interface Recovery {
+export interface CoreRecovery {
   /** Null for a new chain, or if the state was inherited. */
   readonly log: RecoveredLog | null;
   /** Set if this process also ran the end of the previous epoch. */

@@ -9,11 +9,11 @@ import type { Status } from '../wire/replica-messages.ts';
 import type { CatchUp } from './catch-up.ts';
 import type { Checkpoints } from './checkpoints.ts';
 import type { Extension, Ledger } from './ledger.ts';
-import type { Outbox } from './outbox.ts';
+import type { CoreOutbox } from './outbox.ts';
 import type { Pool } from './pool.ts';
 import type { Stalls } from './stalls.ts';
 
-export interface Peer {
+export interface SharedPeer {
   connected: boolean;
   heardAt: Millis | null;
   /** The kind of the last received message. */
@@ -34,7 +34,7 @@ export interface SharedState {
   /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
   wallAheadMs: number;
   readonly stalls: Stalls;
-  out: Outbox;
+  out: CoreOutbox;
   readonly ledger: Ledger;
   readonly checkpoints: Checkpoints;
   readonly catchUp: CatchUp;
@@ -46,7 +46,7 @@ export interface SharedState {
   readonly known: Map<Hex, { readonly block: Block; stored: boolean }>;
   readonly headCertificate: Certificate | null;
   readonly chain: readonly Extension[];
-  readonly peers: ReadonlyMap<ReplicaId, Peer>;
+  readonly peers: ReadonlyMap<ReplicaId, SharedPeer>;
   readonly pool: Pool;
   /** True after a bundle arrived or the chain advanced. Proposals wait for this flag instead of a timer. */
   mayPropose: boolean;

@@ -14,7 +14,7 @@ const LATE = 1 / 2;
 /** A member that missed only one place may just have stalled. */
 const MISSED_MIN = 2;
 
-interface Place {
+interface HeightTurnout {
   readonly height: Height;
   /** When the first vote was received. Null if none was. */
   begunAt: Millis | null;
@@ -42,7 +42,7 @@ interface Position {
 
 export class Turnout {
   /** By rising height. Only the last one may be undecided. */
-  places: Place[] = [];
+  places: HeightTurnout[] = [];
   readonly members = new Map<ReplicaId, Member>();
 
   /** [WHY-8] True if the count needs this vote: its height is sampled, and no such vote has been received from the sender. */
@@ -59,7 +59,7 @@ export class Turnout {
     place[kind].set(sender, hexOf(hash));
   }
 
-  #at(height: Height): Place | undefined {
+  #at(height: Height): HeightTurnout | undefined {
     const last = this.places.at(-1);
     return last === undefined || height > last.height
       ? undefined
@@ -115,12 +115,13 @@ export class Turnout {
     const places = this.places.filter(
       (place) => isOver(place, now, viewTimeoutMs) && (place.begunAt ?? since) >= since && able,
     );
-    const hasVoted = ({ hash, prepare, commit }: Place) => prepare.get(member) === hash && commit.get(member) === hash;
+    const hasVoted = ({ hash, prepare, commit }: HeightTurnout) =>
+      prepare.get(member) === hash && commit.get(member) === hash;
     const missed = places.slice(places.findLastIndex(hasVoted) + 1);
     const silentSince = missed.length >= MISSED_MIN ? (missed[0]?.begunAt ?? since) : null;
     return { heard: places.filter(hasVoted).length, of: places.length, silentSince: able ? silentSince : since };
   }
 }
 
-const isOver = ({ decidedAt }: Place, now: Millis, viewTimeoutMs: number): boolean =>
+const isOver = ({ decidedAt }: HeightTurnout, now: Millis, viewTimeoutMs: number): boolean =>
   decidedAt !== null && now > plus.millis(decidedAt, LATE * viewTimeoutMs);

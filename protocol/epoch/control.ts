@@ -11,7 +11,7 @@ import { HEADER_BYTES, type Sha256 } from '../chain/block.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, type Parameters, parameterNames } from '../chain/genesis.ts';
 import { own } from '../wire/bytes.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
-import { Fields, MEMBERS_MAX, Problem } from '../wire/fields.ts';
+import { Fields, FirstError, MEMBERS_MAX } from '../wire/fields.ts';
 import { frameSigningBytes } from '../wire/frame.ts';
 import { CHANGES_MAX, CONTROL_BYTES_MAX, CONTROL_PAYLOAD_BYTES_MAX } from '../wire/limits.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
@@ -151,7 +151,7 @@ export function decodeControlBody(payload: Bytes): ControlBody | WireRefusal {
     valuesMax: 8 + 6 * CHANGES_MAX + 4 * MEMBERS_MAX,
   });
   if ('refused' in decoded) return refuse('payload-malformed', 'control', '', decoded.refused);
-  const problem = new Problem();
+  const problem = new FirstError();
   const fields = Fields.of(decoded.value, 6, '', problem);
   fields.uint('version', VERSION, VERSION);
   const body: ControlBody = {
@@ -267,7 +267,7 @@ export function decodeControl(sha256: Sha256, transaction: Bytes): Control | Wir
     valuesMax: 8 + 3 * MEMBERS_MAX + 4 * CHANGES_MAX,
   });
   if ('refused' in decoded) return refuse('payload-malformed', 'control', '', decoded.refused);
-  const problem = new Problem();
+  const problem = new FirstError();
   const fields = Fields.of(decoded.value, 3, '', problem);
   const payload = own(fields.bytes('payload', 1, CONTROL_PAYLOAD_BYTES_MAX));
   const signatures = fields.tuples('signatures', { max: MEMBERS_MAX }, 2, (item) => ({

@@ -22,7 +22,7 @@ import {
   parameterNames,
 } from '../chain/genesis.ts';
 import { genesisBlock } from '../chain/genesis-block.ts';
-import { Fields, MEMBERS_MAX, Problem } from '../wire/fields.ts';
+import { Fields, FirstError, MEMBERS_MAX } from '../wire/fields.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
 import { type HasRules, rulesField } from './rules.ts';
 
@@ -147,7 +147,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 34 + ISSUERS_MAX + 5 * MEMBERS_MAX };
   const decoded = decodeMsgpack(bytes, limits);
   if ('refused' in decoded) return refuse('payload-malformed', 'epoch', '', decoded.refused);
-  const problem = new Problem();
+  const problem = new FirstError();
   const optional = Array.isArray(decoded.value) ? decoded.value.slice(DOCUMENT_FIELDS) : [];
   const isClosed = Array.isArray(optional[0]);
   const hasOwnChanges = optional.at(-1) instanceof Uint8Array;

@@ -9,14 +9,14 @@ import type { LogRecord } from '../chain/log-records.ts';
 import { encodeBody } from '../wire/codec.ts';
 import { ACCEPTED_SLOTS_MAX, PROMISED_SLOTS_MAX } from '../wire/paxos-payloads.ts';
 import type {
-  Accepted,
+  AcceptedMessage,
   FastAccepted,
   PaxosPledge,
   PaxosPromise,
   Verified,
   WorkingSet,
 } from '../wire/replica-messages.ts';
-import { encodeHardState, type HardState } from './hard-state.ts';
+import { encodeHardState, type PaxosHardState } from './hard-state.ts';
 
 export interface AcceptorHost {
   readonly epoch: Epoch;
@@ -44,7 +44,7 @@ interface Promised {
   fresh: { readonly slot: Height; readonly hash: Hash; readonly fast: boolean }[];
 }
 
-type Said = Verified<Accepted> | Verified<FastAccepted>;
+type Said = Verified<AcceptedMessage> | Verified<FastAccepted>;
 /** Returns the proposal number for a ballot. In Fast Paxos a ballot has two rounds. */
 export type Numbering = (ballot: View, fast: boolean) => View;
 
@@ -94,7 +94,7 @@ export class Acceptor {
    */
   restore(
     host: AcceptorHost,
-    hard: HardState | null,
+    hard: PaxosHardState | null,
     marked: View,
     accepted: readonly { readonly height: Height; readonly ballot: View; readonly value: Block }[],
   ): void {

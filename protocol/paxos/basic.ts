@@ -10,9 +10,9 @@ import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, plus } from '../base/types.ts';
 import { CrashCore } from '../crash/core.ts';
 import { waitOf } from '../crash/explain.ts';
-import type { Reading } from '../crash/reads.ts';
+import type { ReadContext } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';
-import type { CoreOptions, Recovery } from '../engine/start.ts';
+import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type { Accept, PaxosPromise, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
@@ -34,7 +34,7 @@ export class BasicPaxos extends CrashCore {
   #failed = 0;
   #begun = 0;
 
-  constructor(options: CoreOptions, recovery: Recovery, now: Millis) {
+  constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(options, recovery, now);
     const { hardState, accepted } = this.recoverDecided(recovery);
     const hard = hardState === null ? null : decodeHardState(hardState);
@@ -64,7 +64,7 @@ export class BasicPaxos extends CrashCore {
    * [PXS-B-4] A quorum read: Charapko, Ailijiang and Demirbas, Linearizable Quorum Reads in Paxos (HotStorage 2019). Each replica sends its
    * own queries, under a fixed number. In any majority, one member has accepted or decided the highest chosen slot.
    */
-  protected get reading(): Reading {
+  protected get reading(): ReadContext {
     const { s } = this;
     const held = asHeight(Math.max(s.ledger.height, this.#acceptor.topOf()));
     return {

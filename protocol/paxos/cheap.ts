@@ -9,8 +9,8 @@ import { asHeight, type Hash, type Height, type Millis, plus, type ReplicaId, ty
 import type { Audience, Input, Ready } from '../core.ts';
 import { nextOf, waitOf } from '../crash/explain.ts';
 import { isWell } from '../crash/leadership-transfer.ts';
-import type { Reading } from '../crash/reads.ts';
-import type { CoreOptions, Recovery } from '../engine/start.ts';
+import type { ReadContext } from '../crash/reads.ts';
+import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Explanation, Wait } from '../explanation.ts';
 import { PROMISED_SLOTS_MAX } from '../wire/paxos-payloads.ts';
 import type { Configure, ReplicaMessage, ReplicaPledge, Verified, WorkingSet } from '../wire/replica-messages.ts';
@@ -52,7 +52,7 @@ export class CheapPaxos extends MultiPaxos {
   #lacks: { readonly members: readonly ReplicaId[]; readonly since: Millis } | null = null;
   #dropped = new Map<ReplicaId, { readonly until: Millis; readonly times: number }>();
 
-  constructor(options: CoreOptions, recovery: Recovery, now: Millis) {
+  constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(options, recovery, now);
     this.#mains = mainsOf(this.s.genesis);
     this.#isAuxiliary = !this.#mains.includes(options.self);
@@ -79,7 +79,7 @@ export class CheapPaxos extends MultiPaxos {
   }
 
   /** An auxiliary decides nothing, so it has no read points. */
-  protected override get reading(): Reading | null {
+  protected override get reading(): ReadContext | null {
     return this.#isAuxiliary ? null : super.reading;
   }
 

@@ -7,7 +7,7 @@ import type { CrashState } from '../crash/state.ts';
 import type { Wait } from '../explanation.ts';
 import type { Proposer } from './proposer.ts';
 
-export interface Standing {
+export interface PaxosStatus {
   readonly ballot: View;
   /** True if this replica leads or has a live leader. */
   readonly active: boolean;
@@ -18,7 +18,10 @@ export interface Standing {
   readonly acceptance: (slot: Height, since: Millis) => Wait;
 }
 
-export function waitsOf(s: CrashState, { ballot, active, leader, proposer, election, acceptance }: Standing): Wait[] {
+export function waitsOf(
+  s: CrashState,
+  { ballot, active, leader, proposer, election, acceptance }: PaxosStatus,
+): Wait[] {
   const waits: Wait[] = [];
   for (const { height, holders, since } of s.catchUp.wanted())
     waits.push(waitOf(s, ballot, { what: 'block', height, missing: holders, since }));

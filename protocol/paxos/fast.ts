@@ -10,9 +10,9 @@ import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, plus } from '../base/types.ts';
 import { openSince } from '../crash/explain.ts';
 import { bundlesFor } from '../crash/propose.ts';
-import type { Reading } from '../crash/reads.ts';
+import type { ReadContext } from '../crash/reads.ts';
 import { chained, isValue } from '../crash/value.ts';
-import type { CoreOptions, Recovery } from '../engine/start.ts';
+import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type {
   FastAccept,
@@ -26,7 +26,7 @@ import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance } from './explain.ts';
 import type { Cast } from './learner.ts';
 import { MultiPaxos } from './multi.ts';
-import { type Bound, highest, type Report } from './proposer.ts';
+import { type Bound, highest, type PromisedValue } from './proposer.ts';
 
 /** A ballot has two rounds: an even number for the fast one, and the next one for the classic. */
 const roundOf = (ballot: View, fast: boolean): View => asView(2 * ballot + (fast ? 0 : 1));
@@ -52,7 +52,7 @@ export class FastPaxos extends MultiPaxos {
   #busySince: Millis;
   #saidOpenAt: Millis;
 
-  constructor(options: CoreOptions, recovery: Recovery, now: Millis) {
+  constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(options, recovery, now);
     this.#quorum = fastQuorum(this.members);
     this.#closedUntil = now;
@@ -77,10 +77,10 @@ export class FastPaxos extends MultiPaxos {
    * one value. After a fast round, picks the value that a fast quorum may have accepted. If there is none, nothing was chosen and any value
    * is safe.
    */
-  protected override pick(reports: readonly Report[], asked: number): Bound {
+  protected override pick(reports: readonly PromisedValue[], asked: number): Bound {
     const last = highest(reports, asked);
     if (!isFast(last.ballot)) return last;
-    const found = new Map<string, Report[]>();
+    const found = new Map<string, PromisedValue[]>();
     for (const report of reports) {
       if (report.ballot !== last.ballot) continue;
       const name = toHex(report.hash);
@@ -107,7 +107,7 @@ export class FastPaxos extends MultiPaxos {
   }
 
   /** [FST-R-1] The leader may not know of a value chosen in a fast round. But one member of any majority has accepted it, and reports its slot. */
-  protected override get reading(): Reading | null {
+  protected override get reading(): ReadContext | null {
     const reading = super.reading;
     if (reading === null) return null;
     const held = asHeight(Math.max(reading.held, this.acceptor.topOf(roundOf(this.acceptor.promised, true))));
@@ -197,7 +197,7 @@ export class FastPaxos extends MultiPaxos {
       if (this.proposer.proposals.has(slot) || this.learner.chosen(slot) !== undefined) continue;
       const reports = this.learner
         .votes(slot)
-        .flatMap(([by, cast]): Report[] => (cast.ballot === round ? [{ slot, ...cast, by }] : []));
+        .flatMap(([by, cast]): PromisedValue[] => (cast.ballot === round ? [{ slot, ...cast, by }] : []));
       if (reports.length < s.quorums.quorum) continue;
       const since = this.#patience.get(slot) ?? s.now;
       this.#patience.set(slot, since);

@@ -5,7 +5,7 @@ import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { asEpoch, asHeight, asReplicaId, asView, type Epoch, type View } from '../base/types.ts';
 import type { WorkingSet } from '../wire/replica-messages.ts';
 
-export interface HardState {
+export interface PaxosHardState {
   /** The epoch to which the other fields belong. */
   readonly epoch: Epoch;
   /** The highest ballot promised. */
@@ -18,7 +18,7 @@ export interface HardState {
 const VERSION = 0x21;
 const PLAIN_BYTES = 1 + 8 + 8;
 
-export function encodeHardState({ epoch, promised, working }: HardState): Bytes {
+export function encodeHardState({ epoch, promised, working }: PaxosHardState): Bytes {
   const size = PLAIN_BYTES + (working === null ? 0 : 16 + working.members.length);
   const writer = new LayoutWriter(size).u8(VERSION).u64(epoch).u64(promised);
   if (working === null) return writer.done();
@@ -28,7 +28,7 @@ export function encodeHardState({ epoch, promised, working }: HardState): Bytes 
 }
 
 /** Decodes trusted bytes from the log. Returns undefined if a newer version or another protocol wrote them. */
-export function decodeHardState(bytes: Bytes): HardState | undefined {
+export function decodeHardState(bytes: Bytes): PaxosHardState | undefined {
   if (bytes.length !== PLAIN_BYTES && bytes.length <= PLAIN_BYTES + 16) return undefined;
   const reader = new LayoutReader(bytes);
   if (reader.u8() !== VERSION) return undefined;

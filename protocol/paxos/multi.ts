@@ -12,9 +12,9 @@ import { Election, isLeaderless } from '../crash/election.ts';
 import type { Lead } from '../crash/leadership-transfer.ts';
 import { Lease } from '../crash/lease.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
-import type { Reading } from '../crash/reads.ts';
+import type { ReadContext } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';
-import type { CoreOptions, Recovery } from '../engine/start.ts';
+import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type {
   Accept,
@@ -28,7 +28,7 @@ import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance, waitsOf } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { type Cast, type IsQuorum, Learner } from './learner.ts';
-import { type Bound, highest, type Promises, Proposer, type Report } from './proposer.ts';
+import { type Bound, highest, type PromisedValue, type Promises, Proposer } from './proposer.ts';
 
 export class MultiPaxos extends CrashCore {
   protected readonly acceptor = this.makeAcceptor();
@@ -39,7 +39,7 @@ export class MultiPaxos extends CrashCore {
   protected readonly election: Election;
   readonly #lease: Lease;
 
-  constructor(options: CoreOptions, recovery: Recovery, now: Millis) {
+  constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(options, recovery, now);
     const { hardState, accepted } = this.recoverDecided(recovery);
     const hard = hardState === null ? null : decodeHardState(hardState);
@@ -66,7 +66,7 @@ export class MultiPaxos extends CrashCore {
   }
 
   /** Returns the value that these reports require for a slot. */
-  protected pick(reports: readonly Report[], asked: number): Bound {
+  protected pick(reports: readonly PromisedValue[], asked: number): Bound {
     return highest(reports, asked);
   }
 
@@ -98,7 +98,7 @@ export class MultiPaxos extends CrashCore {
   }
 
   /** [PXS-R-1] The read point covers all reported and proposed slots, because a follower may learn of a choice before the leader does. */
-  protected get reading(): Reading | null {
+  protected get reading(): ReadContext | null {
     const { s, acceptor, election, leads } = this;
     return {
       leads: leads ? this.proposer.ballot : null,

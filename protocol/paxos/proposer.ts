@@ -3,7 +3,7 @@
 
 import { asHeight, asView, type Hash, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import type { AcceptedPlace, PaxosPromise } from '../wire/replica-messages.ts';
+import type { AcceptedValue, PaxosPromise } from '../wire/replica-messages.ts';
 
 /** The value required for a slot (the highest-numbered proposal in the promises), and its holders. */
 export interface Bound {
@@ -12,7 +12,7 @@ export interface Bound {
   readonly holders: readonly ReplicaId[];
 }
 
-export interface Bounds {
+export interface SlotBindings {
   /** The highest decided height in any promise. */
   readonly decided: Height;
   /** The highest slot of any promise; at least `decided`. */
@@ -27,7 +27,7 @@ interface Attempt {
   phase: 'idle' | 'preparing' | 'proposing';
   readonly promises: Map<ReplicaId, PaxosPromise>;
   readonly proposals: Map<Height, Block>;
-  bounds: Bounds | null;
+  bounds: SlotBindings | null;
 }
 
 const attempt = (ballot: View, phase: Attempt['phase']): Attempt => ({
@@ -55,11 +55,11 @@ export class Proposer {
   }
 
   /** The required values that remain to be proposed. Null until a quorum has promised. */
-  get bounds(): Bounds | null {
+  get bounds(): SlotBindings | null {
     return this.#attempt.bounds;
   }
 
-  set bounds(bounds: Bounds | null) {
+  set bounds(bounds: SlotBindings | null) {
     this.#attempt.bounds = bounds;
   }
 
@@ -82,7 +82,7 @@ export class Proposer {
     from: ReplicaId,
     isQuorum: (promises: Promises) => boolean,
     pick: Pick = highest,
-  ): Bounds | null {
+  ): SlotBindings | null {
     const { ballot, phase, promises } = this.#attempt;
     if (phase !== 'preparing' || promise.ballot !== ballot) return null;
     promises.set(from, promise);
@@ -106,14 +106,14 @@ export class Proposer {
 
 export type Promises = ReadonlyMap<ReplicaId, PaxosPromise>;
 /** Picks the required value from one or more reports of a slot. `asked` is the number of acceptors that have promised. */
-export type Pick = (reports: readonly Report[], asked: number) => Bound;
-export interface Report extends AcceptedPlace {
+export type Pick = (reports: readonly PromisedValue[], asked: number) => Bound;
+export interface PromisedValue extends AcceptedValue {
   readonly by: ReplicaId;
 }
 
 /** [PXS-P-2] P2c: each slot is bound to the highest-numbered proposal that a majority reports. A slot without any is free. */
-export function boundsOf(promises: Promises, pick: Pick = highest): Bounds {
-  const reports = new Map<Height, Report[]>();
+export function boundsOf(promises: Promises, pick: Pick = highest): SlotBindings {
+  const reports = new Map<Height, PromisedValue[]>();
   let decided = 0;
   for (const [replica, promise] of [...promises].sort(([a], [b]) => a - b)) {
     decided = Math.max(decided, promise.decided);

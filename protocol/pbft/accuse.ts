@@ -9,10 +9,10 @@ import { denies } from '../verify/conflict.ts';
 import { encodePayload } from '../wire/codec.ts';
 import type { NewView, PbftMessage, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 import { asVerified } from '../wire/replica-messages.ts';
-import type { State } from './state.ts';
+import type { PbftState } from './state.ts';
 
 /** [ACC-1] Reports two conflicting messages of one replica. */
-export function accuse(s: State, first: Verified<PbftMessage>, second: Verified<PbftMessage>): void {
+export function accuse(s: PbftState, first: Verified<PbftMessage>, second: Verified<PbftMessage>): void {
   const culprit = second.sender;
   s.out.evidence.push({ culprit, first, second });
   s.accused.add(culprit);
@@ -22,7 +22,7 @@ export function accuse(s: State, first: Verified<PbftMessage>, second: Verified<
 
 /** Returns a replica's counted vote in this view, as it was signed. The payload can be rebuilt from the place. */
 export function countedVote(
-  s: State,
+  s: PbftState,
   phase: VotePhase,
   height: Height,
   replica: ReplicaId,
@@ -49,7 +49,7 @@ export function voteOfProposal({ message, sender, signature }: Verified<PrePrepa
 }
 
 /** [ACC-1] Compares a certificate's votes with the counted votes, or with the proposals of the previous view. */
-export function compareVotes(s: State, certificate: Certificate | null): void {
+export function compareVotes(s: PbftState, certificate: Certificate | null): void {
   if (certificate === null) return;
   if (certificate.view !== s.view.number) return compareWithProposed(s, certificate);
   const { phase, epoch, view, height, hash, signatures } = certificate;
@@ -64,7 +64,7 @@ export function compareVotes(s: State, certificate: Certificate | null): void {
 }
 
 /** Detects a primary that proposed two blocks: a replica that received one sees the other in the certificate that ends the view. */
-function compareWithProposed(s: State, { phase, epoch, view, height, hash, signatures }: Certificate): void {
+function compareWithProposed(s: PbftState, { phase, epoch, view, height, hash, signatures }: Certificate): void {
   if (phase !== 'prepare') return;
   const before = s.proposedBefore.find(({ message }) => message.view === view && message.height === height);
   if (before === undefined || equalBytes(before.message.hash, hash) || s.accused.has(before.sender)) return;
@@ -74,7 +74,7 @@ function compareWithProposed(s: State, { phase, epoch, view, height, hash, signa
 }
 
 /** [ACC-1] Compares a view-change with its sender's earlier view-change and commits. Also compares the certificates in it. */
-export function compareViewChange(s: State, signed: Verified<ViewChange>): void {
+export function compareViewChange(s: PbftState, signed: Verified<ViewChange>): void {
   const { message, sender, payload } = signed;
   const before = s.viewChanges.get(sender);
   if (before !== undefined && before.message.view === message.view && !equalBytes(before.payload, payload))
@@ -90,13 +90,13 @@ export function compareViewChange(s: State, signed: Verified<ViewChange>): void 
 }
 
 /** [ACC-1] Compares a new-view with the one that opened the view here. Also compares each view-change in it. */
-export function compareNewView(s: State, signed: Verified<NewView>): void {
+export function compareNewView(s: PbftState, signed: Verified<NewView>): void {
   for (const each of signed.message.viewChanges) compareViewChange(s, asVerified(each)); // checked with the new-view
   if (s.view.newView !== null && isOtherNewView(s, signed.message, signed.sender)) accuse(s, s.view.newView, signed);
 }
 
 /** True if the primary of the current view has sent a second, different new-view. */
-export function isOtherNewView(s: State, { view, viewChanges }: NewView, sender: ReplicaId): boolean {
+export function isOtherNewView(s: PbftState, { view, viewChanges }: NewView, sender: ReplicaId): boolean {
   if (s.view.newView === null || s.view.newView.sender !== sender || s.view.newView.message.view !== view) return false;
   const known = s.view.newView.message.viewChanges;
   return (
@@ -110,7 +110,7 @@ export function isOtherNewView(s: State, { view, viewChanges }: NewView, sender:
 }
 
 /** True if the sender has sent a different view-change for the same view. Signed data has only one encoding (WIRE-2). */
-export function isOtherViewChange(s: State, message: ViewChange, sender: ReplicaId): boolean {
+export function isOtherViewChange(s: PbftState, message: ViewChange, sender: ReplicaId): boolean {
   const known = s.viewChanges.get(sender);
   return known?.message.view === message.view && !equalBytes(known.payload, encodePayload(message));
 }

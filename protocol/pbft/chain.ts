@@ -10,11 +10,11 @@ import type { Extension } from '../engine/ledger.ts';
 import { encodeBody } from '../wire/codec.ts';
 import { compareVotes } from './accuse.ts';
 import { noticeOwnVote } from './own-signatures.ts';
-import { hexOf, type State } from './state.ts';
+import { hexOf, type PbftState } from './state.ts';
 import { noteDecided } from './timeouts.ts';
 
 /** [PBFT-P-1] Appends the block and pledges its prepare. [PBFT-CU-4] A height that is known to be decided gets no prepare. */
-export function accept(s: State, extension: Extension, { broadcast }: { broadcast: boolean }): void {
+export function accept(s: PbftState, extension: Extension, { broadcast }: { broadcast: boolean }): void {
   if (s.chain.length === 0) s.waitingSince = s.now;
   s.chain.push(extension);
   remember(s, extension);
@@ -30,18 +30,18 @@ export function accept(s: State, extension: Extension, { broadcast }: { broadcas
 }
 
 /** [PACE-1] Notes that the primary no longer owes the bundles of this block. */
-export function noteProposed(s: State, block: Block): void {
+export function noteProposed(s: PbftState, block: Block): void {
   s.pool.noteProposed(block.bundles, { now: s.now, hadRoom: hadRoom(s.parameters, block) });
 }
 
 /** Writes the block and its acceptance in this view to the log. */
-export function remember(s: State, { block }: Extension): void {
+export function remember(s: PbftState, { block }: Extension): void {
   const { height } = block.header;
   store(s, block);
   s.out.records.push({ type: 'accepted', height, hash: block.hash, view: s.view.number });
 }
 
-function store(s: State, block: Block): void {
+function store(s: PbftState, block: Block): void {
   const key = hexOf(block.hash);
   const known = s.known.get(key);
   if (known?.stored === true) return;
@@ -51,7 +51,7 @@ function store(s: State, block: Block): void {
 }
 
 /** [PBFT-C-3] Keeps the highest commit certificate. Hashes below the head are not kept, but a fork there also shows at later heights. */
-export function noteCommitCertificate(s: State, certificate: Certificate): void {
+export function noteCommitCertificate(s: PbftState, certificate: Certificate): void {
   compareVotes(s, certificate);
   noticeOwnVote(s, certificate);
   for (const decided of [s.headCertificate, { height: s.ledger.height, hash: s.ledger.head.hash }])
@@ -66,7 +66,7 @@ export function noteCommitCertificate(s: State, certificate: Certificate): void 
  * [PBFT-C-2] [PBFT-C-3] The only function that decides a block: updates the ledger, the log and the pool, and delivers the block.
  * [PBFT-CU-4] Forgets all undecided state of the height, so this replica never votes there again.
  */
-export function decide(s: State, extension: Extension, certificate: Certificate | null): void {
+export function decide(s: PbftState, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
   const { height } = block.header;
   const phases = s.view.phases.get(height);
@@ -88,12 +88,12 @@ export function decide(s: State, extension: Extension, certificate: Certificate 
 }
 
 /** [REC-14] True if the block that ends the epoch was decided after the loss of memory. The key has then signed nothing in a later epoch. */
-const endsQuarantine = ({ quarantine, quorums }: State, end: Height): boolean =>
+const endsQuarantine = ({ quarantine, quorums }: PbftState, end: Height): boolean =>
   quarantine !== null &&
   quarantine.answered.size >= quorums.quorum &&
   end > Math.max(quarantine.proven, quarantine.signedHeight);
 
-export function forgetUndecided(s: State, height: Height): void {
+export function forgetUndecided(s: PbftState, height: Height): void {
   s.view.votes.forgetUpTo(height);
   for (const map of [s.view.proposals, s.view.proposed]) for (const at of map.keys()) if (at <= height) map.delete(at);
   for (const at of s.view.commitPledged) if (at <= height) s.view.commitPledged.delete(at);
@@ -102,7 +102,7 @@ export function forgetUndecided(s: State, height: Height): void {
 }
 
 /** [PBFT-CU-2] Decides a fetched block that a commit certificate covers, by the rules for every block. */
-export function decideFetched(s: State, block: Block, certificate: Certificate | null): void {
+export function decideFetched(s: PbftState, block: Block, certificate: Certificate | null): void {
   if (certificate !== null) noteCommitCertificate(s, certificate); // PBFT-VC-2
   const accepted = s.chain[0];
   if (accepted !== undefined && equalBytes(accepted.block.hash, block.hash)) {
@@ -118,7 +118,7 @@ export function decideFetched(s: State, block: Block, certificate: Certificate |
 }
 
 /** [PBFT-NV-6] The accepted blocks leave the chain; their bundles go back to the pool. The blocks stay known. */
-export function giveUpChain(s: State): void {
+export function giveUpChain(s: PbftState): void {
   for (const { block } of s.chain) for (const bundle of block.bundles) s.pool.admit(bundle, s);
   s.chain = [];
   s.mayPropose = true;

@@ -6,14 +6,14 @@ import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { findTransaction } from '../engine/search.ts';
 import type { BundleExplanation, Candidate, HeightExplanation } from '../explanation.ts';
-import { acceptedAt, hexOf, type State } from './state.ts';
+import { acceptedAt, hexOf, type PbftState } from './state.ts';
 
-export function explainHeight(s: State, height: Height): HeightExplanation {
+export function explainHeight(s: PbftState, height: Height): HeightExplanation {
   const candidates = height > s.ledger.height ? candidatesAt(s, height) : [];
   return { height, stage: stageOf(s, height, candidates), view: s.view.number, candidates };
 }
 
-function stageOf(s: State, height: Height, candidates: readonly Candidate[]): HeightExplanation['stage'] {
+function stageOf(s: PbftState, height: Height, candidates: readonly Candidate[]): HeightExplanation['stage'] {
   if (height < s.lowest) return 'pruned';
   if (height <= s.ledger.height) return 'decided';
   if (height <= (s.headCertificate?.height ?? 0)) return 'committed';
@@ -24,7 +24,7 @@ function stageOf(s: State, height: Height, candidates: readonly Candidate[]): He
   return candidates.length > 0 ? 'proposed' : 'unknown';
 }
 
-function candidatesAt(s: State, height: Height): Candidate[] {
+function candidatesAt(s: PbftState, height: Height): Candidate[] {
   const accepted = acceptedAt(s, height)?.block;
   const proposed = s.view.proposed.get(height)?.message.block;
   const hashes: Hash[] = [];
@@ -55,7 +55,7 @@ const contents = ({ header }: Block): NonNullable<Candidate['block']> => ({
 
 const rising = (replicas: readonly ReplicaId[]): ReplicaId[] => [...replicas].sort((a, b) => a - b);
 
-export function explainBundle(s: State, digest: Hash): BundleExplanation {
+export function explainBundle(s: PbftState, digest: Hash): BundleExplanation {
   const found = bundleWith(s, digest);
   if (found === undefined) return { digest: null, transaction: null, height: null, pool: null };
   const { bundle, transaction } = found;
@@ -79,28 +79,28 @@ export function explainBundle(s: State, digest: Hash): BundleExplanation {
 }
 
 /** Finds a bundle in the pool or in an undecided block, by its digest or by that of one of its transactions. */
-function bundleWith(s: State, digest: Hash): { bundle: SignedBundle; transaction: number | null } | undefined {
+function bundleWith(s: PbftState, digest: Hash): { bundle: SignedBundle; transaction: number | null } | undefined {
   const pooled = s.pool.get(digest);
   if (pooled !== undefined) return { bundle: pooled, transaction: null };
   for (const bundle of undecided(s)) if (equalBytes(bundle.digest, digest)) return { bundle, transaction: null };
   return findTransaction(s.sha256, undecidedAndWaiting(s), digest);
 }
 
-function* undecidedAndWaiting(s: State): Generator<SignedBundle> {
+function* undecidedAndWaiting(s: PbftState): Generator<SignedBundle> {
   yield* undecided(s);
   yield* s.pool.waiting();
 }
 
-function* blocks(s: State): Generator<Block> {
+function* blocks(s: PbftState): Generator<Block> {
   for (const { block } of s.chain) yield block;
   for (const { message } of s.view.proposals.values()) yield message.block;
 }
 
-function* undecided(s: State): Generator<SignedBundle> {
+function* undecided(s: PbftState): Generator<SignedBundle> {
   for (const block of blocks(s)) yield* block.bundles;
 }
 
-function heightOf(s: State, digest: Hash): Height | null {
+function heightOf(s: PbftState, digest: Hash): Height | null {
   for (const block of blocks(s))
     if (block.bundles.some((bundle) => equalBytes(bundle.digest, digest))) return block.header.height;
   return null;

@@ -9,14 +9,14 @@ import { explainClock } from '../engine/wall-clock.ts';
 import type { CatchUpView, ClockView, Explanation, PaceView, Wait } from '../explanation.ts';
 import { timeProblemOf } from './normal-case.ts';
 import { boundOf, type Quarantine } from './quarantine.ts';
-import { isPrimary, parentOf, primaryOf, type State, tip } from './state.ts';
+import { isPrimary, type PbftState, parentOf, primaryOf, tip } from './state.ts';
 import { timeoutOf } from './timeouts.ts';
 import { askersOf } from './view-change.ts';
 
 /** After this many missed heartbeats, a wait for the primary is reported. */
 const HEARTBEATS_MISSED_MAX = 3;
 
-export function explain(s: State): Explanation {
+export function explain(s: PbftState): Explanation {
   return {
     at: s.now,
     epoch: s.epoch,
@@ -56,31 +56,31 @@ export function explain(s: State): Explanation {
   };
 }
 
-function phaseOf(s: State): Explanation['phase'] {
+function phaseOf(s: PbftState): Explanation['phase'] {
   if (s.quarantine !== null) return 'quarantine';
   if (s.catchUp.active) return 'catching-up';
   if (s.view.mode === 'changing') return 'view-change';
   return s.chain.length > 0 || s.view.base !== null || s.pool.bundles > 0 ? 'ordering' : 'idle';
 }
 
-function highestSeen(s: State): Height {
+function highestSeen(s: PbftState): Height {
   return asHeight(Math.max(s.ledger.height, s.catchUp.believed(s)));
 }
 
 /** A block that is decided by votes also counts as progress. */
-function catchUpOf(s: State): CatchUpView | null {
+function catchUpOf(s: PbftState): CatchUpView | null {
   const view = s.catchUp.view(s);
   return view === null ? null : { ...view, since: latest(view.since, s.decidedAt) };
 }
 
-function clockOf(s: State): ClockView {
+function clockOf(s: PbftState): ClockView {
   const height = plus.height(tip(s).height, 1);
   const proposal = s.view.mode === 'active' && s.view.base === null ? s.view.proposals.get(height) : undefined;
   const offMs = proposal === undefined ? 0 : timeProblemOf(s, proposal.message.block);
   return explainClock(s, parentOf(s).header.time, offMs === 0 ? null : { height, offMs });
 }
 
-function paceOf(s: State): PaceView | null {
+function paceOf(s: PbftState): PaceView | null {
   const { pace, parameters } = s;
   if (s.view.mode !== 'active' || isPrimary(s)) return null;
   const { percent, lateMs, roundMs, owedSince } = pace;
@@ -94,13 +94,13 @@ function paceOf(s: State): PaceView | null {
   };
 }
 
-function waitsOf(s: State): Wait[] {
+function waitsOf(s: PbftState): Wait[] {
   if (s.quarantine !== null) return [waitInQuarantine(s, s.quarantine)];
   return s.view.mode === 'changing' ? waitsForView(s) : waitsInView(s);
 }
 
 /** [REC-3] [REC-4] In quarantine a replica waits for answers, then for a block above all its possible votes, then for a view. */
-function waitInQuarantine(s: State, quarantine: Quarantine): Wait {
+function waitInQuarantine(s: PbftState, quarantine: Quarantine): Wait {
   const { answered, since, terms } = quarantine;
   const bound = boundOf(s, quarantine);
   const height = plus.height(bound === null || s.ledger.height > bound ? s.ledger.height : bound, 1);
@@ -112,7 +112,7 @@ function waitInQuarantine(s: State, quarantine: Quarantine): Wait {
 }
 
 /** Between views a replica waits for enough view-changes, then for the new-view. */
-function waitsForView(s: State): Wait[] {
+function waitsForView(s: PbftState): Wait[] {
   const { quorum } = s.quorums;
   const next = plus.height(tip(s).height, 1);
   const askers = askersOf(s);
@@ -127,7 +127,7 @@ function waitsForView(s: State): Wait[] {
   return [waitFor(s, { what: 'new-view', height: next, missing: [primary], since })];
 }
 
-function waitsInView(s: State): Wait[] {
+function waitsInView(s: PbftState): Wait[] {
   const { quorum } = s.quorums;
   const { checkpointInterval, heartbeatMs } = s.parameters;
   const primary = primaryOf(s, s.view.number);
@@ -176,7 +176,7 @@ interface Waited {
 
 /** Returns a wait for `need` replicas. */
 function wait(
-  s: State,
+  s: PbftState,
   { what, height, have, need, since }: Waited & { readonly have: readonly ReplicaId[]; readonly need: number },
 ): Wait {
   const missing = s.genesis.members.map((member) => member.id).filter((replica) => !have.includes(replica));
@@ -184,7 +184,7 @@ function wait(
 }
 
 /** Returns a wait for any one of `missing`. */
-function waitFor(s: State, { missing, ...rest }: Waited & { readonly missing: readonly ReplicaId[] }): Wait {
+function waitFor(s: PbftState, { missing, ...rest }: Waited & { readonly missing: readonly ReplicaId[] }): Wait {
   return { ...rest, view: s.view.number, have: 0, need: 1, missing };
 }
 

@@ -5,9 +5,9 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { asEpoch, asReplicaId, asView, type Epoch, type ReplicaId, type View } from '../base/types.ts';
 import { encodePayload } from '../wire/codec.ts';
-import type { State } from './state.ts';
+import type { PbftState } from './state.ts';
 
-export interface HardState {
+export interface PbftHardState {
   /** The epoch to which the other fields belong. */
   readonly epoch: Epoch;
   readonly view: View;
@@ -21,7 +21,7 @@ export interface HardState {
 /** Version 1 had no epoch field, and means epoch 0. */
 const VERSION = 2;
 
-export function encodeHardState(state: HardState): Bytes {
+export function encodeHardState(state: PbftHardState): Bytes {
   const viewChange = state.viewChange ?? new Uint8Array(0);
   const newView = state.newView?.payload ?? new Uint8Array(0);
   return new LayoutWriter(1 + 8 + 8 + 1 + 4 + viewChange.length + 4 + newView.length + 4 + 64)
@@ -39,7 +39,7 @@ export function encodeHardState(state: HardState): Bytes {
 }
 
 /** Decodes trusted bytes from the log. Returns undefined if a newer version wrote them. */
-export function decodeHardState(bytes: Bytes): HardState | undefined {
+export function decodeHardState(bytes: Bytes): PbftHardState | undefined {
   const reader = new LayoutReader(bytes);
   const version = reader.u8();
   if (version !== VERSION && version !== 1) return undefined;
@@ -59,7 +59,7 @@ export function decodeHardState(bytes: Bytes): HardState | undefined {
   };
 }
 
-export function persistHardState(s: State): void {
+export function persistHardState(s: PbftState): void {
   const viewChange =
     s.view.mode === 'changing'
       ? encodePayload({

@@ -11,13 +11,13 @@ import { compareNewView } from './accuse.ts';
 import { accept, decideFetched, noteCommitCertificate, noteProposed, remember } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
 import { noticeOwnViewChange, noticeOwnVote } from './own-signatures.ts';
-import { hexOf, primaryOf, type State } from './state.ts';
-import { type ActiveView, activeView, type Base } from './view.ts';
+import { hexOf, type PbftState, primaryOf } from './state.ts';
+import { type ActiveView, activeView, type ViewBase } from './view.ts';
 import { replaceView } from './view-change.ts';
 
 /** [PBFT-NV-2] Returns the latest certificate by view, then height. In a tie, a commit certificate wins. Null means the genesis block. */
-export function baseOf(newView: NewView): Base | null {
-  let base: Base | null = null;
+export function baseOf(newView: NewView): ViewBase | null {
+  let base: ViewBase | null = null;
   for (const { message } of newView.viewChanges) {
     const { commit, prepared } = message;
     if (commit !== null && (base === null || !isLater(base.certificate, commit)))
@@ -29,7 +29,7 @@ export function baseOf(newView: NewView): Base | null {
 }
 
 /** Signatures, senders, the number of view-changes and every certificate have been checked (verify.ts). */
-export function onNewView(s: State, signed: Verified<NewView>): void {
+export function onNewView(s: PbftState, signed: Verified<NewView>): void {
   const { message, sender } = signed;
   compareNewView(s, signed);
   if (message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active')) return;
@@ -37,7 +37,7 @@ export function onNewView(s: State, signed: Verified<NewView>): void {
   enterView(s, signed);
 }
 
-export function enterView(s: State, signed: Verified<NewView>): void {
+export function enterView(s: PbftState, signed: Verified<NewView>): void {
   const { view } = signed.message;
   assert(view >= s.view.number, 'views never go back');
   for (const { sender, message } of signed.message.viewChanges) {
@@ -64,7 +64,7 @@ export function enterView(s: State, signed: Verified<NewView>): void {
 }
 
 /** [PBFT-NV-3] [PBFT-NV-4] Builds the chain from the decided head up to the base, fetching what is missing, and votes for a prepared base. */
-export function reachBase(s: State): void {
+export function reachBase(s: PbftState): void {
   if (s.view.base === null) return;
   const { kind, certificate } = s.view.base;
   if (certificate.height <= s.ledger.height) {
@@ -90,7 +90,7 @@ export function reachBase(s: State): void {
 }
 
 /** [REC-5] Pledges prepares for the blocks that this view accepted during the quarantine, from the base on. */
-export function pledgeAccepted(s: State): void {
+export function pledgeAccepted(s: PbftState): void {
   const base = s.view.newView === null ? null : baseOf(s.view.newView.message);
   const first = base === null ? 1 : base.certificate.height + (base.kind === 'prepared' ? 0 : 1);
   for (const { block } of s.chain) {
@@ -101,7 +101,7 @@ export function pledgeAccepted(s: State): void {
 }
 
 /** Returns the blocks from the decided head to the certified one. Undefined while one is being fetched, or if the base is dropped. */
-function pathTo(s: State, view: ActiveView, certificate: Certificate): Block[] | undefined {
+function pathTo(s: PbftState, view: ActiveView, certificate: Certificate): Block[] | undefined {
   const path = walkBack(s, certificate);
   if (path !== 'apart') return path;
   // A faulty primary can send one replica valid view-changes that show less than those it sends to others. A later view may then decide
@@ -114,7 +114,7 @@ function pathTo(s: State, view: ActiveView, certificate: Certificate): Block[] |
 }
 
 /** Walks from the certified block down to the decided head. Returns undefined if a block is missing, 'apart' if the path misses the head. */
-function walkBack(s: State, certificate: Certificate): Block[] | 'apart' | undefined {
+function walkBack(s: PbftState, certificate: Certificate): Block[] | 'apart' | undefined {
   const holders = certificate.signatures.map((by) => by.replica);
   const path: Block[] = [];
   let wanted = certificate.hash;
@@ -135,7 +135,7 @@ function walkBack(s: State, certificate: Certificate): Block[] | 'apart' | undef
  * [PBFT-CU-4] Fetches the missing blocks of a commit certificate by hash, even from signers that have not decided yet.
  * This replica votes for nothing at or below the certificate. If it is far behind, catch-up fetches ranges instead.
  */
-export function reachDecided(s: State): void {
+export function reachDecided(s: PbftState): void {
   const certificate = s.headCertificate;
   const distance = certificate === null ? 0 : certificate.height - s.ledger.height;
   if (certificate === null || distance <= 0 || distance > 2 * s.parameters.window) return;
@@ -146,7 +146,7 @@ export function reachDecided(s: State): void {
 }
 
 /** Forgets blocks to which no certificate leads. They would pile up while views fail. */
-function forgetUnreachable(s: State): void {
+function forgetUnreachable(s: PbftState): void {
   const keep = new Set<Hex>();
   for (const certificate of [s.prepared, s.view.base?.certificate ?? null]) {
     let wanted = certificate?.hash;

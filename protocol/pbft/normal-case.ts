@@ -12,7 +12,7 @@ import { blockClock, timeProblem } from '../engine/wall-clock.ts';
 import type { PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, countedVote } from './accuse.ts';
 import { accept, decide, noteCommitCertificate } from './chain.ts';
-import { acceptedAt, hexOf, horizonOf, parentOf, primaryOf, type State, tip } from './state.ts';
+import { acceptedAt, hexOf, horizonOf, type PbftState, parentOf, primaryOf, tip } from './state.ts';
 import { startViewChange } from './view-change.ts';
 
 /** A block of this size is worth its votes at any depth. */
@@ -21,7 +21,7 @@ const WORTHWHILE_BYTES = 48 << 10;
 // ---- the primary --------------------------------------------------------------------------------------------------
 
 /** [PBFT-PP-2] [PBFT-PP-6] [PBFT-PP-7] Proposes what the pool holds, as far as the window allows. */
-export function propose(s: State): void {
+export function propose(s: PbftState): void {
   if (!s.view.leading || s.view.mode !== 'active' || s.view.base !== null) return;
   const { window, checkpointInterval } = s.parameters;
   while (s.mayPropose && s.chain.length < window && !s.ledger.endsEpoch(s.chain)) {
@@ -48,7 +48,7 @@ export function propose(s: State): void {
 
 // ---- the backups --------------------------------------------------------------------------------------------------
 
-export function onPrePrepare(s: State, signed: Verified<PrePrepare>): void {
+export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
   const { message, sender, signature } = signed;
   const { header, hash } = message.block;
   if (message.view < s.view.number || header.height <= s.ledger.height) return;
@@ -74,7 +74,7 @@ export function onPrePrepare(s: State, signed: Verified<PrePrepare>): void {
   if (counted === 'conflicting') accuse(s, countedVote(s, 'prepare', header.height, sender)!, signed); // one was counted
 }
 
-export function onVote(s: State, signed: Verified<Vote>): void {
+export function onVote(s: PbftState, signed: Verified<Vote>): void {
   const { message, sender, signature } = signed;
   if (message.view === s.view.number) s.turnout.heard(message, sender, s.now); // WHY-8: also a late one
   if (message.view < s.view.number || message.height <= s.ledger.height) return;
@@ -87,7 +87,7 @@ export function onVote(s: State, signed: Verified<Vote>): void {
 // ---- moving on ----------------------------------------------------------------------------------------------------
 
 /** [PBFT-PP-2] [PBFT-PP-3] Accepts proposals in order of height. Each must extend the previous one. */
-export function acceptProposals(s: State): void {
+export function acceptProposals(s: PbftState): void {
   for (;;) {
     const at = tip(s);
     const height = plus.height(at.height, 1);
@@ -115,7 +115,7 @@ export function acceptProposals(s: State): void {
  * [PBFT-B-3] True if the primary must know that its block is invalid. A wrong parent is an offence only if the primary also proposed the
  * block below. Otherwise that block may come from a later view, which has decided against this one.
  */
-function isOffence(s: State, problem: BlockProblem): boolean {
+function isOffence(s: PbftState, problem: BlockProblem): boolean {
   if (problem !== 'block-wrong-parent') return true;
   const { height, hash } = tip(s);
   const below = s.view.proposed.get(height);
@@ -126,7 +126,7 @@ function isOffence(s: State, problem: BlockProblem): boolean {
  * [BLK-4] Returns how far the next block's time is off, or 0 if the time is acceptable or a quorum has prepared the block.
  * A misdated block may become acceptable later. Nobody is accused, because more than f clocks may be wrong.
  */
-export function timeProblemOf(s: State, { header, hash }: Block): number {
+export function timeProblemOf(s: PbftState, { header, hash }: Block): number {
   const judged = s.view.votes.quorumHash('prepare', header.height);
   if (judged !== undefined && equalBytes(judged, hash)) return 0;
   // [BLK-10] The block may be older by the time for which this replica was cut off.
@@ -135,7 +135,7 @@ export function timeProblemOf(s: State, { header, hash }: Block): number {
 }
 
 /** Returns or fetches a block that a quorum prepared, but that the primary withheld from this replica (docs/explain/adversary.md, A6). */
-function certifiedButUnproposed(s: State, height: Height): Block | undefined {
+function certifiedButUnproposed(s: PbftState, height: Height): Block | undefined {
   const hash = s.view.votes.quorumHash('prepare', height);
   if (hash === undefined) return undefined;
   const known = s.known.get(hexOf(hash));
@@ -147,7 +147,7 @@ function certifiedButUnproposed(s: State, height: Height): Block | undefined {
  * [LIVE-1] At each heartbeat: if nothing was accepted for T/2, fetches the blocks that an honest replica has voted for, all at once. A faulty primary can keep
  * a long chain from one replica. The next view may begin above that chain, and needs this replica's vote.
  */
-export function fetchWithheld(s: State): void {
+export function fetchWithheld(s: PbftState): void {
   if (s.view.mode !== 'active' || s.view.base !== null) return;
   const { height: accepted } = tip(s);
   const movedAt = Math.max(s.view.phases.get(accepted)?.acceptedAt ?? 0, s.decidedAt, s.view.since);
@@ -162,7 +162,7 @@ export function fetchWithheld(s: State): void {
 }
 
 /** [PBFT-P-2] [PBFT-C-1] Pledges a commit for each prepared block. The certificate becomes durable with the commit's mark. */
-export function prepareAccepted(s: State): void {
+export function prepareAccepted(s: PbftState): void {
   for (const { block } of s.chain) {
     const { height } = block.header;
     const isPast = s.view.commitPledged.has(height) || height <= (s.headCertificate?.height ?? 0); // PBFT-CU-4
@@ -182,7 +182,7 @@ export function prepareAccepted(s: State): void {
 }
 
 /** [PBFT-C-2] Finds the highest commit certificate among the votes, even if its block is missing. */
-export function noticeCommitQuorums(s: State): void {
+export function noticeCommitQuorums(s: PbftState): void {
   for (const height of s.view.votes.heights().reverse()) {
     const hash = s.view.votes.quorumHash('commit', height);
     if (hash === undefined) continue;
@@ -194,7 +194,7 @@ export function noticeCommitQuorums(s: State): void {
 }
 
 /** [PBFT-C-2] Decides everything that the highest commit certificate covers, if its blocks are here; else catch-up will fetch them. */
-export function decideCovered(s: State): void {
+export function decideCovered(s: PbftState): void {
   const certificate = s.headCertificate;
   if (certificate === null || certificate.height <= s.ledger.height) return;
   const last = acceptedAt(s, certificate.height);
@@ -209,7 +209,7 @@ export function decideCovered(s: State): void {
 }
 
 /** [WHY-8] Samples one place at a time, for which every vote is wanted. The place is above all known ones, so no vote was dropped yet. */
-export function countTurnout(s: State): void {
+export function countTurnout(s: PbftState): void {
   const { turnout, ledger, now, quorums, parameters } = s;
   turnout.decided(ledger.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view.number) });
   if (s.view.mode !== 'active' || s.view.base !== null || !turnout.isDue(now, parameters.viewTimeoutMs)) return;
@@ -223,7 +223,7 @@ const EARLY_MESSAGES_MAX = 64;
 const EARLY_PROPOSALS_MAX = 8;
 
 /** Keeps a bounded number of each sender's newest messages for views not yet entered. */
-export function keepForLater(s: State, signed: Verified<PbftMessage & { readonly view: View }>): void {
+export function keepForLater(s: PbftState, signed: Verified<PbftMessage & { readonly view: View }>): void {
   // No replica stays more than one rotation of primaries ahead for long.
   if (signed.message.view > s.view.number + s.quorums.n) return;
   const kept = s.early.get(signed.sender) ?? [];

@@ -3,7 +3,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
-import type { State } from './state.ts';
+import type { PbftState } from './state.ts';
 
 /** Upper bounds on what this key has signed, as far as this replica knows. They only rise. */
 export interface OwnWords {
@@ -16,19 +16,19 @@ export interface OwnWords {
 }
 
 /** [REC-9] Throws if a verified certificate holds a vote of this key that the replica does not remember. */
-export function noticeOwnVote(s: State, { view, height, signatures }: Certificate): void {
+export function noticeOwnVote(s: PbftState, { view, height, signatures }: Certificate): void {
   if (s.quarantine !== null || view <= s.ownWords.givenUp) return;
   if (!signatures.some((by) => by.replica === s.self)) return;
   assertKnown(view <= knownView(s) && height <= s.ownWords.height);
 }
 
 /** [REC-9] The same check for a verified view-change of this key that a peer has relayed. */
-export function noticeOwnViewChange(s: State, view: number): void {
+export function noticeOwnViewChange(s: PbftState, view: number): void {
   if (s.quarantine !== null || view <= s.ownWords.givenUp) return;
   assertKnown(view <= knownView(s));
 }
 
-const knownView = (s: State): number => Math.max(s.view.number, s.ownWords.view);
+const knownView = (s: PbftState): number => Math.max(s.view.number, s.ownWords.view);
 
 /** Stops the replica, because its next signature could contradict a forgotten one. */
 function assertKnown(known: boolean): void {

@@ -12,10 +12,10 @@ import { CatchUp } from '../engine/catch-up.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
 import { heedDisks } from '../engine/disk-low.ts';
 import type { Ledger } from '../engine/ledger.ts';
-import { Outbox } from '../engine/outbox.ts';
+import { CoreOutbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
-import { type CoreOptions, type Recovery, startOf } from '../engine/start.ts';
+import { type CoreOptions, type CoreRecovery, startOf } from '../engine/start.ts';
 import { Turnout } from '../engine/turnout.ts';
 import { Tally } from '../engine/votes.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
@@ -41,7 +41,7 @@ import {
 import { Pace } from './pace.ts';
 import { onFetchStanding, onReadmitted, onStanding } from './quarantine.ts';
 import { recover } from './recover.ts';
-import { isPrimary, type Peer, peerOf, primaryOf, type State } from './state.ts';
+import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
 import { newTiming } from './timeouts.ts';
 import { blameSelf, keepAccounts, onHandOver, onTime, sayAgainTo, statusOf, wakeAt } from './timers.ts';
 import { activeView } from './view.ts';
@@ -57,10 +57,10 @@ import {
 import { isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 
 export class Pbft extends Shell implements Core {
-  protected readonly s: State;
+  protected readonly s: PbftState;
 
   /** Starts from the recovered log and guard, which are empty for a new chain. Throws if they contradict each other. */
-  constructor(options: CoreOptions, recovery: Recovery, now: Millis) {
+  constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(now);
     const s = newState(options, recovery.inherited?.ledger ?? null, now);
     this.s = s;
@@ -97,7 +97,7 @@ export class Pbft extends Shell implements Core {
     return wakeAt(this.s);
   }
 
-  protected peer(replica: ReplicaId): Peer {
+  protected peer(replica: ReplicaId): PbftPeer {
     return peerOf(this.s, replica);
   }
 
@@ -273,15 +273,15 @@ export class Pbft extends Shell implements Core {
 
   /** [FLR-1] Restores a core from untrusted bytes, or returns why they are invalid. For inspection only, never for a replica that votes. */
   static restore(options: CoreOptions, snapshot: Bytes): Pbft | SnapshotRefusal {
-    const nothing: Recovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
+    const nothing: CoreRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
     return new Pbft(options, nothing, asMillis(0)).restored(snapshot);
   }
 }
 
-const tick = (s: State): void => s.catchUp.tick(s);
+const tick = (s: PbftState): void => s.catchUp.tick(s);
 
 /** Reaches the base, accepts proposals, prepares and decides, as far as possible. */
-function advance(s: State): void {
+function advance(s: PbftState): void {
   if (s.view.mode === 'active') {
     reachBase(s);
     if (s.view.base === null) acceptProposals(s);
@@ -297,11 +297,11 @@ function advance(s: State): void {
   if (wasFull && s.view.base === null) acceptProposals(s); // PBFT-B-2: there is room again
 }
 
-function newState(options: CoreOptions, inherited: Ledger | null, now: Millis): State {
+function newState(options: CoreOptions, inherited: Ledger | null, now: Millis): PbftState {
   const { self, sha256 } = options;
   const { ledger, genesis, epoch } = startOf(options, inherited);
   const quorums = byzantineQuorums(genesis.members.length);
-  const s: State = {
+  const s: PbftState = {
     genesis,
     parameters: genesis.parameters,
     epoch,
@@ -311,7 +311,7 @@ function newState(options: CoreOptions, inherited: Ledger | null, now: Millis): 
     now,
     wallAheadMs: 0,
     cutOff: null,
-    out: new Outbox(),
+    out: new CoreOutbox(),
     ledger,
     headCertificate: null,
     checkpoints: new Checkpoints(quorums, genesis.parameters.checkpointInterval, ledger.document.start.height),

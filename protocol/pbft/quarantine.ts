@@ -9,10 +9,10 @@ import type { Epoch, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, plus } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import type { QuarantineStart } from '../engine/start.ts';
-import type { FetchStanding, Standing, Verified } from '../wire/replica-messages.ts';
+import type { FetchStanding, StandingMessage, Verified } from '../wire/replica-messages.ts';
 import { decodeHardState } from './hard-state.ts';
 import { pledgeAccepted } from './new-view.ts';
-import { isPrimary, peerOf, type State } from './state.ts';
+import { isPrimary, type PbftState, peerOf } from './state.ts';
 
 export interface Quarantine {
   readonly nonce: Bytes;
@@ -37,7 +37,7 @@ export interface Readmission {
   readonly height: Height;
 }
 
-export function beginQuarantine(s: State, { nonce, abstained }: QuarantineStart): void {
+export function beginQuarantine(s: PbftState, { nonce, abstained }: QuarantineStart): void {
   s.quarantine = {
     nonce,
     answered: new Set(),
@@ -62,13 +62,13 @@ export function tracesIn({ hardState, accepted }: RecoveredLog, epoch: Epoch): R
 }
 
 /** [REC-3] Returns a height above which no vote of this key exists anywhere. Null if too few peers have answered. */
-export function boundOf(s: State, { answered, proven, signedHeight }: Quarantine): Height | null {
+export function boundOf(s: PbftState, { answered, proven, signedHeight }: Quarantine): Height | null {
   if (answered.size < s.quorums.quorum) return null;
   return asHeight(Math.max(horizonAbove(proven, s.parameters), signedHeight));
 }
 
 /** [REC-2] Repeats the request to peers that have not answered. [REC-4] Asks for readmission once the view is high enough. */
-export function onQuarantineTime(s: State, quarantine: Quarantine): void {
+export function onQuarantineTime(s: PbftState, quarantine: Quarantine): void {
   if (s.now >= quarantine.askAt && quarantine.terms === null) {
     quarantine.askAt = plus.millis(s.now, 2 * s.parameters.heartbeatMs);
     for (const [replica, { connected }] of s.peers)
@@ -85,7 +85,7 @@ export function onQuarantineTime(s: State, quarantine: Quarantine): void {
 }
 
 /** [REC-4] Returns the terms once the chain has passed every height that this key may have signed. Null until then. */
-function termsOf(s: State, quarantine: Quarantine): Readmission | null {
+function termsOf(s: PbftState, quarantine: Quarantine): Readmission | null {
   const bound = boundOf(s, quarantine);
   const { headCertificate: certificate, prepared } = s;
   if (bound === null || certificate === null) return null;
@@ -95,7 +95,7 @@ function termsOf(s: State, quarantine: Quarantine): Readmission | null {
   return { view: asView(Math.max(certificate.view, quarantine.viewFrom - 1)), height: bound };
 }
 
-export function onStanding(s: State, signed: Verified<Standing>): void {
+export function onStanding(s: PbftState, signed: Verified<StandingMessage>): void {
   const { quarantine } = s;
   const { message, sender } = signed;
   if (quarantine === null || quarantine.terms !== null || !equalBytes(message.nonce, quarantine.nonce)) return;
@@ -114,7 +114,7 @@ export function onStanding(s: State, signed: Verified<Standing>): void {
 }
 
 /** [REC-2] Answers a peer in quarantine. A replica that is in quarantine itself has forgotten the answer, and stays silent. */
-export function onFetchStanding(s: State, { message, sender }: Verified<FetchStanding>): void {
+export function onFetchStanding(s: PbftState, { message, sender }: Verified<FetchStanding>): void {
   const peer = peerOf(s, sender);
   if (s.quarantine !== null) return;
   // Limit the rate: the answer is large, and the sender may be faulty.
@@ -133,7 +133,7 @@ export function onFetchStanding(s: State, { message, sender }: Verified<FetchSta
 }
 
 /** [REC-5] Ends the quarantine once the guard has recorded the terms. The replica then votes normally in its current view. */
-export function onReadmitted(s: State, { view, height }: Readmission): void {
+export function onReadmitted(s: PbftState, { view, height }: Readmission): void {
   s.quarantine = null;
   s.ownWords.givenUp = Math.max(s.ownWords.givenUp, view);
   s.ownWords.view = Math.max(s.ownWords.view, view + 1);

@@ -6,18 +6,21 @@ import { next, plus, type ReplicaId } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import type { Extension } from '../engine/ledger.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, known, recoverLedger } from '../engine/recover.ts';
-import type { Recovery } from '../engine/start.ts';
+import type { CoreRecovery } from '../engine/start.ts';
 import { decodePayload, type WireContext } from '../wire/codec.ts';
 import { asVerified } from '../wire/replica-messages.ts';
 import { noteCommitCertificate } from './chain.ts';
-import { decodeHardState, type HardState } from './hard-state.ts';
+import { decodeHardState, type PbftHardState } from './hard-state.ts';
 import { baseOf } from './new-view.ts';
 import { beginQuarantine } from './quarantine.ts';
-import { hexOf, isPrimary, peerOf, type State } from './state.ts';
+import { hexOf, isPrimary, type PbftState, peerOf } from './state.ts';
 import { activeView, changingView } from './view.ts';
 import { startViewChange } from './view-change.ts';
 
-export function recover(s: State, { log, inherited = null, connected, guard, quarantine = null }: Recovery): void {
+export function recover(
+  s: PbftState,
+  { log, inherited = null, connected, guard, quarantine = null }: CoreRecovery,
+): void {
   const context: WireContext = { sha256: s.sha256, parameters: s.parameters };
   if (connected !== undefined) goOnWith(s, connected);
   if (quarantine !== null) beginQuarantine(s, quarantine);
@@ -41,13 +44,13 @@ export function recover(s: State, { log, inherited = null, connected, guard, qua
   if (s.view.number === 0 && s.view.mode === 'active' && isPrimary(s)) s.out.lead = s.view.number; // PBFT-PP-6
 }
 
-function goOnWith(s: State, connected: readonly ReplicaId[]): void {
+function goOnWith(s: PbftState, connected: readonly ReplicaId[]): void {
   for (const id of connected) Object.assign(peerOf(s, id), { connected: true, heardAt: s.now, heard: 'handshake' });
   s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);
 }
 
 /** [REC-9] Must run first, because this key's votes in the log are checked against these bounds. */
-function rememberOwnWords(s: State, log: RecoveredLog | null, guard: Recovery['guard']): void {
+function rememberOwnWords(s: PbftState, log: RecoveredLog | null, guard: CoreRecovery['guard']): void {
   s.ownWords.givenUp = Math.max(guard.led ?? -1, guard.abstained ?? -1);
   s.ownWords.view = guard.view;
   const accepted = log?.accepted.findLast(({ bytes }) => !isOfOtherEpoch(s, bytes));
@@ -55,7 +58,12 @@ function rememberOwnWords(s: State, log: RecoveredLog | null, guard: Recovery['g
   s.ownWords.height = Math.max(s.ledger.height, ...heights, guard.height ?? 0);
 }
 /** Recovers the highest view in the log or the guard. A pledge that the log lacks was never signed, because signing waits for both writes. */
-function recoverView(s: State, hard: HardState | null, guard: Recovery['guard'], context: WireContext): void {
+function recoverView(
+  s: PbftState,
+  hard: PbftHardState | null,
+  guard: CoreRecovery['guard'],
+  context: WireContext,
+): void {
   if (hard !== null) {
     s.view = activeView(s, hard.view, null);
     if (hard.newView !== null) {
@@ -95,7 +103,7 @@ function recoverView(s: State, hard: HardState | null, guard: Recovery['guard'],
  * head, through the view's base if that is undecided. None may be left out: a vote also covers ancestors, and a forgotten block would let
  * this replica accept another chain in the same view (ADR 1).
  */
-function recoverChain(s: State, log: RecoveredLog | null, context: WireContext): void {
+function recoverChain(s: PbftState, log: RecoveredLog | null, context: WireContext): void {
   if (s.view.newView !== null) {
     const base = baseOf(s.view.newView.message);
     if (base !== null && base.certificate.height > s.ledger.height) s.view.base = base;

@@ -6,7 +6,7 @@ import type { Certificate } from '../base/certificate.ts';
 import { asReplicaId, type Hash, type Height, type Millis, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Extension } from '../engine/ledger.ts';
-import type { Peer as SharedPeer, SharedState } from '../engine/state.ts';
+import type { SharedPeer, SharedState } from '../engine/state.ts';
 import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
 import type { PbftMessage, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
@@ -16,7 +16,7 @@ import type { Quarantine } from './quarantine.ts';
 import type { Timing } from './timeouts.ts';
 import type { ViewState } from './view.ts';
 
-export interface Peer extends SharedPeer {
+export interface PbftPeer extends SharedPeer {
   /** When the peer was last sent the current new-view. */
   shownNewViewAt: Millis | null;
   /** When the peer was last sent a `standing` message. */
@@ -30,7 +30,7 @@ export interface KnownBlock {
   stored: boolean;
 }
 
-export interface State extends SharedState {
+export interface PbftState extends SharedState {
   // ---- decided
   /** The highest commit certificate seen; may run ahead of the ledger while blocks are missing. Never goes back. */
   headCertificate: Certificate | null;
@@ -68,7 +68,7 @@ export interface State extends SharedState {
   // ---- pool and timers
   /** The account of the primary's delays. */
   readonly pace: Pace;
-  readonly peers: Map<ReplicaId, Peer>;
+  readonly peers: Map<ReplicaId, PbftPeer>;
   /** Which peers vote. Only explain.ts uses the result. */
   readonly turnout: Turnout;
   /** When this replica last lost its quorum, and until when a proposal from then may still come. */
@@ -83,10 +83,10 @@ export interface State extends SharedState {
   handedOnAt: Millis;
 }
 
-export const primaryOf = (s: Pick<State, 'genesis'>, view: View): ReplicaId =>
+export const primaryOf = (s: Pick<PbftState, 'genesis'>, view: View): ReplicaId =>
   asReplicaId(view % s.genesis.members.length);
 
-export function peerOf(s: State, replica: ReplicaId): Peer {
+export function peerOf(s: PbftState, replica: ReplicaId): PbftPeer {
   let peer = s.peers.get(replica);
   if (peer === undefined) {
     peer = {
@@ -103,27 +103,28 @@ export function peerOf(s: State, replica: ReplicaId): Peer {
   return peer;
 }
 
-export const isPrimary = (s: State): boolean => primaryOf(s, s.view.number) === s.self;
+export const isPrimary = (s: PbftState): boolean => primaryOf(s, s.view.number) === s.self;
 
 export { hexOf } from '../base/types.ts';
 
 /** The last block this replica accepted in its view, or the decided head: the parent of the next one. */
-export const parentOf = (s: State): Pick<Block, 'header' | 'hash'> => s.chain.at(-1)?.block ?? s.ledger.head;
+export const parentOf = (s: PbftState): Pick<Block, 'header' | 'hash'> => s.chain.at(-1)?.block ?? s.ledger.head;
 
 /** Returns the height and hash of `parentOf(s)`. */
-export function tip(s: State): { readonly height: Height; readonly hash: Hash } {
+export function tip(s: PbftState): { readonly height: Height; readonly hash: Hash } {
   const { header, hash } = parentOf(s);
   return { height: header.height, hash };
 }
 
 /** The accepted block at a height above the decided head. */
-export const acceptedAt = (s: State, height: Height): Extension | undefined => s.chain[height - s.ledger.height - 1];
+export const acceptedAt = (s: PbftState, height: Height): Extension | undefined =>
+  s.chain[height - s.ledger.height - 1];
 
 /** Votes and proposals above this height are ignored, which bounds their memory. */
-export const horizonOf = (s: State): Height => horizonAbove(s.ledger.height, s.parameters);
+export const horizonOf = (s: PbftState): Height => horizonAbove(s.ledger.height, s.parameters);
 
 /** True if this replica and its connected peers form a quorum. Timers that blame others run only then. */
-export function seesQuorum(s: State): boolean {
+export function seesQuorum(s: PbftState): boolean {
   let connected = 1;
   for (const peer of s.peers.values()) if (peer.connected) connected += 1;
   return connected >= s.quorums.quorum;

@@ -3,7 +3,7 @@
 // longest are rare.
 
 import type { Height, Millis, View } from '../base/types.ts';
-import { type State, seesQuorum } from './state.ts';
+import { type PbftState, seesQuorum } from './state.ts';
 
 /** The base timeout T is doubled at most this many times. */
 const DOUBLINGS_MAX = 8;
@@ -29,13 +29,13 @@ export interface Timing {
 export const newTiming = (now: Millis): Timing => ({ failed: 0, rounds: [], roundAt: now, needed: 0 });
 
 /** [PBFT-VC-4] How long this replica waits for others in its view, in ms. */
-export function timeoutOf(s: State): number {
+export function timeoutOf(s: PbftState): number {
   const doublings = Math.max(doublingsFor(s), s.timing.needed);
   return s.parameters.viewTimeoutMs * 2 ** Math.min(doublings, DOUBLINGS_MAX);
 }
 
 /** Returns the doublings due to failed views. Twice as many failures double the longest timeout. */
-function doublingsFor({ timing: { failed }, view, quorums }: State): number {
+function doublingsFor({ timing: { failed }, view, quorums }: PbftState): number {
   if (failed <= USUAL_DOUBLINGS_MAX) return failed;
   const more = Math.floor(Math.log2(failed + 1 - USUAL_DOUBLINGS_MAX));
   return USUAL_DOUBLINGS_MAX + Math.min(more, rarity(view.number, quorums.n));
@@ -53,12 +53,12 @@ function rarity(view: View, n: number): number {
 }
 
 /** [PBFT-VC-4] */
-export function noteFailedView({ timing }: State): void {
+export function noteFailedView({ timing }: PbftState): void {
   timing.failed = Math.min(timing.failed + 1, FAILED_MAX);
 }
 
 /** [PBFT-VC-4] A block is decided: half of the failed views are forgotten, and its round is measured if this replica accepted the block in its view. */
-export function noteDecided(s: State, height: Height): void {
+export function noteDecided(s: PbftState, height: Height): void {
   forgetFailedViews(s);
   const { timing } = s;
   const acceptedAt = s.view.phases.get(height)?.acceptedAt;
@@ -71,23 +71,23 @@ export function noteDecided(s: State, height: Height): void {
 }
 
 /** [PBFT-VC-4] At each heartbeat: on a quiet chain no block shows that the network is well, but the statuses of a quorum do. */
-export function noteHeartbeat(s: State): void {
+export function noteHeartbeat(s: PbftState): void {
   if (s.timing.failed > 0 && isQuiet(s) && hearsQuorum(s)) forgetFailedViews(s);
 }
 
-function forgetFailedViews({ timing }: State): void {
+function forgetFailedViews({ timing }: PbftState): void {
   timing.failed >>= 1;
 }
 
 /** True if nothing waits to be ordered. Otherwise only a decision shows that the timeout is long enough. */
-const isQuiet = (s: State): boolean =>
+const isQuiet = (s: PbftState): boolean =>
   s.chain.length === 0 &&
   s.view.base === null &&
   s.view.proposals.size === 0 &&
   s.pool.overdue(s.ledger, s.now, 1).length === 0;
 
 /** True if a quorum, including this replica, has recently reported that it is active in this view. */
-function hearsQuorum(s: State): boolean {
+function hearsQuorum(s: PbftState): boolean {
   if (s.view.mode !== 'active' || !seesQuorum(s)) return false;
   let heard = 1;
   for (const { heardAt, status } of s.peers.values())

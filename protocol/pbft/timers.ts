@@ -10,7 +10,7 @@ import { ownWall } from '../engine/wall-clock.ts';
 import { baseOf } from './new-view.ts';
 import { fetchWithheld } from './normal-case.ts';
 import { onQuarantineTime } from './quarantine.ts';
-import { isPrimary, primaryOf, type State, seesQuorum, tip } from './state.ts';
+import { isPrimary, type PbftState, primaryOf, seesQuorum, tip } from './state.ts';
 import { noteFailedView, noteHeartbeat, timeoutOf } from './timeouts.ts';
 import { followTheLonely, startViewChange } from './view-change.ts';
 
@@ -24,7 +24,7 @@ const PASSED_FULL_MAX = 256;
 /** The longest pause between retransmissions, in T. */
 const RESENT_TIMEOUTS_MAX = 4;
 
-export function onTime(s: State): void {
+export function onTime(s: PbftState): void {
   heartbeat(s);
   if (s.quarantine !== null) {
     onQuarantineTime(s, s.quarantine);
@@ -42,7 +42,7 @@ export function onTime(s: State): void {
 }
 
 /** [PBFT-HB-1] */
-function heartbeat(s: State): void {
+function heartbeat(s: PbftState): void {
   if (s.now < s.heartbeatAt) return;
   s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);
   s.out.say('all', statusOf(s));
@@ -51,7 +51,7 @@ function heartbeat(s: State): void {
   s.checkpoints.sayResumed(s);
 }
 
-export function statusOf(s: State) {
+export function statusOf(s: PbftState) {
   const awaited = s.quarantine?.terms?.view ?? -1;
   return {
     kind: 'status',
@@ -71,7 +71,7 @@ export function statusOf(s: State) {
 }
 
 /** [PBFT-VC-1] Starts a view change if the primary seems faulty. A replica that is cut off from a quorum blames itself instead. */
-function suspectPrimary(s: State): void {
+function suspectPrimary(s: PbftState): void {
   const timeout = timeoutOf(s);
   if (!seesQuorum(s)) return restTimers(s);
   if (isPrimary(s) && handsOver(s)) return;
@@ -104,14 +104,14 @@ function suspectPrimary(s: State): void {
 }
 
 /** [PACE-3] Accounts for the time since the last step. Runs before the inputs, while the state is still that of the elapsed time. */
-export function keepAccounts(s: State): void {
+export function keepAccounts(s: PbftState): void {
   s.stalls.keep(s.now, s.parameters.viewTimeoutMs);
   const mayJudge = s.view.mode === 'active' && s.quarantine === null && !isPrimary(s) && couldPropose(s);
   s.pace.keep(s.now, mayJudge ? s.pool.owedSince(s.ledger, s.chain) : null, s.chain.length > 0, s.parameters);
 }
 
 /** [PACE-4] True if this replica can tell that the primary could propose the next block. */
-function couldPropose(s: State): boolean {
+function couldPropose(s: PbftState): boolean {
   if (s.view.base !== null || !seesQuorum(s)) return false;
   // If this replica is behind, its waiting bundles may have been decided long ago.
   if (s.catchUp.active || (s.headCertificate?.height ?? 0) > s.ledger.height) return false;
@@ -119,14 +119,14 @@ function couldPropose(s: State): boolean {
 }
 
 /** [STALL-1] */
-export function blameSelf(s: State, what: Stall['what'], ms: number): void {
+export function blameSelf(s: PbftState, what: Stall['what'], ms: number): void {
   if (ms <= 0) return;
   s.stalls.note(s.now, what, ms);
   forgive(s, ms);
 }
 
 /** [STALL-2] [STALL-4] If this primary finds itself unfit, asks for the next view and returns true. The others follow at once (STALL-3). */
-function handsOver(s: State): boolean {
+function handsOver(s: PbftState): boolean {
   const { viewTimeoutMs } = s.parameters;
   if (s.stalls.ms > s.stalls.msMax(viewTimeoutMs)) {
     const what = s.stalls.disk !== null && s.stalls.diskMs >= s.stalls.loopMs ? 'disk' : 'event loop';
@@ -151,11 +151,11 @@ function handsOver(s: State): boolean {
   return true;
 }
 
-const hasOthersVote = (s: State, { header, hash }: Block): boolean =>
+const hasOthersVote = (s: PbftState, { header, hash }: Block): boolean =>
   s.view.votes.voters('prepare', header.height, hash).some((id) => id !== s.self);
 
 /** [STALL-6] Transfers leadership before a planned stop. The others follow at once (STALL-3). */
-export function onHandOver(s: State): void {
+export function onHandOver(s: PbftState): void {
   if (s.view.mode !== 'active' || s.quarantine !== null || !isPrimary(s) || !seesQuorum(s)) return;
   const view = next.view(s.view.number);
   s.out.events.push({ type: 'handing-over', to: primaryOf(s, view) });
@@ -163,14 +163,14 @@ export function onHandOver(s: State): void {
 }
 
 /** Resets the timers: this replica is cut off, so no peer is to blame. */
-function restTimers(s: State): void {
+function restTimers(s: PbftState): void {
   forgive(s, s.now);
   const since = s.cutOff !== null && s.now <= s.cutOff.until ? s.cutOff.since : s.now;
   s.cutOff = { since, until: plus.millis(s.now, 2 * timeoutOf(s)) };
 }
 
 /** Extends every timer by the length of this replica's own stall. */
-function forgive(s: State, lateMs: number): void {
+function forgive(s: PbftState, lateMs: number): void {
   const later = (at: Millis): Millis => plus.millis(at, Math.min(lateMs, s.now - at));
   s.view.since = later(s.view.since);
   s.primaryHeardAt = later(s.primaryHeardAt);
@@ -181,7 +181,7 @@ function forgive(s: State, lateMs: number): void {
 }
 
 /** [PBFT-HB-2] Without progress, retransmits pledges and proposals, which a connection may have lost. */
-function sayAgain(s: State): void {
+function sayAgain(s: PbftState): void {
   const stuck =
     s.view.mode === 'changing' ||
     s.chain.length > 0 ||
@@ -197,7 +197,7 @@ function sayAgain(s: State): void {
   sayAgainTo(s, 'all');
 }
 
-export function sayAgainTo(s: State, to: ReplicaId | 'all'): void {
+export function sayAgainTo(s: PbftState, to: ReplicaId | 'all'): void {
   if (s.view.mode === 'changing') {
     if (s.view.ownViewChange !== null) s.out.resend.push({ to, signed: s.view.ownViewChange });
   } else {
@@ -215,7 +215,7 @@ export function sayAgainTo(s: State, to: ReplicaId | 'all'): void {
 }
 
 /** The next moment at which `onTime` may have something to do. */
-export function wakeAt(s: State): Millis {
+export function wakeAt(s: PbftState): Millis {
   const timeout = timeoutOf(s);
   const deadlines = [s.heartbeatAt];
   if (s.view.mode === 'active' && !isPrimary(s) && s.quarantine === null)

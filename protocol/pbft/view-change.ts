@@ -6,11 +6,11 @@ import type { NewView, ReplicaPledge, Status, Verified, ViewChange } from '../wi
 import { compareViewChange, voteOfProposal } from './accuse.ts';
 import { giveUpChain } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
-import { isPrimary, type Peer, peerOf, primaryOf, type State } from './state.ts';
+import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
 import { changingView, type ViewState } from './view.ts';
 
 /** [PBFT-VC-1] [PBFT-VC-2] Stops voting below `view` and asks for it; the request leaves when that promise is durable. */
-export function startViewChange(s: State, view: View, reason: string): void {
+export function startViewChange(s: PbftState, view: View, reason: string): void {
   assert(view > s.view.number, 'views never go back');
   if (s.quarantine !== null) return; // REC-1: a replica in quarantine only follows
   replaceView(s, changingView(s, view));
@@ -21,12 +21,12 @@ export function startViewChange(s: State, view: View, reason: string): void {
   for (const [replica, vote] of s.viewChanges.entries()) if (vote.message.view < view) s.viewChanges.delete(replica);
 }
 
-export function viewChangeOf(s: State): ViewChange {
+export function viewChangeOf(s: PbftState): ViewChange {
   return { kind: 'view-change', epoch: s.epoch, view: s.view.number, commit: s.headCertificate, prepared: s.prepared };
 }
 
 /** Forgets all that belongs to the current view. The prepared certificate and the blocks are durable, and stay. */
-export function replaceView(s: State, view: ViewState): void {
+export function replaceView(s: PbftState, view: ViewState): void {
   giveUpChain(s);
   if (s.view.proposed.size > 0) s.proposedBefore = [...s.view.proposed.values()].map(voteOfProposal);
   s.view = view;
@@ -34,7 +34,7 @@ export function replaceView(s: State, view: ViewState): void {
 }
 
 /** [PBFT-VC-1] Starts a view change if this step found evidence against the primary. */
-export function leaveGuiltyPrimary(s: State): void {
+export function leaveGuiltyPrimary(s: PbftState): void {
   if (s.view.mode !== 'active' || s.quarantine !== null) return; // REC-1
   const primary = primaryOf(s, s.view.number);
   if (s.out.evidence.some(({ culprit }) => culprit === primary))
@@ -45,19 +45,19 @@ export function leaveGuiltyPrimary(s: State): void {
  * [PBFT-PP-9] Leaves the view if the others decided a different chain. A vote covers the blocks below it, so a replica votes for one chain
  * per view. Votes for two chains in one view therefore prove guilt (EVD-3), however many replicas are faulty.
  */
-export function leaveContradicted(s: State): void {
+export function leaveContradicted(s: PbftState): void {
   if (s.view.contradicted && s.view.mode === 'active')
     startViewChange(s, next.view(s.view.number), 'what was decided is not what this replica voted for in this view');
 }
 
 /** [PBFT-VC-5] Asks for the next view, because the guard remembers a vote of this view that the core has forgotten. */
-export function onRefusedPledge(s: State, pledge: ReplicaPledge): void {
+export function onRefusedPledge(s: PbftState, pledge: ReplicaPledge): void {
   const isVote = pledge.kind === 'prepare' || pledge.kind === 'commit';
   if (!isVote || pledge.view !== s.view.number || s.view.mode !== 'active') return;
   startViewChange(s, next.view(s.view.number), 'the guard refused a vote of this view');
 }
 
-export function onViewChange(s: State, signed: Verified<ViewChange>): void {
+export function onViewChange(s: PbftState, signed: Verified<ViewChange>): void {
   const { message, sender } = signed;
   compareViewChange(s, signed);
   if (message.view < s.view.number || (message.view === s.view.number && s.view.mode === 'active')) {
@@ -71,7 +71,7 @@ export function onViewChange(s: State, signed: Verified<ViewChange>): void {
 }
 
 /** [PBFT-VC-3] [PBFT-VC-4] [PBFT-NV-1] Acts on the received view-changes: joins them, times the new primary, or opens the view. */
-export function followViewChanges(s: State): void {
+export function followViewChanges(s: PbftState): void {
   if (s.quarantine !== null) return; // REC-1
   for (;;) {
     const higher = s.viewChanges.entries().filter(([, vote]) => vote.message.view > s.view.number);
@@ -99,13 +99,13 @@ export function followViewChanges(s: State): void {
 }
 
 /** [PBFT-NV-5] Sends the current new-view to a peer whose status shows that it has not entered the view. */
-export function showNewView(s: State, to: ReplicaId, status: Status): void {
+export function showNewView(s: PbftState, to: ReplicaId, status: Status): void {
   if (status.view > s.view.number || (status.view === s.view.number && status.active)) return;
   resendNewView(s, to);
 }
 
 /** Sends at most once in two heartbeats: a new-view is large, and the peer may be faulty. */
-function resendNewView(s: State, to: ReplicaId): void {
+function resendNewView(s: PbftState, to: ReplicaId): void {
   const peer = peerOf(s, to);
   if (s.view.newView === null) return;
   if (peer.shownNewViewAt !== null && s.now - peer.shownNewViewAt < 2 * s.parameters.heartbeatMs) return;
@@ -117,7 +117,7 @@ function resendNewView(s: State, to: ReplicaId): void {
  * [STALL-3] If the primary asks for a later view, follows without a timeout, because no more proposals will come.
  * Advances by only one view: the primary may be lying, and may give up only its own view.
  */
-export function followPrimary(s: State): void {
+export function followPrimary(s: PbftState): void {
   if (s.view.mode !== 'active' || isPrimary(s)) return;
   const asked = s.viewChanges.get(primaryOf(s, s.view.number));
   if (asked !== undefined && asked.message.view > s.view.number)
@@ -133,7 +133,7 @@ const UNFOLLOWED_TIMEOUTS = 56;
  * [PBFT-VC-6] Follows a replica that asks for a later view alone. It has promised not to vote in this one, and cannot come back: without it the others
  * tolerate one fault fewer. It may also be lying, so all such replicas share one allowance: at most one view change in 56 T, by one view.
  */
-export function followTheLonely(s: State): void {
+export function followTheLonely(s: PbftState): void {
   for (const [replica, peer] of s.peers) {
     const since = s.lonely.get(replica);
     if (awaitedBy(s, replica, peer) <= s.view.number) s.lonely.delete(replica);
@@ -148,7 +148,7 @@ export function followTheLonely(s: State): void {
 }
 
 /** For how long a replica has waited alone for a view above this one, in ms; 0: none does. */
-function longestAlone(s: State, view: View): number {
+function longestAlone(s: PbftState, view: View): number {
   let longest = 0;
   for (const [replica, since] of s.lonely)
     if (awaitedBy(s, replica, peerOf(s, replica)) > view) longest = Math.max(longest, s.now - since);
@@ -156,18 +156,18 @@ function longestAlone(s: State, view: View): number {
 }
 
 /** Returns the view that a replica asks for, or awaits according to its status (REC-5). -1 if there is none. */
-function awaitedBy(s: State, replica: ReplicaId, { status }: Peer): number {
+function awaitedBy(s: PbftState, replica: ReplicaId, { status }: PbftPeer): number {
   const asked = s.viewChanges.get(replica)?.message.view ?? -1;
   return status === null || status.active ? asked : Math.max(asked, status.view);
 }
 
 /** [PBFT-VC-6] If the others were a little sooner to follow a lonely replica, the allowance is spent here too. */
-function noteFollowed(s: State): void {
+function noteFollowed(s: PbftState): void {
   if (longestAlone(s, s.view.number) > (LONELY_TIMEOUTS * s.parameters.viewTimeoutMs) / 2) s.lonelyFollowedAt = s.now;
 }
 
 /** Returns the replicas that ask for the same view as this one, or for a later view. */
-export const askersOf = (s: State): ReplicaId[] =>
+export const askersOf = (s: PbftState): ReplicaId[] =>
   s.viewChanges
     .entries()
     .filter(([, { message }]) => message.view >= s.view.number)

@@ -7,7 +7,7 @@ import { VoteBox } from '../engine/votes.ts';
 import type { NewView, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 
 /** The certified block from which a view starts. */
-export interface Base {
+export interface ViewBase {
   /** 'decided': it carries a commit certificate. 'prepared': it must be voted for again (PBFT-NV-3). */
   readonly kind: 'decided' | 'prepared';
   readonly certificate: Certificate;
@@ -45,7 +45,7 @@ export interface ActiveView extends AnyView {
   /** The new-view that opened the view; null in view 0. */
   readonly newView: Verified<NewView> | null;
   /** Where the view starts, until the chain reaches it; null afterwards. */
-  base: Base | null;
+  base: ViewBase | null;
   readonly ownViewChange: null;
   readonly quorumAskedAt: null;
   readonly newViewPledged: false;

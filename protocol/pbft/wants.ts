@@ -4,11 +4,11 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../base/types.ts';
 import { POOL_LIMITS } from '../engine/pool-limits.ts';
 import type { PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
-import { horizonOf, primaryOf, type State, tip } from './state.ts';
+import { horizonOf, type PbftState, primaryOf, tip } from './state.ts';
 
 /** [LOOP-2] True if the vote is still needed for a quorum, or contradicts a counted vote (ACC-1). */
 export function wantsVote(
-  s: State,
+  s: PbftState,
   { kind, view, height, hash }: Vote,
   sender: ReplicaId,
   others?: ReadonlySet<ReplicaId>,
@@ -24,7 +24,7 @@ export function wantsVote(
 type Cast = Pick<Vote, 'kind' | 'height' | 'hash'>;
 
 /** [WHY-9] True for a member's first prepare if it is for another block than the prepared one: no commit of it is waited for then. */
-function tellsOfAnother(s: State, { kind, height, hash }: Cast, sender: ReplicaId): boolean {
+function tellsOfAnother(s: PbftState, { kind, height, hash }: Cast, sender: ReplicaId): boolean {
   if (kind !== 'prepare' || height <= s.ledger.height || s.view.votes.of(kind, height, sender) !== undefined)
     return false;
   const prepared = s.view.commitPledged.has(height) ? s.view.votes.quorumHash(kind, height) : undefined;
@@ -32,7 +32,7 @@ function tellsOfAnother(s: State, { kind, height, hash }: Cast, sender: ReplicaI
 }
 
 /** True if a quorum of this vote is still of use and not complete with those of `others`. */
-function isShort(s: State, { kind, height, hash }: Cast, others: ReadonlySet<ReplicaId>): boolean {
+function isShort(s: PbftState, { kind, height, hash }: Cast, others: ReadonlySet<ReplicaId>): boolean {
   if (height <= s.ledger.height || (kind === 'prepare' && s.view.commitPledged.has(height))) return false;
   return s.view.votes.count(kind, height, hash, others) < s.quorums.quorum;
 }
@@ -40,7 +40,7 @@ function isShort(s: State, { kind, height, hash }: Cast, others: ReadonlySet<Rep
 const nobody: ReadonlySet<ReplicaId> = new Set();
 
 /** True if the vote completes a quorum with the counted votes and `others`, or contradicts a counted vote. */
-export function mayComplete(s: State, vote: Vote, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean {
+export function mayComplete(s: PbftState, vote: Vote, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean {
   const { kind, height, hash } = vote;
   const counted = s.view.votes.of(kind, height, sender);
   if (counted !== undefined) return !equalBytes(counted.hash, hash);
@@ -51,7 +51,7 @@ export function mayComplete(s: State, vote: Vote, sender: ReplicaId, others: Rea
 
 /** True if the status needs a step now. The status of a peer that is unchanged or behind can wait. */
 export function tellsNews(
-  s: State,
+  s: PbftState,
   { epoch, view, active, height, stable, lowest }: Status,
   sender: ReplicaId,
 ): boolean {
@@ -62,7 +62,7 @@ export function tellsNews(
 }
 
 /** True if the proposal is new and within the horizon, or is for a view not yet entered. Proposals are expensive to verify. */
-export function wantsProposal(s: State, { view, block }: PrePrepare): boolean {
+export function wantsProposal(s: PbftState, { view, block }: PrePrepare): boolean {
   const { height } = block.header;
   if (view < s.view.number || height <= s.ledger.height) return false;
   if (view > s.view.number || s.view.mode !== 'active') return true;
@@ -71,7 +71,7 @@ export function wantsProposal(s: State, { view, block }: PrePrepare): boolean {
 }
 
 /** [SHARE-1] True if ordering needs this wanted message. A peer can send only a few such messages for each block, view or request. */
-export function isNeeded(s: State, message: ReplicaMessage, sender: ReplicaId): boolean {
+export function isNeeded(s: PbftState, message: ReplicaMessage, sender: ReplicaId): boolean {
   const isCurrent = 'view' in message && message.view === s.view.number && s.view.mode === 'active';
   switch (message.kind) {
     case 'prepare':

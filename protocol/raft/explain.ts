@@ -6,7 +6,7 @@ import { latest, nextOf, openSince, waitForLeader, waitForProposal, waitOf } fro
 import type { CrashState } from '../crash/state.ts';
 import type { Wait } from '../explanation.ts';
 
-export interface Standing {
+export interface RaftStatus {
   /** The view in which this server is follower, leader or candidate. */
   readonly view: View;
   /** True if this server leads or has a live leader. */
@@ -21,7 +21,7 @@ export interface Standing {
   readonly holders: (height: Height) => readonly ReplicaId[];
 }
 
-export function waitsOf(s: CrashState, { view, active, leader, votes, election, last, holders }: Standing): Wait[] {
+export function waitsOf(s: CrashState, { view, active, leader, votes, election, last, holders }: RaftStatus): Wait[] {
   const waits: Wait[] = [];
   if (votes !== null)
     waits.push(waitOf(s, view, { what: 'vote', height: nextOf(s), have: votes, since: election.since }));

@@ -7,7 +7,7 @@ import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import type { Epoch, Height, ReplicaId, View } from '../base/types.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../base/types.ts';
 
-export interface HardState {
+export interface RaftHardState {
   /** The epoch to which the other fields belong. */
   readonly epoch: Epoch;
   readonly term: View;
@@ -24,7 +24,7 @@ const VERSION = 0x32;
 const NOBODY = 0xffff_ffff;
 const HARD_STATE_BYTES = 1 + 8 + 8 + 4 + 8 + 8;
 
-export function encodeHardState({ epoch, term, votedFor, last, unsure }: HardState): Bytes {
+export function encodeHardState({ epoch, term, votedFor, last, unsure }: RaftHardState): Bytes {
   return new LayoutWriter(HARD_STATE_BYTES)
     .u8(VERSION)
     .u64(epoch)
@@ -36,7 +36,7 @@ export function encodeHardState({ epoch, term, votedFor, last, unsure }: HardSta
 }
 
 /** Decodes trusted bytes from the log. Returns undefined if a newer version or another protocol wrote them. */
-export function decodeHardState(bytes: Bytes): HardState | undefined {
+export function decodeHardState(bytes: Bytes): RaftHardState | undefined {
   if (bytes.length !== HARD_STATE_BYTES) return undefined;
   const reader = new LayoutReader(bytes);
   if (reader.u8() !== VERSION) return undefined;

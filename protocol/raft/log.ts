@@ -8,7 +8,7 @@ import type { Block } from '../chain/block.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import { encodeBody } from '../wire/codec.ts';
 
-export interface Entry {
+export interface RaftEntry {
   readonly term: View;
   readonly value: Block;
 }
@@ -36,7 +36,7 @@ export function isUpToDate(candidate: LogEnd, voter: LogEnd): boolean {
 export class EntryLog {
   #decided: Height = asHeight(0);
   /** From `#decided` + 1 on, without a gap. */
-  #entries: Entry[] = [];
+  #entries: RaftEntry[] = [];
   /** The term of the entry at `#decided`, if it was decided from this log. */
   #decidedTerm: View | null = null;
 
@@ -60,7 +60,7 @@ export class EntryLog {
   }
 
   /** An undecided entry. */
-  at(height: number): Entry | undefined {
+  at(height: number): RaftEntry | undefined {
     return this.#entries[height - this.#decided - 1];
   }
 
@@ -84,7 +84,7 @@ export class EntryLog {
    * [RAFT-L-2] Stores an entry and adds its records. Removes a conflicting entry and all that follow.
    * Returns false if the entry is already present or its height is decided.
    */
-  put(entry: Entry, records: LogRecord[]): boolean {
+  put(entry: RaftEntry, records: LogRecord[]): boolean {
     const { height } = entry.value.header;
     if (height <= this.#decided) return false;
     assert(height <= this.last + 1, 'a log has no gaps');

@@ -11,9 +11,9 @@ import { CrashCore } from '../crash/core.ts';
 import { Election, isLeaderless } from '../crash/election.ts';
 import type { Lead } from '../crash/leadership-transfer.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
-import type { Reading } from '../crash/reads.ts';
+import type { ReadContext } from '../crash/reads.ts';
 import { chained, isValue } from '../crash/value.ts';
-import type { CoreOptions, Recovery } from '../engine/start.ts';
+import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
 import type {
   AppendEntries,
@@ -38,7 +38,7 @@ export class Raft extends CrashCore {
   readonly #progress = new Progress();
   #r: RaftState;
 
-  constructor(options: CoreOptions, recovery: Recovery, now: Millis) {
+  constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(options, recovery, now);
     const { hardState, accepted } = this.recoverDecided(recovery);
     const hard = hardState === null ? null : decodeHardState(hardState);
@@ -80,7 +80,7 @@ export class Raft extends CrashCore {
     return !this.leads && this.#election.hears(this.s) ? this.ownerOf(this.#election.leader) : null;
   }
 
-  protected get reading(): Reading {
+  protected get reading(): ReadContext {
     return readingOf(this.s, this.#r, this.#election);
   }
 

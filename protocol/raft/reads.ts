@@ -3,7 +3,7 @@
 
 import { asHeight, asView } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';
-import type { Reading } from '../crash/reads.ts';
+import type { ReadContext } from '../crash/reads.ts';
 import type { CrashState } from '../crash/state.ts';
 import type { RaftState } from './state.ts';
 
@@ -11,7 +11,7 @@ import type { RaftState } from './state.ts';
  * [RAFT-R-1] A read waits for the first entry of the leader's term, which is above all earlier commits. The leader knows its own commits.
  * A server replies only if it has voted in no later term, so a majority of replies rules out a later leader.
  */
-export function readingOf(s: CrashState, { term, committed }: RaftState, election: Election): Reading {
+export function readingOf(s: CrashState, { term, committed }: RaftState, election: Election): ReadContext {
   const n = s.genesis.members.length;
   return {
     leads: term.role === 'leader' ? asView(term.number * n + s.self) : null,

@@ -3,7 +3,7 @@
 
 import { asHeight, asView, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Appended, Verified } from '../wire/replica-messages.ts';
-import type { HardState } from './hard-state.ts';
+import type { RaftHardState } from './hard-state.ts';
 
 /** [GEN-3] The state of one term. A new term replaces the whole object, so nothing from one term is sent or counted in the next. */
 export interface Term {
@@ -49,7 +49,7 @@ export const newTerm = (number: View, votedFor: ReplicaId | null = null): Term =
   ack: null,
 });
 
-export const newState = (decided: Height, hard: HardState | null): RaftState => ({
+export const newState = (decided: Height, hard: RaftHardState | null): RaftState => ({
   term: newTerm(hard?.term ?? asView(0), hard?.votedFor),
   dirty: false,
   committed: decided,

@@ -16,7 +16,7 @@ import {
   type WireContext,
 } from '../wire/codec.ts';
 import { GrowingScribe } from '../wire/cursor.ts';
-import { asVerified, type ReplicaMessage, type ReplicaPledge, type Signed } from '../wire/replica-messages.ts';
+import { asVerified, type ReplicaMessage, type ReplicaPledge, type SignedMessage } from '../wire/replica-messages.ts';
 import { decodeSnapshot, encodeSnapshot } from './snapshot.ts';
 
 /** One call of a core. */
@@ -171,7 +171,7 @@ function signedIn(
   [sender, number, where, signature]: readonly WireValue[],
   behind: Behind,
   context: WireContext,
-): Signed<ReplicaMessage> | undefined {
+): SignedMessage<ReplicaMessage> | undefined {
   const payload = payloadIn(where, behind);
   if (typeof sender !== 'number' || payload === undefined) return undefined;
   if (!isBytes(signature) || signature.length !== 64) return undefined;

@@ -8,7 +8,7 @@ import type { Block } from '../chain/block.ts';
 import type { Bundle, SignedBundle } from '../chain/bundle.ts';
 import { kindNumbers } from '../wire/codec.ts';
 import { GrowingScribe } from '../wire/cursor.ts';
-import type { ReplicaMessage, Signed } from '../wire/replica-messages.ts';
+import type { ReplicaMessage, SignedMessage } from '../wire/replica-messages.ts';
 
 /** The version of the format. The content depends on the software that wrote the snapshot. */
 export const SNAPSHOT_VERSION = 3;
@@ -141,7 +141,7 @@ class SnapshotWriter {
           .uint(this.#block(value as Block)); // likewise
         return;
       case 'signed':
-        this.#signed(value as Signed<ReplicaMessage>); // likewise
+        this.#signed(value as SignedMessage<ReplicaMessage>); // likewise
         return;
       default:
         out
@@ -193,7 +193,7 @@ class SnapshotWriter {
     return at;
   }
 
-  #signed({ sender, message, payload, signature }: Signed<ReplicaMessage>): void {
+  #signed({ sender, message, payload, signature }: SignedMessage<ReplicaMessage>): void {
     const out = this.#out.array(5);
     if (message.kind === 'pre-prepare')
       out.uint(SORT.proposal).uint(sender).bin(signature).uint(message.view).uint(this.#block(message.block));
@@ -209,7 +209,7 @@ const isEqual = (bundle: SignedBundle, digest: Bytes, signature: Bytes): boolean
 
 const shapeOf = (...keys: readonly string[]): string => [...keys].sort().join();
 const bundleKeys = ['client', 'session', 'sequence', 'validUntil', 'transactions'] as const satisfies (keyof Bundle)[];
-const signedKeys = ['sender', 'message', 'payload', 'signature'] as const satisfies (keyof Signed<unknown>)[];
+const signedKeys = ['sender', 'message', 'payload', 'signature'] as const satisfies (keyof SignedMessage<unknown>)[];
 const SPECIAL: ReadonlyMap<string, Shape['sort']> = new Map([
   [shapeOf(...(['header', 'headerBytes', 'hash', 'bundles'] satisfies (keyof Block)[])), 'block'],
   [shapeOf(...signedKeys), 'signed'],

@@ -25,7 +25,7 @@ import {
   kindOf,
   type WireContext,
 } from '../wire/codec.ts';
-import { asVerified, type ReplicaMessage, type Signed } from '../wire/replica-messages.ts';
+import { asVerified, type ReplicaMessage, type SignedMessage } from '../wire/replica-messages.ts';
 import { SNAPSHOT_VERSION, SORT } from './snapshot-writer.ts';
 
 export { encodeSnapshot } from './snapshot-writer.ts';
@@ -157,7 +157,10 @@ class SnapshotReader {
     return sound(decodeStoredBlock({ header: bin(header), body: encodeBody(inside) }, this.#context));
   }
 
-  #signed(sort: typeof SORT.signed | typeof SORT.proposal, fields: readonly WireValue[]): Signed<ReplicaMessage> {
+  #signed(
+    sort: typeof SORT.signed | typeof SORT.proposal,
+    fields: readonly WireValue[],
+  ): SignedMessage<ReplicaMessage> {
     const [from, signed, third, fourth] = fields;
     const sender = asReplicaId(uint(from));
     const signature = bin(signed, 64);

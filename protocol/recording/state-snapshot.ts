@@ -20,14 +20,14 @@ export interface SnapshotHost extends WireContext {
 }
 
 /** A class with private fields implements `dump` and `load`. Otherwise its fields are copied directly. */
-export interface Part {
+export interface SnapshotPart {
   dump?(): unknown;
   load?(fields: unknown): void;
 }
 
 /** The protocol's own state, and the core's next wake-up time. */
 export interface Beside {
-  readonly own?: Part | undefined;
+  readonly own?: SnapshotPart | undefined;
   readonly wakeAt: Millis;
 }
 
@@ -41,7 +41,7 @@ export function snapshotOf(s: SnapshotHost, { own, wakeAt }: Beside, bytesMax: n
   return bytes.length <= bytesMax ? bytes : null;
 }
 
-const fieldsOf = (part: Part): unknown => (part.dump === undefined ? { ...part } : part.dump());
+const fieldsOf = (part: SnapshotPart): unknown => (part.dump === undefined ? { ...part } : part.dump());
 
 function stateFields(s: SnapshotHost): Record<string, unknown> {
   const fields: Record<string, unknown> = { ...s };
@@ -67,7 +67,7 @@ function loadFields(holder: object, fields: object): void {
 }
 
 /** Returns a Part for an instance of our classes, or a plain object that holds one, such as PBFT's view. Undefined for a plain value. */
-function partIn(value: unknown): Part | undefined {
+function partIn(value: unknown): SnapshotPart | undefined {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   if (value instanceof Map || value instanceof Set || value instanceof Uint8Array) return undefined;
   if (Object.getPrototypeOf(value) !== Object.prototype) return value;
@@ -85,7 +85,7 @@ function partIn(value: unknown): Part | undefined {
 }
 
 /** Replaces all state in `s`, and returns the core's next wake-up time. The new state is only as trustworthy as the bytes. */
-export function loadSnapshot(s: SnapshotHost, bytes: Bytes, own?: Part): Millis | SnapshotRefusal {
+export function loadSnapshot(s: SnapshotHost, bytes: Bytes, own?: SnapshotPart): Millis | SnapshotRefusal {
   const decoded = decodeSnapshot(bytes, s);
   if ('refused' in decoded) return decoded;
   const { value } = decoded;
@@ -110,7 +110,7 @@ export function loadSnapshot(s: SnapshotHost, bytes: Bytes, own?: Part): Millis 
   return wakeAt;
 }
 
-function load(part: Part, fields: unknown): void {
+function load(part: SnapshotPart, fields: unknown): void {
   if (part.load === undefined) Object.assign(part, fields);
   else part.load(fields);
 }

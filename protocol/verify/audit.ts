@@ -32,7 +32,14 @@ import { blockHash, decodeHeader } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import { encodePayload, LINKS_MAX } from '../wire/codec.ts';
 import { isRefusal } from '../wire/refusal.ts';
-import type { PbftPledge, ReplicaMessage, Signed, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+import type {
+  PbftPledge,
+  ReplicaMessage,
+  SignedMessage,
+  Verified,
+  ViewChange,
+  Vote,
+} from '../wire/replica-messages.ts';
 import { type Conflict, denies, placeName, votesOfOneView } from './conflict.ts';
 import { type EpochChain, type EpochProof, epochAfter } from './epoch-chain.ts';
 import {
@@ -123,7 +130,7 @@ export interface AuditReport {
 export const PROOFS_PER_MEMBER_MAX = 16;
 
 /** A statement with the key that signed it. */
-type Stated<Pledge extends PbftPledge = PbftPledge> = Signed<Pledge> & {
+type Stated<Pledge extends PbftPledge = PbftPledge> = SignedMessage<Pledge> & {
   readonly member: Member;
   /** In hex. */
   readonly key: string;
@@ -227,14 +234,14 @@ export class Audit {
     for (const certificate of [commit, prepared]) if (certificate !== null) this.certificate(certificate, epochs);
   }
 
-  #stated<Pledge extends PbftPledge>(signed: Signed<Pledge>, epochs: EpochChain | undefined): Stated<Pledge> {
+  #stated<Pledge extends PbftPledge>(signed: SignedMessage<Pledge>, epochs: EpochChain | undefined): Stated<Pledge> {
     const { members } = epochs?.at(signed.message.epoch) ?? this.#context.genesis;
     const member = members[signed.sender];
     assert(member !== undefined, 'what was verified is signed by a member');
     return { ...signed, member, key: toHex(member.publicKey), epochs };
   }
 
-  #add(signed: Signed<PbftPledge>, epochs: EpochChain | undefined): void {
+  #add(signed: SignedMessage<PbftPledge>, epochs: EpochChain | undefined): void {
     const stated = this.#stated(signed, epochs);
     const { key, message, payload } = stated;
     const place = `${key} ${placeName(message)}`;

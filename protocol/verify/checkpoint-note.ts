@@ -15,7 +15,7 @@ import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import type { SignatureOf } from '../base/certificate.ts';
 import { asEpoch, asHash, asHeight, type Hash, type Member } from '../base/types.ts';
-import type { CheckpointCertificate, CheckpointPlace } from '../wire/replica-messages.ts';
+import type { CheckpointCertificate, CheckpointContent } from '../wire/replica-messages.ts';
 import type { SignerSet } from './verify-certificate.ts';
 
 /** Returns the first line, which names the log. */
@@ -24,7 +24,7 @@ export function checkpointOrigin(chainId: Hash): string {
 }
 
 /** [WIRE-15] Origin, height, log root, then four lines: epoch, block hash, member set hash, state digest. */
-export function checkpointSigningText(chainId: Hash, place: CheckpointPlace): string {
+export function checkpointSigningText(chainId: Hash, place: CheckpointContent): string {
   return checkpointText({
     origin: checkpointOrigin(chainId),
     // One leaf per block, so the size of the log tree is the height.
@@ -40,7 +40,7 @@ export function checkpointSigningText(chainId: Hash, place: CheckpointPlace): st
 }
 
 /** Returns the text as ASCII bytes. */
-export function checkpointSigningBytes(chainId: Hash, place: CheckpointPlace): Bytes {
+export function checkpointSigningBytes(chainId: Hash, place: CheckpointContent): Bytes {
   return ascii(checkpointSigningText(chainId, place));
 }
 
@@ -107,7 +107,7 @@ export function importCheckpointNote(
 }
 
 /** Parses a checkpoint's text. Accepts only the canonical form. */
-function parseCheckpointPlace(text: string, chainId: Hash): CheckpointPlace | { readonly refused: NoteProblem } {
+function parseCheckpointPlace(text: string, chainId: Hash): CheckpointContent | { readonly refused: NoteProblem } {
   const parsed = parseCheckpointText(text);
   if ('refused' in parsed) return { refused: 'checkpoint-malformed' };
   if (parsed.origin !== checkpointOrigin(chainId)) return { refused: 'checkpoint-origin' };

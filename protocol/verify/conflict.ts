@@ -2,9 +2,9 @@
 // guard defines places. One vote is enough if its block extends the end of its epoch. evidence.ts makes such a proof portable.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { isLater, type VotePlace } from '../base/certificate.ts';
+import { isLater, type VotePosition } from '../base/certificate.ts';
 import type { Epoch, Hash, Height, View } from '../base/types.ts';
-import type { PbftPledge, Signed, ViewChange, Vote } from '../wire/replica-messages.ts';
+import type { PbftPledge, SignedMessage, ViewChange, Vote } from '../wire/replica-messages.ts';
 
 export type Offence =
   | 'two-prepares'
@@ -27,7 +27,7 @@ export interface Conflict {
 }
 
 /** A pledge with its encoded message: at one place an honest key signs one payload. */
-export type Said = Pick<Signed<PbftPledge>, 'message' | 'payload'>;
+export type Said = Pick<SignedMessage<PbftPledge>, 'message' | 'payload'>;
 
 const offences = {
   prepare: 'two-prepares',
@@ -68,7 +68,7 @@ export function conflictOf(a: Said, b: Said): Conflict | null {
 }
 
 /** A block's position in a chain. */
-export interface Link {
+export interface ChainedBlock {
   readonly height: Height;
   readonly hash: Hash;
   readonly parent: Hash;
@@ -87,7 +87,7 @@ export function votesOfOneView(a: Said, b: Said): readonly [Vote, Vote] | null {
  * [EVD-3] [PBFT-PP-9] Detects votes of one view for two chains, in any phases. `links` are the blocks above the lower vote's height,
  * ascending to the higher vote's block. These blocks show that the higher block does not extend the lower one.
  */
-export function splitOf(a: Said, b: Said, links: readonly Link[]): Conflict | null {
+export function splitOf(a: Said, b: Said, links: readonly ChainedBlock[]): Conflict | null {
   const votes = votesOfOneView(a, b);
   if (votes === null) return null;
   const [low, high] = votes;
@@ -99,7 +99,7 @@ export function splitOf(a: Said, b: Said, links: readonly Link[]): Conflict | nu
 }
 
 /** Returns the hash of the block below `links`, or of `top` if there are none. Null unless they form a chain that ends at `top`. */
-function parentUnder(links: readonly Link[], top: Pick<Vote, 'height' | 'hash'>): Hash | null {
+function parentUnder(links: readonly ChainedBlock[], top: Pick<Vote, 'height' | 'hash'>): Hash | null {
   let below = top.hash;
   for (const [index, link] of [...links].reverse().entries()) {
     if (link.height !== top.height - index || !equalBytes(link.hash, below)) return null;
@@ -112,7 +112,7 @@ function parentUnder(links: readonly Link[], top: Pick<Vote, 'height' | 'hash'>)
  * [EVD-6] [EPO-9] Detects a vote for a block that extends the end of its epoch. `links` ascend from the epoch's last block to the vote's
  * block. The caller has checked that the first block ends the vote's epoch.
  */
-export function afterEndOf({ message }: Said, links: readonly Link[]): Conflict | null {
+export function afterEndOf({ message }: Said, links: readonly ChainedBlock[]): Conflict | null {
   if (message.kind !== 'prepare' && message.kind !== 'commit') return null;
   if (links.length < 2 || parentUnder(links, message) === null) return null;
   const { epoch, view, height } = message;
@@ -126,7 +126,7 @@ export function afterEndOf({ message }: Said, links: readonly Link[]): Conflict 
  */
 export function denies(
   { epoch, view, prepared }: Pick<ViewChange, 'epoch' | 'view' | 'prepared'>,
-  commit: Pick<VotePlace, 'epoch' | 'view' | 'height' | 'hash'>,
+  commit: Pick<VotePosition, 'epoch' | 'view' | 'height' | 'hash'>,
 ): boolean {
   if (epoch !== commit.epoch || view <= commit.view) return false;
   if (prepared === null) return true;

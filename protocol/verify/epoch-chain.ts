@@ -18,10 +18,10 @@ import { knowsRules } from '../epoch/rules.ts';
 import { judgeControl, judgeRecovery, nextEpoch } from '../epoch/successor.ts';
 import { own } from '../wire/bytes.ts';
 import { CERTIFICATE_FIELDS, CERTIFICATE_VALUES_MAX, certificateValue, readCertificate } from '../wire/certificate.ts';
-import { Fields, Problem } from '../wire/fields.ts';
+import { Fields, FirstError } from '../wire/fields.ts';
 import { CONTROL_BYTES_MAX, EPOCH_PROOF_BYTES_MAX } from '../wire/limits.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
-import type { EpochEnd } from './place.ts';
+import type { EndBlock } from './place.ts';
 import {
   headerMarks,
   refuseVerify,
@@ -51,7 +51,7 @@ export function decodeEpochProof(bytes: Bytes): EpochProof | WireRefusal {
   const limits = { bytesMax: EPOCH_PROOF_BYTES_MAX, depthMax: 4, valuesMax: 3 + CERTIFICATE_VALUES_MAX };
   const decoded = decodeMsgpack(bytes, limits);
   if ('refused' in decoded) return refuse('payload-malformed', 'epoch-link', '', decoded.refused);
-  const problem = new Problem();
+  const problem = new FirstError();
   const fields = Fields.of(decoded.value, 3, '', problem);
   const headerBytes = fields.owned('header', HEADER_BYTES);
   const certificate = readCertificate(fields.tuple('certificate', CERTIFICATE_FIELDS));
@@ -142,14 +142,14 @@ export class EpochChain {
   }
 
   /** [REC-24] Returns the next epoch if a recovery ended this one at this block. Otherwise null. */
-  recoveredAt(epoch: Epoch, { height, hash }: Pick<EpochEnd, 'height' | 'hash'>): EpochDocument | null {
+  recoveredAt(epoch: Epoch, { height, hash }: Pick<EndBlock, 'height' | 'hash'>): EpochDocument | null {
     const end = this.endOf(epoch);
     const isThere = end?.recovery !== undefined && end.height === height && equalBytes(end.hash, hash);
     return isThere ? this.#documents[epoch + 1]! : null; // an end has its successor
   }
 
   /** Returns the block that ended this epoch. Undefined if no end is known. */
-  endOf(epoch: Epoch): EpochEnd | undefined {
+  endOf(epoch: Epoch): EndBlock | undefined {
     return this.#spans[epoch]?.end ?? undefined;
   }
 

@@ -11,14 +11,14 @@ import type { Genesis } from '../chain/genesis.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { own } from '../wire/bytes.ts';
 import { binBytes } from '../wire/cursor.ts';
-import { Fields, Problem } from '../wire/fields.ts';
+import { Fields, FirstError } from '../wire/fields.ts';
 import { PAYLOAD_BYTES_MAX } from '../wire/frame.ts';
 import { kindNumbers, kindOf } from '../wire/kinds.ts';
 import { CONTROL_BYTES_MAX } from '../wire/limits.ts';
 import { isRefusal, refuse, type WireRefusal } from '../wire/refusal.ts';
-import type { PbftPledge, ReplicaMessage, Signed } from '../wire/replica-messages.ts';
+import type { PbftPledge, ReplicaMessage, SignedMessage } from '../wire/replica-messages.ts';
 import { decodeReplicaPayload, encodeReplicaPayload, LINKS_MAX } from '../wire/replica-payloads.ts';
-import { afterEndOf, type Conflict, conflictOf, type Link, splitOf } from './conflict.ts';
+import { afterEndOf, type ChainedBlock, type Conflict, conflictOf, splitOf } from './conflict.ts';
 import { type EpochChain, type EpochProof, epochAfter } from './epoch-chain.ts';
 import { refuseVerify, type VerifyRefusal, verifyMarks } from './verify-certificate.ts';
 import { signingBytes } from './verify-message.ts';
@@ -54,9 +54,9 @@ export interface EvidencePiece {
 export interface ProvenEvidence {
   readonly culprit: Member;
   readonly conflict: Conflict;
-  readonly first: Signed<PbftPledge>;
+  readonly first: SignedMessage<PbftPledge>;
   /** Null if the first statement is enough. */
-  readonly second: Signed<PbftPledge> | null;
+  readonly second: SignedMessage<PbftPledge> | null;
 }
 
 export interface EvidenceContext {
@@ -96,7 +96,7 @@ export function decodeEvidence(bytes: Bytes): EvidencePiece | WireRefusal {
     valuesMax: 13 + EVIDENCE_HEADERS_MAX,
   });
   if ('refused' in decoded) return refuse('payload-malformed', 'evidence', '', decoded.refused);
-  const problem = new Problem();
+  const problem = new FirstError();
   const fields = Fields.of(decoded.value, PIECE_FIELDS, '', problem);
   const piece = {
     chainId: fields.hash('chainId'),
@@ -123,8 +123,8 @@ function readStatement(fields: Fields, name: string): Statement {
 /** Builds a piece from two messages of one member that a core reported. verifyEvidence checks whether they conflict. */
 export function evidenceOf(
   { chainId, members }: Pick<Genesis, 'chainId' | 'members'>,
-  a: Signed<ReplicaMessage>,
-  b: Signed<ReplicaMessage>,
+  a: SignedMessage<ReplicaMessage>,
+  b: SignedMessage<ReplicaMessage>,
   links: readonly Bytes[] = [],
 ): EvidencePiece {
   assert(a.sender === b.sender, 'evidence is against one key');
@@ -140,7 +140,7 @@ export function evidenceOf(
 /** [EVD-6] Builds a piece from a vote after the end of its epoch. `headers` ascend from the epoch's last block to the vote's block. */
 export function evidenceAfterEnd(
   { chainId, members }: Pick<Genesis, 'chainId' | 'members'>,
-  vote: Signed<PbftPledge>,
+  vote: SignedMessage<PbftPledge>,
   { control, headers }: Pick<EpochProof, 'control'> & { readonly headers: readonly Bytes[] },
 ): EvidencePiece {
   const member = members[vote.sender];
@@ -150,7 +150,7 @@ export function evidenceAfterEnd(
 }
 
 /** [PBFT-PP-5] Returns the message as a pledge, or null if it is not binding. A proposal becomes its primary's prepare. */
-export function asPledge(signed: Signed<ReplicaMessage>): Signed<PbftPledge> | null {
+export function asPledge(signed: SignedMessage<ReplicaMessage>): SignedMessage<PbftPledge> | null {
   const { sender, message, payload, signature } = signed;
   if (message.kind === 'pre-prepare') {
     const { epoch, view, block } = message;
@@ -169,7 +169,7 @@ export function asPledge(signed: Signed<ReplicaMessage>): Signed<PbftPledge> | n
   }
 }
 
-const statementOf = ({ message, payload, signature }: Signed<PbftPledge>): Statement => ({
+const statementOf = ({ message, payload, signature }: SignedMessage<PbftPledge>): Statement => ({
   kind: message.kind,
   payload,
   signature,
@@ -180,8 +180,8 @@ function compareStatements(a: Statement, b: Statement): number {
 }
 
 /** Stops at the first malformed header, so the result is then shorter than the input. */
-function linksOf(sha256: Sha256, headers: readonly Bytes[]): Link[] {
-  const links: Link[] = [];
+function linksOf(sha256: Sha256, headers: readonly Bytes[]): ChainedBlock[] {
+  const links: ChainedBlock[] = [];
   for (const bytes of headers) {
     const header = decodeHeader(bytes);
     if (header === undefined) break;
@@ -267,7 +267,7 @@ function openStatement(
   { kind, payload, signature }: Statement,
   name: 'first' | 'second',
   { culprit, document, crypto }: Accused,
-): Signed<PbftPledge> | VerifyRefusal {
+): SignedMessage<PbftPledge> | VerifyRefusal {
   const { epoch, parameters } = document;
   const message = decodeReplicaPayload(kind, payload, { sha256: crypto.sha256, parameters });
   if (isRefusal(message)) return { ...message, kind: 'evidence', field: `${name}.payload.${message.field}` };
@@ -278,7 +278,7 @@ function openStatement(
 }
 
 function signatureProblem(
-  { message, payload, signature }: Signed<PbftPledge>,
+  { message, payload, signature }: SignedMessage<PbftPledge>,
   name: 'first' | 'second',
   { culprit, document, crypto }: Accused,
 ): VerifyRefusal | null {

@@ -7,10 +7,10 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import type { Hash, Height } from '../base/types.ts';
-import { LOG_LEAF_BYTES, type Place, parentInLogLeaf, type Sha256 } from '../chain/block.ts';
+import { type EpochInclusion, LOG_LEAF_BYTES, parentInLogLeaf, type Sha256 } from '../chain/block.ts';
 
 /** The block that ended an epoch. */
-export interface EpochEnd {
+export interface EndBlock {
   readonly height: Height;
   readonly hash: Hash;
   /** The root in the block's header, over one leaf for each block from height 1 to `height`. */
@@ -23,8 +23,8 @@ export interface EpochEnd {
 export function isPlaced(
   sha256: Sha256,
   { height, hash }: { readonly height: Height; readonly hash: Hash },
-  place: Place | null,
-  end: EpochEnd,
+  place: EpochInclusion | null,
+  end: EndBlock,
 ): boolean {
   if (height >= end.height) return height === end.height && equalBytes(hash, end.hash);
   if (place === null || place.nextLeaf.length !== LOG_LEAF_BYTES) return false;

@@ -6,22 +6,22 @@ import { type Certificate, type SignatureOf, voteSigningBytes } from '../base/ce
 import { checkpointQuorum, isByzantine, type Protocol, proofOf } from '../base/modes.ts';
 import { type Seen, verifyOnce } from '../base/seen.ts';
 import { asHeight, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
-import { type BlockHeader, memberSetHash, type Place } from '../chain/block.ts';
+import { type BlockHeader, type EpochInclusion, memberSetHash } from '../chain/block.ts';
 import type { Kind } from '../wire/kinds.ts';
 import type { StoredKind, WireCode } from '../wire/refusal.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import { checkpointSigningBytes } from './checkpoint-note.ts';
-import { type EpochEnd, isPlaced } from './place.ts';
+import { type EndBlock, isPlaced } from './place.ts';
 
 /** [EPO-29] The heights at which the signatures of an epoch count: above `start`, and not above `end`. */
 export interface Span {
   /** The height of the block that the epoch starts from. */
   readonly start: Height;
   /** The block that ended the epoch. Null if no end is known, which is always so in a core. */
-  readonly end: EpochEnd | null;
+  readonly end: EndBlock | null;
 }
 
-type EpochStart = Pick<EpochEnd, 'height' | 'hash'>;
+type EpochStart = Pick<EndBlock, 'height' | 'hash'>;
 
 /** The span of epoch 0 while its end is unknown. */
 export const firstSpan: Span = { start: asHeight(0), end: null };
@@ -97,7 +97,7 @@ export function refuseVerify(refused: VerifyCode, kind: VerifyRefusal['kind'], f
 export function verifyCertificate(
   certificate: Certificate,
   signers: SignerSet,
-  place: Place | null = null,
+  place: EpochInclusion | null = null,
 ): VerifyRefusal | null {
   return verifyVotes(certificate, signers) ?? verifyPlace(certificate, place, signers);
 }
@@ -128,7 +128,7 @@ function verifySpan({ height, hash }: Placed, { span: { start, end } }: Pick<Sig
 /** [EPO-28] Returns null if no end of the epoch is known, or if this block is proven to be the end or its ancestor. */
 export function verifyPlace(
   block: Placed,
-  place: Place | null,
+  place: EpochInclusion | null,
   { crypto, span }: Pick<SignerSet, 'crypto' | 'span'>,
 ): VerifyRefusal | null {
   const problem = verifySpan(block, { span });

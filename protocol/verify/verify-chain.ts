@@ -6,12 +6,12 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { asEpoch, type Epoch, type Hash, type Height } from '../base/types.ts';
-import { type BlockHeader, blockHash, decodeHeader, type Place } from '../chain/block.ts';
+import { type BlockHeader, blockHash, decodeHeader, type EpochInclusion } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import { own } from '../wire/bytes.ts';
-import type { FollowedBlock } from '../wire/client-messages.ts';
+import type { StreamedBlock } from '../wire/client-messages.ts';
 import { blockOf } from '../wire/encode-block.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import type { CertifiedBlock } from '../wire/replica-messages.ts';
@@ -46,14 +46,14 @@ export interface ProvenBlock {
   /** The block's own certificate. Null if a later block's certificate covers it. */
   readonly certificate: Certificate | null;
   /** The proof that the block belongs to an ended epoch, if one was sent. Checked only if the end was known. */
-  readonly place: Place | null;
+  readonly place: EpochInclusion | null;
 }
 
 /** A block whose body has not been checked yet. */
 type Head = Omit<ProvenBlock, 'bundles'>;
 
 /** `unplaced`: proven by a certificate of an epoch that has ended, for callers with `placesLater`. */
-type Standing = 'proven' | 'unplaced' | 'waits';
+type ProofStatus = 'proven' | 'unplaced' | 'waits';
 
 export interface ChainOptions extends SignerSet {
   readonly parameters: Parameters;
@@ -118,7 +118,7 @@ export class ChainVerifier {
   }
 
   /** [WIRE-23] Returns the newly proven blocks in ascending order, ending with this one. Empty if their proof is still to come. */
-  feed(block: FollowedBlock | CertifiedBlock): readonly ProvenBlock[] | VerifyRefusal {
+  feed(block: StreamedBlock | CertifiedBlock): readonly ProvenBlock[] | VerifyRefusal {
     const headerBytes = 'block' in block ? block.block.headerBytes : block.headerBytes;
     const header = decodeHeader(headerBytes);
     if (header === undefined) return refuseVerify('payload-malformed', 'chain', 'header');
@@ -176,7 +176,7 @@ export class ChainVerifier {
   }
 
   /** [EPO-28] Returns the proof status of this block and of all pending blocks. */
-  #standingOf({ header, hash, certificate, place }: Head): Standing | VerifyRefusal {
+  #standingOf({ header, hash, certificate, place }: Head): ProofStatus | VerifyRefusal {
     const { pendingMax, placesLater } = this.#options;
     const misplaced = verifyPlace({ height: header.height, hash }, place, this.#signers);
     if (misplaced !== null && misplaced.refused !== 'place-unproven') return misplaced;
@@ -230,7 +230,7 @@ export class ChainVerifier {
   }
 
   /** Decodes the body and checks it against the header. */
-  #open(block: FollowedBlock | CertifiedBlock, head: Head): ProvenBlock | VerifyRefusal {
+  #open(block: StreamedBlock | CertifiedBlock, head: Head): ProvenBlock | VerifyRefusal {
     if ('block' in block) return { ...head, bundles: block.block.bundles };
     if (block.bundles === null) return { ...head, headerBytes: own(head.headerBytes), bundles: null };
     const { crypto, parameters } = this.#signers;

@@ -25,8 +25,8 @@ import {
   type CheckpointProof,
   type NewView,
   type ReplicaMessage,
-  type Signed,
-  type Standing,
+  type SignedMessage,
+  type StandingMessage,
   type Verified,
   type ViewChange,
 } from '../wire/replica-messages.ts';
@@ -79,7 +79,7 @@ export function signingBytes(chainId: Hash, message: Message, payload: Bytes): B
 const ownedPayloadBytesMax = 16_384;
 
 /** Decodes a frame and identifies its sender, without verifying it. This is enough for a core to decide whether it wants the message. */
-export function openFrame(frame: Frame, context: OpenContext): Signed<ReplicaMessage> | VerifyRefusal {
+export function openFrame(frame: Frame, context: OpenContext): SignedMessage<ReplicaMessage> | VerifyRefusal {
   const { kind, sender, signature } = frame;
   if (!isReplicaKind(kind)) return refuseVerify('kind-not-allowed', kind);
   if (!isKindOf(context.protocol, kind)) return refuseVerify('kind-not-allowed', kind);
@@ -115,7 +115,7 @@ export function epochIn(message: ReplicaMessage): Epoch | null {
 
 /** [WIRE-19] Checks everything that needs no protocol state. The expensive checks come last. */
 export function verifyMessage(
-  signed: Signed<ReplicaMessage>,
+  signed: SignedMessage<ReplicaMessage>,
   context: VerifyContext,
   under: Bytes | undefined = context.members[signed.sender]?.publicKey,
 ): Verified<ReplicaMessage> | VerifyRefusal {
@@ -315,7 +315,7 @@ function verifyNewView({ epoch, view, viewChanges, kind }: NewView, context: Ver
 }
 
 function verifySignedViewChange(
-  { sender, message, payload, signature }: Signed<ViewChange>,
+  { sender, message, payload, signature }: SignedMessage<ViewChange>,
   context: VerifyContext,
 ): VerifyRefusal | null {
   const key = context.members[sender]!.publicKey;
@@ -326,7 +326,7 @@ function verifySignedViewChange(
 
 /** [WIRE-29] Checks each certificate and its phase. The view-change must be valid and signed by a member. */
 function verifyStanding(
-  { epoch, commit, prepared, stable, asked, kind }: Standing,
+  { epoch, commit, prepared, stable, asked, kind }: StandingMessage,
   context: VerifyContext,
 ): VerifyRefusal | null {
   const inside =

@@ -24,15 +24,15 @@ import {
   type BlockHeader,
   blockHash,
   decodeHeader,
+  type EpochInclusion,
   HEADER_BYTES,
   LOG_LEAF_BYTES,
   memberSetHash,
-  type Place,
 } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import { genesisBlock } from '../chain/genesis-block.ts';
 import { isControl } from '../epoch/control.ts';
-import type { BundleReceipt } from '../wire/client-messages.ts';
+import type { WireReceipt } from '../wire/client-messages.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
 import { LINKS_MAX, PROOF_HASHES_MAX } from '../wire/replica-payloads.ts';
 import type { EpochChain } from './epoch-chain.ts';
@@ -76,7 +76,7 @@ export interface ProvenRange {
  * is only a lookup key, and is not proven.
  */
 export function verifyReceipt(
-  receipt: BundleReceipt,
+  receipt: WireReceipt,
   context: ReceiptContext,
   transactions: readonly Bytes[],
 ): ProvenRange | VerifyRefusal {
@@ -90,7 +90,7 @@ export function verifyReceipt(
 
 /** Returns null if the header's block holds these transactions, in order, at the receipt's position. */
 function verifyTransactions(
-  { transactionCount, firstTransaction: start, proof, links }: BundleReceipt,
+  { transactionCount, firstTransaction: start, proof, links }: WireReceipt,
   header: BlockHeader,
   transactions: readonly Bytes[],
   { crypto: { sha256 } }: Pick<ReceiptContext, 'crypto'>,
@@ -119,7 +119,7 @@ export interface DecidedHeader {
   readonly links: readonly Bytes[];
   readonly certificate: Certificate;
   /** The Place of this block or of the certified block. */
-  readonly place?: Place | null | undefined;
+  readonly place?: EpochInclusion | null | undefined;
 }
 
 /**
@@ -253,14 +253,14 @@ export function certificateOf({ certificate }: TransactionReceipt, protocol: OfP
 }
 
 /** [WIRE-40] Returns the Place in the format of a receipt file. */
-export const placeForm = ({ nextLeaf, path }: Place): NonNullable<TransactionReceipt['place']> => ({
+export const placeForm = ({ nextLeaf, path }: EpochInclusion): NonNullable<TransactionReceipt['place']> => ({
   nextLeaf: toHex(nextLeaf),
   path: path.map(toHex),
 });
 
 /** Derives one transaction's receipt from a verified bundle receipt. Checks only the transactions again. `index` is relative to the bundle. */
 export function transactionReceipt(
-  receipt: BundleReceipt,
+  receipt: WireReceipt,
   context: ReceiptContext,
   transactions: readonly Bytes[],
   index: number,
@@ -443,7 +443,7 @@ function learnEpochs(
   return null;
 }
 
-const placeOf = ({ nextLeaf, path }: NonNullable<TransactionReceipt['place']>): Place => ({
+const placeOf = ({ nextLeaf, path }: NonNullable<TransactionReceipt['place']>): EpochInclusion => ({
   nextLeaf: bytesOf(nextLeaf),
   path: path.map((hash) => asHash(bytesOf(hash))),
 });

@@ -5,9 +5,9 @@ import type { Certificate, ProofPhase, SignatureOf } from '../base/certificate.t
 import { decodeMsgpack, encodeMsgpack, type WireValue } from '../base/msgpack.ts';
 import type { ReplicaId } from '../base/types.ts';
 import { arrayBytes, binBytes, Scribe, uintBytes } from './cursor.ts';
-import { Fields, MEMBERS_MAX, Problem } from './fields.ts';
+import { Fields, FirstError, MEMBERS_MAX } from './fields.ts';
 import { refuse, type StoredKind, type WireRefusal } from './refusal.ts';
-import type { CheckpointCertificate, CheckpointPlace } from './replica-messages.ts';
+import type { CheckpointCertificate, CheckpointContent } from './replica-messages.ts';
 
 const numberOfPhase: Record<ProofPhase, number> = { prepare: 1, commit: 2, decided: 3 };
 const phases: readonly ProofPhase[] = ['prepare', 'commit', 'decided'];
@@ -39,11 +39,11 @@ export function readCertificate(fields: Fields): Certificate {
   };
 }
 
-export function placeValues(place: CheckpointPlace): readonly WireValue[] {
+export function placeValues(place: CheckpointContent): readonly WireValue[] {
   return [place.epoch, place.height, place.hash, place.logRoot, place.memberSetHash, place.stateDigest];
 }
 
-export function readPlace(fields: Fields): CheckpointPlace {
+export function readPlace(fields: Fields): CheckpointContent {
   return {
     epoch: fields.epoch('epoch'),
     height: fields.height('height', 1),
@@ -92,11 +92,11 @@ export function decodeCertificate(bytes: Bytes): Certificate | WireRefusal {
   return decodeStored(bytes, 'certificate', CERTIFICATE_FIELDS, readCertificate);
 }
 
-export function encodeCheckpointPlace(place: CheckpointPlace): Bytes {
+export function encodeCheckpointPlace(place: CheckpointContent): Bytes {
   return encodeMsgpack(placeValues(place));
 }
 
-export function decodeCheckpointPlace(bytes: Bytes): CheckpointPlace | WireRefusal {
+export function decodeCheckpointPlace(bytes: Bytes): CheckpointContent | WireRefusal {
   return decodeStored(bytes, 'checkpoint-place', PLACE_FIELDS, readPlace);
 }
 
@@ -117,7 +117,7 @@ function decodeStored<T extends object>(
   const bytesMax = certificateBytesMax(MEMBERS_MAX);
   const decoded = decodeMsgpack(bytes, { bytesMax, depthMax: 3, valuesMax: CERTIFICATE_VALUES_MAX });
   if ('refused' in decoded) return refuse('payload-malformed', kind, '', decoded.refused);
-  const problem = new Problem();
+  const problem = new FirstError();
   const value = read(Fields.of(decoded.value, fieldCount, '', problem));
   return problem.found === undefined ? value : refuse(problem.found.code, kind, problem.found.field);
 }

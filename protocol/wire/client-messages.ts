@@ -4,7 +4,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Epoch, Hash, Height, ReplicaId, View } from '../base/types.ts';
-import type { Place } from '../chain/block.ts';
+import type { EpochInclusion } from '../chain/block.ts';
 import type { AdmissionCode, SignedBundle } from '../chain/bundle.ts';
 import type { CheckpointProof, StateChunk } from './replica-messages.ts';
 
@@ -92,7 +92,7 @@ export interface BundleAdmission {
 }
 
 /** A bundle's position, with everything that a third party needs to verify it. */
-export interface BundleReceipt {
+export interface WireReceipt {
   readonly digest: Hash;
   readonly headerBytes: Bytes;
   /** The following headers, up to and including the certified one. Empty if the block has its own certificate. */
@@ -104,7 +104,7 @@ export interface BundleReceipt {
   /** RFC 6962 range proof for these transactions under the block's transaction root (crypto/merkle.ts). */
   readonly proof: readonly Bytes[];
   /** Proof that the block lies below the end of its epoch. Null or absent if the replica knows no end, or if the block is the end itself. */
-  readonly place?: Place | null | undefined;
+  readonly place?: EpochInclusion | null | undefined;
 }
 
 /** The query, and the blocks that the replica searched. An answer without a receipt means that none of them holds the bundle. */
@@ -120,23 +120,23 @@ export interface Receipts {
   readonly kind: 'receipts';
   /** The answered query, with at most one receipt. Null if the message pushes one or more receipts for submitted bundles. */
   readonly answer: QueryAnswer | null;
-  readonly receipts: readonly BundleReceipt[];
+  readonly receipts: readonly WireReceipt[];
 }
 
 /** A block of a stream. Has no body if `headersOnly` was requested. */
-export interface FollowedBlock {
+export interface StreamedBlock {
   readonly headerBytes: Bytes;
   /** (payload, signature) of each bundle; null for headers only. */
   readonly bundles: readonly { readonly payload: Bytes; readonly signature: Bytes }[] | null;
   readonly certificate: Certificate | null;
   /** As in a receipt. Also proves the earlier blocks. */
-  readonly place?: Place | null | undefined;
+  readonly place?: EpochInclusion | null | undefined;
 }
 
 /** Consecutive blocks of the stream. If a block has no certificate, a later block's certificate covers it. */
 export interface FollowBlocks {
   readonly kind: 'follow-blocks';
-  readonly blocks: readonly FollowedBlock[];
+  readonly blocks: readonly StreamedBlock[];
 }
 
 /** Ends the stream, with the reason and the lowest height that the replica still has. For `pruned`: the lowest above the missing block. */

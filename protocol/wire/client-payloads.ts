@@ -2,7 +2,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { decodeMsgpack, encodeMsgpack, type ScanLimits, type WireValue } from '../base/msgpack.ts';
-import { HEADER_BYTES, LOG_LEAF_BYTES, type Place } from '../chain/block.ts';
+import { type EpochInclusion, HEADER_BYTES, LOG_LEAF_BYTES } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import { own } from './bytes.ts';
 import {
@@ -17,25 +17,25 @@ import {
 } from './certificate.ts';
 import type {
   BundleAdmission,
-  BundleReceipt,
   CheckpointHere,
   ClientMessage,
   Epochs,
   Follow,
-  FollowedBlock,
   GatewayMessage,
   Head,
   QueryAnswer,
   QueryBundle,
   Receipts,
   StateHere,
+  StreamedBlock,
   Submit,
+  WireReceipt,
 } from './client-messages.ts';
 import { APP_PART_BYTES, REPORT_BYTES_MAX } from './client-messages.ts';
 import { arrayBytes, binBytes, Scribe } from './cursor.ts';
 import { bodyBytes, readBundleItem, writeBody } from './encode-block.ts';
 import { type BundleBytes, decodeBundle, type WireContext } from './encode-bundle.ts';
-import { Fields, Problem } from './fields.ts';
+import { Fields, FirstError } from './fields.ts';
 import { PAYLOAD_BYTES_MAX, type UnwrittenPayload } from './frame.ts';
 import type { GatewayKind } from './kinds.ts';
 import { EPOCH_PROOF_BYTES_MAX } from './limits.ts';
@@ -134,27 +134,27 @@ function answerValue({ question, digest, lowest, height }: QueryAnswer): WireVal
   return [question, digest, lowest, height];
 }
 
-function receiptValue(receipt: BundleReceipt): WireValue {
+function receiptValue(receipt: WireReceipt): WireValue {
   const { digest, headerBytes, links, certificate, firstTransaction, transactionCount, proof, place } = receipt;
   const proven = certificateValue(certificate);
   return [digest, headerBytes, links, proven, firstTransaction, transactionCount, proof, placeValue(place)];
 }
 
-type MaybePlace = FollowedBlock['place'];
+type MaybeInclusion = StreamedBlock['place'];
 
-const placeValue = (place: MaybePlace): WireValue => (place ? [place.nextLeaf, place.path] : null);
+const placeValue = (place: MaybeInclusion): WireValue => (place ? [place.nextLeaf, place.path] : null);
 
-const encodePlace = (place: MaybePlace): Bytes => encodeMsgpack(placeValue(place));
+const encodePlace = (place: MaybeInclusion): Bytes => encodeMsgpack(placeValue(place));
 
 /** Returns the bytes that one block adds to a `follow-blocks` payload, so that callers can stay within PAYLOAD_BYTES_MAX. */
-export function followedBlockBytes({ bundles, certificate, place }: FollowedBlock): number {
+export function followedBlockBytes({ bundles, certificate, place }: StreamedBlock): number {
   const body = bundles === null ? 1 : bodyBytes(bundles);
   const proof = (certificate === null ? 1 : encodeCertificate(certificate).length) + encodePlace(place).length;
   return 1 + binBytes(HEADER_BYTES) + body + proof;
 }
 
 /** The payload of a `follow-blocks`, for a frame (writeFrame). */
-export function followedPayload(blocks: readonly FollowedBlock[]): UnwrittenPayload {
+export function followedPayload(blocks: readonly StreamedBlock[]): UnwrittenPayload {
   const nil = encodeMsgpack(null);
   const proofs = blocks.map(({ certificate, place }) => [
     certificate === null ? nil : encodeCertificate(certificate),
@@ -179,7 +179,7 @@ export function followedPayload(blocks: readonly FollowedBlock[]): UnwrittenPayl
 
 const lengthOf = (parts: readonly Bytes[]): number => parts.reduce((sum, { length }) => sum + length, 0);
 
-function encodeFollowed(blocks: readonly FollowedBlock[]): Bytes {
+function encodeFollowed(blocks: readonly StreamedBlock[]): Bytes {
   const payload = followedPayload(blocks);
   const scribe = new Scribe(payload.bytes);
   payload.write(scribe);
@@ -233,7 +233,7 @@ export function decodeGatewayPayload(
 ): Exclude<ClientMessage, Submit> | GatewayMessage | WireRefusal {
   const decoded = decodeMsgpack(payload, limitsOf(kind));
   if ('refused' in decoded) return refuse('payload-malformed', kind, '', decoded.refused);
-  const problem = new Problem();
+  const problem = new FirstError();
   const message = read(kind, decoded.value, problem, parameters);
   return problem.found === undefined ? message : refuse(problem.found.code, kind, problem.found.field);
 }
@@ -247,7 +247,7 @@ export function decodeSubmit(bundleBytes: BundleBytes, context: WireContext): Su
 function read(
   kind: Exclude<GatewayKind, 'submit'>,
   value: WireValue,
-  problem: Problem,
+  problem: FirstError,
   parameters: Parameters,
 ): Exclude<ClientMessage, Submit> | GatewayMessage {
   const fields = (count: number) => Fields.of(value, count, '', problem);
@@ -353,7 +353,7 @@ function readAnswer(f: Fields): QueryAnswer {
 }
 
 /** Exported for the receipts that are kept outside of frames. */
-export function readReceipt(f: Fields): BundleReceipt {
+export function readReceipt(f: Fields): WireReceipt {
   return {
     digest: f.hash('digest'),
     headerBytes: f.owned('headerBytes', HEADER_BYTES),
@@ -366,7 +366,7 @@ export function readReceipt(f: Fields): BundleReceipt {
   };
 }
 
-function readPlace(f: Fields): Place {
+function readPlace(f: Fields): EpochInclusion {
   return {
     nextLeaf: f.owned('nextLeaf', LOG_LEAF_BYTES),
     path: f.values('path', { max: PROOF_HASHES_MAX }, (item) => item.hash('path')),
@@ -374,7 +374,7 @@ function readPlace(f: Fields): Place {
 }
 
 /** Bodies are not copied, because they are most of the frame and the verifier decodes them next. */
-function readFollowed(f: Fields, { blockBundlesMax }: Parameters): FollowedBlock[] {
+function readFollowed(f: Fields, { blockBundlesMax }: Parameters): StreamedBlock[] {
   return f.tuples('blocks', { max: BLOCKS_MAX }, 4, (item) => ({
     headerBytes: item.owned('headerBytes', HEADER_BYTES),
     bundles: item.optionalTuples('bundles', { max: blockBundlesMax }, 2, readBundleItem),

@@ -24,7 +24,7 @@ import type { WireCode } from './refusal.ts';
 export const MEMBERS_MAX = 128;
 
 /** The first error, shared by all readers of one message. */
-export class Problem {
+export class FirstError {
   found: { readonly code: WireCode; readonly field: string } | undefined;
 
   note(code: WireCode, field: string): void {
@@ -38,23 +38,23 @@ const zeros = new Uint8Array(64);
 export class Fields {
   readonly #values: readonly WireValue[];
   readonly #path: string;
-  readonly #problem: Problem;
+  readonly #problem: FirstError;
   #at = 0;
 
-  private constructor(values: readonly WireValue[], path: string, problem: Problem) {
+  private constructor(values: readonly WireValue[], path: string, problem: FirstError) {
     this.#values = values;
     this.#path = path;
     this.#problem = problem;
   }
 
   /** The fields of an array of exactly `count` values. */
-  static of(value: WireValue | undefined, count: number, path: string, problem: Problem): Fields {
+  static of(value: WireValue | undefined, count: number, path: string, problem: FirstError): Fields {
     if (isArray(value) && value.length === count) return new Fields(value, path, problem);
     problem.note('payload-malformed', path);
     return new Fields(nothing, path, problem);
   }
 
-  get problem(): Problem {
+  get problem(): FirstError {
     return this.#problem;
   }
 

@@ -16,7 +16,7 @@ import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import { asHash, type Epoch, type Hash, type Member, type ReplicaId } from '../base/types.ts';
 import { type Build, commonWire, thisBuild, VERSION_PATTERN, WIRE_BOUND } from '../base/versions.ts';
-import { Fields, Problem } from './fields.ts';
+import { Fields, FirstError } from './fields.ts';
 import { type Frame, frameSigningBytes } from './frame.ts';
 import type { HandshakeKind } from './kinds.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
@@ -98,23 +98,23 @@ export function encodeHandshakePayload(message: HandshakeMessage): Bytes {
 export function decodeHandshakePayload(kind: HandshakeKind, payload: Bytes): HandshakeMessage | WireRefusal {
   const decoded = decodeMsgpack(payload, LIMITS);
   if ('refused' in decoded) return refuse('payload-malformed', kind, '', decoded.refused);
-  const problem = new Problem();
+  const problem = new FirstError();
   const message = readers[kind](decoded.value, problem);
   return problem.found === undefined ? message : refuse(problem.found.code, kind, problem.found.field);
 }
 
 const readers = { hello: readHello, auth: readAuth, rekey: readRekey };
 
-function readRekey(value: Parameters<typeof Fields.of>[0], problem: Problem): Rekey {
+function readRekey(value: Parameters<typeof Fields.of>[0], problem: FirstError): Rekey {
   const f = Fields.of(value, 2, '', problem);
   return { kind: 'rekey', epoch: f.epoch('epoch'), transcript: f.hash('transcript') };
 }
 
-function readAuth(value: Parameters<typeof Fields.of>[0], problem: Problem): Auth {
+function readAuth(value: Parameters<typeof Fields.of>[0], problem: FirstError): Auth {
   return { kind: 'auth', transcript: Fields.of(value, 1, '', problem).hash('transcript') };
 }
 
-function readHello(value: Parameters<typeof Fields.of>[0], problem: Problem): Hello {
+function readHello(value: Parameters<typeof Fields.of>[0], problem: FirstError): Hello {
   const f = Fields.of(Array.isArray(value) ? value.slice(0, HELLO_FIELDS) : value, HELLO_FIELDS, '', problem);
   const wireMin = f.uint('wireMin');
   const number = Array.isArray(value) ? value[HELLO_FIELDS] : undefined;
@@ -187,7 +187,7 @@ export interface HandshakeOptions {
 }
 
 /** The other end of the connection. */
-export interface Peer {
+export interface RemoteEnd {
   readonly role: PeerRole;
   readonly key: Bytes;
   /** The index in the member list. Null for a client. */
@@ -204,11 +204,11 @@ export interface Peer {
 
 export type HandshakeStep =
   /** Sign and send these messages in order. If `peer` is set, the connection is then established. */
-  | { readonly send: readonly HandshakeMessage[]; readonly peer: Peer | null }
+  | { readonly send: readonly HandshakeMessage[]; readonly peer: RemoteEnd | null }
   /** Close the connection. If only the versions differ, `proved` has the peer, and the messages to send before closing. */
   | {
       readonly refused: HandshakeCode;
-      readonly proved?: { readonly send: readonly HandshakeMessage[]; readonly peer: Peer };
+      readonly proved?: { readonly send: readonly HandshakeMessage[]; readonly peer: RemoteEnd };
     };
 
 /** One side of a handshake. Call `start` once, then `receive` for each frame until it returns a peer or a refusal. */
@@ -216,7 +216,7 @@ export class Handshake {
   readonly #options: HandshakeOptions;
   readonly #hello: Hello;
   #state: 'new' | 'hello' | 'auth' | 'done' = 'new';
-  #theirs: { readonly peer: Omit<Peer, 'session'>; readonly payload: Bytes } | undefined;
+  #theirs: { readonly peer: Omit<RemoteEnd, 'session'>; readonly payload: Bytes } | undefined;
 
   constructor(options: HandshakeOptions) {
     this.#options = options;

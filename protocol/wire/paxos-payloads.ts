@@ -8,7 +8,7 @@ import { asReplicaId, type ReplicaId } from '../base/types.ts';
 import { Scribe, uintBytes } from './cursor.ts';
 import { blockBytesOnWire, writeBlock } from './encode-block.ts';
 import type { Fields } from './fields.ts';
-import type { Accept, AcceptedPlace, FastAccept, PaxosMessage, SharedMessage, WorkingSet } from './replica-messages.ts';
+import type { Accept, AcceptedValue, FastAccept, PaxosMessage, SharedMessage, WorkingSet } from './replica-messages.ts';
 
 /** The most undecided slots that a promise may report. */
 export const PROMISED_SLOTS_MAX = HORIZON_MAX;
@@ -78,7 +78,7 @@ export function readPaxos(
       const ballot = f.view('ballot', 1);
       const decided = f.height('decided');
       let last: number = decided;
-      const accepted = f.tuples('accepted', { max: PROMISED_SLOTS_MAX }, 3, (item): AcceptedPlace => {
+      const accepted = f.tuples('accepted', { max: PROMISED_SLOTS_MAX }, 3, (item): AcceptedValue => {
         const slot = item.height('slot', last + 1);
         last = slot;
         return { slot, ballot: item.view('ballot', 1), hash: item.hash('hash') };

@@ -7,7 +7,7 @@ import type { Crypto } from '../../crypto/provider.ts';
 import { LayoutWriter } from '../base/layout.ts';
 import { asHash, type Epoch, type Hash } from '../base/types.ts';
 import { type Frame, frameSigningBytes } from './frame.ts';
-import { decodeHandshakePayload, type HandshakeOptions, type Peer, type Rekey, sessionTag } from './handshake.ts';
+import { decodeHandshakePayload, type HandshakeOptions, type Rekey, type RemoteEnd, sessionTag } from './handshake.ts';
 import { isRefusal, type WireRefusal } from './refusal.ts';
 
 /** 3 if the initiator of the handshake changes its key, 4 if the responder does. */
@@ -65,7 +65,7 @@ export class ConnectionKeys {
   #own: SessionEnd;
   #peer: SessionEnd;
 
-  constructor(options: SessionOptions, { key, epoch, session }: Peer) {
+  constructor(options: SessionOptions, { key, epoch, session }: RemoteEnd) {
     this.#options = options;
     this.#id = session;
     this.#own = { key: options.key, epoch: options.epoch };

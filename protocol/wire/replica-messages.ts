@@ -79,7 +79,7 @@ export interface BlockData {
 }
 
 /** The content of a checkpoint. Replicas sign its text as a C2SP checkpoint note (verify/checkpoint-note.ts). */
-export interface CheckpointPlace {
+export interface CheckpointContent {
   readonly epoch: Epoch;
   readonly height: Height;
   readonly hash: Hash;
@@ -90,11 +90,11 @@ export interface CheckpointPlace {
 }
 
 /** A stable checkpoint: a quorum of signatures over one place, by strictly ascending replica id. */
-export interface CheckpointCertificate extends CheckpointPlace {
+export interface CheckpointCertificate extends CheckpointContent {
   readonly signatures: readonly SignatureOf[];
 }
 
-export interface CheckpointVote extends CheckpointPlace {
+export interface CheckpointVote extends CheckpointContent {
   readonly kind: 'checkpoint';
 }
 
@@ -174,7 +174,7 @@ export interface NewView {
   readonly kind: 'new-view';
   readonly epoch: Epoch;
   readonly view: View;
-  readonly viewChanges: readonly Signed<ViewChange>[];
+  readonly viewChanges: readonly SignedMessage<ViewChange>[];
 }
 
 /** Asks for the receiver's certificates, and for its copy of the sender's latest view-change; answered by `standing` (REC-2). */
@@ -185,7 +185,7 @@ export interface FetchStanding {
   readonly nonce: Bytes;
 }
 
-export interface Standing {
+export interface StandingMessage {
   readonly kind: 'standing';
   readonly epoch: Epoch;
   /** The nonce of the request. */
@@ -195,10 +195,10 @@ export interface Standing {
   readonly prepared: Certificate | null;
   readonly stable: CheckpointCertificate | null;
   /** The requester's latest signed view-change that the sender holds, or null. */
-  readonly asked: Signed<ViewChange> | null;
+  readonly asked: SignedMessage<ViewChange> | null;
 }
 
-export type PbftMessage = SharedMessage | PrePrepare | Vote | ViewChange | NewView | FetchStanding | Standing;
+export type PbftMessage = SharedMessage | PrePrepare | Vote | ViewChange | NewView | FetchStanding | StandingMessage;
 
 /** The messages that bind a PBFT replica. Each is sent only after its records are durable. */
 export type PbftPledge = Vote | CheckpointVote | ViewChange | NewView;
@@ -214,7 +214,7 @@ export interface PaxosPrepare {
 }
 
 /** A value that an acceptor has accepted, by the hash of its unchained header (crash/value.ts). */
-export interface AcceptedPlace {
+export interface AcceptedValue {
   readonly slot: Height;
   /** In Fast Paxos, the round: twice the ballot, plus one if the value was accepted in the classic round. */
   readonly ballot: View;
@@ -229,7 +229,7 @@ export interface PaxosPromise {
   /** Every slot up to here is decided at the acceptor: nothing may be proposed there. */
   readonly decided: Height;
   /** By strictly rising slot, at most 256. */
-  readonly accepted: readonly AcceptedPlace[];
+  readonly accepted: readonly AcceptedValue[];
   /** Cheap Paxos: the latest working set that the acceptor knows. Null if there is none yet. */
   readonly working: WorkingSet | null;
 }
@@ -243,7 +243,7 @@ export interface Accept {
 }
 
 /** Phase 2b: sent to every learner. */
-export interface Accepted {
+export interface AcceptedMessage {
   readonly kind: 'accepted';
   readonly epoch: Epoch;
   readonly ballot: View;
@@ -316,7 +316,7 @@ export type PaxosMessage =
   | PaxosPrepare
   | PaxosPromise
   | Accept
-  | Accepted
+  | AcceptedMessage
   | Reject
   | TakeOver
   | Configure
@@ -325,7 +325,7 @@ export type PaxosMessage =
   | FastAccept
   | FastAccepted;
 /** The messages that bind a Paxos replica. */
-export type PaxosPledge = PaxosPromise | Accepted | Configured | FastAccepted | CheckpointVote;
+export type PaxosPledge = PaxosPromise | AcceptedMessage | Configured | FastAccepted | CheckpointVote;
 
 // ---- Raft (Ongaro and Ousterhout, 2014, figure 2) -----------------------------------------------------------------------
 
@@ -419,7 +419,7 @@ export type ReplicaPledge = PbftPledge | PaxosPledge | RaftPledge;
 // ---- signed and verified ----------------------------------------------------------------------------------------------
 
 /** A message with its signed bytes. Signatures are checked over these bytes, never over a re-encoding. */
-export interface Signed<M> {
+export interface SignedMessage<M> {
   readonly sender: ReplicaId;
   readonly message: M;
   readonly payload: Bytes;
@@ -437,9 +437,9 @@ export interface VerifiedAs<Kind> {
  * Well formed, signed by `sender`, and every certificate inside it valid. Made only by verify/verify.ts and for a replica's own messages.
  * It repeats the kind of its message, because TypeScript narrows a union only by a direct field.
  */
-export type Verified<M> = M extends { readonly kind: infer Kind } ? Signed<M> & VerifiedAs<Kind> : never;
+export type Verified<M> = M extends { readonly kind: infer Kind } ? SignedMessage<M> & VerifiedAs<Kind> : never;
 /** Marks a message as verified. Only for messages that verify/verify.ts has checked, and for a replica's own. */
-export function asVerified<M extends ReplicaMessage>(signed: Signed<M>): Verified<M> {
+export function asVerified<M extends ReplicaMessage>(signed: SignedMessage<M>): Verified<M> {
   const { sender, message, payload, signature } = signed;
   const { kind } = message;
   // Avoid a copy if possible, because the simulator recognises a message by object identity.

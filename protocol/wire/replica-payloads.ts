@@ -32,7 +32,7 @@ import {
   writeBody,
 } from './encode-block.ts';
 import { decodeBundle, type WireContext } from './encode-bundle.ts';
-import { Fields, MEMBERS_MAX, Problem } from './fields.ts';
+import { Fields, FirstError, MEMBERS_MAX } from './fields.ts';
 import { PAYLOAD_BYTES_MAX } from './frame.ts';
 import type { ReplicaKind } from './kinds.ts';
 import { FORWARD_BUNDLES_MAX } from './limits.ts';
@@ -40,7 +40,15 @@ import { encodePaxosPayload, paxosLimits, readPaxos } from './paxos-payloads.ts'
 import { encodeRaftPayload, readAppendHead, readRaft } from './raft-payloads.ts';
 import { encodeReadPayload, readRead } from './read-payloads.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
-import type { Blocks, CertifiedBlock, ReplicaMessage, Signed, Standing, ViewChange, Vote } from './replica-messages.ts';
+import type {
+  Blocks,
+  CertifiedBlock,
+  ReplicaMessage,
+  SignedMessage,
+  StandingMessage,
+  ViewChange,
+  Vote,
+} from './replica-messages.ts';
 
 /** Headers above a block up to the one that is certified. */
 export const LINKS_MAX = ACCEPTED_MAX;
@@ -206,7 +214,7 @@ export function decodeReplicaPayload(
   }
   const decoded = decodeMsgpack(payload, limitsOf(kind, context.parameters));
   if ('refused' in decoded) return refuse('payload-malformed', kind, '', decoded.refused);
-  const problem = new Problem();
+  const problem = new FirstError();
   const message = read(kind, decoded.value, problem, context);
   // Report the first problem. A body that follows a bad field is not decoded.
   if (problem.found !== undefined) return refuse(problem.found.code, kind, problem.found.field);
@@ -228,7 +236,7 @@ function soundVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
 function read(
   kind: ReplicaKind,
   value: WireValue,
-  problem: Problem,
+  problem: FirstError,
   context: WireContext,
 ): ReplicaMessage | WireRefusal {
   const fields = (count: number) => Fields.of(value, count, '', problem);
@@ -420,7 +428,7 @@ function readNewView(f: Fields, context: WireContext): ReplicaMessage | WireRefu
   const view = f.view('view', 1);
   const items = f.tuples('viewChanges', { min: 1, max: MEMBERS_MAX }, 3, readSignedPayload);
   if (f.problem.found !== undefined) return { kind: 'new-view', epoch, view, viewChanges: [] };
-  const viewChanges: Signed<ViewChange>[] = [];
+  const viewChanges: SignedMessage<ViewChange>[] = [];
   for (const item of items) {
     const viewChange = openViewChange(item, context);
     if (isRefusal(viewChange)) return { ...viewChange, kind: 'new-view', field: `viewChanges.${viewChange.field}` };
@@ -429,7 +437,7 @@ function readNewView(f: Fields, context: WireContext): ReplicaMessage | WireRefu
   return { kind: 'new-view', epoch, view, viewChanges };
 }
 
-function readStanding(f: Fields, context: WireContext): Standing | WireRefusal {
+function readStanding(f: Fields, context: WireContext): StandingMessage | WireRefusal {
   const standing = {
     kind: 'standing',
     epoch: f.epoch('epoch'),
@@ -444,7 +452,7 @@ function readStanding(f: Fields, context: WireContext): Standing | WireRefusal {
   return isRefusal(asked) ? { ...asked, kind: 'standing', field: `asked.${asked.field}` } : { ...standing, asked };
 }
 
-type SignedPayload = Omit<Signed<ViewChange>, 'message'>;
+type SignedPayload = Omit<SignedMessage<ViewChange>, 'message'>;
 
 /** A view-change inside another message, as it was signed. */
 const readSignedPayload = (item: Fields): SignedPayload => ({
@@ -453,10 +461,10 @@ const readSignedPayload = (item: Fields): SignedPayload => ({
   signature: item.owned('signature', 64),
 });
 
-function openViewChange(item: SignedPayload, context: WireContext): Signed<ViewChange> | WireRefusal {
+function openViewChange(item: SignedPayload, context: WireContext): SignedMessage<ViewChange> | WireRefusal {
   const decoded = decodeMsgpack(item.payload, limitsOf('view-change', context.parameters));
   if ('refused' in decoded) return refuse('payload-malformed', 'view-change', '', decoded.refused);
-  const problem = new Problem();
+  const problem = new FirstError();
   const message = readViewChange(Fields.of(decoded.value, 4, '', problem));
   return problem.found === undefined
     ? { ...item, message }

@@ -3,7 +3,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutWriter, pooledBytes } from '../base/layout.ts';
-import type { Peer } from './handshake.ts';
+import type { RemoteEnd } from './handshake.ts';
 import type { Message } from './payload.ts';
 
 /** [WIRE-18] Returns the payload itself. If it holds bundles, returns a layout of its content, with hashes in place of bundles and blocks. */
@@ -33,7 +33,7 @@ export function signedPart(message: Message, payload: Bytes): Bytes {
 export type SignedPart = (payload: Bytes) => Bytes;
 
 /** [WIRE-52] Begins the queries of a connection. If they are bound to the session, each signature is valid once, and only there. */
-export function signedPartsOf({ boundTo, session }: Peer): SignedPart {
+export function signedPartsOf({ boundTo, session }: RemoteEnd): SignedPart {
   if (boundTo !== 'session') return (payload) => payload;
   let count = 0;
   return (payload) =>

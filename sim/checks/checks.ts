@@ -19,7 +19,7 @@ import {
   verifyMessage,
 } from '../../protocol/verify/verify.ts';
 import { decodeCheckpointCertificate, isRefusal } from '../../protocol/wire/codec.ts';
-import type { NewView, ReplicaMessage, Signed, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
+import type { NewView, ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
 import { originOf, sealOf } from '../world/sealed.ts';
 import { BallotChecks, inEpoch } from './ballot-checks.ts';
 import { type Durable, isAbove, mustBeDurable, type ViewAndHeight } from './durable.ts';
@@ -131,7 +131,7 @@ export class Checks {
   }
 
   /** Checks a message that an honest replica sends. */
-  said(replica: ReplicaId, signed: Signed<ReplicaMessage>, isOwn = signed.sender === replica): void {
+  said(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>, isOwn = signed.sender === replica): void {
     const seal = isOwn ? sealOf(signed) : undefined;
     if (!isOwn || seal?.looked === true) return;
     if (seal !== undefined) seal.looked = true;
@@ -170,7 +170,7 @@ export class Checks {
   }
 
   /** Records a message of a rolled-back replica. The message may contradict forgotten ones, but later messages must not contradict it. */
-  saidUnknowing(replica: ReplicaId, { message, payload }: Signed<ReplicaMessage>): void {
+  saidUnknowing(replica: ReplicaId, { message, payload }: SignedMessage<ReplicaMessage>): void {
     const said = this.#said[replica]!;
     const epoch = 'epoch' in message ? Number(message.epoch) : 0; // every binding message has one
     const [at, isOfNow] = [inEpoch({ epoch }), epoch === said.epoch];
@@ -219,7 +219,7 @@ export class Checks {
   }
 
   /** Checks that a core's own pledge is durable when the core counts it. A sent pledge was checked already. */
-  counted(replica: ReplicaId, signed: Signed<ReplicaMessage>): void {
+  counted(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     if (sealOf(signed)?.looked !== true) this.#isDurable(replica, signed.message);
   }
 
@@ -276,7 +276,7 @@ export class Checks {
     for (const certificate of [prepared, commit]) if (certificate !== null) this.#certificate(certificate);
   }
 
-  #soundInside(replica: ReplicaId, signed: Signed<ReplicaMessage>): void {
+  #soundInside(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     // [EPO-14] A replica may serve blocks or a checkpoint of an earlier epoch. These name their epoch.
     const { message } = signed;
     const own = originOf(signed) ?? this.#said[replica]!.epoch;

@@ -12,12 +12,12 @@ import { nodeOf } from '../world/membership.ts';
 import { isAbove, type ViewAndHeight } from './durable.ts';
 import { fail } from './failure.ts';
 
-type Place = ViewAndHeight & { readonly hash: Hash };
+type VotedBlock = ViewAndHeight & { readonly hash: Hash };
 type Phase = 'prepare' | 'commit';
 /** A block in the tree of all blocks. */
-type Link = { readonly height: number; parent: Link | null };
+type TreeBlock = { readonly height: number; parent: TreeBlock | null };
 /** A block in a view, and the nodes that have voted for it. */
-type Votes = ViewAndHeight & { readonly block: Link } & Readonly<Record<Phase, Set<number>>>;
+type Votes = ViewAndHeight & { readonly block: TreeBlock } & Readonly<Record<Phase, Set<number>>>;
 /** The lowest lock height that each node has shown. Any of its answers may be the one that arrives. */
 type Answers = Map<number, number>;
 
@@ -27,7 +27,7 @@ interface Own {
   committed: ViewAndHeight;
   /** By view: the lock of the view-change, and the highest prepared block. */
   readonly shown: Map<number, ViewAndHeight>;
-  readonly tips: Map<number, Link>;
+  readonly tips: Map<number, TreeBlock>;
 }
 
 /** The state of the model for one epoch. Nodes have their permanent numbers. */
@@ -35,7 +35,7 @@ export class ModelChecks {
   readonly #document: EpochDocument;
   readonly #isFaulty: (node: number) => boolean;
   readonly #mayFork: () => boolean;
-  readonly #blocks = new Map<string, Link>();
+  readonly #blocks = new Map<string, TreeBlock>();
   readonly #places = new Map<string, Votes>();
   /** The values of `#places`. Searches begin with the newest. */
   readonly #votes: Votes[] = [];
@@ -157,13 +157,13 @@ export class ModelChecks {
   }
 
   /** The steps `new-view` and `drop-base`: true if they can give the view a base that the block extends. */
-  #hasBase(view: number, block: Link): boolean {
-    const someBase = (fits: (base: Link) => boolean) =>
+  #hasBase(view: number, block: TreeBlock): boolean {
+    const someBase = (fits: (base: TreeBlock) => boolean) =>
       this.#some('prepare', (base) => {
         const isNoEarlier = (lock: ViewAndHeight | undefined) => lock !== undefined && !isAbove(lock, base);
         return this.#isQuorum((_, { shown }) => isNoEarlier(shown.get(view))) && fits(base.block);
       });
-    const isDropped = (base: Link) =>
+    const isDropped = (base: TreeBlock) =>
       this.#some('commit', (decided) => {
         const shared = commonAncestor(decided.block, block);
         return shared !== null && !leadsTo(shared, base);
@@ -193,7 +193,7 @@ export class ModelChecks {
   }
 
   /** Null is the lock of a member that has prepared nothing. */
-  #at(place: Place | null): Votes {
+  #at(place: VotedBlock | null): Votes {
     if (place === null) return this.#start;
     const { view, height } = place;
     const key = `${view} ${toHex(place.hash)}`;
@@ -206,13 +206,13 @@ export class ModelChecks {
     return votes;
   }
 
-  #block({ height, hash }: Omit<Place, 'view'>): Link {
+  #block({ height, hash }: Omit<VotedBlock, 'view'>): TreeBlock {
     const key = toHex(hash);
     if (!this.#blocks.has(key)) this.#blocks.set(key, { height, parent: null });
     return this.#blocks.get(key)!; // just set
   }
 
-  #parentOf({ height, parent }: { readonly height: number; readonly parent: Hash }): Link {
+  #parentOf({ height, parent }: { readonly height: number; readonly parent: Hash }): TreeBlock {
     return this.#block({ height: height - 1, hash: parent });
   }
 
@@ -221,10 +221,10 @@ export class ModelChecks {
   }
 }
 
-function commonAncestor(one: Link | null, other: Link | null): Link | null {
+function commonAncestor(one: TreeBlock | null, other: TreeBlock | null): TreeBlock | null {
   let [a, b] = [one, other];
   while (a !== b && a !== null && b !== null) [a, b] = a.height > b.height ? [a.parent, b] : [a, b.parent];
   return a === b ? a : null;
 }
 
-const leadsTo = (ancestor: Link, block: Link): boolean => commonAncestor(ancestor, block) === ancestor;
+const leadsTo = (ancestor: TreeBlock, block: TreeBlock): boolean => commonAncestor(ancestor, block) === ancestor;

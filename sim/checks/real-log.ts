@@ -12,7 +12,7 @@ import type { LogPosition, LogRecord, RecoveredLog } from '../../protocol/chain/
 import { isPlaced } from '../../protocol/verify/place.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { MemoryDisk } from '../../storage/memory.ts';
-import { type Outcome, type SimulationOptions, simulate } from '../run.ts';
+import { type RunOutcome, type SimulationOptions, simulate } from '../run.ts';
 import { SimDisk } from '../world/disk.ts';
 import type { Surroundings } from '../world/surroundings.ts';
 
@@ -30,7 +30,7 @@ interface Step {
 type Note = (what: string, run: Step['run']) => void;
 
 /** Runs a seed as `simulate` does. If the seed is a multiple of ten, the real log then replays the history of every disk. */
-export async function simulateWithLog(options: SimulationOptions, open = openLogStore): Promise<Outcome> {
+export async function simulateWithLog(options: SimulationOptions, open = openLogStore): Promise<RunOutcome> {
   if (options.seed % REAL_LOG_ONE_IN !== 0) return simulate(options);
   const steps: Step[] = [];
   const diskOf: Surroundings['diskOf'] = (id, { genesis, timeline }) =>

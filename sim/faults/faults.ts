@@ -3,7 +3,7 @@
 
 import { unreachable } from '../../protocol/base/assert.ts';
 import type { Dice } from '../random.ts';
-import type { CrashPoint, Interrupted } from '../world/replica.ts';
+import type { CrashPoint, InterruptedWrites } from '../world/replica.ts';
 import type { Dawdling } from './dawdler.ts';
 
 interface Timed {
@@ -29,8 +29,12 @@ export type Fault = Timed &
      * Crashes at `at`, or when a write next reaches `point`, which may never happen. 'primary' means the leader of the latest view at that
      * time, because the others must cope with its unfinished work.
      */
-    | ({ readonly kind: 'crash'; readonly node: number | 'primary'; readonly point: CrashPoint | 'now' } & Interrupted)
-    | ({ readonly kind: 'power-cut' } & Interrupted)
+    | ({
+        readonly kind: 'crash';
+        readonly node: number | 'primary';
+        readonly point: CrashPoint | 'now';
+      } & InterruptedWrites)
+    | ({ readonly kind: 'power-cut' } & InterruptedWrites)
     | { readonly kind: 'slow-disk'; readonly node: number; readonly meanMs: number }
     | { readonly kind: 'slow-link'; readonly node: number; readonly meanMs: number }
     | { readonly kind: 'clock-drift'; readonly node: number /** 1 is right. */; readonly rate: number }
@@ -328,7 +332,7 @@ function drawOne(
 ): Fault {
   const node = () => dice.between(0, n - 1);
   const side = () => dice.shuffled(idsOf(n)).slice(0, dice.between(1, n - 1));
-  const interrupted = (): Interrupted => ({
+  const interrupted = (): InterruptedWrites => ({
     log: dice.chance(0.5) ? 'lost' : 'kept',
     guard: dice.chance(0.5) ? 'lost' : 'kept',
   });

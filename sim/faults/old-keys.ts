@@ -4,7 +4,13 @@ import { inclusionProof, leafHash } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
 import { type Certificate, voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { asHash, asHeight, asWallTime } from '../../protocol/base/types.ts';
-import { type BlockHeader, blockHash, encodeHeader, logLeafData, type Place } from '../../protocol/chain/block.ts';
+import {
+  type BlockHeader,
+  blockHash,
+  type EpochInclusion,
+  encodeHeader,
+  logLeafData,
+} from '../../protocol/chain/block.ts';
 import { EpochChain, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
 import { ChainVerifier, verifyCertificate } from '../../protocol/verify/verify.ts';
 import { fail } from '../checks/failure.ts';
@@ -24,7 +30,7 @@ export function tryOldKeys(cluster: Cluster, dice: Dice): void {
     if ('refused' in next) fail('certificates-verify', `the end of epoch ${epoch} does not verify: ${next.refused}`);
     const end = link.certificate;
     const headers = checks.headers.slice(0, end.height);
-    const show = (what: string, header: BlockHeader, place: Place | null, isTrue: boolean) => {
+    const show = (what: string, header: BlockHeader, place: EpochInclusion | null, isTrue: boolean) => {
       if (verdictsOn(cluster, epochs, { header, place, like: end }).includes(!isTrue))
         fail(
           'old-keys-prove-nothing',
@@ -45,7 +51,7 @@ export function tryOldKeys(cluster: Cluster, dice: Dice): void {
 }
 
 /** Returns the proof that a block lies below the last of these headers; null for the last one. */
-export function placeIn(headers: readonly BlockHeader[], height: number): Place | null {
+export function placeIn(headers: readonly BlockHeader[], height: number): EpochInclusion | null {
   const leaves = headers.map(logLeafData);
   const nextLeaf = leaves[height];
   if (nextLeaf === undefined) return null;
@@ -57,7 +63,11 @@ export function placeIn(headers: readonly BlockHeader[], height: number): Place 
 function verdictsOn(
   cluster: Cluster,
   epochs: EpochChain,
-  { header, place, like }: { readonly header: BlockHeader; readonly place: Place | null; readonly like: Certificate },
+  {
+    header,
+    place,
+    like,
+  }: { readonly header: BlockHeader; readonly place: EpochInclusion | null; readonly like: Certificate },
 ): boolean[] {
   const [document, signers] = [epochs.at(like.epoch)!, epochs.signersOf(like.epoch)!]; // its end is known
   const headerBytes = encodeHeader(header);

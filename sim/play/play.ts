@@ -8,7 +8,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { Audit, type Culprit } from '../../protocol/verify/audit.ts';
 import { EpochChain, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
-import type { ReplicaMessage, Signed } from '../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../checks/failure.ts';
 import { SimClient } from '../users/clients.ts';
 import { Operators } from '../users/operators.ts';
@@ -34,11 +34,11 @@ export interface Flight {
   readonly to: number;
   readonly at: number;
   readonly until: number;
-  readonly signed: Signed<ReplicaMessage>;
+  readonly signed: SignedMessage<ReplicaMessage>;
   lost: boolean;
 }
 
-export interface Frame {
+export interface PlayFrame {
   /** Null while a replica is down, or is no member yet. */
   readonly replicas: readonly ({ readonly explanation: Explanation; readonly next: HeightExplanation } | null)[];
   readonly members: number;
@@ -63,7 +63,7 @@ export interface Run {
   readonly script: Script;
   /** The time of the last frame. A fork, a failure or the limit on events ends a run early. */
   readonly ms: number;
-  readonly frames: readonly Frame[];
+  readonly frames: readonly PlayFrame[];
   readonly flights: readonly Flight[];
   /** Of honest replicas only. */
   readonly decisions: readonly Decision[];
@@ -126,7 +126,7 @@ class Player {
     const [cluster, script] = [this.#cluster, this.#script];
     const { checks, timeline, trace } = cluster;
     const acts = [...script.acts];
-    const frames: Frame[] = [];
+    const frames: PlayFrame[] = [];
     const isSpent = () => timeline.happened > EVENTS_MAX;
     let failure: string | null = null;
     trace.sink = sink;
@@ -231,7 +231,7 @@ class Player {
       if (each.doneAt === null && cluster.placeOf(toHex(each.bundle.digest)) !== undefined) each.doneAt = at;
   }
 
-  #frame(): Frame {
+  #frame(): PlayFrame {
     const { nodes, byzantine } = this.#cluster;
     const members = Math.max(...nodes.map(({ epoch }) => epoch.members.length));
     const replicas = nodes.slice(0, members).map(({ core }) => {

@@ -8,7 +8,7 @@ export interface ReadService {
   read(from: number): void;
 }
 
-export class Reader {
+export class SimReader {
   readonly #service: ReadService;
   readonly #dice: Dice;
   readonly #everyMs: number;

@@ -1,10 +1,10 @@
 // The clocks of one replica, as in daemon/replica/clock.ts: a monotonic one, which may run fast or slow, and a wall clock, which may be set.
 
 import { asMillis, type Millis } from '../../protocol/base/types.ts';
-import type { Timeline } from './timeline.ts';
+import type { EventQueue } from './timeline.ts';
 
 export class SimClock {
-  readonly #timeline: Timeline;
+  readonly #timeline: EventQueue;
   /** How fast it runs: 1 is right, 1.01 gains ten milliseconds a second. */
   rate = 1;
   /** How far its wall clock has been set forward, in milliseconds; negative: back. */
@@ -13,7 +13,7 @@ export class SimClock {
   #seenAt: number;
   #runs = true;
 
-  constructor(timeline: Timeline) {
+  constructor(timeline: EventQueue) {
     this.#timeline = timeline;
     this.#at = timeline.now;
     this.#seenAt = timeline.now;

@@ -14,7 +14,7 @@ import type { Audience, Decided, Ready } from '../../protocol/core.ts';
 import { type EpochDocument, genesisEpoch } from '../../protocol/epoch/document.ts';
 import { SeenSignatures } from '../../protocol/verify/verify.ts';
 import { describeMessage } from '../../protocol/wire/describe.ts';
-import type { ReplicaMessage, Signed, Verified } from '../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
 import { CheckFailure, Checks, fail } from '../checks/checks.ts';
 import { ModelChecks } from '../checks/model-checks.ts';
 import { Dice, seedOf } from '../random.ts';
@@ -22,14 +22,14 @@ import { KnownEpochs } from './epochs.ts';
 import { ClusterEvent, type ClusterRefusal } from './events.ts';
 import { Hosts, isAmong, type Reaches } from './hosts.ts';
 import { deserved, memberIn, nodeOf } from './membership.ts';
-import { type Faults, Network, type Tamper, type Weather } from './network.ts';
+import { type Faults, SimNetwork, type Tamper, type Weather } from './network.ts';
 import type { ClusterOptions } from './options.ts';
-import { type CrashPoint, type Interrupted, SimReplica, type Surroundings } from './replica.ts';
+import { type CrashPoint, type InterruptedWrites, SimReplica, type Surroundings } from './replica.ts';
 import { Seals } from './seals.ts';
 import { servingOf } from './serving.ts';
 import { settingOf } from './setting.ts';
 import { keyPair, standInCrypto, standInKey } from './signatures.ts';
-import { Timeline } from './timeline.ts';
+import { EventQueue } from './timeline.ts';
 import { Trace } from './trace.ts';
 
 export { calm, type Faults, type Tamper } from './network.ts';
@@ -49,10 +49,10 @@ export class Cluster {
   readonly nodes: readonly SimReplica[];
   /** The processes behind each name: `nodes`, and any second hosts with the same keys. */
   readonly hosts: Hosts;
-  readonly timeline = new Timeline();
+  readonly timeline = new EventQueue();
   readonly trace = new Trace();
   readonly checks: Checks;
-  readonly network: Network;
+  readonly network: SimNetwork;
   /** For the adversary. */
   readonly dice: Dice;
   /** The blocks that each replica has delivered since its last start, in order. */
@@ -147,7 +147,7 @@ export class Cluster {
     this.#deliveredEver = keys.map(() => new Set());
     this.#heights = keys.map(() => 0);
     this.#upAt = keys.map(() => keys.map(() => 0));
-    this.network = new Network({
+    this.network = new SimNetwork({
       n,
       seed: seedOf(seed, 1),
       timeline: this.timeline,
@@ -323,11 +323,11 @@ export class Cluster {
     if (to.core !== null && peer !== null) to.input({ type, peer });
   }
 
-  crash(id: number, interrupted?: Interrupted): void {
+  crash(id: number, interrupted?: InterruptedWrites): void {
     this.#end(this.nodes[id]!, interrupted);
   }
 
-  #end(node: SimReplica, interrupted: Interrupted = { log: 'lost', guard: 'lost' }): void {
+  #end(node: SimReplica, interrupted: InterruptedWrites = { log: 'lost', guard: 'lost' }): void {
     if (!node.crash(interrupted)) return;
     const { id } = node;
     this.#say(id, () => `crashes; of what it was writing, log ${interrupted.log}, guard ${interrupted.guard}`);
@@ -362,13 +362,13 @@ export class Cluster {
     return this.#seals.sign(id, message);
   }
 
-  frameOf(signed: Signed<ReplicaMessage>): Bytes {
+  frameOf(signed: SignedMessage<ReplicaMessage>): Bytes {
     return this.#seals.frameOf(signed);
   }
 
   // ---- messages -----------------------------------------------------------------------------------------------------
 
-  #send(host: SimReplica, to: Audience, signed: Signed<ReplicaMessage>): void {
+  #send(host: SimReplica, to: Audience, signed: SignedMessage<ReplicaMessage>): void {
     const { id, epoch } = host;
     this.#check(host, signed);
     for (const other of this.nodes) {
@@ -377,12 +377,12 @@ export class Cluster {
     }
   }
 
-  #answer(host: SimReplica, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
+  #answer(host: SimReplica, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     this.#check(host, signed);
     this.#sendOne(host, to, signed);
   }
 
-  #check(host: SimReplica, signed: Signed<ReplicaMessage>): void {
+  #check(host: SimReplica, signed: SignedMessage<ReplicaMessage>): void {
     const { id, member } = host;
     if (this.rolledBack.has(id) && signed.sender === member) this.checks.saidUnknowing(id, signed);
     else if (!this.byzantine.has(id)) this.checks.said(id, signed, signed.sender === member);
@@ -399,7 +399,7 @@ export class Cluster {
     return this.#models.get(epoch.epoch);
   }
 
-  #sendOne(host: SimReplica, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
+  #sendOne(host: SimReplica, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     const from = host.id;
     if (!this.hosts.at(from, to).includes(host) || this.now < this.#upAt[from]![to]!) return;
     let sent = signed;
@@ -417,7 +417,7 @@ export class Cluster {
     this.network.carry(sender, asReplicaId(to), this.sign(sender, message));
   }
 
-  #arrive(from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
+  #arrive(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     const hosts = this.hosts.at(to, from);
     if (hosts.every(({ core }) => core === null)) return;
     this.trace.add(this.now);

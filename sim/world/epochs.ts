@@ -6,7 +6,7 @@ import type { SimulationKey } from '../../keys/simulation-key.ts';
 import { isRequest } from '../../loop/kinds.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
-import type { CertifiedState } from '../../protocol/engine/observer.ts';
+import type { FetchedState } from '../../protocol/engine/observer.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { signersOf } from '../../protocol/verify/epoch-chain.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
@@ -17,7 +17,7 @@ import {
   verifyMessage,
 } from '../../protocol/verify/verify.ts';
 import { isRefusal } from '../../protocol/wire/codec.ts';
-import type { CertifiedBlock, ReplicaMessage, Signed, Verified } from '../../protocol/wire/replica-messages.ts';
+import type { CertifiedBlock, ReplicaMessage, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
 import { asVerified } from '../../protocol/wire/replica-messages.ts';
 import type { SimReplica } from './replica.ts';
 import { originOf, sealOf } from './sealed.ts';
@@ -27,7 +27,7 @@ type Verdict = Verified<ReplicaMessage> | string;
 interface KnownEpoch {
   readonly context: VerifyContext;
   /** Stand-in signatures are verified once per epoch, not once per receiver. */
-  readonly verdicts: WeakMap<Signed<ReplicaMessage>, Verdict>;
+  readonly verdicts: WeakMap<SignedMessage<ReplicaMessage>, Verdict>;
 }
 
 export class KnownEpochs {
@@ -35,7 +35,10 @@ export class KnownEpochs {
   /** All replicas share one cache of valid signatures. */
   readonly #seen: SeenSignatures | undefined;
   readonly #epochs = new Map<number, KnownEpoch>();
-  readonly #translations = new WeakMap<Signed<ReplicaMessage>, Map<number, Signed<ReplicaMessage> | null>>();
+  readonly #translations = new WeakMap<
+    SignedMessage<ReplicaMessage>,
+    Map<number, SignedMessage<ReplicaMessage> | null>
+  >();
   /** Replacement keys, by public key. */
   readonly #newKeys = new Map<string, SimulationKey>();
 
@@ -66,15 +69,15 @@ export class KnownEpochs {
   }
 
   /** Returns the public key that signed a message. */
-  senderKey(signed: Signed<ReplicaMessage>): Uint8Array | undefined {
+  senderKey(signed: SignedMessage<ReplicaMessage>): Uint8Array | undefined {
     return this.contextOf(originOf(signed) ?? 0)?.members[signed.sender]?.publicKey;
   }
 
   /** Returns the message with its sender's number in another epoch. Null if no member of that epoch has the key. */
-  asHeardIn(epoch: number, signed: Signed<ReplicaMessage>): Signed<ReplicaMessage> | null {
+  asHeardIn(epoch: number, signed: SignedMessage<ReplicaMessage>): SignedMessage<ReplicaMessage> | null {
     const origin = originOf(signed) ?? epoch;
     if (origin === epoch) return signed;
-    const byEpoch = this.#translations.get(signed) ?? new Map<number, Signed<ReplicaMessage> | null>();
+    const byEpoch = this.#translations.get(signed) ?? new Map<number, SignedMessage<ReplicaMessage> | null>();
     this.#translations.set(signed, byEpoch);
     let heard = byEpoch.get(epoch);
     if (heard === undefined) {
@@ -90,7 +93,7 @@ export class KnownEpochs {
   }
 
   /** Returns the verified message, or the refusal code. */
-  verify(epoch: number, signed: Signed<ReplicaMessage>): Verdict {
+  verify(epoch: number, signed: SignedMessage<ReplicaMessage>): Verdict {
     const seal = sealOf(signed);
     if (seal?.trusted === true && seal.epoch === epoch) return asVerified(signed);
     const { context, verdicts } = this.#epochs.get(epoch)!; // the receiver has reached this epoch
@@ -121,7 +124,7 @@ export class KnownEpochs {
   }
 
   /** [EPO-20] Returns the node's stable checkpoint with its state. Verifies the signatures; the installer verifies the digest. */
-  certifiedState(node: SimReplica): CertifiedState | null {
+  certifiedState(node: SimReplica): FetchedState | null {
     const proof = node.answer({ kind: 'fetch-checkpoint' });
     if (proof?.kind !== 'checkpoint-proof') return null;
     const { checkpoint: certificate, headerBytes } = proof;
@@ -137,7 +140,7 @@ export class KnownEpochs {
   }
 
   /** [EPO-14] Accepts a request under a former member's key, because the sender is behind. The answers carry their own proofs. */
-  #ofFormerMember(signed: Signed<ReplicaMessage>, epoch: number): Verified<ReplicaMessage> | null {
+  #ofFormerMember(signed: SignedMessage<ReplicaMessage>, epoch: number): Verified<ReplicaMessage> | null {
     if (!isRequest(signed.message)) return null;
     for (let before = epoch - 1; before >= 0; before--) {
       const context = this.contextOf(before);

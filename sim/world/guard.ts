@@ -11,7 +11,7 @@ import { assert } from '../../protocol/base/assert.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import type { QuarantineStart, Recovery } from '../../protocol/engine/start.ts';
+import type { CoreRecovery, QuarantineStart } from '../../protocol/engine/start.ts';
 import { checkpointSigningBytes } from '../../protocol/verify/checkpoint-note.ts';
 import { frameSigningBytes } from '../../protocol/wire/frame.ts';
 import type { PrePrepare, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
@@ -164,7 +164,7 @@ export class SimGuard {
     return this.#rules.state.abstained;
   }
 
-  get recovery(): Recovery['guard'] {
+  get recovery(): CoreRecovery['guard'] {
     return recoveryOf(this.#rules.state);
   }
 

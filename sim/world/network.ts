@@ -3,9 +3,9 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
-import type { ReplicaMessage, Signed } from '../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
 import { Dice, seedOf } from '../random.ts';
-import type { Timeline } from './timeline.ts';
+import type { EventQueue } from './timeline.ts';
 
 /** The behaviour of every link. Faults of single links add to it. */
 export interface Faults {
@@ -55,12 +55,12 @@ export const LINK_MESSAGES_MAX = 4096;
 /** The largest payload that passes a narrow path: a vote or a status does, a header does not. */
 const NARROW_BYTES_MAX = 200;
 
-interface Link {
+interface SimConnection {
   readonly from: ReplicaId;
   readonly to: ReplicaId;
   readonly dice: Dice;
   weather: Weather;
-  held: Signed<ReplicaMessage>[];
+  held: SignedMessage<ReplicaMessage>[];
   /** Messages in flight or held. */
   count: number;
   /** The arrival time of the last message. If the link keeps its order, the next one arrives no earlier. */
@@ -68,12 +68,12 @@ interface Link {
 }
 
 export interface Receiver {
-  arrive(from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>): void;
+  arrive(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void;
   arriveBytes(from: ReplicaId, to: ReplicaId, bytes: Bytes): void;
-  frameOf(signed: Signed<ReplicaMessage>): Bytes;
+  frameOf(signed: SignedMessage<ReplicaMessage>): Bytes;
 }
 
-export class Network {
+export class SimNetwork {
   faults: Faults = calm;
   /** Sets of replicas that reach each other. Null if there is no partition. */
   partition: readonly (readonly number[])[] | null = null;
@@ -82,12 +82,12 @@ export class Network {
   /** Lost because a link was full. */
   overflowed = 0;
   /** If set, receives each departing message with its delay. */
-  watch: ((from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>, ms: number) => void) | null = null;
-  readonly #timeline: Timeline;
-  readonly #links: readonly (readonly Link[])[];
+  watch: ((from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>, ms: number) => void) | null = null;
+  readonly #timeline: EventQueue;
+  readonly #links: readonly (readonly SimConnection[])[];
   readonly #receiver: Receiver;
 
-  constructor({ n, seed, timeline, receiver }: { n: number; seed: number; timeline: Timeline; receiver: Receiver }) {
+  constructor({ n, seed, timeline, receiver }: { n: number; seed: number; timeline: EventQueue; receiver: Receiver }) {
     this.#timeline = timeline;
     this.#receiver = receiver;
     const ids = Array.from({ length: n }, (_, id) => id as ReplicaId); // places in the member list
@@ -127,7 +127,7 @@ export class Network {
   }
 
   /** Sends a message, which the link may lose or duplicate. */
-  send(from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
+  send(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     const link = this.#links[from]![to]!;
     const { dice, weather } = link;
     const { loss, repeat } = this.faults;
@@ -139,11 +139,11 @@ export class Network {
   }
 
   /** Sends without random loss or duplication. For messages that a test injects. */
-  carry(from: ReplicaId, to: ReplicaId, signed: Signed<ReplicaMessage>): void {
+  carry(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     this.#carry(this.#links[from]![to]!, signed);
   }
 
-  #carry(link: Link, signed: Signed<ReplicaMessage>): void {
+  #carry(link: SimConnection, signed: SignedMessage<ReplicaMessage>): void {
     this.messages += 1;
     if (link.count >= LINK_MESSAGES_MAX) {
       this.overflowed += 1;

@@ -3,12 +3,12 @@
 
 import { ascii, type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { type Answer, isRequest, type Request } from '../../loop/kinds.ts';
+import { type FetchAnswer, type FetchRequest, isRequest } from '../../loop/kinds.ts';
 import { LOOP_LIMITS } from '../../loop/limits.ts';
 import { Loop } from '../../loop/loop.ts';
 import { LAZY_WRITE_MS_MAX } from '../../loop/pending.ts';
 import { Persister, type PersisterParts, type StoredIn } from '../../loop/persister.ts';
-import { Server } from '../../loop/server.ts';
+import { FetchServer } from '../../loop/server.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { undecidedMax } from '../../protocol/base/bounds.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
@@ -21,10 +21,10 @@ import { makeCore } from '../../protocol/cores.ts';
 import { epochOf, fits } from '../../protocol/engine/begin-epoch.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import type { Inheritance } from '../../protocol/engine/recover.ts';
-import type { QuarantineStart, Recovery } from '../../protocol/engine/start.ts';
+import type { CoreRecovery, QuarantineStart } from '../../protocol/engine/start.ts';
 import { type EpochDocument, genesisEpoch } from '../../protocol/epoch/document.ts';
 import { tracesIn } from '../../protocol/pbft/quarantine.ts';
-import type { ReplicaMessage, ReplicaPledge, Signed, Verified } from '../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, ReplicaPledge, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
 import { fail, type Held } from '../checks/checks.ts';
 import { SimClock } from './clock.ts';
 import { SimDisk } from './disk.ts';
@@ -32,7 +32,7 @@ import type { Content, SimGuard } from './guard.ts';
 import { type Heard, type SimInbox, simInbox } from './inbox.ts';
 import { Keyring } from './keyring.ts';
 import { memberIn } from './membership.ts';
-import type { Interrupted, Surroundings } from './surroundings.ts';
+import type { InterruptedWrites, Surroundings } from './surroundings.ts';
 import { Alarm } from './timeline.ts';
 
 /** An observer's polling interval. */
@@ -41,7 +41,7 @@ const OBSERVE_MS = 40;
 /** The interval at which a member checks whether its epoch has ended (EPO-19). */
 const SCOUT_MS = 3_000;
 
-export type { CrashPoint, Interrupted, Surroundings } from './surroundings.ts';
+export type { CrashPoint, InterruptedWrites, Surroundings } from './surroundings.ts';
 
 export class SimReplica {
   /** The permanent node number. In the first epoch it is also the member number. */
@@ -70,7 +70,7 @@ export class SimReplica {
   /** The adversary's filter for inputs, if any. */
   hold: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
   protected readonly world: Surroundings;
-  readonly #server: Server;
+  readonly #server: FetchServer;
   /** This field and the next three belong to the running core. */
   #inbox: SimInbox | null = null;
   #loop: Loop<Heard> | null = null;
@@ -100,7 +100,7 @@ export class SimReplica {
     this.clock = new SimClock(timeline);
     this.#alarm = new Alarm(timeline, () => this.#ring());
     const { sha256 } = native;
-    this.#server = new Server({
+    this.#server = new FetchServer({
       log: this.disk,
       sha256,
       wire: { sha256, parameters: storedParameters(genesis.parameters) },
@@ -212,7 +212,7 @@ export class SimReplica {
   }
 
   /** [EPO-12] [FLR-1] Checks that the inherited state equals the state recovered from the log. */
-  #assertAlike(core: Core, recovery: Recovery): void {
+  #assertAlike(core: Core, recovery: CoreRecovery): void {
     if (!equalBytes(core.snapshot(), this.#coreFrom(recovery).snapshot()))
       fail(
         'no-invariant-breaks',
@@ -277,11 +277,11 @@ export class SimReplica {
   }
 
   /** Creates the core from the recovered state. */
-  protected makeCore(recovery: Recovery): Core {
+  protected makeCore(recovery: CoreRecovery): Core {
     return this.#coreFrom(recovery);
   }
 
-  #coreFrom(recovery: Recovery): Core {
+  #coreFrom(recovery: CoreRecovery): Core {
     const { epoch: document } = this;
     const { genesis } = this.world;
     const self = this.member!; // only a member has a core
@@ -290,7 +290,7 @@ export class SimReplica {
   }
 
   /** Ends the process. False if it was already down. */
-  crash({ log, guard }: Interrupted): boolean {
+  crash({ log, guard }: InterruptedWrites): boolean {
     if (!this.isUp) return false;
     this.#isObserving = false;
     const writing = this.#writing;
@@ -311,7 +311,7 @@ export class SimReplica {
   }
 
   /** Receives a message. Requests are answered at once; other messages wait for a turn, as in the daemon. */
-  arrive(from: ReplicaId, signed: Signed<ReplicaMessage>): void {
+  arrive(from: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     if (this.core === null) return;
     const { message } = signed;
     if (isRequest(message)) {
@@ -326,7 +326,7 @@ export class SimReplica {
   }
 
   /** Answers a catch-up request from the disk. Null if the data is missing. */
-  answer(request: Request): Answer | null {
+  answer(request: FetchRequest): FetchAnswer | null {
     const answer = this.#server.answer(request);
     assert(!(answer instanceof Promise), 'a simulated disk answers at once');
     return answer;
@@ -338,7 +338,7 @@ export class SimReplica {
     if (signed !== null) this.arrive(from, signed);
   }
 
-  protected accepts(signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> | null {
+  protected accepts(signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
     return this.world.verify(this.id, signed);
   }
 

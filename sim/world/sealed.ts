@@ -3,11 +3,16 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
-import { asVerified, type ReplicaMessage, type Signed, type Verified } from '../../protocol/wire/replica-messages.ts';
+import {
+  asVerified,
+  type ReplicaMessage,
+  type SignedMessage,
+  type Verified,
+} from '../../protocol/wire/replica-messages.ts';
 
 export interface Seal {
   /** The signed object itself. Another object with the same signature may have any content. */
-  readonly of: Signed<unknown>;
+  readonly of: SignedMessage<unknown>;
   /** The signer's epoch, to which the sender's number refers. */
   readonly epoch: number;
   /** True if a member signed the message and it contains no proofs. Receivers in the same epoch may skip verification. */
@@ -19,20 +24,23 @@ export interface Seal {
 /** By signature, which copies of a message share. */
 const seals = new WeakMap<Bytes, Seal>();
 
-export function sealed<S extends Signed<unknown>>(of: S, { epoch, trusted }: Pick<Seal, 'epoch' | 'trusted'>): S {
+export function sealed<S extends SignedMessage<unknown>>(
+  of: S,
+  { epoch, trusted }: Pick<Seal, 'epoch' | 'trusted'>,
+): S {
   seals.set(of.signature, { of, epoch, trusted, looked: false });
   return of;
 }
 
 /** Undefined if the message was decoded from bytes, or is not the signed object. */
-export function sealOf(signed: Signed<unknown>): Seal | undefined {
+export function sealOf(signed: SignedMessage<unknown>): Seal | undefined {
   const seal = seals.get(signed.signature);
   return seal?.of === signed ? seal : undefined;
 }
 
 /** Returns the epoch in which the message was signed. Undefined if it was decoded from bytes. */
-export const originOf = ({ signature }: Signed<unknown>): number | undefined => seals.get(signature)?.epoch;
+export const originOf = ({ signature }: SignedMessage<unknown>): number | undefined => seals.get(signature)?.epoch;
 
 /** Returns a substitute for a signed message. Also replaces the payload, because a recording stores only that, and a replay must get the same input (FLR-2). */
-export const heardInstead = (signed: Signed<unknown>, message: ReplicaMessage): Verified<ReplicaMessage> =>
+export const heardInstead = (signed: SignedMessage<unknown>, message: ReplicaMessage): Verified<ReplicaMessage> =>
   asVerified({ ...signed, message, payload: encodePayload(message) });

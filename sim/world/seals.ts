@@ -7,7 +7,12 @@ import { decidedSigningBytes } from '../../protocol/base/certificate.ts';
 import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
 import { openFrame, signingBytes, type VerifyContext, verifyMessage } from '../../protocol/verify/verify.ts';
 import { decodeFrame, encodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
-import { asVerified, type ReplicaMessage, type Signed, type Verified } from '../../protocol/wire/replica-messages.ts';
+import {
+  asVerified,
+  type ReplicaMessage,
+  type SignedMessage,
+  type Verified,
+} from '../../protocol/wire/replica-messages.ts';
 import type { KnownEpochs } from './epochs.ts';
 import type { SimReplica } from './replica.ts';
 import { sealed } from './sealed.ts';
@@ -69,13 +74,13 @@ export class Seals {
     return sealed(asVerified({ sender: member ?? id, message, payload, signature }), { epoch, trusted });
   }
 
-  frameOf(signed: Signed<ReplicaMessage>): Bytes {
+  frameOf(signed: SignedMessage<ReplicaMessage>): Bytes {
     const { message, payload, sender, signature } = signed;
     const key = this.#options.epochs.senderKey(signed) ?? this.keyOf(sender).publicKey;
     return encodeFrame({ kind: message.kind, payload, sender: key, signature });
   }
 
-  verified(at: ReplicaId, signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> | null {
+  verified(at: ReplicaId, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
     const { epochs, isReal, refused } = this.#options;
     if (isReal) return this.verifiedBytes(at, this.frameOf(signed));
     const verdict = epochs.verify(this.#contextAt(at).epoch, signed);

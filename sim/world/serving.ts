@@ -2,13 +2,13 @@
 // members and observers can serve them.
 
 import type { KnownEpochs } from './epochs.ts';
-import type { Network } from './network.ts';
+import type { SimNetwork } from './network.ts';
 import type { SimReplica } from './replica.ts';
 import type { Surroundings } from './surroundings.ts';
 
 export interface ServingWorld {
   readonly nodes: () => readonly SimReplica[];
-  readonly network: Network;
+  readonly network: SimNetwork;
   readonly epochs: KnownEpochs;
 }
 

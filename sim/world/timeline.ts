@@ -10,7 +10,7 @@ interface Planned {
 /** The first millisecond of every simulation. */
 const START_MS = 1_700_000_000_000;
 
-export class Timeline {
+export class EventQueue {
   /** Milliseconds since 1970, whole ones. */
   now = START_MS;
   readonly start = START_MS;
@@ -110,14 +110,14 @@ export class Timeline {
 
 /** Rings once, at the time that was set last. Resetting is cheap, because only the earliest time is queued. */
 export class Alarm {
-  readonly #timeline: Timeline;
+  readonly #timeline: EventQueue;
   readonly #ring: () => void;
   #at = 0;
   #order = -1;
   /** This alarm's entry in the queue, if any. */
   #queued: { readonly at: number; readonly order: number } | null = null;
 
-  constructor(timeline: Timeline, ring: () => void) {
+  constructor(timeline: EventQueue, ring: () => void) {
     this.#timeline = timeline;
     this.#ring = ring;
   }

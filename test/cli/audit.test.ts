@@ -22,7 +22,7 @@ import type { Block } from '../../protocol/chain/block.ts';
 import { type Extension, Ledger } from '../../protocol/engine/ledger.ts';
 import { Audit, encodeEvidence, evidenceOf, signingBytes, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload, frameSigningBytes, type Kind } from '../../protocol/wire/codec.ts';
-import type { ReplicaMessage, Signed, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { settingOf } from '../../sim/world/setting.ts';
 import { adding, EpochWorld, replicaKey } from '../support/core/epoch-world.ts';
@@ -93,7 +93,7 @@ class Forger {
     return this.path(name);
   }
 
-  signed<M extends ReplicaMessage>(sender: number, message: M): Signed<M> {
+  signed<M extends ReplicaMessage>(sender: number, message: M): SignedMessage<M> {
     const payload = encodePayload(message);
     const bytes = signingBytes(this.network.genesis.chainId, message, payload);
     return { sender: asReplicaId(sender), message, payload, signature: this.network.keys[sender]!.sign(bytes) };

@@ -39,7 +39,7 @@ import {
   transactionReceipt,
 } from '../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload } from '../../protocol/wire/codec.ts';
-import type { ReplicaMessage, Signed } from '../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
 import { openLogStore } from '../../storage/log-store.ts';
 import { MemoryDisk } from '../../storage/memory.ts';
 import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from '../support/core/epoch-world.ts';
@@ -421,7 +421,7 @@ t.test('[EVD-2] [EVD-4] evidence and statements of a later epoch verify if its m
   });
   const { chainId } = world.genesis;
   const { epoch, members } = world.epoch;
-  const signedBy = <M extends ReplicaMessage>(member: number, message: M): Signed<M> => {
+  const signedBy = <M extends ReplicaMessage>(member: number, message: M): SignedMessage<M> => {
     const payload = encodePayload(message);
     const signature = signerOf(members[member]!.publicKey).sign(signingBytes(chainId, message, payload));
     return { sender: asReplicaId(member), message, payload, signature };

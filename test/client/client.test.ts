@@ -388,7 +388,7 @@ t.test('one replica cannot change the view that the client assumes', async (t) =
   t.equal(mine(log).length, 1);
 });
 
-const liars: Readonly<Record<string, (honest: door.BundleReceipt, log: Log) => door.BundleReceipt>> = {
+const liars: Readonly<Record<string, (honest: door.WireReceipt, log: Log) => door.WireReceipt>> = {
   'a certificate of 2f': (honest) => ({ ...honest, certificate: only(honest.certificate, 2) }),
   'a certificate of strangers': (honest) => ({
     ...honest,
@@ -788,7 +788,7 @@ t.test('a replica that falls silent in a stream is replaced, without a gap or a 
   t.same(heights(await take(stream, 4)), range(21, 24), 'noticed at the head as well, where nothing is withheld');
 });
 
-const streamLies: Readonly<Record<string, (honest: door.FollowedBlock, made: Block) => door.FollowedBlock>> = {
+const streamLies: Readonly<Record<string, (honest: door.StreamedBlock, made: Block) => door.StreamedBlock>> = {
   'a body changed': (honest) => ({
     ...honest,
     bundles: honest.bundles!.map(({ signature }) => ({ payload: foreignBundle(9).payload, signature })),

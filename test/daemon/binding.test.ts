@@ -16,7 +16,7 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { decodeFrame, type Frame, frameSigningBytes } from '../../protocol/wire/frame.ts';
-import { Handshake, type HandshakeOptions, type Peer } from '../../protocol/wire/handshake.ts';
+import { Handshake, type HandshakeOptions, type RemoteEnd } from '../../protocol/wire/handshake.ts';
 import { context, world } from '../support/sockets/gateway-world.ts';
 import * as fx from '../support/wire/fixtures.ts';
 
@@ -47,7 +47,7 @@ function shake(client: Partial<CallerOptions>, server: Partial<HandshakeOptions>
     ...server,
   });
   handshake.start();
-  let peer: Peer | string | null = null;
+  let peer: RemoteEnd | string | null = null;
   for (const frame of sent) {
     const step = handshake.receive(frame);
     peer = 'refused' in step ? step.refused : step.peer;
@@ -67,13 +67,13 @@ t.test('WIRE-52: a query without TLS signs the session and its number', async (t
   for (const number of [0, 1]) {
     caller.send({ kind: 'query-head' });
     const { payload, signature } = sent.at(-1)!;
-    const part = concat((peer as Peer).session, Uint8Array.of(0, 0, 0, 0, 0, 0, 0, number), payload);
+    const part = concat((peer as RemoteEnd).session, Uint8Array.of(0, 0, 0, 0, 0, 0, 0, number), payload);
     t.ok(native.verify(signer.publicKey, frameSigningBytes(chainId, 'query-head', part), signature));
   }
 });
 
 t.test('AUTH-10: a client proves its key only to the expected node, or over bound TLS', async (t) => {
-  const keyOf = ({ peer }: ReturnType<typeof shake>) => (peer as Peer).key;
+  const keyOf = ({ peer }: ReturnType<typeof shake>) => (peer as RemoteEnd).key;
   t.same(keyOf(shake({})), signer.publicKey);
   t.same(keyOf(shake({ expected: null, binding: exporter }, { binding: exporter })), signer.publicKey);
   t.notSame(keyOf(shake({ expected: null })), signer.publicKey);

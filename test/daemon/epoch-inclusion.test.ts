@@ -5,9 +5,9 @@ import { z } from 'zod';
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { leafHash, merkleRoot } from '../../crypto/merkle.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
-import { blockHash, decodeHeader, logLeafData, type Place } from '../../protocol/chain/block.ts';
-import { type EpochEnd, isPlaced } from '../../protocol/verify/place.ts';
-import type { FollowedBlock } from '../../protocol/wire/client-messages.ts';
+import { blockHash, decodeHeader, type EpochInclusion, logLeafData } from '../../protocol/chain/block.ts';
+import { type EndBlock, isPlaced } from '../../protocol/verify/place.ts';
+import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { bundleOf, type FakeReplica, type GatewayClient, world } from '../support/sockets/gateway-world.ts';
 import { sha256 } from '../support/wire/fixtures.ts';
 
@@ -17,19 +17,19 @@ const bytes = z.string().transform((hex) => fromHex(hex)!);
 const placeSchema = z.object({ nextLeaf: bytes, path: z.array(bytes.transform(asHash)) });
 
 /** The decided block of this height as the end of epoch 0. */
-function endAt(replica: FakeReplica, height: number): EpochEnd {
+function endAt(replica: FakeReplica, height: number): EndBlock {
   const leaves = replica.blocks.slice(0, height).map(({ block }) => leafHash(sha256, logLeafData(block.header)));
   const { hash } = replica.blocks[height - 1]!.block;
   return { height: asHeight(height), hash, logRoot: asHash(merkleRoot(sha256, leaves)) };
 }
 
-const isProven = (headerBytes: Uint8Array, place: Place | null | undefined, end: EpochEnd): boolean => {
+const isProven = (headerBytes: Uint8Array, place: EpochInclusion | null | undefined, end: EndBlock): boolean => {
   const { height } = decodeHeader(headerBytes)!;
   return isPlaced(sha256, { height, hash: blockHash(sha256, headerBytes) }, place ?? null, end);
 };
 
 /** Returns how many blocks a follower that knows the end holds back, at most and finally. Throws if a place is wrong. */
-function held(blocks: readonly FollowedBlock[], end: EpochEnd): { readonly most: number; readonly last: number } {
+function held(blocks: readonly StreamedBlock[], end: EndBlock): { readonly most: number; readonly last: number } {
   let [waiting, most] = [0, 0];
   for (const { headerBytes, certificate, place } of blocks) {
     const isGood = isProven(headerBytes, place, end);
@@ -40,7 +40,7 @@ function held(blocks: readonly FollowedBlock[], end: EpochEnd): { readonly most:
   return { most, last: waiting };
 }
 
-async function stream(mine: GatewayClient, to: number, headersOnly = false): Promise<readonly FollowedBlock[][]> {
+async function stream(mine: GatewayClient, to: number, headersOnly = false): Promise<readonly StreamedBlock[][]> {
   const before = mine.messages.length;
   mine.send({ kind: 'follow', from: asHeight(1), to: asHeight(to), headersOnly, credit: 4096 });
   await mine.next('follow-end');
@@ -53,7 +53,7 @@ for (const recentBlocksMax of [1, 256])
   t.test(
     `[WIRE-39] streams and receipts of an epoch that has ended, ${recentBlocksMax} blocks in memory`,
     async (t) => {
-      let end: EpochEnd | undefined;
+      let end: EndBlock | undefined;
       const epochs = { links: [], endOf: () => end };
       const { replica, client, gateway, url } = await world(t, { epochs, gateway: { recentBlocksMax } });
       const first = bundleOf('first');
@@ -66,7 +66,7 @@ for (const recentBlocksMax of [1, 256])
         mine.send({ kind: 'query-bundle', question: 1, digest: first.digest });
         return (await mine.next('receipts')).receipts[0]!;
       };
-      const places = (frames: readonly FollowedBlock[][]) => frames.flat().filter(({ place }) => place).length;
+      const places = (frames: readonly StreamedBlock[][]) => frames.flat().filter(({ place }) => place).length;
       t.equal(places(await stream(mine, 100)), 0, 'the epoch goes on');
       t.equal((await receipt()).place, null);
 

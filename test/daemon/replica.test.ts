@@ -15,7 +15,7 @@ import { lanes } from '../../daemon/transport/options.ts';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
 import { GuardRefusal } from '../../keys/errors.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
-import type { GuardState, PledgeBatch, ProposalPlace } from '../../keys/guard/rules.ts';
+import type { GuardState, PledgeBatch, ProposalPosition } from '../../keys/guard/rules.ts';
 import { type SimulationKey, simulationKey } from '../../keys/simulation-key.ts';
 import { LOOP_LIMITS } from '../../loop/limits.ts';
 import { LAZY_WRITE_MS_MAX } from '../../loop/pending.ts';
@@ -35,7 +35,7 @@ import {
 import type { Block } from '../../protocol/chain/block.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import type { Core, Evidence, Input, Ready } from '../../protocol/core.ts';
-import { Outbox } from '../../protocol/engine/outbox.ts';
+import { CoreOutbox } from '../../protocol/engine/outbox.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { firstSpan, genesisEpoch, openFrame, signingBytes, type VerifyContext } from '../../protocol/verify/verify.ts';
 import {
@@ -201,7 +201,7 @@ class TestGuard implements Guard {
     return this.#stage.sign(this.#stage.self, pledge, payload);
   }
 
-  signProposal({ epoch, view, height, hash }: ProposalPlace): Bytes {
+  signProposal({ epoch, view, height, hash }: ProposalPosition): Bytes {
     if (this.refusesProposals !== null) throw new GuardRefusal(this.refusesProposals, { view, height });
     const place = { phase: 'prepare', epoch, view, height, hash } as const;
     return this.#stage.keys[this.#stage.self]!.sign(voteSigningBytes(this.#stage.solo.genesis.chainId, place));
@@ -271,7 +271,7 @@ class TestCore implements Core {
 }
 
 function outOf(ready: Partial<Ready>): Ready {
-  return { ...new Outbox().ready(asMillis(0)), ...ready };
+  return { ...new CoreOutbox().ready(asMillis(0)), ...ready };
 }
 
 const pledged = (...pledges: ReplicaPledge[]): Pick<Ready, 'pledges'> => ({

@@ -18,7 +18,7 @@ import { calibrate } from '../../daemon/access/prices.ts';
 import { deferred } from '../../daemon/deferred.ts';
 import { PoolShares } from '../../daemon/gateway/pool-shares.ts';
 import { socketLimits } from '../../daemon/node/sockets.ts';
-import { ClientPlaces } from '../../daemon/transport/client-places.ts';
+import { ClientSlots } from '../../daemon/transport/client-places.ts';
 import { Knocks } from '../../daemon/transport/knock.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
@@ -144,7 +144,7 @@ t.test('BUD-5: addresses that take all they can leave room in the pool', async (
 // ---- places -----------------------------------------------------------------------------------------------------------------
 
 t.test('NET-4: a newcomer displaces the idlest stranger of the fullest address', async (t) => {
-  const places = new ClientPlaces({ clientsMax: 4, connectionsPerAddressMax: 3, regularAfterMs: 10 });
+  const places = new ClientSlots({ clientsMax: 4, connectionsPerAddressMax: 3, regularAfterMs: 10 });
   const from = (host: string, merit = 0, isNamed = false) => ({ host, isNamed, since: 0, merit: () => merit });
   const [lone, busy, idle, lazy] = [from('b'), from('a', 9), from('a'), from('a', 1)];
   for (const each of [lone, busy, idle, lazy]) t.equal(places.add(each), null);

@@ -17,7 +17,7 @@ import { GuardError, GuardRefusal } from '../../keys/errors.ts';
 import { nameFirst } from '../../keys/first-file.ts';
 import { openGuard } from '../../keys/guard/guard.ts';
 import { checkpointsMax, heightsMax } from '../../keys/guard/marks.ts';
-import type { GuardState, PledgePayload, ProposalPlace } from '../../keys/guard/rules.ts';
+import type { GuardState, PledgePayload, ProposalPosition } from '../../keys/guard/rules.ts';
 import { contentBytesMax, decodeSignState, encodeSignState, lockBytesMax } from '../../keys/guard/sign-state.ts';
 import { decodeFile, encodeSlot, FILE_BYTES, offsetOf, SLOT_BYTES } from '../../keys/guard/slots.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -1239,7 +1239,7 @@ class VoteModel {
     this.#leads = view;
   }
 
-  propose({ view, height, hash }: ProposalPlace, refusal: GuardRefusal | null): void {
+  propose({ view, height, hash }: ProposalPosition, refusal: GuardRefusal | null): void {
     let code = this.#votable(view);
     if (code === 'none' && view !== this.#leads) code = 'guard-not-leading';
     if (code === 'none' && this.#contradicts('prepare', view, height, hash)) code = 'guard-conflict';

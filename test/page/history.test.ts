@@ -1,7 +1,7 @@
 // The console's memory of a live network.
 
 import t from 'tap';
-import type { Entry, Picture } from '../../inspect/reports/feed.ts';
+import type { FeedEntry, Picture } from '../../inspect/reports/feed.ts';
 import { advance, type History, MARKS_MAX, TURNS_MAX, timelineOf } from '../../page/console/history.ts';
 
 const picture = {
@@ -11,7 +11,7 @@ const picture = {
   members: [{ name: 'a' }, { name: 'b' }],
   waiting: { oldestMs: 700 },
 } as unknown as Picture;
-const block = (at: number, proposer = 'a'): Entry => ({
+const block = (at: number, proposer = 'a'): FeedEntry => ({
   type: 'block',
   at,
   height: at,
@@ -19,9 +19,9 @@ const block = (at: number, proposer = 'a'): Entry => ({
   proposer,
   transactions: 1,
 });
-const commit = (at: number, ms = 5): Entry => ({ type: 'commit', at, height: 1, ms });
-const change = (at: number): Entry => ({ type: 'view-change', at, view: 4, reason: 'timeout' });
-const after = (history: History | null, entries: Entry[], first = false) =>
+const commit = (at: number, ms = 5): FeedEntry => ({ type: 'commit', at, height: 1, ms });
+const change = (at: number): FeedEntry => ({ type: 'view-change', at, view: 4, reason: 'timeout' });
+const after = (history: History | null, entries: FeedEntry[], first = false) =>
   advance(history, { first, picture, entries });
 
 t.test('a million events leave a history of fixed size, with the newest events', async (t) => {

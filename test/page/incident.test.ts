@@ -11,7 +11,7 @@ import { encodeHead, encodeState, encodeStepRecord } from '../../inspect/replay/
 import { SegmentReplay } from '../../inspect/replay/replay.ts';
 import { LIMITS, load } from '../../page/incident/load.ts';
 import { overviewOf } from '../../page/incident/overview.ts';
-import { type Place, Player, timeOf } from '../../page/incident/player.ts';
+import { Player, type TrackPosition, timeOf } from '../../page/incident/player.ts';
 import { SAMPLES_MAX, Samples } from '../../page/incident/survey.ts';
 import { recordOutage, SKEW_MS } from '../support/recordings.ts';
 import { testdir } from '../support/testdir.ts';
@@ -45,8 +45,12 @@ t.test('a replica with a wrong clock is moved to the time of the others', async 
 t.test('stepping visits every step once, in order of time, in both directions', async (t) => {
   const player = new Player(tracks);
   const walk = (at: number, direction: 1 | -1, skipQuiet: boolean) => {
-    const places: Place[] = [];
-    for (let place: Place | null = player.placeAt(at); place; place = player.beside(place, direction, skipQuiet))
+    const places: TrackPosition[] = [];
+    for (
+      let place: TrackPosition | null = player.placeAt(at);
+      place;
+      place = player.beside(place, direction, skipQuiet)
+    )
       places.push(place);
     return places;
   };

@@ -17,7 +17,7 @@ import type { Block } from '../../protocol/chain/block.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import { Ledger } from '../../protocol/engine/ledger.ts';
 import { genesisEpoch } from '../../protocol/epoch/document.ts';
-import type { State } from '../../protocol/pbft/state.ts';
+import type { PbftState } from '../../protocol/pbft/state.ts';
 import { ModelChecks } from '../../sim/checks/model-checks.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { Cluster } from '../../sim/world/cluster.ts';
@@ -205,7 +205,7 @@ condition('REC-14: the epoch ends above the answers', /may have ended before/, (
 
 /** Goes on in its view after the others have decided another chain. */
 class StaysWhenContradicted extends Wrong {
-  protected override spoil({ view }: State): void {
+  protected override spoil({ view }: PbftState): void {
     Object.defineProperty(view, 'contradicted', { get: () => false, set: () => {} });
   }
 }

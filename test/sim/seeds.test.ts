@@ -7,8 +7,8 @@ import t from 'tap';
 import { askAll, simulateAll } from '../../cli/sim/workers.ts';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { protocols } from '../../protocol/base/modes.ts';
-import type { Outcome, SimulationOptions } from '../../sim/run.ts';
-import { Tally } from '../../sim/tally.ts';
+import type { RunOutcome, SimulationOptions } from '../../sim/run.ts';
+import { RunTotals } from '../../sim/tally.ts';
 import { ALL_PLANTED } from '../support/planted/all.ts';
 import type { Caught } from '../support/planted/worker.ts';
 
@@ -28,13 +28,13 @@ const jobs = Number(process.env.SEED_JOBS ?? availableParallelism());
 t.test(
   'PBFT-Q-1, PBFT-C-3: faults of all kinds, then a quorum orders everything while f stay broken for ever',
   async (t) => {
-    const tally = new Tally();
+    const tally = new RunTotals();
     const began = performance.now();
     const lives = Array.from(
       { length: count },
       (_, i): SimulationOptions => ({ seed: only ?? i + 1, n: null, ms: SAFETY_MS, realSignatures: null }),
     );
-    const failed: Outcome[] = [];
+    const failed: RunOutcome[] = [];
     await simulateAll(lives.values(), {
       jobs: Math.min(jobs, count),
       done: (outcome) => {

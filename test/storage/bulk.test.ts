@@ -14,7 +14,7 @@ import { deferred } from '../../daemon/deferred.ts';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
-import { BodyFile, makeStage, type Part, readParts } from '../../storage/body-file.ts';
+import { BodyFile, type FileSpan, makeStage, readParts } from '../../storage/body-file.ts';
 import { withBulk } from '../../storage/bulk.ts';
 import { openClassic } from '../../storage/classic.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
@@ -126,7 +126,7 @@ t.test('LOG-14 a file of bodies is the same if the system refuses direct I/O', a
   for (const [number, stage] of [makeStage(), unfit].entries()) {
     const path = `${await directory(t)}-bodies`;
     const file = await BodyFile.create(path, number, stage);
-    const parts: Part[] = [];
+    const parts: FileSpan[] = [];
     for (const some of [values, values.slice(0, 2), values.slice(3)]) {
       let at = await file.append(some);
       t.equal(at % 4_096, 0);

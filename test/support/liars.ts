@@ -8,7 +8,7 @@ import { asHash, asMillis, asReplicaId, asView, type ReplicaId } from '../../pro
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Core, Input } from '../../protocol/core.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
-import type { NewView, ReplicaMessage, Signed, ViewChange } from '../../protocol/wire/replica-messages.ts';
+import type { NewView, ReplicaMessage, SignedMessage, ViewChange } from '../../protocol/wire/replica-messages.ts';
 import { forged, Rivals, spoilt } from '../../sim/faults/rivals.ts';
 import type { Cluster } from '../../sim/world/cluster.ts';
 import { heardInstead } from '../../sim/world/sealed.ts';
@@ -44,7 +44,7 @@ const REMEMBERED_MAX = 64;
 
 // ---- what is forged ---------------------------------------------------------------------------------------------------
 
-const altered = (signed: Signed<ViewChange>, change: Partial<ViewChange>): Signed<ViewChange> => {
+const altered = (signed: SignedMessage<ViewChange>, change: Partial<ViewChange>): SignedMessage<ViewChange> => {
   const message = { ...signed.message, ...change };
   return { ...signed, message, payload: encodePayload(message) };
 };

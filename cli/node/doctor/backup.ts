@@ -6,7 +6,7 @@ import { z } from 'zod';
 import type { NodeConfig } from '../../../daemon/config.ts';
 import { age } from '../../../inspect/why/words.ts';
 import { inspectKeyFile } from '../../shared/key-files.ts';
-import { type Finding, ok, warn } from './finding.ts';
+import { type DoctorFinding, ok, warn } from './finding.ts';
 
 const AGE_MS_MAX = 30 * 86_400_000;
 
@@ -24,7 +24,7 @@ export function noteBackup(config: NodeConfig): void {
   writeFileSync(noteOf(config), JSON.stringify({ at: Date.now(), ...contentOf(config) }), { flag: 'wx' });
 }
 
-export function checkBackup(config: NodeConfig, epoch: number, now: number): Finding {
+export function checkBackup(config: NodeConfig, epoch: number, now: number): DoctorFinding {
   const remedy = `run \`synod backup ${config.file} --out DIR\`, and move DIR to another host`;
   const noted = readNote(config);
   if (noted === null) return warn('no backup is recorded', remedy);

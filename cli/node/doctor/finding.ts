@@ -2,18 +2,18 @@
 
 import { reasonOf } from '../../../storage/errors.ts';
 
-export interface Finding {
+export interface DoctorFinding {
   readonly result: 'ok' | 'warn' | 'fail';
   readonly found: string;
   readonly remedy: string | null;
 }
 
-export const ok = (found: string): Finding => ({ result: 'ok', found, remedy: null });
-export const warn = (found: string, remedy: string): Finding => ({ result: 'warn', found, remedy });
-export const fail = (found: string, remedy: string): Finding => ({ result: 'fail', found, remedy });
+export const ok = (found: string): DoctorFinding => ({ result: 'ok', found, remedy: null });
+export const warn = (found: string, remedy: string): DoctorFinding => ({ result: 'warn', found, remedy });
+export const fail = (found: string, remedy: string): DoctorFinding => ({ result: 'fail', found, remedy });
 
 /** Runs a check. An error becomes its finding, so that the other checks still run. */
-export async function attempt(check: string, run: () => Finding | Promise<Finding>) {
+export async function attempt(check: string, run: () => DoctorFinding | Promise<DoctorFinding>) {
   try {
     return { check, ...(await run()) };
   } catch (error) {

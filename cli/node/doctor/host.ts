@@ -11,7 +11,7 @@ import { spaceOf } from '../../../daemon/node/disk.ts';
 import { socketLimits } from '../../../daemon/node/sockets.ts';
 import { openFilesMax } from '../../../storage/open-files.ts';
 import { urlHost } from '../../shared/options.ts';
-import { type Finding, fail, ok, warn } from './finding.ts';
+import { type DoctorFinding, fail, ok, warn } from './finding.ts';
 
 const SYNCS_MAX = 21;
 const SYNCS_MS_MAX = 2_000;
@@ -40,7 +40,7 @@ export function measureSync(dataDir: string): number[] {
 }
 
 /** A block needs several synced writes in a row within one view timeout. */
-export function checkSync(times: readonly number[], viewTimeoutMs: number): Finding {
+export function checkSync(times: readonly number[], viewTimeoutMs: number): DoctorFinding {
   const [median, worst] = [times[times.length >> 1]!, times.at(-1)!];
   const found = `a synced write takes ${median.toFixed(1)} ms, at worst ${worst.toFixed(1)} ms`;
   const remedy = `move dataDir to a faster disk, or raise viewTimeoutMs (now ${viewTimeoutMs})`;
@@ -48,7 +48,7 @@ export function checkSync(times: readonly number[], viewTimeoutMs: number): Find
   return median > viewTimeoutMs / 20 || worst > viewTimeoutMs / 2 ? warn(found, remedy) : ok(found);
 }
 
-export async function checkSpace(config: NodeConfig): Promise<Finding> {
+export async function checkSpace(config: NodeConfig): Promise<DoctorFinding> {
   const { free, reserve } = await spaceOf({ ...config, dataDir: existing(config.dataDir) });
   const found = `${Math.floor(free / 2 ** 20)} MiB are free, and the reserve is ${Math.floor(reserve / 2 ** 20)} MiB`;
   const remedy = 'enlarge the volume, delete other files, or lower retainMiB';
@@ -56,7 +56,7 @@ export async function checkSpace(config: NodeConfig): Promise<Finding> {
   return free < 4 * reserve ? warn(found, remedy) : ok(found);
 }
 
-export function checkOpenFiles(config: NodeConfig, members: number, filesMax = openFilesMax()): Finding {
+export function checkOpenFiles(config: NodeConfig, members: number, filesMax = openFilesMax()): DoctorFinding {
   const { clientsMax } = socketLimits(config, members, { warn: () => {} }, filesMax).transport;
   const found = `this shell's limit of ${filesMax} allows ${clientsMax} of ${config.limits.clientsMax} clients`;
   return clientsMax < config.limits.clientsMax
@@ -64,7 +64,7 @@ export function checkOpenFiles(config: NodeConfig, members: number, filesMax = o
     : ok(found);
 }
 
-export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolean): Promise<Finding> {
+export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolean): Promise<DoctorFinding> {
   const addresses: Address[] = http === null ? [listen] : [listen, ...listenersOf(http)];
   const words = ({ host, port }: Address) => `${urlHost(host)}:${port}`;
   const all = addresses.map(words).join(', ');
@@ -97,7 +97,15 @@ async function listenProblem({ host, port }: Address): Promise<string | null> {
 }
 
 /** Applies the rule of keys/keystore.ts to the secrets. Other users must not be able to change the remaining files. */
-export function checkModes({ key, nextKey, passphraseFile, file, genesis, dataDir, signState }: NodeConfig): Finding {
+export function checkModes({
+  key,
+  nextKey,
+  passphraseFile,
+  file,
+  genesis,
+  dataDir,
+  signState,
+}: NodeConfig): DoctorFinding {
   // A service manager may provide the passphrase only to the running replica.
   const passphrase = passphraseFile !== null && existsSync(passphraseFile) ? passphraseFile : null;
   for (const path of [key, nextKey, passphrase].filter((each) => each !== null)) {

@@ -19,9 +19,9 @@ import { httpOf } from '../../shared/network.ts';
 import { urlHost } from '../../shared/options.ts';
 import { Poller } from '../../shared/poller.ts';
 import { fetchStatus } from '../../shared/replica-http.ts';
-import { type Finding, fail, ok, warn } from './finding.ts';
+import { type DoctorFinding, fail, ok, warn } from './finding.ts';
 
-export interface Answer {
+export interface PeerAnswer {
   readonly name: string;
   /** Null if the member gave a signed report, or runs and refuses this reader. */
   readonly problem: string | null;
@@ -34,7 +34,7 @@ export async function askMembers(config: NodeConfig, epochs: EpochChain, key: Se
   const { chainId, members } = epochs.last;
   const signer = clientSigner(key, chainId);
   const request = { chainId, epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs };
-  const ask = async (name: string, url: string | undefined): Promise<Answer> => {
+  const ask = async (name: string, url: string | undefined): Promise<PeerAnswer> => {
     if (url === undefined) return { name, problem: 'no address', build: null, aheadMs: null };
     const poller = new Poller(name, { ...request, url });
     const end = performance.now() + timeoutMs;
@@ -69,7 +69,7 @@ export async function askMembers(config: NodeConfig, epochs: EpochChain, key: Se
 }
 
 /** The median keeps one wrong clock among several from counting against this host. */
-export function checkClock(peers: readonly Answer[], driftMsMax: number): Finding {
+export function checkClock(peers: readonly PeerAnswer[], driftMsMax: number): DoctorFinding {
   const offsets = peers.flatMap(({ aheadMs }) => aheadMs ?? []);
   const off = median(offsets, (ms) => -Math.abs(ms));
   if (off === undefined)
@@ -81,7 +81,7 @@ export function checkClock(peers: readonly Answer[], driftMsMax: number): Findin
 }
 
 /** A missing quorum is only a warning before a start, because one member must be the first. */
-export function checkPeers(peers: readonly Answer[], document: EpochDocument, isRunning: boolean): Finding {
+export function checkPeers(peers: readonly PeerAnswer[], document: EpochDocument, isRunning: boolean): DoctorFinding {
   const away = peers.filter(({ problem }) => problem !== null);
   const found = `${peers.length - away.length} of ${peers.length} answer`;
   if (away.length === 0) return ok(found);
@@ -92,7 +92,7 @@ export function checkPeers(peers: readonly Answer[], document: EpochDocument, is
   );
 }
 
-export function checkVersions(peers: readonly Answer[]): Finding {
+export function checkVersions(peers: readonly PeerAnswer[]): DoctorFinding {
   const own = `synod ${version()} on Node ${process.versions.node}`;
   const known = peers.flatMap(({ name, build }) => (build === null ? [] : [{ name, build }]));
   const ours = buildInWords(ownBuild());

@@ -3,9 +3,9 @@
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { table } from '../../shared/output.ts';
 import type { Check } from './checks.ts';
-import type { Crash, Follower, Progress } from './ordering.ts';
+import type { Crash, DemoProgress, Follower } from './ordering.ts';
 
-export interface Result {
+export interface DemoResult {
   readonly passed: boolean;
   readonly checks: readonly Check[];
   readonly figures: Figures;
@@ -34,7 +34,7 @@ export interface Figures {
 }
 
 export interface Measured {
-  readonly progress: Progress;
+  readonly progress: DemoProgress;
   readonly follower: Follower;
   readonly crash: Crash;
   readonly startedAt: number;

@@ -15,7 +15,7 @@ const catchUpMsMax = 60_000;
 /** The killed replica restarts after this share of the transactions. */
 const restartShare = 0.75;
 
-export interface Plan {
+export interface DemoPlan {
   readonly bundles: readonly (readonly Bytes[])[];
   /** From one bundle to the next. */
   readonly paceMs: number;
@@ -61,13 +61,13 @@ export class Follower {
 }
 
 /** The progress of submission, for the panel. */
-export class Progress {
+export class DemoProgress {
   sent = 0;
   committed = 0;
   readonly receipts: Committed[] = [];
 }
 
-export async function submitAll(client: Client, { bundles, paceMs }: Plan, progress: Progress): Promise<void> {
+export async function submitAll(client: Client, { bundles, paceMs }: DemoPlan, progress: DemoProgress): Promise<void> {
   const startedAt = performance.now();
   const answers: Promise<void>[] = [];
   for (const [index, bundle] of bundles.entries()) {
@@ -96,7 +96,12 @@ export async function submitAll(client: Client, { bundles, paceMs }: Plan, progr
 }
 
 /** Kills the primary once half of the transactions are committed, and starts it again later. */
-export async function crashPrimary(stage: Stage, teller: Teller, progress: Progress, total: number): Promise<Crash> {
+export async function crashPrimary(
+  stage: Stage,
+  teller: Teller,
+  progress: DemoProgress,
+  total: number,
+): Promise<Crash> {
   const { watch, cluster } = stage;
   const { genesis } = stage.network;
   const { bold, red, green, yellow } = teller.palette;

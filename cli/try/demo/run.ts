@@ -22,9 +22,9 @@ import {
   checkViewChange,
   checkWentOn,
 } from './checks.ts';
-import { figuresOf, figuresTable, grouped, type Result } from './figures.ts';
+import { type DemoResult, figuresOf, figuresTable, grouped } from './figures.ts';
 import type { DemoOptions } from './options.ts';
-import { crashPrimary, Follower, Progress, submitAll } from './ordering.ts';
+import { crashPrimary, DemoProgress, Follower, submitAll } from './ordering.ts';
 import { Stage } from './stage.ts';
 import { bar, Teller } from './teller.ts';
 import type { LoggedEvent } from './watch.ts';
@@ -94,7 +94,7 @@ function readBlock(file: string): BitcoinBlock {
   });
 }
 
-async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, options: DemoOptions): Promise<Result> {
+async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, options: DemoOptions): Promise<DemoResult> {
   const { network } = stage;
   const bundles = cutIntoBundles(block.transactions, options.bundle, network.genesis.parameters);
   if (bundles === undefined)
@@ -123,7 +123,7 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
   // The demo kills the first primary, so name the last replica.
   teller.say(`watch the console at ${network.replicas.at(-1)?.http}/`);
 
-  const progress = new Progress();
+  const progress = new DemoProgress();
   const follower = new Follower();
   const clients: Client[] = [];
   try {
@@ -186,7 +186,7 @@ function tellEvent(teller: Teller, { replica, type, entry }: LoggedEvent): void 
   teller.say(`${teller.palette.cyan(replica)} says: ${type}, ${fields.join(', ')}`);
 }
 
-function panelOf({ network, watch, cluster }: Stage, { palette }: Teller, progress: Progress, total: number) {
+function panelOf({ network, watch, cluster }: Stage, { palette }: Teller, progress: DemoProgress, total: number) {
   const lead = watch.lead();
   const rows = table(
     network.replicas.map(({ name }) => {
@@ -211,7 +211,7 @@ function panelOf({ network, watch, cluster }: Stage, { palette }: Teller, progre
   };
 }
 
-function tellResult(teller: Teller, { passed, checks, figures }: Result): void {
+function tellResult(teller: Teller, { passed, checks, figures }: DemoResult): void {
   const { bold, green, red } = teller.palette;
   teller.line('');
   for (const check of checks) {

@@ -2,14 +2,14 @@
 
 import type { LogEntry } from '../../shared/cluster.ts';
 import type { KnownReplica } from '../../shared/network.ts';
-import { fetchStatus, type ReplicaStatus } from '../../shared/replica-http.ts';
+import { fetchStatus, type NodeStatus } from '../../shared/replica-http.ts';
 
 const pollMs = 50;
 const answerMsMax = 1_000;
 
-export interface Sighting {
+export interface DemoSighting {
   /** Null: it does not answer. */
-  readonly status: ReplicaStatus | null;
+  readonly status: NodeStatus | null;
   /** The arrival time of the answer, by performance.now(). */
   readonly at: number;
 }
@@ -27,7 +27,7 @@ export class Watch {
   readonly events: LoggedEvent[] = [];
   readonly #replicas: readonly KnownReplica[];
   readonly #onEvent: (event: LoggedEvent) => void;
-  readonly #sightings = new Map<string, Sighting>();
+  readonly #sightings = new Map<string, DemoSighting>();
   /** Each replica has a loop of its own: one that hangs must not hide the others. */
   #stopped = false;
   #loops: Promise<unknown> = Promise.resolve();
@@ -55,7 +55,7 @@ export class Watch {
     this.#onEvent(event);
   }
 
-  of(name: string): ReplicaStatus | null {
+  of(name: string): NodeStatus | null {
     return this.#sightings.get(name)?.status ?? null;
   }
 

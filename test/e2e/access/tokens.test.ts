@@ -14,7 +14,7 @@ import { Conversation } from '../../../client/net/conversation.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { type Bytes, fromHex, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import type { Role } from '../../../daemon/access/roles.ts';
+import type { AccessRole } from '../../../daemon/access/roles.ts';
 import { Tokens } from '../../../daemon/access/tokens.ts';
 import { Peers } from '../../../daemon/app/peers.ts';
 import { loadConfig } from '../../../daemon/config.ts';
@@ -55,7 +55,7 @@ for (const name of running) {
 
 const base = net.door('node-0');
 const bearing = (token: string) => ({ authorization: `Bearer ${token}` });
-const tokenAt = async (node: string, name: string, ...roles: Role[]) =>
+const tokenAt = async (node: string, name: string, ...roles: AccessRole[]) =>
   (await new Tokens(at(node, 'data')).create(name, roles)).token;
 const command = (...args: string[]) => net.ok('token', ...args, '--config', at('node-0', 'config.json'));
 

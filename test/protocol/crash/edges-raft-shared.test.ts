@@ -5,9 +5,9 @@ import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '..
 import { leaderless } from '../../../protocol/crash/election.ts';
 import { beginHandOver, handOver, isWell, type Lead } from '../../../protocol/crash/leadership-transfer.ts';
 import { countedMs } from '../../../protocol/crash/lease.ts';
-import { READS_PENDING_MAX, type Reading } from '../../../protocol/crash/reads.ts';
+import { READS_PENDING_MAX, type ReadContext } from '../../../protocol/crash/reads.ts';
 import { type CrashState, newState } from '../../../protocol/crash/state.ts';
-import type { Peer } from '../../../protocol/engine/state.ts';
+import type { SharedPeer } from '../../../protocol/engine/state.ts';
 import { chainOf, statusWith } from '../../support/core/crash-solo.ts';
 import { sha256 } from '../../support/core/epoch-world.ts';
 import { epoch, small, T } from '../../support/core/solo.ts';
@@ -28,7 +28,7 @@ function stateOf(genesis = plain): CrashState {
 }
 
 /** The same with peers from node 0 on. They are well and hear no leader, but for these changes. */
-function withPeers(...changes: Partial<Peer>[]): CrashState {
+function withPeers(...changes: Partial<SharedPeer>[]): CrashState {
   const s = stateOf();
   const well = {
     connected: true,
@@ -99,7 +99,7 @@ t.test('CFT-H-2: a transfer ends when the successor holds all, after T, or with 
 // ---- read points ----------------------------------------------------------------------------------------------------------
 
 /** Ballots 5 and 8 belong to node 2, ballots 3 and 6 to node 0. */
-const leading = (ballot = 5): Reading => ({
+const leading = (ballot = 5): ReadContext => ({
   leads: asView(ballot),
   follows: null,
   top: asHeight(3),
@@ -107,14 +107,14 @@ const leading = (ballot = 5): Reading => ({
   back: () => true,
   confirms: ({ size }) => size >= 2,
 });
-const following = (ballot = 3): Reading => ({ ...leading(), leads: null, follows: asView(ballot) });
+const following = (ballot = 3): ReadContext => ({ ...leading(), leads: null, follows: asView(ballot) });
 
 /** The reads of node 2. Times, and so the numbers of questions, count from NOW. */
 class Reader {
   readonly s: CrashState;
-  reading: Reading;
+  reading: ReadContext;
 
-  constructor(reading: Reading, genesis = plain) {
+  constructor(reading: ReadContext, genesis = plain) {
     this.s = stateOf(genesis);
     this.reading = reading;
   }

@@ -9,9 +9,9 @@ import { bodyMarks } from '../../../protocol/chain/transaction-tree.ts';
 import {
   BLOCK_OPENINGS_MAX,
   BUCKET_SESSIONS_MAX,
+  type BucketedSession,
   bucketOf,
   opensMost,
-  type Placed,
   SessionTable,
   sessionKey,
 } from '../../../protocol/engine/client-sessions.ts';
@@ -24,7 +24,7 @@ const proposed = { time: asWallTime(0), proposer: asReplicaId(0) };
 const stranger = other(1);
 
 /** A session of a stranger, as an entry of the table. */
-function entry(bucket: number, number: number, expires: number): [string, Placed] {
+function entry(bucket: number, number: number, expires: number): [string, BucketedSession] {
   const session = {
     client: stranger,
     session: number,

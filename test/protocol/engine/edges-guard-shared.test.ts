@@ -11,7 +11,7 @@ import { encodeHeader, LOG_LEAF_BYTES } from '../../../protocol/chain/block.ts';
 import { Checkpoints, placeOf } from '../../../protocol/engine/checkpoints.ts';
 import { attested } from '../../../protocol/engine/crash-proof.ts';
 import { Ledger } from '../../../protocol/engine/ledger.ts';
-import { Outbox } from '../../../protocol/engine/outbox.ts';
+import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
 import { hardStateIn, inherit, recoverLedger } from '../../../protocol/engine/recover.ts';
 import { VoteBox } from '../../../protocol/engine/votes.ts';
 import {
@@ -29,7 +29,7 @@ import {
   encodeCheckpointPlace,
   encodeStoredBlock,
 } from '../../../protocol/wire/codec.ts';
-import type { CheckpointPlace, CheckpointVote, PbftPledge, Vote } from '../../../protocol/wire/replica-messages.ts';
+import type { CheckpointContent, CheckpointVote, PbftPledge, Vote } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { SimDisk } from '../../../sim/world/disk.ts';
 import { settingOf } from '../../../sim/world/setting.ts';
@@ -46,7 +46,7 @@ class Host {
   readonly parameters = genesis.parameters;
   readonly epoch = epoch;
   readonly ledger = new Ledger({ sha256, genesis });
-  readonly out = new Outbox();
+  readonly out = new CoreOutbox();
   readonly checkpoints: Checkpoints;
   readonly #client = new SimClient(genesis, 'alice');
   lowest = asHeight(1);
@@ -63,13 +63,13 @@ class Host {
   }
 
   /** Decides the blocks up to the next checkpoint, and takes it. */
-  take(): CheckpointPlace {
+  take(): CheckpointContent {
     for (let i = 0; i < 3; i++) this.decide();
     this.checkpoints.take(this, this.decide());
     return placeOf(this.ledger);
   }
 
-  hear(place: CheckpointPlace, ...senders: number[]): void {
+  hear(place: CheckpointContent, ...senders: number[]): void {
     for (const sender of senders) this.checkpoints.onVote(this, said(sender, { kind: 'checkpoint', ...place }));
   }
 
@@ -93,7 +93,7 @@ const checkpointAt = (height: number, hash = A): CheckpointVote => ({
   stateDigest: A,
 });
 const signatures = [0, 1, 2].map((id) => ({ replica: asReplicaId(id), signature: signatureOf(id) }));
-const certified = (place: CheckpointPlace) => ({ ...place, signatures });
+const certified = (place: CheckpointContent) => ({ ...place, signatures });
 
 t.test('PBFT-CP-2: a checkpoint is awaited until a quorum has signed the same', async (t) => {
   const host = new Host();

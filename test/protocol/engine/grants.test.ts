@@ -6,7 +6,7 @@ import { type Bytes, concat, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { Budget } from '../../../daemon/access/budget.ts';
 import { isForApp } from '../../../daemon/app/executor.ts';
-import { ClientPlaces } from '../../../daemon/transport/client-places.ts';
+import { ClientSlots } from '../../../daemon/transport/client-places.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId, asWallTime, type Hash } from '../../../protocol/base/types.ts';
@@ -310,7 +310,7 @@ t.test('GRANT-10: a client keeps its share while others flood from the same addr
 });
 
 t.test('GRANT-10: a granted key has a few protected connections, while its grant lasts', async (t) => {
-  const places = new ClientPlaces({ clientsMax: 20, connectionsPerAddressMax: 2, regularAfterMs: 10 });
+  const places = new ClientSlots({ clientsMax: 20, connectionsPerAddressMax: 2, regularAfterMs: 10 });
   let isRevoked = false;
   const from = (key: string) => ({
     host: 'a',

@@ -5,7 +5,7 @@ import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { inclusionProof, leafHash, verifyInclusion } from '../../../crypto/merkle.ts';
 import { native } from '../../../crypto/native.ts';
-import { Server } from '../../../loop/server.ts';
+import { FetchServer } from '../../../loop/server.ts';
 import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
@@ -17,7 +17,12 @@ import {
   encodeCheckpointPlace,
   PAYLOAD_BYTES_MAX,
 } from '../../../protocol/wire/codec.ts';
-import type { CheckpointPlace, CheckpointProof, StateChunk, Status } from '../../../protocol/wire/replica-messages.ts';
+import type {
+  CheckpointContent,
+  CheckpointProof,
+  StateChunk,
+  Status,
+} from '../../../protocol/wire/replica-messages.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { MemoryDisk } from '../../../storage/memory.ts';
 import {
@@ -40,7 +45,7 @@ t.setTimeout(0);
 
 /** The state at a checkpoint, as a peer serves it. */
 class Snapshot {
-  readonly place: CheckpointPlace;
+  readonly place: CheckpointContent;
   readonly block: Block;
   /** The chunks that this checkpoint changed. */
   readonly changed: readonly { readonly chunk: number; readonly bytes: Bytes }[];
@@ -291,7 +296,7 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
     retainBlocks: 'all',
   });
   const wire = { sha256: native.sha256, parameters: solo.genesis.parameters };
-  const server = new Server({ log, sha256: native.sha256, wire });
+  const server = new FetchServer({ log, sha256: native.sha256, wire });
   const fetch = async (height: number, chunk: number) => {
     const answer = await server.answer({ kind: 'fetch-state', height: asHeight(height), chunk });
     if (answer !== null && answer.kind !== 'state-chunk') throw new Error(answer.kind);

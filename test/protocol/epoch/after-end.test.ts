@@ -22,7 +22,7 @@ import {
   verifyEvidence,
 } from '../../../protocol/verify/verify.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
-import type { Signed, Vote } from '../../../protocol/wire/replica-messages.ts';
+import type { SignedMessage, Vote } from '../../../protocol/wire/replica-messages.ts';
 import { adding, controlFor, EpochWorld, sha256, signerOf, start } from '../../support/core/epoch-world.ts';
 import { synod } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -263,14 +263,14 @@ t.test('EVD-6: a vote is evidence only if its block extends a block that may end
   const end = world.blocks[2]!.block;
   const control = end.bundles[0]!.transactions[0]!;
   const more = goingOn(world, 66);
-  const signed = (vote: Partial<Vote> & Pick<Vote, 'height' | 'hash'>): Signed<Vote> => {
+  const signed = (vote: Partial<Vote> & Pick<Vote, 'height' | 'hash'>): SignedMessage<Vote> => {
     const message: Vote = { kind: 'prepare', epoch: asEpoch(0), view: asView(0), ...vote };
     const payload = encodePayload(message);
     const signature = signerOf(document.members[1]!.publicKey).sign(signingBytes(genesis.chainId, message, payload));
     return { sender: asReplicaId(1), message, payload, signature };
   };
   const voteFor = ({ header, hash }: Block, of: Partial<Vote> = {}) => signed({ height: header.height, hash, ...of });
-  const verdict = (vote: Signed<Vote>, blocks: readonly Block[], by: Uint8Array = control) => {
+  const verdict = (vote: SignedMessage<Vote>, blocks: readonly Block[], by: Uint8Array = control) => {
     const headers = blocks.map(({ headerBytes }) => headerBytes);
     const piece = encodeEvidence(evidenceAfterEnd(document, vote, { control: by, headers }));
     const proven = verifyEvidence(piece, { genesis, crypto: native, epochs });

@@ -28,7 +28,7 @@ import {
   verifyDecided,
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
-import type { BundleReceipt } from '../../../protocol/wire/client-messages.ts';
+import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import { bodyOf, encodeCertificate } from '../../../protocol/wire/codec.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { standInCrypto } from '../../../sim/world/signatures.ts';
@@ -157,7 +157,7 @@ t.test('[REC-22] [REC-23] what a verifier believes on either side of a recovery'
   t.strictSame(chainOf(genesis, rival.links[0]!, link).codes, ['ok', 'epoch-fork']);
 
   // As files.
-  const receiptOf = ({ block }: Entry, certificate: Certificate): BundleReceipt => ({
+  const receiptOf = ({ block }: Entry, certificate: Certificate): WireReceipt => ({
     digest: block.bundles[0]!.digest,
     headerBytes: block.headerBytes,
     links: [],

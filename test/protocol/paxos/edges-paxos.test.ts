@@ -2,13 +2,13 @@
 
 import t from 'tap';
 import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
-import { Outbox } from '../../../protocol/engine/outbox.ts';
+import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
 import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import { decodeHardState, encodeHardState } from '../../../protocol/paxos/hard-state.ts';
 import { Learner } from '../../../protocol/paxos/learner.ts';
 import { Proposer } from '../../../protocol/paxos/proposer.ts';
 import { ACCEPTED_SLOTS_MAX } from '../../../protocol/wire/paxos-payloads.ts';
-import type { Accepted, PaxosPromise } from '../../../protocol/wire/replica-messages.ts';
+import type { AcceptedMessage, PaxosPromise } from '../../../protocol/wire/replica-messages.ts';
 import { HEARTBEAT, type Options, PaxosSolo, RETRANSMIT, signedBy } from '../../support/core/paxos-solo.ts';
 import { altered, epoch, other, T } from '../../support/core/solo.ts';
 
@@ -17,7 +17,7 @@ const four = asView(4);
 const peer = asReplicaId(1);
 
 function acceptorOf() {
-  const out = new Outbox();
+  const out = new CoreOutbox();
   const values = new PaxosSolo('multi-paxos');
   const host = { epoch, self: asReplicaId(0), ledger: { height: asHeight(0) }, out };
   const slotsSaid = () =>
@@ -56,7 +56,7 @@ t.test('PBFT-HB-2: an acceptor retransmits for open slots only', async (t) => {
   const { acceptor, host, out } = acceptorOf();
   for (const slot of [1, 2, 3].map(asHeight))
     acceptor.said(
-      signedBy<Accepted>(0, { kind: 'accepted', epoch, ballot: four, places: [{ slot, hash: other(1) }] }),
+      signedBy<AcceptedMessage>(0, { kind: 'accepted', epoch, ballot: four, places: [{ slot, hash: other(1) }] }),
       one,
     );
   acceptor.repeat(host, 'all');

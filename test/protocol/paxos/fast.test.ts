@@ -6,7 +6,7 @@ import type { Protocol } from '../../../protocol/base/modes.ts';
 import { crashQuorums, fastQuorum } from '../../../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { FastPaxos } from '../../../protocol/paxos/fast.ts';
-import type { Bound, Report } from '../../../protocol/paxos/proposer.ts';
+import type { Bound, PromisedValue } from '../../../protocol/paxos/proposer.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { settingOf } from '../../../sim/world/setting.ts';
@@ -32,7 +32,7 @@ t.test('FST-P-1: after a fast round, a value binds if a fast quorum may have acc
   const options = { genesis, epoch: asEpoch(0), self: asReplicaId(0), sha256: native.sha256 };
   const core = new FastPaxos(options, { log: null, guard: { view: asView(0), led: null, lock: null } }, asMillis(0));
   // The method is for subclasses; it is the rule itself.
-  const { pick } = core as unknown as { pick(reports: readonly Report[], asked: number): Bound };
+  const { pick } = core as unknown as { pick(reports: readonly PromisedValue[], asked: number): Bound };
   const hashOf = (name: number) => asHash(new Uint8Array(32).fill(name));
   const bound = (asked: number, ...reports: (readonly [by: number, round: number, name: number])[]) =>
     pick.call(

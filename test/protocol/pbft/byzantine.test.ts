@@ -5,7 +5,7 @@
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { Server } from '../../../loop/server.ts';
+import { FetchServer } from '../../../loop/server.ts';
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
@@ -22,7 +22,7 @@ import {
   encodePayload,
   isRefusal,
 } from '../../../protocol/wire/codec.ts';
-import type { ReplicaMessage, Signed, ViewChange, Vote } from '../../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../../protocol/wire/replica-messages.ts';
 import { Conspiracy } from '../../../sim/faults/conspiracy.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster, calm } from '../../../sim/world/cluster.ts';
@@ -114,7 +114,7 @@ class Puppet {
 }
 
 /** Signs a view-change with its sender's key. Use it only for content that an honest sender would have sent. */
-function viewChange(cluster: Cluster, sender: number, message: ViewChange): Signed<ViewChange> {
+function viewChange(cluster: Cluster, sender: number, message: ViewChange): SignedMessage<ViewChange> {
   const payload = encodePayload(message);
   const signature = cluster.keys[sender]!.sign(signingBytes(cluster.genesis.chainId, message, payload));
   return { sender: asReplicaId(sender), message, payload, signature };
@@ -221,7 +221,8 @@ t.test('PBFT-NV-2, GEN-1: two valid new-views of one primary stop no honest repl
   const view = asView(1);
   const asking = (sender: number, certificate: Certificate | null = null) =>
     viewChange(cluster, sender, { kind: 'view-change', epoch, view, commit: null, prepared: certificate });
-  const newView = (viewChanges: Signed<ViewChange>[]) => ({ kind: 'new-view', epoch, view, viewChanges }) as const;
+  const newView = (viewChanges: SignedMessage<ViewChange>[]) =>
+    ({ kind: 'new-view', epoch, view, viewChanges }) as const;
   puppet.say([a, b], newView([asking(a), asking(liar), asking(b)]));
   puppet.say([misled], newView([asking(a), asking(liar, prepared), asking(misled)]));
   cluster.run(20);
@@ -414,7 +415,7 @@ t.test(
     }
     await log.write(records);
     const wire = { sha256: native.sha256, parameters: genesis.parameters };
-    const server = new Server({ log, sha256: native.sha256, wire });
+    const server = new FetchServer({ log, sha256: native.sha256, wire });
     let height = 0;
     for (let answers = 0; height < top && answers < top; answers++) {
       const answer = await server.answer({ kind: 'fetch-blocks', from: asHeight(height + 1), to: asHeight(top) });

@@ -4,7 +4,7 @@ import t from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
-import type { PbftMessage, Standing } from '../../../protocol/wire/replica-messages.ts';
+import type { PbftMessage, StandingMessage } from '../../../protocol/wire/replica-messages.ts';
 import { adding, controlFor, EpochWorld, start } from '../../support/core/epoch-world.ts';
 import {
   catchUp,
@@ -138,7 +138,7 @@ t.test(
 );
 
 t.test('REC-2: a standing is wanted in quarantine, once from each peer', async (t) => {
-  const standing: Standing = {
+  const standing: StandingMessage = {
     kind: 'standing',
     epoch,
     nonce,

@@ -3,11 +3,11 @@
 import t from 'tap';
 import type { VotePhase } from '../../../protocol/base/certificate.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
-import type { Recovery } from '../../../protocol/engine/start.ts';
+import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { decodeHardState, encodeHardState } from '../../../protocol/pbft/hard-state.ts';
 import { tracesIn } from '../../../protocol/pbft/quarantine.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
-import type { Standing } from '../../../protocol/wire/replica-messages.ts';
+import type { StandingMessage } from '../../../protocol/wire/replica-messages.ts';
 import {
   answering,
   asking,
@@ -223,7 +223,7 @@ function showOwnRequest(solo: Solo, view: number): void {
 }
 
 t.test('REC-9: its own signature stops a replica only beyond what it knows or has given up', async (t) => {
-  const marked = (guard: Partial<Recovery['guard']> = {}) => restart(replica(), { height: asHeight(2), ...guard });
+  const marked = (guard: Partial<CoreRecovery['guard']> = {}) => restart(replica(), { height: asHeight(2), ...guard });
   t.doesNotThrow(() => showOwnVote(marked(), 'prepare', 0, 2));
   t.throws(() => showOwnVote(marked(), 'prepare', 0, 3), /guard-behind/);
   t.throws(() => showOwnVote(marked(), 'commit', 0, 3), /guard-behind/);
@@ -259,7 +259,7 @@ t.test('REC-9: after a quarantine, its votes in the views that it gave up do not
 const bounds = (out: Out) => out.events.flatMap((event) => (event.type === 'quarantine-bounded' ? [event.height] : []));
 
 /** Brings a replica in quarantine to height 5, above its bound of 4. */
-function aboveBound(solo = quarantined(), answer: Partial<Standing> = {}): Solo {
+function aboveBound(solo = quarantined(), answer: Partial<StandingMessage> = {}): Solo {
   solo.all(...answering([0, 1, 2], answer));
   for (const block of history(solo, 5)) solo.decide(block);
   return solo;

@@ -3,7 +3,7 @@
 import t from 'tap';
 import { asHeight, asMillis, asView } from '../../../protocol/base/types.ts';
 import { Pace } from '../../../protocol/pbft/pace.ts';
-import type { State } from '../../../protocol/pbft/state.ts';
+import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { timeoutOf } from '../../../protocol/pbft/timeouts.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import {
@@ -285,7 +285,7 @@ t.test('PBFT-VC-4: every second view is patient, and each primary gets its share
       quorums: { n },
       timing: { failed, needed: 0 },
       parameters: { viewTimeoutMs: 1 },
-    } as State);
+    } as PbftState);
   for (const n of [4, 5]) {
     const patient = Array.from({ length: 2 * n }, (_, view) => view).filter((view) => inT(n, view, 4) === 16);
     t.strictSame(patient.map((view) => view % n).sort(), [0, 1, 2, 3, 4].slice(0, n));

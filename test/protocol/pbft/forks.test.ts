@@ -9,7 +9,7 @@ import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asHeight, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Core, Ready } from '../../../protocol/core.ts';
-import type { Recovery } from '../../../protocol/engine/start.ts';
+import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { decodeHardState } from '../../../protocol/pbft/hard-state.ts';
 import { Audit, type Branch, encodeEvidence, evidenceOf, verifyEvidence } from '../../../protocol/verify/verify.ts';
 import { decodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
@@ -37,7 +37,7 @@ class Kept {
 
 function recorded(kept: Kept): typeof SimReplica {
   return class extends SimReplica {
-    protected override makeCore(recovery: Recovery): Core {
+    protected override makeCore(recovery: CoreRecovery): Core {
       const core = super.makeCore(recovery);
       const step = core.step.bind(core);
       core.step = (inputs, now) => {

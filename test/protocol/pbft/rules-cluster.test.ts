@@ -8,7 +8,7 @@ import { isLater } from '../../../protocol/base/certificate.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asMillis, asReplicaId } from '../../../protocol/base/types.ts';
 import type { Input } from '../../../protocol/core.ts';
-import { Outbox } from '../../../protocol/engine/outbox.ts';
+import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { type Cluster, calm } from '../../../sim/world/cluster.ts';
 import { begin, between, everywhere, orders, started, text, views } from '../../support/core/cluster-world.ts';
@@ -178,7 +178,7 @@ t.test('PBFT-VC-1, A32: a replica that pauses starts no view change by itself', 
   let held: Input[] = [];
   between(cluster, 2, (step, inputs, now) => {
     held.push(...inputs);
-    if (now < until) return new Outbox().ready(asMillis(until));
+    if (now < until) return new CoreOutbox().ready(asMillis(until));
     const all = held;
     held = [];
     return step(all, now);

@@ -23,7 +23,7 @@ import type {
   Blocks,
   CheckpointCertificate,
   ReplicaMessage,
-  Standing,
+  StandingMessage,
 } from '../../../protocol/wire/replica-messages.ts';
 import * as fx from '../../support/wire/fixtures.ts';
 
@@ -248,7 +248,7 @@ t.test('[WIRE-22] view-changes are of this epoch, and of the epoch of their new-
 
 t.test('[WIRE-29] the checkpoint and the view-change in a standing hold', async (t) => {
   const asked = fx.viewChange(1, 0, null);
-  const code = (changes: Partial<Standing>) =>
+  const code = (changes: Partial<StandingMessage>) =>
     check({ kind: 'standing', epoch, nonce: other, commit: null, prepared: null, stable: null, asked, ...changes });
   t.equal(code({}), 'ok');
   t.equal(code({ stable: fx.checkpoint(first, [0, 1]) }), 'certificate-below-quorum');

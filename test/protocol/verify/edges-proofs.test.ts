@@ -49,7 +49,7 @@ import {
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
 import { RECEIPT_CHARS_MAX } from '../../../protocol/verify/verify-receipt.ts';
-import type { BundleReceipt, FollowedBlock } from '../../../protocol/wire/client-messages.ts';
+import type { StreamedBlock, WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import { encodeCertificate, encodePayload } from '../../../protocol/wire/codec.ts';
 import { CONTROL_BYTES_MAX } from '../../../protocol/wire/limits.ts';
 import type { PbftPledge } from '../../../protocol/wire/replica-messages.ts';
@@ -470,7 +470,7 @@ function follower(links: Bytes[], options: Partial<ChainOptions> = {}): ChainVer
   });
 }
 
-const headerOnly = ({ headerBytes }: Block, certificate: Certificate | null = null): FollowedBlock => ({
+const headerOnly = ({ headerBytes }: Block, certificate: Certificate | null = null): StreamedBlock => ({
   headerBytes,
   bundles: null,
   certificate,
@@ -488,7 +488,7 @@ const fed = (verifier: ChainVerifier, ...blocks: Parameters<ChainVerifier['feed'
 
 t.test('[WIRE-23] a follower refuses a block with one flaw, and then takes the right one', async (t) => {
   const verifier = follower([], { trusted: headAt(1) });
-  const cases: [FollowedBlock, string][] = [
+  const cases: [StreamedBlock, string][] = [
     [{ ...bare(2), headerBytes: noHeader }, 'payload-malformed'],
     [headerOnly(altered(2, { memberSetHash: other })), 'certificate-epoch'],
     [headerOnly(altered(2, { height: asHeight(3) })), 'chain-broken'],
@@ -585,7 +585,7 @@ t.test('[REC-22] a prepared certificate proves the base of a recovery, and no or
 });
 
 /** The receipt of the only bundle at this height. */
-function receiptAt(height: number): BundleReceipt {
+function receiptAt(height: number): WireReceipt {
   const { headerBytes, bundles } = block(height);
   const { certificate } = entry(height);
   return {
@@ -600,7 +600,7 @@ function receiptAt(height: number): BundleReceipt {
   };
 }
 
-const fileAt = (height: number, changes: Partial<BundleReceipt> = {}, links = [link1, link2]) =>
+const fileAt = (height: number, changes: Partial<WireReceipt> = {}, links = [link1, link2]) =>
   must(transactionReceipt({ ...receiptAt(height), ...changes }, knowing(...links), transactionsAt(height), 0));
 const checkFile = (file: TransactionReceipt, ...links: Bytes[]) =>
   codeOf(verifyTransactionReceipt(JSON.stringify(file), knowing(...links)));
@@ -650,7 +650,7 @@ t.test('[WIRE-26] the length of a receipt and its replica numbers are bounded', 
 });
 
 t.test('[WIRE-26] no file is made from a receipt without a header, or for other transactions', async (t) => {
-  const cut = (receipt: BundleReceipt) => codeOf(transactionReceipt(receipt, knowing(), transactionsAt(1), 0));
+  const cut = (receipt: WireReceipt) => codeOf(transactionReceipt(receipt, knowing(), transactionsAt(1), 0));
   t.equal(cut({ ...receiptAt(1), headerBytes: noHeader }), 'receipt-malformed');
   t.equal(cut(receiptAt(2)), 'receipt-range');
 });

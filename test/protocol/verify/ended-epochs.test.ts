@@ -25,7 +25,7 @@ import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { saveKey } from '../../../keys/keystore.ts';
 import { asEpoch, asHash, asHeight, asView, asWallTime, type Epoch } from '../../../protocol/base/types.ts';
-import { blockHash, encodeHeader, type Place } from '../../../protocol/chain/block.ts';
+import { blockHash, type EpochInclusion, encodeHeader } from '../../../protocol/chain/block.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { genesisEpoch } from '../../../protocol/epoch/document.ts';
 import {
@@ -40,7 +40,7 @@ import {
   verifyDecided,
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
-import type { BundleReceipt, FollowedBlock } from '../../../protocol/wire/client-messages.ts';
+import type { StreamedBlock, WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../../protocol/wire/codec.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { MemoryDisk } from '../../../storage/memory.ts';
@@ -82,14 +82,14 @@ const epochsOf = ({ genesis }: EpochWorld, links: readonly Bytes[] = []) => {
   return epochs;
 };
 
-const followed = ({ block, certificate }: Entry, place: Place | null = null, body = true): FollowedBlock => ({
+const followed = ({ block, certificate }: Entry, place: EpochInclusion | null = null, body = true): StreamedBlock => ({
   headerBytes: block.headerBytes,
   bundles: body ? block.bundles.map(({ payload, signature }) => ({ payload, signature })) : null,
   certificate,
   place,
 });
 
-const receiptOf = ({ block, certificate }: Entry, place: Place | null = null): BundleReceipt => ({
+const receiptOf = ({ block, certificate }: Entry, place: EpochInclusion | null = null): WireReceipt => ({
   digest: block.bundles[0]!.digest,
   headerBytes: block.headerBytes,
   links: [],
@@ -100,7 +100,7 @@ const receiptOf = ({ block, certificate }: Entry, place: Place | null = null): B
   place,
 });
 
-const fileOf = (world: EpochWorld, entry: Entry, place: Place | null = null): TransactionReceipt => {
+const fileOf = (world: EpochWorld, entry: Entry, place: EpochInclusion | null = null): TransactionReceipt => {
   const context = { genesis: world.genesis, crypto: native, epochs: epochsOf(world, world.links) };
   const file = transactionReceipt(receiptOf(entry, place), context, entry.block.bundles[0]!.transactions, 0);
   if ('refused' in file) throw new Error(file.refused);
@@ -284,7 +284,7 @@ const verifierOf = (world: EpochWorld, epochs: EpochChain, more: object = {}) =>
 
 t.test('[EPO-28] [WIRE-23] a stream of an epoch that has ended: by places, or up to the end', (t) => {
   const world = worldWith(100);
-  const feed = (blocks: readonly FollowedBlock[], verifier: ChainVerifier) => {
+  const feed = (blocks: readonly StreamedBlock[], verifier: ChainVerifier) => {
     let proven = 0;
     for (const block of blocks) {
       const taken = verifier.feed(block);
@@ -712,7 +712,7 @@ t.test('[EPO-28] several epochs that have ended: each by its own keys, and none 
   for (const value of [3, 4, 5]) world.idle(4).end(window(value));
   world.idle(2);
   const context = () => ({ genesis: world.genesis, crypto: native, epochs: epochsOf(world, world.links) });
-  const verdict = (entry: Entry, place: Place | null) =>
+  const verdict = (entry: Entry, place: EpochInclusion | null) =>
     codeOf(verifyTransactionReceipt(JSON.stringify(fileOf(world, entry, place)), context()));
   for (const [i, entry] of world.blocks.entries()) {
     const height = i + 1;

@@ -34,7 +34,7 @@ import type {
   NewView,
   PrePrepare,
   ReplicaMessage,
-  Signed,
+  SignedMessage,
   ViewChange,
   Vote,
 } from '../../../protocol/wire/replica-messages.ts';
@@ -401,7 +401,7 @@ function signedBy<M extends ReplicaMessage>(
   cluster: Pick<Cluster, 'keys' | 'genesis'>,
   sender: number,
   message: M,
-): Signed<M> {
+): SignedMessage<M> {
   const payload = encodePayload(message);
   const signature = cluster.keys[sender]!.sign(signingBytes(cluster.genesis.chainId, message, payload));
   return { sender: asReplicaId(sender), message, payload, signature };

@@ -36,9 +36,9 @@ import {
   verifyReceipt,
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
-import type { FollowedBlock } from '../../../protocol/wire/client-messages.ts';
+import type { StreamedBlock } from '../../../protocol/wire/client-messages.ts';
 import type { Frame } from '../../../protocol/wire/frame.ts';
-import type { ReplicaMessage, Signed } from '../../../protocol/wire/replica-messages.ts';
+import type { ReplicaMessage, SignedMessage } from '../../../protocol/wire/replica-messages.ts';
 import { fc } from '../../support/property.ts';
 import * as fx from '../../support/wire/fixtures.ts';
 import { rangeProof } from '../../support/wire/range-proof.ts';
@@ -287,7 +287,7 @@ t.test('WIRE-18 WIRE-19: a frame is accepted only from its sender, on its chain,
   t.equal(codeOf(verifyFrame({ ...commit, payload: Uint8Array.of(0xc1) }, context)), 'payload-malformed');
   const opened = openFrame({ ...commit, signature: new Uint8Array(64) }, context);
   t.notOk('refused' in opened, 'opening looks at no signature');
-  const outsider: Signed<ReplicaMessage> = { ...fx.signed(messages[14]!), sender: asReplicaId(4) };
+  const outsider: SignedMessage<ReplicaMessage> = { ...fx.signed(messages[14]!), sender: asReplicaId(4) };
   t.equal(codeOf(verifyMessage(outsider, context)), 'sender-unknown');
   // A proposal is its primary's own prepare.
   const proposal = fx.signed({ kind: 'pre-prepare', epoch: fx.epoch, view: asView(2), block: b1 });
@@ -537,7 +537,7 @@ t.test('WIRE-29: the proofs of a peer’s position', async (t) => {
 // ---- chains -----------------------------------------------------------------------------------------------------------
 
 const options: ChainOptions = { ...context, trusted: { height: asHeight(0), hash: fx.hashOf(9) }, pendingMax: 4 };
-const followed = (of: typeof b1, certificate: Certificate | null = null, body = true): FollowedBlock => ({
+const followed = (of: typeof b1, certificate: Certificate | null = null, body = true): StreamedBlock => ({
   headerBytes: of.headerBytes,
   bundles: body ? of.bundles.map(({ payload, signature }) => ({ payload, signature })) : null,
   certificate,
@@ -574,9 +574,9 @@ t.test('WIRE-23: a follower yields what is proven, and nothing else', async (t) 
 t.test('WIRE-23: a follower refuses invalid blocks, and keeps its state', async (t) => {
   const bad = (
     name: string,
-    block: FollowedBlock,
+    block: StreamedBlock,
     code: string,
-    before: readonly FollowedBlock[] = [],
+    before: readonly StreamedBlock[] = [],
     changes: object = {},
   ) => {
     const verifier = new ChainVerifier({ ...options, ...changes });

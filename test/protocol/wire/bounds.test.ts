@@ -32,7 +32,12 @@ import {
   type Message,
   STATE_CHUNK_BYTES_MAX,
 } from '../../../protocol/wire/codec.ts';
-import type { CheckpointCertificate, Forward, Signed, ViewChange } from '../../../protocol/wire/replica-messages.ts';
+import type {
+  CheckpointCertificate,
+  Forward,
+  SignedMessage,
+  ViewChange,
+} from '../../../protocol/wire/replica-messages.ts';
 import * as fx from '../../support/wire/fixtures.ts';
 
 t.setTimeout(0);
@@ -112,7 +117,7 @@ function largestOf(n: number, protocol: Protocol): Message[] {
   ];
 }
 
-function viewChangeOf(commit: Certificate, prepared: Certificate): Signed<ViewChange> {
+function viewChangeOf(commit: Certificate, prepared: Certificate): SignedMessage<ViewChange> {
   const message = { kind: 'view-change', epoch, view, commit, prepared } as const;
   return { sender: asReplicaId(0), message, payload: encodePayload(message), signature: fx.filled(1, 64) };
 }

@@ -9,7 +9,7 @@ import { describeExit, LocalCluster, type LogEntry, type ReplicaExit } from '../
 import { findNetwork, type Network } from '../../../cli/shared/network.ts';
 import { CONFIG_FILE, createNetwork, localReplicas } from '../../../cli/shared/network-files.ts';
 import { freePortRange } from '../../../cli/shared/ports.ts';
-import { fetchStatus, type ReplicaStatus } from '../../../cli/shared/replica-http.ts';
+import { fetchStatus, type NodeStatus } from '../../../cli/shared/replica-http.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { isByzantine, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
 import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts';
@@ -175,12 +175,12 @@ export class ChaosStage {
     await once(shell, 'exit');
   }
 
-  async status(name: string): Promise<ReplicaStatus | null> {
+  async status(name: string): Promise<NodeStatus | null> {
     const http = this.network.replicas.find((replica) => replica.name === name)?.http ?? null;
     return http === null || !this.isUp(name) ? null : fetchStatus(http, answerMsMax);
   }
 
-  async statuses(): Promise<readonly (ReplicaStatus | null)[]> {
+  async statuses(): Promise<readonly (NodeStatus | null)[]> {
     return Promise.all(this.honest.map((name) => this.status(name)));
   }
 

@@ -12,7 +12,7 @@ import { makeCore } from '../../../protocol/cores.ts';
 import { chained, makeValue } from '../../../protocol/crash/value.ts';
 import { placeOf } from '../../../protocol/engine/checkpoints.ts';
 import { Ledger, STATE_CHUNKS } from '../../../protocol/engine/ledger.ts';
-import type { CoreOptions, Recovery } from '../../../protocol/engine/start.ts';
+import type { CoreOptions, CoreRecovery } from '../../../protocol/engine/start.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import { asVerified, type ReplicaMessage, type Status } from '../../../protocol/wire/replica-messages.ts';
 import { SimDisk } from '../../../sim/world/disk.ts';
@@ -97,7 +97,7 @@ export class CrashSolo {
     this.core = this.#boot(null, 0);
   }
 
-  #boot(log: Recovery['log'], view: number): Core {
+  #boot(log: CoreRecovery['log'], view: number): Core {
     return makeCore(
       this.options,
       { log, guard: { view: asView(view), led: null, lock: null } },

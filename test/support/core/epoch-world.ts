@@ -7,11 +7,11 @@ import { type SimulationKey, simulationKey } from '../../../keys/simulation-key.
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { asHash, asHeight, asReplicaId, asView, asWallTime, type Height } from '../../../protocol/base/types.ts';
-import type { Block, Place } from '../../../protocol/chain/block.ts';
+import type { Block, EpochInclusion } from '../../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { Ledger, STATE_CHUNKS } from '../../../protocol/engine/ledger.ts';
-import type { CertifiedState } from '../../../protocol/engine/observer.ts';
+import type { FetchedState } from '../../../protocol/engine/observer.ts';
 import {
   type Change,
   type Control,
@@ -179,11 +179,11 @@ export class EpochWorld {
   }
 
   /** The newest checkpoint, signed by a quorum of its epoch; with its state. */
-  state: CertifiedState | null = null;
+  state: FetchedState | null = null;
   readonly #chunks = new Map<number, Bytes>();
 
   /** Takes a checkpoint at the head. */
-  checkpoint(): CertifiedState {
+  checkpoint(): FetchedState {
     const { document, head, height } = this.ledger;
     const { stateDigest, logRoot, changed } = this.ledger.checkpoint();
     for (const { chunk, bytes } of changed) this.#chunks.set(chunk, bytes);
@@ -265,7 +265,7 @@ export class EpochWorld {
   }
 
   /** [EPO-28] Returns a block's place, given the epoch proofs up to `known`. Null if none is needed or possible. */
-  placeAt(height: number, known: number = this.epoch.epoch): Place | null {
+  placeAt(height: number, known: number = this.epoch.epoch): EpochInclusion | null {
     const end = this.documents[this.blocks[height - 1]!.epoch.epoch + 1];
     if (end === undefined || end.epoch > known || end.start.height === height) return null;
     return placeIn(

@@ -8,8 +8,8 @@ import { asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/bas
 import type { Block } from '../../../protocol/chain/block.ts';
 import { placeOf } from '../../../protocol/engine/checkpoints.ts';
 import { Ledger, STATE_CHUNKS } from '../../../protocol/engine/ledger.ts';
-import type { QuarantineStart, Recovery } from '../../../protocol/engine/start.ts';
-import type { PbftPledge, Standing, Status, ViewChange } from '../../../protocol/wire/replica-messages.ts';
+import type { CoreRecovery, QuarantineStart } from '../../../protocol/engine/start.ts';
+import type { PbftPledge, StandingMessage, Status, ViewChange } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import {
   epoch,
@@ -42,7 +42,11 @@ export function quarantined(
 }
 
 /** Returns the replica after a restart with its log and these marks. */
-export function restart(solo: Solo, guard: Partial<Recovery['guard']> = {}, more: Partial<Recovery> = {}): Solo {
+export function restart(
+  solo: Solo,
+  guard: Partial<CoreRecovery['guard']> = {},
+  more: Partial<CoreRecovery> = {},
+): Solo {
   const recovery = { log: solo.disk.recover(), guard: { ...noMarks, ...guard }, ...more };
   const { window, checkpointInterval } = solo.genesis.parameters;
   const isSmall = window === small.window && checkpointInterval === small.checkpointInterval;
@@ -64,7 +68,7 @@ export const proposals = (blocks: readonly Block[], view = 0): Step[] =>
 export const votes = (kind: VotePhase, block: Block, view = 0, by = [0, 1, 2]): Step[] =>
   by.map((id) => heard(id, vote(kind, block, view)));
 export const asking = (view: number, by = [0, 1]): Step[] => by.map((id) => heard(id, viewChange(view)));
-export const answering = (by = [0, 1, 2], more: Partial<Standing> = {}): Step[] =>
+export const answering = (by = [0, 1, 2], more: Partial<StandingMessage> = {}): Step[] =>
   by.map((id) =>
     heard(id, { kind: 'standing', epoch, nonce, commit: null, prepared: null, stable: null, asked: null, ...more }),
   );

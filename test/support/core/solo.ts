@@ -9,7 +9,7 @@ import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { Audience, Input, Ready } from '../../../protocol/core.ts';
 import { type Extension, Ledger } from '../../../protocol/engine/ledger.ts';
-import type { Recovery } from '../../../protocol/engine/start.ts';
+import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import type {
@@ -78,7 +78,7 @@ export class Solo {
     n?: number;
     self?: number;
     parameters?: GenesisDocument['parameters'];
-    recovery?: Recovery;
+    recovery?: CoreRecovery;
     now?: number;
   } = {}) {
     this.genesis = settingOf(n, parameters, { issuers }).genesis;

@@ -5,7 +5,7 @@ import { concat, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Core, Input } from '../../../protocol/core.ts';
 import { restoreCore } from '../../../protocol/cores.ts';
-import type { Recovery } from '../../../protocol/engine/start.ts';
+import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { genesisOf } from '../../../protocol/epoch/document.ts';
 import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
@@ -44,7 +44,7 @@ export const newTally = (): TwinTally => ({
 export function twinned(tally: TwinTally, { seed, every }: { readonly seed: number; readonly every: number }) {
   const dice = new Dice(seed);
   return class Twinned extends SimReplica {
-    protected override makeCore(recovery: Recovery): Core {
+    protected override makeCore(recovery: CoreRecovery): Core {
       const core = super.makeCore(recovery);
       const { epoch: document } = this;
       const genesis = genesisOf(this.world.genesis, document);

@@ -19,21 +19,21 @@ import type { Core, Input, Ready } from '../../../protocol/core.ts';
 import { CatchUp } from '../../../protocol/engine/catch-up.ts';
 import { Checkpoints } from '../../../protocol/engine/checkpoints.ts';
 import { SESSION_BUCKETS, SessionTable } from '../../../protocol/engine/client-sessions.ts';
-import type { Recovery } from '../../../protocol/engine/start.ts';
+import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { Turnout } from '../../../protocol/engine/turnout.ts';
 import { VoteBox } from '../../../protocol/engine/votes.ts';
 import { Pace } from '../../../protocol/pbft/pace.ts';
-import type { State } from '../../../protocol/pbft/state.ts';
+import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { firstSpan, openFrame } from '../../../protocol/verify/verify.ts';
 import { decodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
 import {
   asVerified,
   type ReplicaMessage,
-  type Signed,
+  type SignedMessage,
   type Verified,
 } from '../../../protocol/wire/replica-messages.ts';
 import type { CheckName } from '../../../sim/checks/checks.ts';
-import { type Outcome, type SimulationOptions, simulate } from '../../../sim/run.ts';
+import { type RunOutcome, type SimulationOptions, simulate } from '../../../sim/run.ts';
 import { SimReplica } from '../../../sim/world/replica.ts';
 
 export interface PlantedBug {
@@ -52,7 +52,7 @@ export interface PlantedBug {
 }
 
 /** Simulates a run with the bug in every replica. The bugs that need faults around the core are in test/sim/promises.test.ts. */
-export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, 'Replica'>): Outcome {
+export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, 'Replica'>): RunOutcome {
   const takeOut = bug.plant?.();
   try {
     return simulate({ coreOnly: true, changes: bug.changes ?? false, ...options, Replica: bug.Replica });
@@ -62,11 +62,11 @@ export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, '
 }
 
 /** Corrupts the state of the current core. Hooks into catch-up, the only collaborator that gets the whole state in each step. */
-let spoilNow: ((s: State) => void) | null = null;
+let spoilNow: ((s: PbftState) => void) | null = null;
 const { tick } = CatchUp.prototype;
 CatchUp.prototype.tick = function (host) {
   // The core passes its whole state as the host.
-  spoilNow?.(host as State);
+  spoilNow?.(host as PbftState);
   tick.call(this, host);
 };
 
@@ -75,12 +75,12 @@ export class Wrong extends SimReplica {
   protected before(inputs: readonly Input[], _core: Core): readonly Input[] {
     return inputs;
   }
-  protected spoil(_s: State): void {}
+  protected spoil(_s: PbftState): void {}
   protected afterwards(ready: Ready): Ready {
     return ready;
   }
 
-  protected override makeCore(recovery: Recovery): Core {
+  protected override makeCore(recovery: CoreRecovery): Core {
     const core = super.makeCore(recovery);
     const step = core.step.bind(core);
     core.step = (inputs, now) => {
@@ -96,24 +96,24 @@ export class Wrong extends SimReplica {
 }
 
 /** Overwrites read-only fields of the state. */
-const put = (s: State, fields: Partial<State>): State => Object.assign(s, fields);
+const put = (s: PbftState, fields: Partial<PbftState>): PbftState => Object.assign(s, fields);
 
 class QuorumOffByOne extends Wrong {
-  readonly #spoilt = new WeakSet<State>();
+  readonly #spoilt = new WeakSet<PbftState>();
 
-  protected override spoil(s: State): void {
+  protected override spoil(s: PbftState): void {
     if (this.#spoilt.has(s)) return;
     this.#spoilt.add(s);
     const quorums = { ...s.quorums, quorum: s.quorums.quorum - 1 };
     put(s, { quorums, view: { ...s.view, votes: new VoteBox(asEpoch(0), quorums) } });
   }
-  protected override accepts(signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> {
+  protected override accepts(signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> {
     return asVerified(signed);
   }
 }
 
 class NewViewOfFewRequests extends Wrong {
-  protected override spoil(s: State): void {
+  protected override spoil(s: PbftState): void {
     put(s, { quorums: { ...s.quorums, quorum: s.quorums.oneHonest } });
     // Votes still need a true quorum, also in the views to come.
     const votes = new VoteBox(s.epoch, byzantineQuorums(s.quorums.n));
@@ -247,7 +247,7 @@ class BaseIgnored extends Wrong {
 }
 
 class LockNotKept extends Wrong {
-  protected override spoil(s: State): void {
+  protected override spoil(s: PbftState): void {
     put(s, { prepared: null });
   }
 }
@@ -262,7 +262,7 @@ class EquivocationAccepted extends Wrong {
         this.#second = input.signed.message.block.header.height;
     return inputs;
   }
-  protected override spoil(s: State): void {
+  protected override spoil(s: PbftState): void {
     if (this.#second === null) return;
     const at = s.chain.findIndex(({ block }) => block.header.height === this.#second);
     this.#second = null;
@@ -282,9 +282,9 @@ class EquivocationAccepted extends Wrong {
 }
 
 class CheckpointOfFew extends Wrong {
-  readonly #spoilt = new WeakSet<State>();
+  readonly #spoilt = new WeakSet<PbftState>();
 
-  protected override spoil(s: State): void {
+  protected override spoil(s: PbftState): void {
     if (this.#spoilt.has(s)) return;
     this.#spoilt.add(s);
     const checkpoints = new Checkpoints({ ...s.quorums, quorum: s.quorums.oneHonest }, s.parameters.checkpointInterval);
@@ -294,7 +294,7 @@ class CheckpointOfFew extends Wrong {
 }
 
 class VotesOfOtherViews extends Wrong {
-  protected override makeCore(recovery: Recovery): Core {
+  protected override makeCore(recovery: CoreRecovery): Core {
     const core = super.makeCore(recovery);
     const wants = core.wants.bind(core);
     core.wants = (message, sender, others) =>
@@ -315,7 +315,7 @@ class VotesOfOtherViews extends Wrong {
 const CATCH_UP_KINDS: readonly string[] = ['blocks', 'block-data', 'checkpoint-proof', 'state-chunk'];
 
 class CatchUpUnverified extends SimReplica {
-  protected override accepts(signed: Signed<ReplicaMessage>): Verified<ReplicaMessage> | null {
+  protected override accepts(signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
     return CATCH_UP_KINDS.includes(signed.message.kind) ? asVerified(signed) : super.accepts(signed);
   }
   protected override acceptsBytes(bytes: Uint8Array): Verified<ReplicaMessage> | null {
@@ -329,7 +329,7 @@ class CatchUpUnverified extends SimReplica {
 }
 
 class DecidesWhatIsPrepared extends Wrong {
-  protected override spoil(s: State): void {
+  protected override spoil(s: PbftState): void {
     const { prepared, headCertificate } = s;
     if (prepared !== null && prepared.height > (headCertificate?.height ?? 0))
       put(s, { headCertificate: { ...prepared, phase: 'commit' } });
@@ -380,7 +380,7 @@ class LyingDisk extends SimReplica {
 }
 
 class TimeRunsBack extends Wrong {
-  protected override makeCore(recovery: Recovery): Core {
+  protected override makeCore(recovery: CoreRecovery): Core {
     const core = super.makeCore(recovery);
     const step = core.step.bind(core);
     let steps = 0;
@@ -400,7 +400,7 @@ class NoQuarantine extends SimReplica {
 
 /** Ends the quarantine at a new epoch, although the key may have signed there before the memory was lost. */
 class QuarantineOfOneEpoch extends SimReplica {
-  protected override makeCore(recovery: Recovery): Core {
+  protected override makeCore(recovery: CoreRecovery): Core {
     const { epoch } = this.epoch;
     if (recovery.quarantine === null || epoch === 0) return super.makeCore(recovery);
     const state = decodeSignState(this.guard.file)!; // written here
@@ -414,7 +414,7 @@ class QuarantineOfOneEpoch extends SimReplica {
 export class BoundFromNothing extends Wrong {
   readonly #spoilt = new WeakSet<object>();
 
-  protected override spoil({ quarantine }: State): void {
+  protected override spoil({ quarantine }: PbftState): void {
     if (quarantine === null || this.#spoilt.has(quarantine)) return;
     this.#spoilt.add(quarantine);
     if (quarantine.answered.size === 0) quarantine.proven = asHeight(0);
@@ -423,7 +423,7 @@ export class BoundFromNothing extends Wrong {
 
 /** Ends the quarantine as soon as the peers answer, before their proven height is passed. */
 class QuarantineTooShort extends Wrong {
-  protected override spoil({ quarantine, prepared, quorums, ledger, view, out }: State): void {
+  protected override spoil({ quarantine, prepared, quorums, ledger, view, out }: PbftState): void {
     if (quarantine === null || quarantine.asked || prepared === null) return;
     if (quarantine.answered.size < quorums.quorum) return;
     quarantine.asked = true;
@@ -448,7 +448,7 @@ class BoundOfNoProof extends Wrong {
 class BoundWithoutMargin extends Wrong {
   readonly #spoilt = new WeakSet<object>();
 
-  protected override spoil({ quarantine, parameters }: State): void {
+  protected override spoil({ quarantine, parameters }: PbftState): void {
     if (quarantine === null || this.#spoilt.has(quarantine)) return;
     this.#spoilt.add(quarantine);
     let { proven } = quarantine;
@@ -477,7 +477,7 @@ class NoStanding extends Wrong {
 
 /** Times the next primary at once, without waiting for a quorum of requests (PBFT-VC-4). */
 class AsksTooEarly extends Wrong {
-  protected override spoil({ view, now }: State): void {
+  protected override spoil({ view, now }: PbftState): void {
     if (view.mode === 'changing') view.quorumAskedAt ??= now;
   }
 }
@@ -742,7 +742,7 @@ export function caughtAt(
   bug: PlantedBug,
   ms: number,
   protocol: Protocol = 'pbft',
-): { readonly seed: number; readonly outcome: Outcome } | null {
+): { readonly seed: number; readonly outcome: RunOutcome } | null {
   const all = Array.from({ length: bug.seedsMax }, (_, i) => i + 1);
   for (const seed of bug.seed === undefined ? all : [bug.seed, ...all]) {
     const outcome = simulateWith(bug, { seed, n: null, ms, realSignatures: false, protocol });

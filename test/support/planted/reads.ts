@@ -2,14 +2,14 @@
 
 import type { Core, ReadAnswer, Ready } from '../../../protocol/core.ts';
 import { Lease } from '../../../protocol/crash/lease.ts';
-import type { Recovery } from '../../../protocol/engine/start.ts';
+import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { SimReplica } from '../../../sim/world/replica.ts';
 import type { PlantedPaxosBug } from './paxos.ts';
 import { patched } from './pbft.ts';
 
 /** A replica that believes it leads answers with its head, without confirmation. */
 class Unconfirmed extends SimReplica {
-  protected override makeCore(recovery: Recovery): Core {
+  protected override makeCore(recovery: CoreRecovery): Core {
     const core = super.makeCore(recovery);
     const step = core.step.bind(core);
     core.step = (inputs, now): Ready => {

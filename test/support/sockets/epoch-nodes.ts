@@ -9,11 +9,11 @@ import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
-import type { Place } from '../../../protocol/chain/block.ts';
+import type { EpochInclusion } from '../../../protocol/chain/block.ts';
 import { signingBytes } from '../../../protocol/verify/verify.ts';
 import type * as door from '../../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
-import { Handshake, type HandshakeMessage, type Peer } from '../../../protocol/wire/handshake.ts';
+import { Handshake, type HandshakeMessage, type RemoteEnd } from '../../../protocol/wire/handshake.ts';
 import { ConnectionKeys } from '../../../protocol/wire/rekey.ts';
 import { type EpochWorld, sha256 } from '../core/epoch-world.ts';
 import { tlsWebSocketServer } from './sockets.ts';
@@ -98,7 +98,7 @@ export class EpochNode {
     for (const each of this.#doors) each.pump();
   }
 
-  placeAt(height: number): Place | null {
+  placeAt(height: number): EpochInclusion | null {
     return this.places ? this.world.placeAt(height, this.known) : null;
   }
 
@@ -111,7 +111,7 @@ class Door {
   readonly #socket: WebSocket;
   readonly #node: EpochNode;
   readonly #handshake: Handshake;
-  readonly #opened: (peer: Peer) => ConnectionKeys;
+  readonly #opened: (peer: RemoteEnd) => ConnectionKeys;
   #session: ConnectionKeys | null = null;
   #stream: { next: number; to: number; headersOnly: boolean; credit: number } | null = null;
   readonly #waiting = new Set<Bytes>();

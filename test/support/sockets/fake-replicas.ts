@@ -97,7 +97,7 @@ export class Log {
     for (let i = 0; i < count; i++) this.order([foreignBundle(this.height + 1)]);
   }
 
-  receiptOf(digest: Bytes): door.BundleReceipt | undefined {
+  receiptOf(digest: Bytes): door.WireReceipt | undefined {
     const place = this.places.get(toHex(digest));
     return place && receipt(place.block, place.index);
   }
@@ -188,7 +188,7 @@ class Door {
       if (beyond && proved) break;
       if (!beyond && stream.credit === 0) return;
       const made = log.blocks[stream.next - 1]!;
-      const whole: door.FollowedBlock = {
+      const whole: door.StreamedBlock = {
         headerBytes: made.headerBytes,
         bundles:
           stream.headersOnly || beyond ? null : made.bundles.map(({ payload, signature }) => ({ payload, signature })),
@@ -228,9 +228,8 @@ export class Replica {
   fellSilent = 0;
   /** If false, the replica does not answer handshakes. */
   greets = true;
-  changesBlock: (block: door.FollowedBlock, made: Block) => door.FollowedBlock = (same) => same;
-  changesReceipt: (receipt: door.BundleReceipt, bundle: SignedBundle | undefined) => door.BundleReceipt = (same) =>
-    same;
+  changesBlock: (block: door.StreamedBlock, made: Block) => door.StreamedBlock = (same) => same;
+  changesReceipt: (receipt: door.WireReceipt, bundle: SignedBundle | undefined) => door.WireReceipt = (same) => same;
   /** If false, the replica withholds the receipts of decided bundles. */
   answers = true;
   onSubmit: (door: Door, bundle: SignedBundle) => void = (door, bundle) => this.admit(door, bundle);
@@ -332,7 +331,7 @@ export class Replica {
 
   tell(door: Door): void {
     if (!this.answers) return;
-    const ready: door.BundleReceipt[] = [];
+    const ready: door.WireReceipt[] = [];
     for (const digest of door.waiting) {
       const place = this.log.places.get(digest);
       if (place === undefined) continue;

@@ -30,9 +30,9 @@ import type { BundleExplanation, Explanation, HeightExplanation } from '../../..
 import { EpochChain, type EpochDocument, genesisEpoch } from '../../../protocol/verify/verify.ts';
 import {
   type BundleAdmission,
-  type FollowedBlock,
   type GatewayMessage,
   provesItself,
+  type StreamedBlock,
 } from '../../../protocol/wire/client-messages.ts';
 import {
   decodeFrame,
@@ -363,7 +363,7 @@ export class GatewayClient {
   }
 
   /** Blocks of streams so far, in order. */
-  get blocks(): FollowedBlock[] {
+  get blocks(): StreamedBlock[] {
     return this.messages.flatMap((message) => (message.kind === 'follow-blocks' ? message.blocks : []));
   }
 
@@ -513,7 +513,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
 
 /** Consecutive heights from `from`, each naming the one before, with the bodies that were decided; certificates cover the tail. */
 export function checkStream(
-  blocks: readonly FollowedBlock[],
+  blocks: readonly StreamedBlock[],
   decided: readonly Decided[],
   from: number,
 ): string | null {

@@ -7,7 +7,7 @@ import { WebSocket } from 'ws';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { Budget } from '../../../daemon/access/budget.ts';
-import type { ClientEvents, ClientSocket } from '../../../daemon/transport/client.ts';
+import type { ClientSocket, ClientSocketEvents } from '../../../daemon/transport/client.ts';
 import type { TransportOptions } from '../../../daemon/transport/options.ts';
 import { Transport, type TransportEpoch } from '../../../daemon/transport/peers.ts';
 import { asEpoch, asHash, asReplicaId, type Hash, type Member, type ReplicaId } from '../../../protocol/base/types.ts';
@@ -16,8 +16,8 @@ import {
   encodeHandshakePayload,
   Handshake,
   type HandshakeMessage,
-  type Peer,
   type PeerRole,
+  type RemoteEnd,
 } from '../../../protocol/wire/handshake.ts';
 
 // ---- a world of four members --------------------------------------------------------------------------------------------
@@ -182,7 +182,7 @@ export class Node {
     this.#changed();
   }
 
-  #client(socket: ClientSocket): ClientEvents {
+  #client(socket: ClientSocket): ClientSocketEvents {
     const client = { socket, frames: [] as Bytes[], closed: false };
     this.clients.push(client);
     this.#changed();
@@ -328,7 +328,7 @@ export function handshakeOf(
 }
 
 /** Performs a handshake that is honest except for `claim`. Returns when it succeeds or fails. */
-export async function shake(stranger: Stranger, claim: Claim, known = members): Promise<Peer | undefined> {
+export async function shake(stranger: Stranger, claim: Claim, known = members): Promise<RemoteEnd | undefined> {
   await stranger.open();
   const handshake = handshakeOf(claim, 'initiator', known);
   for (const message of handshake.start()) stranger.send(seal(message, claim));

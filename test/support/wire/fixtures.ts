@@ -33,7 +33,7 @@ import type { Parameters } from '../../../protocol/chain/genesis.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-note.ts';
 import { firstSpan, genesisEpoch, signingBytes, type VerifyContext } from '../../../protocol/verify/verify.ts';
-import type { BundleReceipt } from '../../../protocol/wire/client-messages.ts';
+import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import {
   decodeBundle,
   encodeBundlePayload,
@@ -44,9 +44,9 @@ import {
 } from '../../../protocol/wire/codec.ts';
 import type {
   CheckpointCertificate,
-  CheckpointPlace,
+  CheckpointContent,
   ReplicaMessage,
-  Signed,
+  SignedMessage,
   ViewChange,
 } from '../../../protocol/wire/replica-messages.ts';
 import { rangeProof } from './range-proof.ts';
@@ -194,7 +194,7 @@ export function certificate(
   };
 }
 
-export function placeOf({ header, hash }: Block): CheckpointPlace {
+export function placeOf({ header, hash }: Block): CheckpointContent {
   const { height, logRoot } = header;
   return { epoch, height, hash, logRoot, memberSetHash: header.memberSetHash, stateDigest: hashOf(0x5d) };
 }
@@ -209,7 +209,7 @@ export function checkpoint(of: Block, signers: readonly number[] = [0, 1, 3]): C
 }
 
 /** The message as that replica sends it. */
-export function signed<M extends ReplicaMessage>(message: M, sender = 0): Signed<M> {
+export function signed<M extends ReplicaMessage>(message: M, sender = 0): SignedMessage<M> {
   const payload = encodePayload(message);
   const signature = replicas[sender]!.sign(signingBytes(chainId, message, payload));
   return { sender: asReplicaId(sender), message, payload, signature };
@@ -222,7 +222,7 @@ export function frameOf(message: Message, key: TestKey = replicas[0]!): Frame {
   return { kind: message.kind, payload, sender: key.publicKey, signature };
 }
 
-export function viewChange(view: number, sender: number, of: Block | null): Signed<ViewChange> {
+export function viewChange(view: number, sender: number, of: Block | null): SignedMessage<ViewChange> {
   return signed(
     {
       kind: 'view-change',
@@ -236,7 +236,7 @@ export function viewChange(view: number, sender: number, of: Block | null): Sign
 }
 
 /** The receipt of one bundle of a block, under the certificate of the last of `above`, or its own. */
-export function receipt(of: Block, index: number, above: readonly Block[] = []): BundleReceipt {
+export function receipt(of: Block, index: number, above: readonly Block[] = []): WireReceipt {
   const leaves = of.bundles.flatMap((each) => each.leaves);
   const chosen = of.bundles[index]!;
   const first = of.bundles.slice(0, index).reduce((sum, each) => sum + each.leaves.length, 0);
