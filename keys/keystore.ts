@@ -1,4 +1,4 @@
-// The key file: one replica's or client's secret key as JSON, sealed under a passphrase. docs/how-to/operations.md shows one.
+// The key file: one replica's or client's secret key as JSON, sealed under a passphrase.
 //
 //   {"synod-key":1,"publicKey":"<64 hex>","sealed":{...the envelope of crypto/seal.ts}}
 //   {"synod-key":1,"publicKey":"<64 hex>","unsealed":"<64 hex>"}      only if the caller asks for it explicitly

@@ -211,7 +211,7 @@ export interface Admission {
 /** Everything that any replica acknowledged before the read began is at or below `height`, which this replica has decided (CFT-RP-1). */
 export type ReadAnswer = { readonly id: number } & ({ readonly height: Height } | { readonly refused: ReadRefusal });
 
-/** Stable codes; docs/how-to/operations.md says what each means. */
+/** Stable codes; docs/reference/causes.md says what each means. */
 export type ReadRefusal = 'reads-unsupported' | 'reads-full' | 'read-unconfirmed';
 
 export interface PeerRefusal {

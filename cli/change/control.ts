@@ -205,8 +205,7 @@ export function refused(
   return new Complaint({
     code: first?.code ?? 'control-refused',
     sentence: `the replicas would refuse it: ${first?.field ?? ''}: ${first?.problem ?? ''}`,
-    remedy:
-      'Nothing was signed or written. docs/how-to/operations.md, "Changing a network", says what each refusal means.',
+    remedy: 'Nothing was signed or written. docs/reference/node.md says what each refusal means.',
     exit: EXIT.notProved,
   });
 }

@@ -174,7 +174,7 @@ Examples:
     param
       .command('protocol')
       .description('change the protocol, and with it the faults that the network tolerates')
-      .addArgument(new Argument('<protocol>', 'docs/how-to/operations.md compares them').choices(protocols)),
+      .addArgument(new Argument('<protocol>', 'docs/how-to/choose-a-protocol.md compares them').choices(protocols)),
   ).action((protocol: Protocol, options: ChangeOptions) => write(options, [{ change: 'set-protocol', protocol }]));
   return param;
 }

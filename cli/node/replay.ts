@@ -41,7 +41,7 @@ export function replayCommand(): Command {
       `
 A step is named by its segment and its place there. Each line: the step, the replica's own time, the inputs, and after => what the
 core did and when it wanted to be called next. Nothing is sent, no key is read and nothing is written. The replica may run
-meanwhile. The files hold the transactions of clients: docs/how-to/operations.md, "The flight recorder", says how to send them.
+meanwhile. The files hold the transactions of clients: docs/how-to/replay-an-incident.md says how to send them.
 
 Exit codes: 0 every step matches the recording, 1 a step differs (a bug of synod), 2 not a recording, damaged, or of another version.
 

@@ -45,7 +45,7 @@ export function whyCommand(): Command {
       'after',
       `
 Shows a replica's state, what it waits for, from whom, since when, and the smallest fix. For several replicas: what
-is wrong with the network first, then which replicas differ. Asks HTTP APIs only. Codes in brackets are stable: docs/how-to/operations.md.
+is wrong with the network first, then which replicas differ. Asks HTTP APIs only. Codes in brackets are stable: docs/reference/causes.md.
 Exit code 0: healthy. 1: not healthy, or no replica answers. The JSON output is described there as well.
 
 Examples:

@@ -1,6 +1,6 @@
 // The file format of a flight recorder segment: a 16-byte tag, then records. Each record has a 12-byte head: the body's length, the body's
 // CRC-32, and the CRC-32 of these eight bytes, all big-endian. The first record identifies the replica, the second holds the core's state,
-// and the others are steps. A complete segment closes with an end record. For usage, see docs/how-to/operations.md.
+// and the others are steps. A complete segment closes with an end record. For usage, see docs/how-to/replay-an-incident.md.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { crc32 } from '../../crypto/crc32.ts';

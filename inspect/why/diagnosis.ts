@@ -21,7 +21,7 @@ export interface Report {
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
 
-/** `who`: the members concerned, by ascending id. `since`: null if unknown. Codes are stable (docs/how-to/operations.md). */
+/** `who`: the members concerned, by ascending id. `since`: null if unknown. Codes are stable (docs/reference/causes.md). */
 export type Cause = ReplicaCause | NetworkCause;
 
 /** Causes that one replica can detect alone. */

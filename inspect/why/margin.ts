@@ -45,7 +45,7 @@ export const marginFor = (
 
 export const countsVotes = ({ peers }: Explanation): boolean => peers.some(({ votes }) => votes !== null);
 
-/** The JSON form (docs/how-to/operations.md). */
+/** The JSON form (docs/reference/causes.md). */
 export const marginForm = <Name>({ voting, mayFail, members }: Margin, nameOf: (id: ReplicaId) => Name) => ({
   voting: voting.map(nameOf),
   members,

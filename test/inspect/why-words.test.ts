@@ -411,8 +411,8 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     ofOne.sort(),
     'openapi.json has them',
   );
-  const operations = readFileSync(projectPath('docs/how-to/operations.md'), 'utf8');
-  for (const code of told) t.match(operations, new RegExp(`^\\| \`${code}\` +\\| `, 'm'), `${code} is documented`);
+  const causes = readFileSync(projectPath('docs/reference/causes.md'), 'utf8');
+  for (const code of told) t.match(causes, new RegExp(`^\\| \`${code}\` +\\| `, 'm'), `${code} is documented`);
 });
 
 t.test('each action in words', async (t) => {
@@ -950,7 +950,7 @@ t.test('[WHY-10] synod why: one healthy line, for one and for all; exit code 0',
   const words = 'healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0';
   const told = { healthy: true, state: 'idle', words, causes: [], action: null, margin };
   const { replicas, ...network } = JSON.parse(json.stdout);
-  t.match(network, told, 'the fields that docs/how-to/operations.md lists');
+  t.match(network, told, 'the fields that docs/reference/causes.md lists');
   t.match(replicas, Array(4).fill({ ...told, words: String }));
 });
 

@@ -74,7 +74,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   t.match((await submit('node-0', await change('node-0', signers, larger))).stdout, /^epoch 3 began/);
   await inEpoch(3, four);
 
-  // A key is lost, and nothing else of that replica. docs/how-to/operations.md: "If the old key is lost, make the new one `key`, start with `--observe`, and let
+  // A key is lost, and nothing else of that replica. docs/how-to/change-members.md: "If the old key is lost, make the new one `key`, start with `--observe`, and let
   // the other operators sign."
   nodes.get('node-3')!.child.kill('SIGKILL');
   await nodes.get('node-3')!.ended;
