@@ -15,7 +15,7 @@ import { asEpoch, asHash, asHeight, asView, asWallTime } from '../protocol/base/
 import { blockHash, encodeHeader } from '../protocol/chain/block.ts';
 import type { Bundle, SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
-import { Ledger } from '../protocol/engine/ledger.ts';
+import { ChainState } from '../protocol/engine/chain-state.ts';
 import { signingBytes } from '../protocol/verify/verify.ts';
 import {
   decodeBundle,
@@ -86,8 +86,8 @@ class Member {
     const { genesis, task } = this;
     const proposer = genesis.members.find(({ name }) => name === task.name)!.id;
     const bundles = many(1_000, (i) => this.bundle(i, { validUntil: asHeight(1_000) }));
-    const ledger = new Ledger({ sha256: native.sha256, genesis });
-    const { block } = ledger.build([], { bundles, time: asWallTime(Date.now()), proposer })!; // the bundles are in order
+    const chainState = new ChainState({ sha256: native.sha256, genesis });
+    const { block } = chainState.build([], { bundles, time: asWallTime(Date.now()), proposer })!; // the bundles are in order
     const header = { ...block.header, height: asHeight(height) };
     const headerBytes = encodeHeader(header);
     return { ...block, header, headerBytes, hash: blockHash(native.sha256, headerBytes) };

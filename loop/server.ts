@@ -7,7 +7,7 @@ import { MerkleTree } from '../crypto/tree.ts';
 import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
 import type { Block, Sha256 } from '../protocol/chain/block.ts';
 import type { BlockBytes, StoredBlock, StoredCheckpoint } from '../protocol/chain/log-records.ts';
-import { STATE_CHUNKS } from '../protocol/engine/ledger.ts';
+import { STATE_CHUNKS } from '../protocol/engine/chain-state.ts';
 import type { WireContext } from '../protocol/wire/codec.ts';
 import {
   certifiedBlockBytes,

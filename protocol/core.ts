@@ -27,8 +27,8 @@ import type { Hash, Height, Millis, ReplicaId, View } from './base/types.ts';
 import type { Block } from './chain/block.ts';
 import type { AdmissionCode, SignedBundle } from './chain/bundle.ts';
 import type { LogRecord } from './chain/log-records.ts';
+import type { ChainState } from './engine/chain-state.ts';
 import type { Grants } from './engine/grants.ts';
-import type { Ledger } from './engine/ledger.ts';
 import type { EpochDocument } from './epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from './explanation.ts';
 import type { EpochProof } from './verify/epoch-chain.ts';
@@ -42,8 +42,8 @@ export interface Core {
   step(inputs: readonly Input[], now: Millis): Ready;
   /** If the last step threw, the evidence that it had found and could not return. Otherwise empty. */
   readonly found: readonly Evidence[];
-  /** [EPO-12] The ledger as of this core's last records, only for the core of the next epoch. Null until the epoch has ended. */
-  readonly successor: Ledger | null;
+  /** [EPO-12] The chain state as of this core's last records, only for the core of the next epoch. Null until the epoch has ended. */
+  readonly successor: ChainState | null;
   /** [SES-11] If the session table is full, the decided height, for which the caller submits a filler. Otherwise null. */
   readonly fillerHeight: Height | null;
   /**

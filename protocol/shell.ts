@@ -6,8 +6,8 @@ import { assert } from './base/assert.ts';
 import { asHeight, asView, type Hash, type Height, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
 import type { Evidence, Input, Ready, Stall } from './core.ts';
+import type { ChainState } from './engine/chain-state.ts';
 import type { Grants } from './engine/grants.ts';
-import type { Ledger } from './engine/ledger.ts';
 import { CoreOutbox } from './engine/outbox.ts';
 import { stalledMs } from './engine/stalls.ts';
 import type { SharedPeer, SharedState } from './engine/state.ts';
@@ -58,20 +58,20 @@ export abstract class Shell {
 
   /** [EPO-12] True once the epoch's last block is decided. The core then sends nothing more. */
   protected get isOver(): boolean {
-    return this.s.ledger.ended !== null;
+    return this.s.chainState.ended !== null;
   }
 
   get found(): readonly Evidence[] {
     return this.s.out.evidence;
   }
 
-  get successor(): Ledger | null {
-    return this.s.ledger.successor;
+  get successor(): ChainState | null {
+    return this.s.chainState.successor;
   }
 
   get fillerHeight(): Height | null {
-    const { ledger } = this.s;
-    return this.keepsLog && !this.isOver && ledger.needsFillers ? ledger.height : null;
+    const { chainState } = this.s;
+    return this.keepsLog && !this.isOver && chainState.needsFillers ? chainState.height : null;
   }
 
   pooled(digest: Hash): SignedBundle | undefined {
@@ -79,7 +79,7 @@ export abstract class Shell {
   }
 
   grants(): Grants {
-    return this.s.ledger.grants();
+    return this.s.chainState.grants();
   }
 
   explainPool(): PoolExplanation {

@@ -4,7 +4,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import type { Height } from '../../protocol/base/types.ts';
-import { STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
+import { STATE_CHUNKS } from '../../protocol/engine/chain-state.ts';
 import type { FetchedState } from '../../protocol/engine/observer.ts';
 import { verifyCheckpointProof } from '../../protocol/verify/verify.ts';
 import type { CheckpointHere, StateHere } from '../../protocol/wire/client-messages.ts';

@@ -1,4 +1,4 @@
-// Decides whether both APIs take a client's transactions. The ledger has the last word; this check spares it and the application.
+// Decides whether both APIs take a client's transactions. The chain state has the last word; this check spares it and the application.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Bundle } from '../../protocol/chain/bundle.ts';

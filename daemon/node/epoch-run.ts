@@ -16,7 +16,7 @@ import { blockHash } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Core } from '../../protocol/core.ts';
 import { makeCore } from '../../protocol/cores.ts';
-import { Ledger } from '../../protocol/engine/ledger.ts';
+import { ChainState } from '../../protocol/engine/chain-state.ts';
 import type { CoreRecovery } from '../../protocol/engine/start.ts';
 import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
 import { SeenSignatures, type VerifyContext } from '../../protocol/verify/verify.ts';
@@ -176,7 +176,7 @@ function headOf(
   { log: recovered, inherited }: Beginning['from'],
   genesis: Genesis,
 ): { height: Height; hash: Hash; certificate: Certificate | null } {
-  const { head } = inherited?.ledger ?? new Ledger({ sha256: native.sha256, genesis });
+  const { head } = inherited?.chainState ?? new ChainState({ sha256: native.sha256, genesis });
   const here = { height: head.header.height, hash: asHash(head.hash), certificate: null };
   if (recovered === null) return here;
   const certified = recovered.decided.findLast((block) => block.certificate !== null)?.certificate ?? null;

@@ -283,15 +283,15 @@ export class MemberNode {
 
   /** Makes the next core from the log if that was read, and otherwise from the state of the current core. */
   #prepareEpoch(own: EpochDocument, self: ReplicaId, guard: Guard, log: RecoveredLog | null): Prepared {
-    const ledger = this.#run.core.successor;
+    const chainState = this.#run.core.successor;
     assert(
-      ledger !== null && equalBytes(ledger.document.hash, own.hash),
+      chainState !== null && equalBytes(chainState.document.hash, own.hash),
       'the core before leaves the state of this epoch',
     );
     const connected = numbersIn(own, this.#run, this.#services.transport.connectedPeers());
     const from =
       log === null
-        ? { log, inherited: { ledger, lowest: contiguousFrom(this.#parts.log) }, connected }
+        ? { log, inherited: { chainState, lowest: contiguousFrom(this.#parts.log) }, connected }
         : { log, connected };
     this.#newest = beginEpochRun(this.#parts, { own, from, guard, marks: marksIn(guard, own.epoch), self });
     return { run: this.#newest, guard, foreseen: connected };

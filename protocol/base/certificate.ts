@@ -1,6 +1,6 @@
 // Votes and certificates. A vote signs a fixed layout; a certificate is a quorum of such signatures over one layout, so it can be
 // checked in any language from docs/reference/wire.md. PBFT's names: a quorum of prepares is a prepared certificate, a quorum of
-// commits is the commit certificate, the ledger's proof (Castro and Liskov 1999, sections 4.2 and 4.4).
+// commits is the commit certificate, which proves the block (Castro and Liskov 1999, sections 4.2 and 4.4).
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutWriter, pooledBytes } from './layout.ts';

@@ -8,11 +8,11 @@ import { asReplicaId, hexOf, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Core, Stall } from '../core.ts';
+import type { Extension } from '../engine/chain-state.ts';
 import { adoptState, type CheckpointState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
 import { handOn } from '../engine/forward.ts';
-import type { Extension } from '../engine/ledger.ts';
-import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverLedger } from '../engine/recover.ts';
+import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverChainState } from '../engine/recover.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { SharedPeer } from '../engine/state.ts';
 import { blockClock } from '../engine/wall-clock.ts';
@@ -31,7 +31,7 @@ export abstract class CrashCore extends Shell implements Core {
 
   constructor(options: CoreOptions, { inherited }: CoreRecovery, now: Millis) {
     super(now);
-    this.s = newState(options, inherited?.ledger ?? null, now, {
+    this.s = newState(options, inherited?.chainState ?? null, now, {
       noteCertificate: () => {},
       decideFetched: (block) => this.#decideFetched(block),
       install: (state) => this.#install(state),
@@ -84,7 +84,7 @@ export abstract class CrashCore extends Shell implements Core {
   /** Called before a fetched checkpoint replaces everything below it. */
   protected installing(_header: BlockHeader): void {}
 
-  /** Recovers the ledger, and returns this epoch's hard state and accepted values. Each subclass calls this in its constructor. */
+  /** Recovers the chain state, and returns this epoch's hard state and accepted values. Each subclass calls this in its constructor. */
   protected recoverDecided({ log, inherited, connected = [], quarantine }: CoreRecovery): {
     readonly hardState: Uint8Array | null;
     readonly accepted: readonly { readonly height: Height; readonly ballot: View; readonly value: Block }[];
@@ -94,7 +94,7 @@ export abstract class CrashCore extends Shell implements Core {
     for (const id of connected) Object.assign(this.peer(id), { connected: true, heardAt: s.now, heard: 'handshake' });
     if (inherited) inherit(s, inherited);
     if (log === null) return { hardState: null, accepted: [] };
-    recoverLedger(s, log, () => {});
+    recoverChainState(s, log, () => {});
     const accepted = log.accepted.flatMap(({ height, view, bytes }) => {
       if (isOfOtherEpoch(s, bytes)) return [];
       const value = decoded(bytes, s);
@@ -186,11 +186,11 @@ export abstract class CrashCore extends Shell implements Core {
   /** [CFT-V-2] The value that was chosen for the next slot becomes its block, and is decided. */
   protected decideValue(value: Block): void {
     const { s } = this;
-    assert(value.header.height === s.ledger.height + 1, 'slots are decided in order');
+    assert(value.header.height === s.chainState.height + 1, 'slots are decided in order');
     const guess = s.chainOf[0];
     if (guess === undefined || !equalBytes(guess, value.hash)) this.dropChain();
     s.chainOf.shift();
-    this.#decide(s.chain.shift() ?? chained(s.ledger, [], value));
+    this.#decide(s.chain.shift() ?? chained(s.chainState, [], value));
   }
 
   /** [PBFT-CU-2] Decides a fetched block, by the rules for every block. */
@@ -200,7 +200,7 @@ export abstract class CrashCore extends Shell implements Core {
     const guess = s.chain[0];
     if (guess === undefined || !equalBytes(guess.block.hash, block.hash)) {
       this.dropChain();
-      const extension = s.ledger.extend([], block);
+      const extension = s.chainState.extend([], block);
       assert(!('refused' in extension), () => `a decided block is valid: ${JSON.stringify(extension)}`);
       return this.#decide(extension);
     }
@@ -228,7 +228,7 @@ export abstract class CrashCore extends Shell implements Core {
     this.installing(state.header);
     adoptState(s, state);
     this.#passed(state.certificate.height);
-    s.out.admissions.push(...s.pool.sweep(s.ledger));
+    s.out.admissions.push(...s.pool.sweep(s.chainState));
   }
 
   #passed(height: Height): void {
@@ -328,7 +328,7 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   explainHeight(height: Height): HeightExplanation {
-    const accepted = height <= this.s.ledger.height ? [] : this.acceptedBy(height);
+    const accepted = height <= this.s.chainState.height ? [] : this.acceptedBy(height);
     return explainHeight(this.s, { height, ballot: this.ballot, accepted });
   }
 

@@ -36,10 +36,10 @@ export function explainOf(s: CrashState, { ballot, primary, active, elections, w
         : undecided > 0 || s.pool.bundles > 0
           ? 'ordering'
           : 'idle',
-    height: s.ledger.height,
-    hash: s.ledger.head.hash,
+    height: s.chainState.height,
+    hash: s.chainState.head.hash,
     stable: s.checkpoints.stableHeight,
-    highestSeen: asHeight(Math.max(s.ledger.height, s.catchUp.believed(s))),
+    highestSeen: asHeight(Math.max(s.chainState.height, s.catchUp.believed(s))),
     pool: { bundles: s.pool.bundles, bytes: s.pool.bytes },
     inFlight: undecided,
     waits,
@@ -49,7 +49,7 @@ export function explainOf(s: CrashState, { ballot, primary, active, elections, w
     quorum: s.quorums.quorum,
     window: s.parameters.window,
     catchUp: catchUp === null ? null : { ...catchUp, since: Math.max(catchUp.since, s.decidedAt) as Millis }, // the later one
-    clock: explainClock(s, s.ledger.head.header.time),
+    clock: explainClock(s, s.chainState.head.header.time),
     pace: null,
     stalls: explainStalls(s.stalls, s.parameters.viewTimeoutMs),
     disks: explainDisks(s),
@@ -106,7 +106,7 @@ export function waitForProposal(s: CrashState, view: View, leader: ReplicaId, si
   return [waitOf(s, view, { what: 'pre-prepare', height: nextOf(s), missing: [leader], since: waiting })];
 }
 
-export const nextOf = ({ ledger }: CrashState): Height => plus.height(ledger.height, 1);
+export const nextOf = ({ chainState }: CrashState): Height => plus.height(chainState.height, 1);
 
 /** Returns since when work has been pending without a decision. */
 export const openSince = (s: CrashState): Millis => latest(s.decidedAt, s.idleAt);
@@ -137,7 +137,7 @@ export function explainHeight(
   const stage =
     height < s.lowest
       ? 'pruned'
-      : height <= s.ledger.height
+      : height <= s.chainState.height
         ? 'decided'
         : candidates.some(({ commits }) => commits.length >= s.quorums.quorum)
           ? 'committed'
@@ -169,7 +169,7 @@ export function explainBundle(s: CrashState, digest: Hash): BundleExplanation {
             ...place,
             session: found.session,
             sequence: found.sequence,
-            nextSequence: s.ledger.nextSequence(s.chain, found, plus.height(s.ledger.height, 1)),
+            nextSequence: s.chainState.nextSequence(s.chain, found, plus.height(s.chainState.height, 1)),
             validUntil: found.validUntil,
           },
   };

@@ -47,8 +47,8 @@ export function handOver(s: CrashState, lead: Lead | null): void {
 }
 
 /** True if the peer is connected, recently active and not far behind, so that it will accept without delay. */
-export function isWell({ now, peers, parameters, ledger, epoch }: CrashState, replica: ReplicaId): boolean {
+export function isWell({ now, peers, parameters, chainState, epoch }: CrashState, replica: ReplicaId): boolean {
   const { connected, heardAt, status } = peers.get(replica) ?? {};
   if (connected !== true || heardAt == null || status == null || status.epoch !== epoch) return false;
-  return now - heardAt <= parameters.viewTimeoutMs && status.height + parameters.window >= ledger.height;
+  return now - heardAt <= parameters.viewTimeoutMs && status.height + parameters.window >= chainState.height;
 }

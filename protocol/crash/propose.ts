@@ -16,9 +16,9 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
   const { window, checkpointInterval } = s.parameters;
   if (!s.mayPropose || s.chain.length >= window) return null;
   if (s.handOver !== null) return null; // CFT-H-1
-  if (s.ledger.endsEpoch(s.chain)) return null; // EPO-9
+  if (s.chainState.endsEpoch(s.chain)) return null; // EPO-9
   if (slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return null; // PBFT-PP-7
-  const bundles = s.pool.pick(s.chain, s.ledger, s.parameters);
+  const bundles = s.pool.pick(s.chain, s.chainState, s.parameters);
   if (bundles.length === 0) {
     s.mayPropose = false;
     return null;
@@ -29,10 +29,10 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
 
 /** Extends `s.chain` with the blocks that the proposed values would become. [EPO-9] Stops at a block that ends the epoch. */
 export function extendChain(s: CrashState, valueAt: (slot: Height) => Block | undefined): void {
-  while (!s.ledger.endsEpoch(s.chain)) {
-    const value = valueAt(asHeight(s.ledger.height + s.chain.length + 1));
+  while (!s.chainState.endsEpoch(s.chain)) {
+    const value = valueAt(asHeight(s.chainState.height + s.chain.length + 1));
     if (value === undefined) return;
-    s.chain.push(chained(s.ledger, s.chain, value));
+    s.chain.push(chained(s.chainState, s.chain, value));
     s.chainOf.push(value.hash);
   }
 }

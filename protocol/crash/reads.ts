@@ -193,11 +193,11 @@ export class Reads {
   }
 
   /** [CFT-RP-1] Answers reads whose height is decided here. [CFT-RP-4] Refuses those that have waited too long. */
-  #answer({ now, ledger, out, parameters }: CrashState): void {
+  #answer({ now, chainState, out, parameters }: CrashState): void {
     if (this.#own.length === 0) return;
     const tooLate = plus.millis(now, -PATIENCE_TIMEOUTS * parameters.viewTimeoutMs);
     this.#own = this.#own.filter(({ id, since, height }) => {
-      const isDecided = height !== null && height <= ledger.height;
+      const isDecided = height !== null && height <= chainState.height;
       if (isDecided) out.reads.push({ id, height });
       else if (since <= tooLate) out.reads.push({ id, refused: 'read-unconfirmed' });
       return !isDecided && since > tooLate;

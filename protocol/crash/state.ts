@@ -5,8 +5,8 @@ import { horizonAbove } from '../base/bounds.ts';
 import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
 import { asHeight, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
 import { CatchUp } from '../engine/catch-up.ts';
+import type { ChainState, Extension } from '../engine/chain-state.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
-import type { Extension, Ledger } from '../engine/ledger.ts';
 import { CoreOutbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
@@ -19,7 +19,7 @@ import { Reads } from './reads.ts';
 
 export interface CrashState extends SharedState {
   // ---- decided
-  /** Always null: a peer that serves a decided block is trusted, so no certificate runs ahead of the ledger. */
+  /** Always null: a peer that serves a decided block is trusted, so no certificate runs ahead of the chain state. */
   readonly headCertificate: null;
 
   // ---- undecided
@@ -48,12 +48,12 @@ export interface CrashState extends SharedState {
 
 export function newState(
   options: CoreOptions,
-  inherited: Ledger | null,
+  inherited: ChainState | null,
   now: Millis,
   actions: ConstructorParameters<typeof CatchUp>[0],
 ): CrashState {
   const { self, sha256 } = options;
-  const { ledger, genesis, epoch } = startOf(options, inherited);
+  const { chainState, genesis, epoch } = startOf(options, inherited);
   const quorums = quorumsOf(genesis);
   const { checkpointInterval } = genesis.parameters;
   const votes = { ...quorums, quorum: checkpointQuorum(genesis, quorums.quorum) };
@@ -69,8 +69,8 @@ export function newState(
     wallAheadMs: 0,
     stalls: new Stalls(now),
     out: new CoreOutbox(),
-    ledger,
-    checkpoints: new Checkpoints(votes, checkpointInterval, ledger.document.start.height),
+    chainState,
+    checkpoints: new Checkpoints(votes, checkpointInterval, chainState.document.start.height),
     catchUp: new CatchUp(actions),
     headCertificate: null,
     lowest: asHeight(1),
@@ -113,13 +113,13 @@ export function heardWithin({ peers, now }: CrashState, ms: number): number {
 
 /** Returns the heartbeat message. */
 export function statusOf(s: CrashState, { view, active }: Pick<Status, 'view' | 'active'>): Status {
-  const { epoch, ledger, checkpoints, lowest, diskLow } = s;
-  const { height, head } = ledger;
+  const { epoch, chainState, checkpoints, lowest, diskLow } = s;
+  const { height, head } = chainState;
   const stable = checkpoints.stableHeight;
   const time = ownWall(s);
   return { kind: 'status', epoch, view, active, height, hash: head.hash, stable, lowest, time, voting: true, diskLow };
 }
 
 /** Slots above this height are ignored. */
-export const horizonOf = ({ ledger, parameters }: Pick<CrashState, 'ledger' | 'parameters'>): Height =>
-  horizonAbove(ledger.height, parameters);
+export const horizonOf = ({ chainState, parameters }: Pick<CrashState, 'chainState' | 'parameters'>): Height =>
+  horizonAbove(chainState.height, parameters);

@@ -7,19 +7,19 @@ import { asHash, type Epoch, type Height, type ReplicaId, type WallTime } from '
 import { type Block, type BlockHeader, blockHash, encodeHeader, type Sha256 } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { bodyMarks } from '../chain/transaction-tree.ts';
-import type { Extension, Ledger } from '../engine/ledger.ts';
+import type { ChainState, Extension } from '../engine/chain-state.ts';
 
 export interface ValueContext {
   readonly sha256: Sha256;
   readonly epoch: Epoch;
-  readonly ledger: Ledger;
+  readonly chainState: ChainState;
 }
 
 const NOTHING = asHash(new Uint8Array(32));
 
 /** [CFT-V-1] Votes name a value by its hash. A value without bundles is a no-op (Lamport, Paxos Made Simple, section 3). */
 export function makeValue(
-  { sha256, epoch, ledger }: ValueContext,
+  { sha256, epoch, chainState }: ValueContext,
   {
     slot,
     bundles,
@@ -29,7 +29,7 @@ export function makeValue(
 ): Block {
   const marks = bodyMarks(sha256, bundles);
   const header: BlockHeader = {
-    chainId: ledger.genesisBlock.header.chainId,
+    chainId: chainState.genesisBlock.header.chainId,
     epoch,
     height: slot,
     parent: NOTHING,
@@ -37,7 +37,7 @@ export function makeValue(
     proposer,
     logRoot: NOTHING,
     transactionTotal: marks.transactionCount,
-    memberSetHash: ledger.memberSetHash,
+    memberSetHash: chainState.memberSetHash,
     ...marks,
   };
   const headerBytes = encodeHeader(header);
@@ -49,10 +49,10 @@ export function makeValue(
  * drop the same bundles, because they hold the same lower values.
  * [CFT-V-3] The block may be empty, since every slot is a height. [CFT-V-4] If nothing is dropped, the value's body hashes are reused.
  */
-export function chained(ledger: Ledger, chain: readonly Extension[], { header, bundles }: Block): Extension {
+export function chained(chainState: ChainState, chain: readonly Extension[], { header, bundles }: Block): Extension {
   const { time, proposer } = header;
   // Never null here: in this mode a block may be empty, and nobody asks for one after the end of the epoch.
-  return ledger.build(chain, { bundles, time, proposer, marks: header })!;
+  return chainState.build(chain, { bundles, time, proposer, marks: header })!;
 }
 
 /** True if the parent and the log root are empty, as in a value. The decoder does not check this. */

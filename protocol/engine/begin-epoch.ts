@@ -9,7 +9,7 @@ import type { Genesis, Parameters } from '../chain/genesis.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { verifyBundle } from '../verify/verify-message.ts';
-import { documentIn } from './ledger.ts';
+import { documentIn } from './chain-state.ts';
 
 /** [EPO-12] Returns the epoch that continues the log. */
 export function epochOf(sha256: Sha256, genesis: Genesis, log: RecoveredLog | null): EpochDocument {

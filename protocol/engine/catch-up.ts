@@ -25,8 +25,8 @@ import type {
   Status,
   Verified,
 } from '../wire/replica-messages.ts';
+import { type ChainState, STATE_CHUNKS } from './chain-state.ts';
 import type { Checkpoints } from './checkpoints.ts';
-import { type Ledger, STATE_CHUNKS } from './ledger.ts';
 
 type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
 
@@ -37,7 +37,7 @@ export interface CatchUpHost {
   readonly sha256: Sha256;
   readonly parameters: Parameters;
   readonly quorums: Quorums;
-  readonly ledger: Ledger;
+  readonly chainState: ChainState;
   readonly checkpoints: Checkpoints;
   readonly headCertificate: Certificate | null;
   readonly peers: ReadonlyMap<ReplicaId, { readonly connected: boolean; readonly status: Status | null }>;
@@ -157,14 +157,14 @@ export class CatchUp {
     const key = toHex(block.hash) as Hex; // as above
     if (!this.#wants.delete(key)) return; // a duplicate, or never requested
     this.#unanswered.delete(signed.sender);
-    if (block.header.height > host.ledger.height) host.known.set(key, { block, stored: false });
+    if (block.header.height > host.chainState.height) host.known.set(key, { block, stored: false });
   }
 
   /** [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step. */
   tick(host: CatchUpHost): void {
     this.#askForWants(host);
     if (this.#transfer !== null) return this.#askForChunks(host, this.#transfer);
-    const height = host.ledger.height;
+    const height = host.chainState.height;
     const goal = this.#goal(host);
     if (goal <= height) return this.#caughtUp(host);
     this.#gainedAt ??= host.now;
@@ -196,12 +196,12 @@ export class CatchUp {
   }
 
   #caughtUp(host: CatchUpHost): void {
-    if (this.#announced) host.out.events.push({ type: 'caught-up', height: host.ledger.height });
+    if (this.#announced) host.out.events.push({ type: 'caught-up', height: host.chainState.height });
     this.#announced = false;
     this.#behind = null;
     this.#shortfall = 0;
     // A lagging replica also gets here while it skips all peers that are ahead.
-    if (this.#gainedAt !== null && this.believed(host) <= host.ledger.height) this.#gainedAt = null;
+    if (this.#gainedAt !== null && this.believed(host) <= host.chainState.height) this.#gainedAt = null;
     if (this.#request?.what === 'blocks') this.#request = null;
     this.#learnStable(host);
   }
@@ -215,7 +215,7 @@ export class CatchUp {
     }
     for (const [replica, { status, connected }] of host.peers) {
       if (!connected || status === null || this.#isPassedOver(host, replica)) continue;
-      if (status.stable <= host.checkpoints.stableHeight || status.stable > host.ledger.height) continue;
+      if (status.stable <= host.checkpoints.stableHeight || status.stable > host.chainState.height) continue;
       // The checkpoint votes are probably in transit.
       this.#unstableSince ??= host.now;
       if (host.now - this.#unstableSince < host.parameters.viewTimeoutMs) return;
@@ -225,7 +225,7 @@ export class CatchUp {
   }
 
   #ask(host: CatchUpHost, goal: Height): void {
-    const from = plus.height(host.ledger.height, 1);
+    const from = plus.height(host.chainState.height, 1);
     const ahead = [...host.peers].filter(
       ([replica, { connected, status }]) =>
         connected &&
@@ -236,7 +236,7 @@ export class CatchUp {
     if (ahead.length === 0) return;
     // One peer's claim justifies a request, but not a `catching-up` event.
     const believed = this.believed(host);
-    if (!this.#announced && believed - host.ledger.height > 2 * host.parameters.window) {
+    if (!this.#announced && believed - host.chainState.height > 2 * host.parameters.window) {
       this.#announced = true;
       host.out.events.push({ type: 'catching-up', from, to: believed });
     }
@@ -246,7 +246,7 @@ export class CatchUp {
     if (serving.length > 0 && this.#shortfall < SHORTFALL_MAX) {
       if (isScarce) this.#shortfall += 1;
       const [peer] = serving[this.#turn++ % serving.length]!;
-      const to = asHeight(Math.min(goal, host.ledger.height + BLOCKS_PER_REQUEST));
+      const to = asHeight(Math.min(goal, host.chainState.height + BLOCKS_PER_REQUEST));
       this.#send(host, peer, 'blocks', { kind: 'fetch-blocks', from, to });
     } else {
       // [PBFT-CU-3] No peer serves the next blocks, or only too slowly, so fetch a checkpoint.
@@ -260,10 +260,10 @@ export class CatchUp {
   /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
   #maySkip(host: CatchUpHost): boolean {
     // A peer's statement counts after its connection has closed, so that a transfer is not lost.
-    const gone = [...host.peers.values()].filter(({ status }) => (status?.lowest ?? 0) > host.ledger.height + 1);
+    const gone = [...host.peers.values()].filter(({ status }) => (status?.lowest ?? 0) > host.chainState.height + 1);
     return (
       gone.length >= host.quorums.oneHonest ||
-      (this.#owed?.at === host.ledger.height && isOverdue(host, this.#owed.since))
+      (this.#owed?.at === host.chainState.height && isOverdue(host, this.#owed.since))
     );
   }
 
@@ -279,12 +279,12 @@ export class CatchUp {
     const { blocks, tail } = signed.message;
     if (tail !== null) this.#actions.noteCertificate(tail.certificate);
     const certified = tail !== null ? blocks.length - 1 : blocks.findLastIndex((entry) => entry.certificate !== null);
-    const before = host.ledger.height;
+    const before = host.chainState.height;
     for (const { block, certificate } of blocks.slice(0, certified + 1)) {
-      const above = block.header.height - host.ledger.height;
+      const above = block.header.height - host.chainState.height;
       if (above <= 0) continue;
       if (above > 1) break; // PBFT-B-3: perhaps the answer to a request from before a restart
-      if (!equalBytes(block.header.parent, host.ledger.head.hash)) {
+      if (!equalBytes(block.header.parent, host.chainState.head.hash)) {
         host.out.refuse(signed.sender, 'blocks', 'blocks-not-linked');
         break;
       }
@@ -294,7 +294,7 @@ export class CatchUp {
       }
       this.#actions.decideFetched(block, certificate);
     }
-    if (host.ledger.height === before) this.#passOver(host, signed.sender);
+    if (host.chainState.height === before) this.#passOver(host, signed.sender);
     else this.#gainedAt = host.now;
   }
 
@@ -311,12 +311,12 @@ export class CatchUp {
       host.out.refuse(signed.sender, 'checkpoint-proof', 'checkpoint-header-mismatch');
       return this.#passOver(host, signed.sender);
     }
-    if (checkpoint.height <= host.ledger.height) {
+    if (checkpoint.height <= host.chainState.height) {
       host.checkpoints.learn(host, checkpoint);
-      if (this.#goal(host) > host.ledger.height) this.#passOver(host, signed.sender);
+      if (this.#goal(host) > host.chainState.height) this.#passOver(host, signed.sender);
       return;
     }
-    if (this.#owed?.at !== host.ledger.height) this.#owed = { since: host.now, at: host.ledger.height };
+    if (this.#owed?.at !== host.chainState.height) this.#owed = { since: host.now, at: host.chainState.height };
     if (!this.#maySkip(host)) return this.#passOver(host, signed.sender);
     // [PBFT-CU-5] Only the sender might still have this state.
     if (checkpoint.height + host.parameters.checkpointInterval < honestClaim(host, 'stable'))
@@ -376,7 +376,7 @@ export class CatchUp {
     }
     if (transfer.chunks.size < STATE_CHUNKS) return this.#askForChunks(host, transfer);
     this.#transfer = null;
-    if (transfer.certificate.height <= host.ledger.height || !this.#maySkip(host)) return; // blocks came first
+    if (transfer.certificate.height <= host.chainState.height || !this.#maySkip(host)) return; // blocks came first
     this.#shortfall = 0;
     this.#actions.install(transfer);
     host.out.events.push({ type: 'checkpoint-installed', height: transfer.certificate.height });
@@ -403,7 +403,7 @@ export class CatchUp {
 
   #askForWants(host: CatchUpHost): void {
     for (const [key, want] of this.#wants) {
-      if (want.height <= host.ledger.height || want.holders.length === 0) {
+      if (want.height <= host.chainState.height || want.holders.length === 0) {
         this.#wants.delete(key);
         continue;
       }

@@ -9,12 +9,12 @@ import type { LogRecord } from '../chain/log-records.ts';
 import type { CoreEvent, Evidence } from '../core.ts';
 import { encodeCheckpointCertificate, encodeCheckpointPlace } from '../wire/codec.ts';
 import type { CheckpointCertificate, CheckpointContent, CheckpointVote, Verified } from '../wire/replica-messages.ts';
-import type { Ledger } from './ledger.ts';
+import type { ChainState } from './chain-state.ts';
 import { Tally } from './votes.ts';
 
 /** The part of a core that checkpoints use. */
 export interface CheckpointHost {
-  readonly ledger: Ledger;
+  readonly chainState: ChainState;
   readonly epoch: Epoch;
   readonly out: {
     readonly records: LogRecord[];
@@ -43,23 +43,23 @@ const keyOf = (place: CheckpointContent): string =>
   ].join(':');
 
 /** Returns the records of an unsigned checkpoint at the head. [EPO-10] At the start of an epoch, the new members sign it in their epoch. */
-export function checkpointOf(ledger: Ledger): LogRecord[] {
-  const { changed } = ledger.checkpoint();
-  return recordsOf(placeOf(ledger), changed);
+export function checkpointOf(chainState: ChainState): LogRecord[] {
+  const { changed } = chainState.checkpoint();
+  return recordsOf(placeOf(chainState), changed);
 }
 
 /** [LOG-15] Returns the record that the log needs to prove that a block belongs to an ended epoch (verify/place.ts). */
-export function logTreeOf({ height, logFrontier }: Ledger): LogRecord {
+export function logTreeOf({ height, logFrontier }: ChainState): LogRecord {
   return { type: 'log-tree', height, hashes: logFrontier };
 }
 
 /** Returns the place of the checkpoint at the head, which must have just been taken or restored. */
-export function placeOf({ document, height, head, logRoot, stateDigest }: Ledger): CheckpointContent {
+export function placeOf({ document, height, head, logRoot, stateDigest }: ChainState): CheckpointContent {
   const { epoch, hash: memberSetHash } = document;
   return { epoch, height, hash: head.hash, logRoot, memberSetHash, stateDigest };
 }
 
-function recordsOf(place: CheckpointContent, changed: ReturnType<Ledger['checkpoint']>['changed']): LogRecord[] {
+function recordsOf(place: CheckpointContent, changed: ReturnType<ChainState['checkpoint']>['changed']): LogRecord[] {
   const { height } = place;
   return [
     ...changed.map(({ chunk, bytes }) => ({ type: 'state-chunk', height, chunk, bytes }) as const),
@@ -100,9 +100,9 @@ export class Checkpoints {
 
   /** [PBFT-CP-1] Takes a checkpoint at the block just decided: hashes the state, writes the changes, and votes once they are durable. */
   take(host: CheckpointHost, block: Block): void {
-    const { changed } = host.ledger.checkpoint();
+    const { changed } = host.chainState.checkpoint();
     const { height } = block.header;
-    const place = placeOf(host.ledger);
+    const place = placeOf(host.chainState);
     host.out.records.push(...recordsOf(place, changed));
     if (height <= this.stableHeight) return;
     this.#own.set(height, place);
@@ -128,7 +128,7 @@ export class Checkpoints {
     if (message.height <= this.stableHeight) return;
     if (message.height % this.#interval !== 0 && message.height !== this.#start)
       return host.out.refuse(sender, message.kind, 'not-a-checkpoint-height');
-    if (message.height > Math.max(this.stableHeight, host.ledger.height) + INTERVALS_MAX * this.#interval) return;
+    if (message.height > Math.max(this.stableHeight, host.chainState.height) + INTERVALS_MAX * this.#interval) return;
     let tally = this.#votes.get(message.height);
     if (tally === undefined) {
       tally = new Tally();
@@ -182,8 +182,8 @@ export class Checkpoints {
   }
 
   /** Accepts a peer's verified stable checkpoint at or below the head. */
-  learn(host: StableHost & Pick<CheckpointHost, 'ledger'>, certificate: CheckpointCertificate): void {
-    if (certificate.height <= this.stableHeight || certificate.height > host.ledger.height) return;
+  learn(host: StableHost & Pick<CheckpointHost, 'chainState'>, certificate: CheckpointCertificate): void {
+    if (certificate.height <= this.stableHeight || certificate.height > host.chainState.height) return;
     const own = this.#own.get(certificate.height);
     if (own === undefined) return; // this replica has no checkpoint to compare with, so it waits for a later one
     assert(

@@ -1,4 +1,4 @@
-// Delivers a decided block, for every protocol: updates the ledger, the log, the application and the pool. Also installs a state fetched
+// Delivers a decided block, for every protocol: updates the chain state, the log, the application and the pool. Also installs a state fetched
 // from peers, which is the only other way to a new head.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
@@ -12,16 +12,16 @@ import type { LogRecord } from '../chain/log-records.ts';
 import type { Admission, Decided, EpochEnd } from '../core.ts';
 import { encodeCertificate, encodeCheckpointCertificate, encodeCheckpointPlace } from '../wire/codec.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
+import type { ChainState, Extension } from './chain-state.ts';
 import { type Checkpoints, checkpointOf, logTreeOf } from './checkpoints.ts';
 import { opensMost } from './client-sessions.ts';
 import { endsBetween } from './grants.ts';
-import type { Extension, Ledger } from './ledger.ts';
 import type { Pool } from './pool.ts';
 
 export interface DeliveryHost {
   readonly now: Millis;
   readonly parameters: Parameters;
-  readonly ledger: Ledger;
+  readonly chainState: ChainState;
   readonly chain: readonly Extension[];
   readonly pool: Pool;
   readonly checkpoints: Checkpoints;
@@ -31,8 +31,8 @@ export interface DeliveryHost {
 /** The block's bytes must be in the log or among the records. If a checkpoint is due, the caller takes it. */
 export function deliver(s: DeliveryHost, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
-  const endsGrant = endsBetween(s.ledger.grants(), s.ledger.head.header.time, block.header.time);
-  s.ledger.apply(extension);
+  const endsGrant = endsBetween(s.chainState.grants(), s.chainState.head.header.time, block.header.time);
+  s.chainState.apply(extension);
   s.out.records.push({
     type: 'decided',
     height: block.header.height,
@@ -40,22 +40,22 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
     certificate: certificate === null ? null : encodeCertificate(certificate),
     bundles: block.bundles.map((bundle) => bundle.digest),
   });
-  if (isFrontierKept(s.ledger.height)) s.out.records.push(logTreeOf(s.ledger));
+  if (isFrontierKept(s.chainState.height)) s.out.records.push(logTreeOf(s.chainState));
   s.out.deliver.push({ block, certificate });
   s.out.admissions.push(...s.pool.settle(block.bundles, { now: s.now, hadRoom: hadRoom(s.parameters, block) }));
   // [GRANT-7] If these bundles stayed until a new grant, they would look as if the primary had skipped them.
-  if (endsGrant || extension.grants !== null) s.out.admissions.push(...s.pool.sweep(s.ledger, s.chain));
+  if (endsGrant || extension.grants !== null) s.out.admissions.push(...s.pool.sweep(s.chainState, s.chain));
 }
 
 /** [REQ-3] Periodically drops and reports the bundles that can no longer be ordered. */
 export function sweep(s: DeliveryHost & { sweptAt: Millis }): void {
   if (s.now - s.sweptAt < s.parameters.viewTimeoutMs) return;
   s.sweptAt = s.now;
-  s.out.admissions.push(...s.pool.sweep(s.ledger, s.chain));
+  s.out.admissions.push(...s.pool.sweep(s.chainState, s.chain));
 }
 
 interface EndingHost {
-  readonly ledger: Ledger;
+  readonly chainState: ChainState;
   readonly pool: Pool;
   readonly out: { readonly records: LogRecord[]; ended: EpochEnd | null };
 }
@@ -67,9 +67,9 @@ export function endEpoch(
   certificate: Certificate | null,
   endsQuarantine = false,
 ): void {
-  assert(s.ledger.ended !== null, 'the block ends the epoch');
-  const { next, control } = s.ledger.ended;
-  s.out.records.push(...checkpointOf(s.ledger.succeed()));
+  assert(s.chainState.ended !== null, 'the block ends the epoch');
+  const { next, control } = s.chainState.ended;
+  s.out.records.push(...checkpointOf(s.chainState.succeed()));
   s.out.ended = {
     next,
     link: { headerBytes, certificate, control },
@@ -97,15 +97,15 @@ export interface CheckpointState {
   readonly chunks: ReadonlyMap<number, Bytes>;
 }
 
-/** [PBFT-CU-3] Moves the ledger and the log up to the checkpoint. The log keeps its decided blocks (LOG-10). */
+/** [PBFT-CU-3] Moves the chain state and the log up to the checkpoint. The log keeps its decided blocks (LOG-10). */
 export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, chunks }: CheckpointState): void {
   const { height } = certificate;
-  assert(height > s.ledger.height, 'a checkpoint is installed only above the head');
-  s.ledger.restore(header, certificate.hash, chunks);
-  assert(equalBytes(s.ledger.stateDigest, certificate.stateDigest), 'proved chunks make up the signed digest');
+  assert(height > s.chainState.height, 'a checkpoint is installed only above the head');
+  s.chainState.restore(header, certificate.hash, chunks);
+  assert(equalBytes(s.chainState.stateDigest, certificate.stateDigest), 'proved chunks make up the signed digest');
   for (const [chunk, bytes] of chunks)
     if (bytes.length > 0) s.out.records.push({ type: 'state-chunk', height, chunk, bytes });
-  s.out.records.push(logTreeOf(s.ledger), {
+  s.out.records.push(logTreeOf(s.chainState), {
     type: 'reset-to-checkpoint',
     height,
     header: headerBytes,

@@ -1,4 +1,4 @@
-// An observer turns decided blocks into log records, and does not vote. It runs the same ledger as every core, so a member's core can start
+// An observer turns decided blocks into log records, and does not vote. It runs the same chain state as every core, so a member's core can start
 // from its log. An observer follows the chain across epochs, regardless of their members.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
@@ -21,9 +21,9 @@ import {
 } from '../wire/codec.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import { epochOf } from './begin-epoch.ts';
+import { ChainState, documentIn } from './chain-state.ts';
 import { checkpointOf, logTreeOf } from './checkpoints.ts';
 import type { Grants } from './grants.ts';
-import { documentIn, Ledger } from './ledger.ts';
 
 /** A stable checkpoint and its state. Each chunk was verified against the digest that a quorum signed (verify/verify-message.ts). */
 export interface FetchedState {
@@ -37,25 +37,25 @@ export class Observer {
   readonly #sha256: Sha256;
   /** Holds the members of epoch 0. */
   readonly #genesis: Genesis;
-  #ledger: Ledger;
+  #chainState: ChainState;
 
   /** Starts from the recovered log, which is null if empty. Throws if the log's content is invalid. */
   constructor({ sha256, genesis }: { sha256: Sha256; genesis: Genesis }, log: RecoveredLog | null) {
     this.#sha256 = sha256;
     this.#genesis = genesis;
     const document = epochOf(sha256, genesis, log);
-    this.#ledger = new Ledger({ sha256, genesis, document });
+    this.#chainState = new ChainState({ sha256, genesis, document });
     if (log !== null) this.#restore(log);
   }
 
   /** The height of the last applied block. */
   get height(): Height {
-    return this.#ledger.height;
+    return this.#chainState.height;
   }
 
   /** The hash of the last applied block. */
   get hash(): Hash {
-    return this.#ledger.head.hash;
+    return this.#chainState.head.hash;
   }
 
   /** The last applied block, with its epoch. */
@@ -67,18 +67,18 @@ export class Observer {
 
   /** The epoch of the next block. */
   get document(): EpochDocument {
-    return this.#ledger.document;
+    return this.#chainState.document;
   }
 
   grants(): Grants {
-    return this.#ledger.grants();
+    return this.#chainState.grants();
   }
 
   #restore({ checkpoint, decided }: RecoveredLog): void {
     if (checkpoint !== null) {
       const header = decodeHeader(checkpoint.header);
       assert(header !== undefined, 'a stored header is well formed');
-      this.#ledger.restore(header, blockHash(this.#sha256, checkpoint.header), checkpoint.chunks);
+      this.#chainState.restore(header, blockHash(this.#sha256, checkpoint.header), checkpoint.chunks);
     }
     const context = { sha256: this.#sha256, parameters: storedParameters(this.#genesis.parameters) };
     for (const { bytes } of decided) {
@@ -106,20 +106,20 @@ export class Observer {
         bundles: block.bundles.map(({ digest }) => digest),
       },
     ];
-    if (isFrontierKept(height)) records.push(logTreeOf(this.#ledger));
-    const next = recovered ?? this.#ledger.ended?.next ?? null;
+    if (isFrontierKept(height)) records.push(logTreeOf(this.#chainState));
+    const next = recovered ?? this.#chainState.ended?.next ?? null;
     if (next !== null) {
       assert(certificate !== null, 'nothing extends the block that ends an epoch, so its certificate is its own');
-      this.#ledger = this.#ledger.succeed(recovered);
+      this.#chainState = this.#chainState.succeed(recovered);
     }
-    const isCheckpoint = height % this.#ledger.document.parameters.checkpointInterval === 0;
-    return next !== null || isCheckpoint ? [...records, ...checkpointOf(this.#ledger)] : records;
+    const isCheckpoint = height % this.#chainState.document.parameters.checkpointInterval === 0;
+    return next !== null || isCheckpoint ? [...records, ...checkpointOf(this.#chainState)] : records;
   }
 
   /** [REC-24] Ends the epoch at the last block, if the recovery became known after that block was applied. Returns the records to write. */
   recover(next: EpochDocument): LogRecord[] {
-    this.#ledger = this.#ledger.succeed(next);
-    return checkpointOf(this.#ledger);
+    this.#chainState = this.#chainState.succeed(next);
+    return checkpointOf(this.#chainState);
   }
 
   /** [EPO-20] Installs a certified checkpoint above the head, from any epoch. Returns the records for one synced write. */
@@ -131,17 +131,20 @@ export class Observer {
     assert(header !== undefined && log !== undefined, 'a certified checkpoint has its header and its log chunk');
     const document = documentIn(this.#sha256, log) ?? genesisEpoch(this.#sha256, this.#genesis);
     assert(document.epoch === certificate.epoch, 'a state is of the epoch whose members have signed for it');
-    this.#ledger = new Ledger({
+    this.#chainState = new ChainState({
       sha256: this.#sha256,
       genesis: this.#genesis,
       document,
     });
-    this.#ledger.restore(header, certificate.hash, chunks);
-    assert(equalBytes(this.#ledger.stateDigest, certificate.stateDigest), 'proved chunks make up the signed digest');
+    this.#chainState.restore(header, certificate.hash, chunks);
+    assert(
+      equalBytes(this.#chainState.stateDigest, certificate.stateDigest),
+      'proved chunks make up the signed digest',
+    );
     const records: LogRecord[] = [];
     for (const [chunk, bytes] of chunks)
       if (bytes.length > 0) records.push({ type: 'state-chunk', height, chunk, bytes });
-    records.push(logTreeOf(this.#ledger), {
+    records.push(logTreeOf(this.#chainState), {
       type: 'reset-to-checkpoint',
       height,
       header: headerBytes,
@@ -152,8 +155,8 @@ export class Observer {
   }
 
   #apply(block: Block): void {
-    const extension = this.#ledger.extend([], block);
+    const extension = this.#chainState.extend([], block);
     assert(!('refused' in extension), () => `a certified block is valid: ${JSON.stringify(extension)}`);
-    this.#ledger.apply(extension);
+    this.#chainState.apply(extension);
   }
 }

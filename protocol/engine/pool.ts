@@ -8,9 +8,9 @@ import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import { grantIn } from '../chain/grant.ts';
 import { POOLED_CONTROLS_MAX, type PoolExplanation } from '../explanation.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
+import type { ChainState, Extension } from './chain-state.ts';
 import { BLOCK_OPENINGS_MAX, type SessionKey, sessionKey, validBlocksMax } from './client-sessions.ts';
 import { isSelfAuthorised } from './grants.ts';
-import type { Extension, Ledger } from './ledger.ts';
 import type { BlockCounters, OverdueBundle, PoolClient, PoolEntry, Queue } from './pool-entry.ts';
 import { costOf, POOL_LIMITS } from './pool-limits.ts';
 
@@ -20,12 +20,12 @@ const hex = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is
 const OWED_LOOKED_AT_MAX = 16;
 
 /** [GRANT-7] A backup may decide a grant before the primary does. So the primary must not refuse a client that its accepted blocks allow. */
-const forbidden = (ledger: Ledger, chain: readonly Extension[], bundle: SignedBundle) =>
-  ledger.accessProblem([], bundle) && ledger.accessProblem(chain, bundle);
+const forbidden = (chainState: ChainState, chain: readonly Extension[], bundle: SignedBundle) =>
+  chainState.accessProblem([], bundle) && chainState.accessProblem(chain, bundle);
 
 interface PoolHost {
   readonly now: Millis;
-  readonly ledger: Ledger;
+  readonly chainState: ChainState;
   readonly chain: readonly Extension[];
   readonly parameters: Parameters;
 }
@@ -103,35 +103,39 @@ export class Pool {
     return this.#entries.get(hex(digest))?.bundle;
   }
 
-  /** [SHARE-5] Returns why the ledger rules the bundle out, or null. The answer depends on no signature and on no other pooled bundle. */
-  ledgerProblem(bundle: SignedBundle, { ledger, chain, parameters }: Omit<PoolHost, 'now'>): AdmissionCode | null {
-    const nextHeight = plus.height(ledger.height, 1);
+  /** [SHARE-5] Returns why the chain state rules the bundle out, or null. The answer depends on no signature and on no other pooled bundle. */
+  chainStateProblem(
+    bundle: SignedBundle,
+    { chainState, chain, parameters }: Omit<PoolHost, 'now'>,
+  ): AdmissionCode | null {
+    const nextHeight = plus.height(chainState.height, 1);
     if (bundle.validUntil < nextHeight) return 'expired';
-    if (bundle.validUntil > ledger.height + validBlocksMax(bundle.sequence, parameters)) return 'valid-until-too-far';
-    const nextSequence = ledger.nextSequence([], bundle, nextHeight);
+    if (bundle.validUntil > chainState.height + validBlocksMax(bundle.sequence, parameters))
+      return 'valid-until-too-far';
+    const nextSequence = chainState.nextSequence([], bundle, nextHeight);
     if (bundle.sequence < nextSequence) return 'sequence-passed';
-    const problem = forbidden(ledger, chain, bundle);
+    const problem = forbidden(chainState, chain, bundle);
     return problem ?? (bundle.sequence >= nextSequence + this.#limits.sessionWindowMax ? 'sequence-gap' : null);
   }
 
   /** [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been checked. */
   admit(bundle: SignedBundle, host: PoolHost): AdmissionCode {
-    const { now, ledger, chain, parameters } = host;
+    const { now, chainState, chain, parameters } = host;
     if (this.has(bundle.digest)) return 'known';
-    const problem = this.ledgerProblem(bundle, host);
+    const problem = this.chainStateProblem(bundle, host);
     if (problem !== null) return problem;
-    const nextHeight = plus.height(ledger.height, 1);
-    const nextSequence = ledger.nextSequence([], bundle, nextHeight);
+    const nextHeight = plus.height(chainState.height, 1);
+    const nextSequence = chainState.nextSequence([], bundle, nextHeight);
     const name = toHex(bundle.client) as Hex; // as above
     const client = this.#clients.get(name) ?? { name, sessions: new Map(), bundles: 0, cost: 0 };
     const key = sessionKey(bundle);
     const session = client.sessions.get(key) ?? { key, bySequence: new Map<number, PoolEntry>(), advanced: null };
     if (session.bySequence.has(bundle.sequence)) return 'sequence-taken';
     // Refuse gaps, so that no client can fill the pool with bundles that can never be ordered (REQ-4).
-    const isNext = bundle.sequence <= ledger.nextSequence(chain, bundle, nextHeight);
+    const isNext = bundle.sequence <= chainState.nextSequence(chain, bundle, nextHeight);
     if (!isNext && !session.bySequence.has(bundle.sequence - 1)) return 'sequence-gap';
-    if (nextSequence === 1 && ledger.isSessionTableFull(bundle, nextHeight)) return 'sessions-full';
-    if (ledger.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
+    if (nextSequence === 1 && chainState.isSessionTableFull(bundle, nextHeight)) return 'sessions-full';
+    if (chainState.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
     if (this.#holdsBack(bundle)) return 'disk-low';
     const cost = costOf(bundle);
     const { poolBundlesMax, poolCostMax } = this.#limits;
@@ -162,8 +166,8 @@ export class Pool {
   }
 
   /** [REQ-4] Returns bundles for the next block on top of `chain`: clients in turn, each session in order, within the block's limits. */
-  pick(chain: readonly Extension[], ledger: Ledger, parameters: Parameters): SignedBundle[] {
-    const height = plus.height(ledger.height, chain.length + 1);
+  pick(chain: readonly Extension[], chainState: ChainState, parameters: Parameters): SignedBundle[] {
+    const height = plus.height(chainState.height, chain.length + 1);
     const picked: SignedBundle[] = [];
     const transactionsMax = blockTransactionsMax(parameters);
     let bytes = 0;
@@ -176,11 +180,11 @@ export class Pool {
     const serials = new Map<string, number>();
     const mayStand = ({ bundle, client }: PoolEntry): boolean => {
       if (bundle.validUntil < height || this.#holdsBack(bundle)) return false;
-      if (ledger.accessProblem(chain, bundle) !== null) return false;
+      if (chainState.accessProblem(chain, bundle) !== null) return false;
       const change = grantIn(bundle);
       if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
       if (bundle.sequence > 1) return true;
-      if (openings < BLOCK_OPENINGS_MAX) return !ledger.isSessionTableFull(bundle, height); // SES-7
+      if (openings < BLOCK_OPENINGS_MAX) return !chainState.isSessionTableFull(bundle, height); // SES-7
       postponed ??= client;
       return false;
     };
@@ -188,7 +192,12 @@ export class Pool {
     while (turn.length > 0) {
       const again: PoolClient[] = [];
       for (const client of turn) {
-        const entry = this.#nextOf(client, nextOf, (bundle) => ledger.nextSequence(chain, bundle, height), mayStand);
+        const entry = this.#nextOf(
+          client,
+          nextOf,
+          (bundle) => chainState.nextSequence(chain, bundle, height),
+          mayStand,
+        );
         if (entry === undefined) continue;
         if (
           picked.length >= parameters.blockBundlesMax ||
@@ -220,7 +229,7 @@ export class Pool {
   #nextOf(
     client: PoolClient,
     nextOf: Map<SessionKey, number>,
-    fromLedger: (bundle: SignedBundle) => number,
+    fromChainState: (bundle: SignedBundle) => number,
     mayStand: (entry: PoolEntry) => boolean,
   ): PoolEntry | undefined {
     for (const session of client.sessions.values()) {
@@ -228,7 +237,7 @@ export class Pool {
       if (sequence === undefined) {
         const any = session.bySequence.values().next().value;
         if (any === undefined) continue;
-        sequence = fromLedger(any.bundle);
+        sequence = fromChainState(any.bundle);
         nextOf.set(session.key, sequence);
       }
       const entry = session.bySequence.get(sequence);
@@ -272,8 +281,11 @@ export class Pool {
   }
 
   /** Drops bundles that have expired or whose sequence number is used. Takes linear time, so it runs periodically and not for each block. */
-  sweep(ledger: Ledger, chain: readonly Extension[] = []): { readonly digest: Hash; readonly code: AdmissionCode }[] {
-    const nextHeight = plus.height(ledger.height, 1);
+  sweep(
+    chainState: ChainState,
+    chain: readonly Extension[] = [],
+  ): { readonly digest: Hash; readonly code: AdmissionCode }[] {
+    const nextHeight = plus.height(chainState.height, 1);
     const dropped: { digest: Hash; code: AdmissionCode }[] = [];
     const drop = (entry: PoolEntry, code: AdmissionCode) => {
       this.#remove(entry);
@@ -282,9 +294,9 @@ export class Pool {
     for (const entry of [...this.#entries.values()]) {
       if (!this.#entries.has(hex(entry.bundle.digest))) continue;
       const { sequence, validUntil } = entry.bundle;
-      const problem = validUntil < nextHeight ? 'expired' : forbidden(ledger, chain, entry.bundle);
-      if (sequence < ledger.nextSequence([], entry.bundle, nextHeight)) drop(entry, 'sequence-passed');
-      else if (problem !== null || ledger.controlProblem(entry.bundle, nextHeight) !== null) {
+      const problem = validUntil < nextHeight ? 'expired' : forbidden(chainState, chain, entry.bundle);
+      if (sequence < chainState.nextSequence([], entry.bundle, nextHeight)) drop(entry, 'sequence-passed');
+      else if (problem !== null || chainState.controlProblem(entry.bundle, nextHeight) !== null) {
         drop(entry, problem ?? 'control-refused');
         // The later bundles of this session now follow a gap that will never be filled.
         for (let next = sequence + 1; ; next++) {
@@ -334,15 +346,15 @@ export class Pool {
    * [PACE-1] Returns since when the primary could have proposed a forwarded bundle that is valid in the next block on top of `chain`. Null
    * if the primary owes no bundle.
    */
-  owedSince(ledger: Ledger, chain: readonly Extension[]): Millis | null {
-    const height = plus.height(ledger.height, chain.length + 1);
+  owedSince(chainState: ChainState, chain: readonly Extension[]): Millis | null {
+    const height = plus.height(chainState.height, chain.length + 1);
     let looked = 0;
     for (const { bundle, handedAt } of this.#owed.values()) {
       if (++looked > OWED_LOOKED_AT_MAX) break;
       if (bundle.validUntil < height || this.#holdsBack(bundle)) continue;
-      const next = ledger.nextSequence(chain, bundle, height);
-      if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle, height))) continue;
-      if (ledger.accessProblem(chain, bundle) !== null) continue; // GRANT-7
+      const next = chainState.nextSequence(chain, bundle, height);
+      if (next !== bundle.sequence || (next === 1 && chainState.isSessionTableFull(bundle, height))) continue;
+      if (chainState.accessProblem(chain, bundle) !== null) continue; // GRANT-7
       return Math.max(handedAt ?? 0, this.#fullAt ?? 0) as Millis; // the later of two Millis; an owed bundle has `handedAt`
     }
     return null;
@@ -385,17 +397,17 @@ export class Pool {
   }
 
   /** [REQ-2] Returns up to `most` bundles that could already have been ordered at `before`, oldest first. */
-  overdue(ledger: Ledger, before: Millis, most: number): OverdueBundle[] {
-    const nextHeight = plus.height(ledger.height, 1);
+  overdue(chainState: ChainState, before: Millis, most: number): OverdueBundle[] {
+    const nextHeight = plus.height(chainState.height, 1);
     const found: OverdueBundle[] = [];
     for (const { arrivedAt, bundle, session, blocksBefore, waitingBefore } of this.#entries.values()) {
       if (arrivedAt > before || found.length >= most) break; // in order of arrival
       const since = session.advanced !== null && session.advanced.at > arrivedAt ? session.advanced.at : arrivedAt;
       if (since > before || bundle.validUntil < nextHeight || this.#holdsBack(bundle)) continue;
-      const next = ledger.nextSequence([], bundle, nextHeight);
-      if (next !== bundle.sequence || (next === 1 && ledger.isSessionTableFull(bundle, nextHeight))) continue;
-      if (ledger.controlProblem(bundle, nextHeight) !== null) continue;
-      if (ledger.accessProblem([], bundle) !== null) continue; // GRANT-7
+      const next = chainState.nextSequence([], bundle, nextHeight);
+      if (next !== bundle.sequence || (next === 1 && chainState.isSessionTableFull(bundle, nextHeight))) continue;
+      if (chainState.controlProblem(bundle, nextHeight) !== null) continue;
+      if (chainState.accessProblem([], bundle) !== null) continue; // GRANT-7
       const from = [blocksBefore, session.advanced?.blocks ?? blocksBefore, this.#view.blocks];
       const passed = (kind: keyof BlockCounters) =>
         this.#blocks[kind] - Math.max(...from.map((blocks) => blocks[kind]));

@@ -16,8 +16,8 @@ import {
   decodeStoredBlock,
   isRefusal,
 } from '../wire/codec.ts';
+import type { ChainState } from './chain-state.ts';
 import { type CheckpointHost, type Checkpoints, placeOf } from './checkpoints.ts';
-import type { Ledger } from './ledger.ts';
 
 export interface RestartHost extends CheckpointHost {
   readonly sha256: Sha256;
@@ -28,21 +28,25 @@ export interface RestartHost extends CheckpointHost {
 
 /** [EPO-12] An epoch's initial state, as the previous core left it in memory. Equals the log after the write that ended the previous epoch. */
 export interface Inheritance {
-  /** The ledger of the new epoch. */
-  readonly ledger: Ledger;
+  /** The chain state of the new epoch. */
+  readonly chainState: ChainState;
   /** As in RecoveredLog. */
   readonly lowest: Height;
 }
 
 /** [EPO-12] Gives the same state as reading the log, without any read. The simulator compares the two at the end of each epoch. */
-export function inherit(s: RestartHost, { ledger, lowest }: Inheritance): void {
-  assert(s.ledger === ledger, 'the ledger of this epoch');
-  s.checkpoints.resume(placeOf(ledger));
+export function inherit(s: RestartHost, { chainState, lowest }: Inheritance): void {
+  assert(s.chainState === chainState, 'the chain state of this epoch');
+  s.checkpoints.resume(placeOf(chainState));
   s.lowest = lowest;
 }
 
 /** Restores the last checkpoint, then validates and replays the decided blocks above it. Calls `certified` for each certificate. */
-export function recoverLedger(s: RestartHost, log: RecoveredLog, certified: (certificate: Certificate) => void): void {
+export function recoverChainState(
+  s: RestartHost,
+  log: RecoveredLog,
+  certified: (certificate: Certificate) => void,
+): void {
   if (log.stable !== null) {
     assert(log.stable.certificate !== null, 'a stable checkpoint has its certificate');
     const stable = known(decodeCheckpointCertificate(log.stable.certificate));
@@ -52,15 +56,18 @@ export function recoverLedger(s: RestartHost, log: RecoveredLog, certified: (cer
   if (log.checkpoint !== null) {
     const header = decodeHeader(log.checkpoint.header);
     assert(header !== undefined, 'a stored header is well formed');
-    s.ledger.restore(header, blockHash(s.sha256, log.checkpoint.header), log.checkpoint.chunks);
+    s.chainState.restore(header, blockHash(s.sha256, log.checkpoint.header), log.checkpoint.chunks);
     const place = known(decodeCheckpointPlace(log.checkpoint.place));
-    assert(equalBytes(place.stateDigest, s.ledger.stateDigest), 'the stored state has the digest of its checkpoint');
+    assert(
+      equalBytes(place.stateDigest, s.chainState.stateDigest),
+      'the stored state has the digest of its checkpoint',
+    );
     if (log.checkpoint.height > s.checkpoints.stableHeight) s.checkpoints.resume(place);
   }
   for (const stored of log.decided) {
-    const extension = s.ledger.extend([], decoded(stored.bytes, s));
+    const extension = s.chainState.extend([], decoded(stored.bytes, s));
     assert(!('refused' in extension), () => `a decided block is valid: ${JSON.stringify(extension)}`);
-    s.ledger.apply(extension);
+    s.chainState.apply(extension);
     if (stored.certificate !== null) certified(known(decodeCertificate(stored.certificate)));
   }
   s.lowest = log.lowest;

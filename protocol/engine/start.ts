@@ -8,7 +8,7 @@ import type { Sha256 } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import { type EpochDocument, genesisOf } from '../epoch/document.ts';
-import { Ledger } from './ledger.ts';
+import { ChainState } from './chain-state.ts';
 import type { Inheritance } from './recover.ts';
 
 export interface CoreOptions {
@@ -48,13 +48,13 @@ export interface QuarantineStart {
   readonly abstained: { readonly view: View | null; readonly height: Height };
 }
 
-/** Returns the ledger that a core starts with, its epoch, and the chain as that epoch runs it. */
+/** Returns the chain state that a core starts with, its epoch, and the chain as that epoch runs it. */
 export function startOf(
   options: CoreOptions,
-  inherited: Ledger | null,
-): { ledger: Ledger; epoch: Epoch; genesis: Genesis } {
-  const ledger = inherited ?? new Ledger(options);
-  const { epoch } = ledger.document;
-  assert(epoch === (options.document?.epoch ?? 0), 'a ledger of this epoch');
-  return { ledger, epoch, genesis: genesisOf(options.genesis, ledger.document) };
+  inherited: ChainState | null,
+): { chainState: ChainState; epoch: Epoch; genesis: Genesis } {
+  const chainState = inherited ?? new ChainState(options);
+  const { epoch } = chainState.document;
+  assert(epoch === (options.document?.epoch ?? 0), 'a chain state of this epoch');
+  return { chainState, epoch, genesis: genesisOf(options.genesis, chainState.document) };
 }

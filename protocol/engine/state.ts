@@ -7,8 +7,8 @@ import type { Block, Sha256 } from '../chain/block.ts';
 import type { Genesis, Parameters } from '../chain/genesis.ts';
 import type { Status } from '../wire/replica-messages.ts';
 import type { CatchUp } from './catch-up.ts';
+import type { ChainState, Extension } from './chain-state.ts';
 import type { Checkpoints } from './checkpoints.ts';
-import type { Extension, Ledger } from './ledger.ts';
 import type { CoreOutbox } from './outbox.ts';
 import type { Pool } from './pool.ts';
 import type { Stalls } from './stalls.ts';
@@ -35,7 +35,7 @@ export interface SharedState {
   wallAheadMs: number;
   readonly stalls: Stalls;
   out: CoreOutbox;
-  readonly ledger: Ledger;
+  readonly chainState: ChainState;
   readonly checkpoints: Checkpoints;
   readonly catchUp: CatchUp;
   /** The lowest height that the log still serves. */

@@ -91,7 +91,7 @@ export function timeProblem(
 ): number {
   const drift = clocks.parameters.timeDriftMsMax;
   const [earliest, latest] = believed(clocks);
-  // The ledger refuses a time before the parent's, regardless of the clocks.
+  // The chain state refuses a time before the parent's, regardless of the clocks.
   if (time < parent) return 0;
   if (time < earliest - drift - heldUpMs) return time - earliest;
   return time > latest + drift && time > parent ? time - latest : 0;

@@ -11,7 +11,7 @@ import { judgeAuthority, judgeControl } from './successor.ts';
 
 /**
  * `sound`: the bundle has no control transaction, or one that may end this epoch at some height, with valid signatures.
- * `unfit`: this epoch's ledger refuses the transaction at every height, or at the given one, so not every signature was checked. The
+ * `unfit`: this epoch's chain state refuses the transaction at every height, or at the given one, so not every signature was checked. The
  * transaction may be valid in another epoch.
  * `invalid`: no honest replica forwards the bundle, in any epoch.
  */

@@ -21,7 +21,7 @@ import { encodeHardState, type PaxosHardState } from './hard-state.ts';
 export interface AcceptorHost {
   readonly epoch: Epoch;
   readonly self: ReplicaId;
-  readonly ledger: { readonly height: Height };
+  readonly chainState: { readonly height: Height };
   readonly out: {
     readonly records: LogRecord[];
     readonly resend: { push(message: { to: ReplicaId | 'all'; signed: Verified<PaxosPledge> }): unknown };
@@ -117,7 +117,7 @@ export class Acceptor {
     if (ballot < this.promised) return false;
     this.#raise(host, ballot);
     const working = this.#working;
-    const decided = asHeight(Math.max(host.ledger.height, working?.floor ?? 0));
+    const decided = asHeight(Math.max(host.chainState.height, working?.floor ?? 0));
     const accepted = [...this.#accepted]
       .filter(([slot]) => slot > decided)
       .sort(([a], [b]) => a - b)

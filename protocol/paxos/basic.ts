@@ -66,7 +66,7 @@ export class BasicPaxos extends CrashCore {
    */
   protected get reading(): ReadContext {
     const { s } = this;
-    const held = asHeight(Math.max(s.ledger.height, this.#acceptor.topOf()));
+    const held = asHeight(Math.max(s.chainState.height, this.#acceptor.topOf()));
     return {
       leads: asView(this.members + s.self),
       follows: null,
@@ -84,7 +84,7 @@ export class BasicPaxos extends CrashCore {
   // ---- the proposer ---------------------------------------------------------------------------------------------------
 
   get #slot(): Height {
-    return plus.height(this.s.ledger.height, 1);
+    return plus.height(this.s.chainState.height, 1);
   }
 
   /** [PXS-B-1] Starts a ballot for the next slot, to order pooled bundles or to finish an abandoned instance. */
@@ -93,7 +93,7 @@ export class BasicPaxos extends CrashCore {
     if (this.#proposer.phase !== 'idle' || s.now < this.#restsUntil || !this.active) return;
     if (this.#slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval) return;
     const left = this.#acceptor.open > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs;
-    if (!left && s.pool.pick([], s.ledger, s.parameters).length === 0) return;
+    if (!left && s.pool.pick([], s.chainState, s.parameters).length === 0) return;
     const n = this.members;
     const above = Math.max(this.#seen, this.#acceptor.promised) + 1;
     const ballot = asView(above + ((((s.self - above) % n) + n) % n)); // PXS-P-1
@@ -113,7 +113,7 @@ export class BasicPaxos extends CrashCore {
     if (bounds.decided >= this.#slot) return this.#rest();
     const slot = this.#slot;
     const bound = bounds.slots.get(slot);
-    const bundles = bound === undefined ? s.pool.pick([], s.ledger, s.parameters) : [];
+    const bundles = bound === undefined ? s.pool.pick([], s.chainState, s.parameters) : [];
     // The bundles were ordered in the meantime.
     if (bound === undefined && bundles.length === 0) return this.#rest();
     const value = bound === undefined ? this.makeValue(slot, bundles) : this.valueOf(bound.hash);
@@ -145,7 +145,7 @@ export class BasicPaxos extends CrashCore {
   // ---- what comes in ------------------------------------------------------------------------------------------------
 
   protected wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
-    const { height } = this.s.ledger;
+    const { height } = this.s.chainState;
     switch (message.kind) {
       case 'paxos-prepare':
         return this.ownerOf(message.ballot) === sender;
@@ -196,7 +196,7 @@ export class BasicPaxos extends CrashCore {
         this.s.out.say('all', { kind: 'paxos-prepare', epoch: this.s.epoch, ballot: message.ballot }); // PXS-P-3
         return this.#onPromise(message, sender);
       case 'accepted':
-        this.#acceptor.said(signed, this.s.ledger.height);
+        this.#acceptor.said(signed, this.s.chainState.height);
         for (const { slot, hash } of message.places) this.#learn(slot, message.ballot, hash, sender);
         return;
       default:
@@ -226,7 +226,7 @@ export class BasicPaxos extends CrashCore {
   }
 
   #learn(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
-    if (slot <= this.s.ledger.height || slot > this.horizon) return;
+    if (slot <= this.s.chainState.height || slot > this.horizon) return;
     const { quorum } = this.s.quorums;
     this.#learner.onAccepted(slot, { ballot, hash }, from, ({ length }) => length >= quorum);
   }

@@ -75,7 +75,7 @@ export class CheapPaxos extends MultiPaxos {
   protected override takes(slot: Height): boolean {
     if (!this.#isAuxiliary) return super.takes(slot);
     const { working } = this.acceptor;
-    return slot > Math.max(working?.floor ?? 0, this.s.ledger.height) && this.acceptor.open < PROMISED_SLOTS_MAX;
+    return slot > Math.max(working?.floor ?? 0, this.s.chainState.height) && this.acceptor.open < PROMISED_SLOTS_MAX;
   }
 
   /** An auxiliary decides nothing, so it has no read points. */
@@ -141,7 +141,7 @@ export class CheapPaxos extends MultiPaxos {
     if (!this.isFree || this.proposer.proposals.size > 0) return;
     const members = this.#mains.filter((main) => main === s.self || this.#isWell(main));
     const { ballot } = this.proposer;
-    this.#lastAsked = { ballot, floor: s.ledger.height, members, noted: new Set(), inForce: false };
+    this.#lastAsked = { ballot, floor: s.chainState.height, members, noted: new Set(), inForce: false };
     this.#askedAt = s.now;
     this.acceptor.configure(s, this.#lastAsked, s.self);
     this.#sayAsked();
@@ -176,7 +176,7 @@ export class CheapPaxos extends MultiPaxos {
     const { s, acceptor } = this;
     this.sawBallot(message.ballot);
     // A member records the set only when it has decided up to the floor. Until then the leader retransmits.
-    if (message.members.includes(s.self) && s.ledger.height < message.floor) return;
+    if (message.members.includes(s.self) && s.chainState.height < message.floor) return;
     if (!acceptor.configure(s, message, sender)) return this.reject(sender);
     this.heardLeader(message.ballot);
     this.learner.recount(this.isChosen);
@@ -212,7 +212,7 @@ export class CheapPaxos extends MultiPaxos {
       return this.#isGone(main) || heardAt === null || s.now - heardAt > timeout;
     };
     const isUnanswered = s.now - this.#askedAt > timeout;
-    const accepted = () => this.acceptedBy(plus.height(s.ledger.height, 1)).flatMap(({ by }) => by);
+    const accepted = () => this.acceptedBy(plus.height(s.chainState.height, 1)).flatMap(({ by }) => by);
     const missing = !this.#inForce
       ? members.filter((member) => !noted.has(member) && (isUnanswered || this.#isGone(member)))
       : members.filter((member) => member !== s.self && (isSilent(member) || (isLate && !accepted().includes(member))));

@@ -125,7 +125,7 @@ export class FastPaxos extends MultiPaxos {
     const { s } = this;
     this.#followAccepted();
     for (;;) {
-      const slot = asHeight(s.ledger.height + s.chain.length + 1);
+      const slot = asHeight(s.chainState.height + s.chain.length + 1);
       const bundles = slot < from ? null : bundlesFor(s, slot);
       if (bundles === null) return;
       const value = this.makeValue(slot, bundles);
@@ -141,12 +141,12 @@ export class FastPaxos extends MultiPaxos {
   /** Updates `s.chain` to the blocks that the accepted values would become. The pool picks bundles on top of these. */
   #followAccepted(): void {
     const { s } = this;
-    const at = (index: number) => this.acceptor.acceptedIn(asHeight(s.ledger.height + 1 + index))?.value;
+    const at = (index: number) => this.acceptor.acceptedIn(asHeight(s.chainState.height + 1 + index))?.value;
     if (s.chainOf.some((hash, index) => toHex(hash) !== toHex(at(index)?.hash ?? NOTHING))) this.dropChain();
-    while (!s.ledger.endsEpoch(s.chain)) {
+    while (!s.chainState.endsEpoch(s.chain)) {
       const value = at(s.chain.length);
       if (value === undefined) return;
-      s.chain.push(chained(s.ledger, s.chain, value));
+      s.chain.push(chained(s.chainState, s.chain, value));
       s.chainOf.push(value.hash);
     }
   }
@@ -192,7 +192,7 @@ export class FastPaxos extends MultiPaxos {
     const { s } = this;
     const { ballot } = this.proposer;
     const round = roundOf(ballot, true);
-    for (let at = s.ledger.height + 1; at <= s.ledger.height + s.parameters.window; at++) {
+    for (let at = s.chainState.height + 1; at <= s.chainState.height + s.parameters.window; at++) {
       const slot = asHeight(at);
       if (this.proposer.proposals.has(slot) || this.learner.chosen(slot) !== undefined) continue;
       const reports = this.learner
@@ -245,7 +245,7 @@ export class FastPaxos extends MultiPaxos {
   /** [FST-A-1] Sends the "any" message for all slots above the leader's proposals. */
   #openRound(): void {
     const { s, proposer } = this;
-    const top = Math.max(s.ledger.height, proposer.bounds?.decided ?? 0, ...proposer.proposals.keys());
+    const top = Math.max(s.chainState.height, proposer.bounds?.decided ?? 0, ...proposer.proposals.keys());
     this.#open = { ballot: proposer.ballot, from: asHeight(top + 1) };
     this.#openedAt = s.now;
     this.#busySince = s.now;
@@ -268,7 +268,7 @@ export class FastPaxos extends MultiPaxos {
     if (this.#openFrom === null || !this.active) return waits;
     const all = s.genesis.members.map(({ id }) => id);
     const fast: Wait[] = [];
-    for (let at = s.ledger.height + 1; at <= s.ledger.height + s.parameters.window; at++) {
+    for (let at = s.chainState.height + 1; at <= s.chainState.height + s.parameters.window; at++) {
       const slot = asHeight(at);
       const casts = this.acceptedBy(slot);
       const held = acceptor.acceptedIn(slot) !== undefined;
@@ -305,7 +305,7 @@ export class FastPaxos extends MultiPaxos {
   protected override onPledge(signed: Verified<ReplicaPledge>): void {
     const { kind, message, sender } = signed;
     if (kind !== 'fast-accepted') return super.onPledge(signed);
-    this.acceptor.said(signed, this.s.ledger.height);
+    this.acceptor.said(signed, this.s.chainState.height);
     this.#onFastAccepted(message, sender);
   }
 
@@ -327,7 +327,7 @@ export class FastPaxos extends MultiPaxos {
     const { s, acceptor } = this;
     if (this.leads) this.#sayOpen(to);
     const { promised: ballot } = acceptor;
-    for (let at = s.ledger.height + 1; at <= s.ledger.height + s.parameters.window; at++) {
+    for (let at = s.chainState.height + 1; at <= s.chainState.height + s.parameters.window; at++) {
       const held = acceptor.acceptedIn(asHeight(at));
       if (held?.value.header.proposer === s.self && held.ballot === roundOf(ballot, true))
         s.out.say(to, { kind: 'fast-accept', epoch: s.epoch, ballot, value: held.value });

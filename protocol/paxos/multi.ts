@@ -76,7 +76,7 @@ export class MultiPaxos extends CrashCore {
 
   /** True if this acceptor handles the slot. */
   protected takes(slot: Height): boolean {
-    return slot > this.s.ledger.height && slot <= this.horizon;
+    return slot > this.s.chainState.height && slot <= this.horizon;
   }
 
   // ---- who leads ----------------------------------------------------------------------------------------------------
@@ -104,7 +104,7 @@ export class MultiPaxos extends CrashCore {
       leads: leads ? this.proposer.ballot : null,
       follows: election.hears(s) ? election.leader : null,
       top: this.top,
-      held: s.ledger.height,
+      held: s.chainState.height,
       back: (ballot) => {
         const proposer = this.ownerOf(ballot);
         return ballot >= acceptor.promised && this.#lease.grant(proposer, s.now, s.parameters.leaseMs);
@@ -120,7 +120,7 @@ export class MultiPaxos extends CrashCore {
   /** At a leader: the highest slot that is decided, bound or proposed. */
   protected get top(): Height {
     const { s, proposer } = this;
-    return asHeight(Math.max(s.ledger.height, proposer.bounds?.top ?? 0, ...proposer.proposals.keys()));
+    return asHeight(Math.max(s.chainState.height, proposer.bounds?.top ?? 0, ...proposer.proposals.keys()));
   }
 
   protected get elections(): number {
@@ -205,7 +205,7 @@ export class MultiPaxos extends CrashCore {
   // ---- what comes in ------------------------------------------------------------------------------------------------
 
   protected wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
-    const { height } = this.s.ledger;
+    const { height } = this.s.chainState;
     switch (message.kind) {
       case 'paxos-prepare':
       case 'take-over':
@@ -265,7 +265,7 @@ export class MultiPaxos extends CrashCore {
         this.s.out.say('all', { kind: 'paxos-prepare', epoch: this.s.epoch, ballot: message.ballot });
         return this.#onPromise(message, sender);
       case 'accepted':
-        this.acceptor.said(signed, this.s.ledger.height);
+        this.acceptor.said(signed, this.s.chainState.height);
         for (const { slot, hash } of message.places) this.learn(slot, message.ballot, hash, sender);
         return;
       default:
@@ -318,7 +318,7 @@ export class MultiPaxos extends CrashCore {
   protected readonly isChosen: IsQuorum = (voters, slot, cast) => this.chooses(voters, slot, cast);
 
   protected learn(slot: Height, ballot: View, hash: Hash, from: ReplicaId): void {
-    if (slot <= this.s.ledger.height || slot > this.horizon) return;
+    if (slot <= this.s.chainState.height || slot > this.horizon) return;
     this.learner.onAccepted(slot, { ballot, hash }, from, this.isChosen);
   }
 
@@ -327,7 +327,7 @@ export class MultiPaxos extends CrashCore {
   protected advance(): void {
     this.#proposeBound();
     while (!this.isOver) {
-      const slot = plus.height(this.s.ledger.height, 1);
+      const slot = plus.height(this.s.chainState.height, 1);
       const chosen = this.learner.chosen(slot);
       if (chosen === undefined) return;
       const value = this.valueOf(chosen.hash);
@@ -341,7 +341,7 @@ export class MultiPaxos extends CrashCore {
     const { bounds } = this.proposer;
     if (bounds === null) return;
     let complete = true;
-    for (let at = Math.max(bounds.decided, this.s.ledger.height) + 1; at <= bounds.top; at++) {
+    for (let at = Math.max(bounds.decided, this.s.chainState.height) + 1; at <= bounds.top; at++) {
       const slot = asHeight(at);
       if (this.proposer.proposals.has(slot)) continue;
       const bound = bounds.slots.get(slot);
@@ -363,7 +363,7 @@ export class MultiPaxos extends CrashCore {
   /** True if this leader has proposed all required values, and has caught up with the decided height in the promises. */
   protected get isFree(): boolean {
     const { bounds } = this.proposer;
-    return bounds !== null && bounds.top === bounds.decided && this.s.ledger.height >= bounds.decided;
+    return bounds !== null && bounds.top === bounds.decided && this.s.chainState.height >= bounds.decided;
   }
 
   /** [PXS-M-5] Sends the value to all acceptors, including the local one. */
@@ -382,7 +382,7 @@ export class MultiPaxos extends CrashCore {
     const valueAt = (slot: Height) => this.proposer.proposals.get(slot);
     extendChain(s, valueAt);
     while (this.leads) {
-      const slot = asHeight(s.ledger.height + s.chain.length + 1);
+      const slot = asHeight(s.chainState.height + s.chain.length + 1);
       const bundles = bundlesFor(s, slot);
       if (bundles === null) return;
       this.put(this.makeValue(slot, bundles));

@@ -5,8 +5,8 @@ import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
+import type { Extension } from '../engine/chain-state.ts';
 import { deliver, endEpoch, hadRoom } from '../engine/deliver.ts';
-import type { Extension } from '../engine/ledger.ts';
 import { encodeBody } from '../wire/codec.ts';
 import { compareVotes } from './accuse.ts';
 import { noticeOwnVote } from './own-signatures.ts';
@@ -54,7 +54,7 @@ function store(s: PbftState, block: Block): void {
 export function noteCommitCertificate(s: PbftState, certificate: Certificate): void {
   compareVotes(s, certificate);
   noticeOwnVote(s, certificate);
-  for (const decided of [s.headCertificate, { height: s.ledger.height, hash: s.ledger.head.hash }])
+  for (const decided of [s.headCertificate, { height: s.chainState.height, hash: s.chainState.head.hash }])
     assert(
       decided?.height !== certificate.height || equalBytes(decided.hash, certificate.hash),
       'a decided block never changes: more than f replicas are faulty',
@@ -63,7 +63,7 @@ export function noteCommitCertificate(s: PbftState, certificate: Certificate): v
 }
 
 /**
- * [PBFT-C-2] [PBFT-C-3] The only function that decides a block: updates the ledger, the log and the pool, and delivers the block.
+ * [PBFT-C-2] [PBFT-C-3] The only function that decides a block: updates the chain state, the log and the pool, and delivers the block.
  * [PBFT-CU-4] Forgets all undecided state of the height, so this replica never votes there again.
  */
 export function decide(s: PbftState, extension: Extension, certificate: Certificate | null): void {
@@ -77,7 +77,7 @@ export function decide(s: PbftState, extension: Extension, certificate: Certific
   noteDecided(s, height);
   s.mayPropose = true;
   forgetUndecided(s, height);
-  if (s.ledger.ended !== null) {
+  if (s.chainState.ended !== null) {
     assert(certificate !== null, 'nothing extends the block that ends an epoch, so its certificate is its own');
     const isReadmitted = endsQuarantine(s, height);
     if (isReadmitted) s.out.events.push({ type: 'readmitted', view: s.view.number, height });
@@ -112,7 +112,7 @@ export function decideFetched(s: PbftState, block: Block, certificate: Certifica
   // Drop the accepted blocks: the others decided a different one.
   if (accepted !== undefined && s.quarantine === null) s.view.contradicted = true; // PBFT-PP-9: in quarantine it has voted for neither
   giveUpChain(s);
-  const extension = s.ledger.extend([], block);
+  const extension = s.chainState.extend([], block);
   assert(!('refused' in extension), () => `a block with a commit certificate is valid: ${JSON.stringify(extension)}`);
   decide(s, extension, certificate);
 }

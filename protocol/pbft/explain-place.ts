@@ -9,13 +9,13 @@ import type { BundleExplanation, Candidate, HeightExplanation } from '../explana
 import { acceptedAt, hexOf, type PbftState } from './state.ts';
 
 export function explainHeight(s: PbftState, height: Height): HeightExplanation {
-  const candidates = height > s.ledger.height ? candidatesAt(s, height) : [];
+  const candidates = height > s.chainState.height ? candidatesAt(s, height) : [];
   return { height, stage: stageOf(s, height, candidates), view: s.view.number, candidates };
 }
 
 function stageOf(s: PbftState, height: Height, candidates: readonly Candidate[]): HeightExplanation['stage'] {
   if (height < s.lowest) return 'pruned';
-  if (height <= s.ledger.height) return 'decided';
+  if (height <= s.chainState.height) return 'decided';
   if (height <= (s.headCertificate?.height ?? 0)) return 'committed';
   const prepared = candidates.some(
     ({ prepares, preparedAt }) => preparedAt !== null || prepares.length >= s.quorums.quorum,
@@ -60,7 +60,7 @@ export function explainBundle(s: PbftState, digest: Hash): BundleExplanation {
   if (found === undefined) return { digest: null, transaction: null, height: null, pool: null };
   const { bundle, transaction } = found;
   const place = s.pool.place(bundle.digest);
-  const next = plus.height(s.ledger.height, 1);
+  const next = plus.height(s.chainState.height, 1);
   return {
     digest: bundle.digest,
     transaction,
@@ -72,7 +72,7 @@ export function explainBundle(s: PbftState, digest: Hash): BundleExplanation {
             ...place,
             session: bundle.session,
             sequence: bundle.sequence,
-            nextSequence: s.ledger.nextSequence(s.chain, bundle, next),
+            nextSequence: s.chainState.nextSequence(s.chain, bundle, next),
             validUntil: bundle.validUntil,
           },
   };

@@ -24,8 +24,8 @@ export function explain(s: PbftState): Explanation {
     primary: primaryOf(s, s.view.number),
     self: s.self,
     phase: phaseOf(s),
-    height: s.ledger.height,
-    hash: s.ledger.head.hash,
+    height: s.chainState.height,
+    hash: s.chainState.head.hash,
     stable: s.checkpoints.stableHeight,
     highestSeen: highestSeen(s),
     pool: { bundles: s.pool.bundles, bytes: s.pool.bytes },
@@ -64,7 +64,7 @@ function phaseOf(s: PbftState): Explanation['phase'] {
 }
 
 function highestSeen(s: PbftState): Height {
-  return asHeight(Math.max(s.ledger.height, s.catchUp.believed(s)));
+  return asHeight(Math.max(s.chainState.height, s.catchUp.believed(s)));
 }
 
 /** A block that is decided by votes also counts as progress. */
@@ -103,7 +103,7 @@ function waitsOf(s: PbftState): Wait[] {
 function waitInQuarantine(s: PbftState, quarantine: Quarantine): Wait {
   const { answered, since, terms } = quarantine;
   const bound = boundOf(s, quarantine);
-  const height = plus.height(bound === null || s.ledger.height > bound ? s.ledger.height : bound, 1);
+  const height = plus.height(bound === null || s.chainState.height > bound ? s.chainState.height : bound, 1);
   if (terms !== null)
     return { ...waitFor(s, { what: 'new-view', height, missing: [], since }), view: asView(terms.view + 1) };
   if (bound !== null) return waitFor(s, { what: 'readmission', height, missing: [], since });

@@ -5,7 +5,7 @@ import { adoptState, type CheckpointState } from '../engine/deliver.ts';
 import { forgetUndecided, giveUpChain } from './chain.ts';
 import type { PbftState } from './state.ts';
 
-/** [PBFT-CU-3] Restarts the ledger, the log and the window from the checkpoint. */
+/** [PBFT-CU-3] Restarts the chain state, the log and the window from the checkpoint. */
 export function installState(s: PbftState, state: CheckpointState): void {
   const { certificate } = state;
   // [PBFT-PP-9] Unless the checkpoint is the last accepted block, this replica cannot tell whether it is on the accepted chain.
@@ -17,5 +17,5 @@ export function installState(s: PbftState, state: CheckpointState): void {
   forgetUndecided(s, certificate.height);
   s.decidedAt = s.now;
   s.mayPropose = true;
-  s.out.admissions.push(...s.pool.sweep(s.ledger));
+  s.out.admissions.push(...s.pool.sweep(s.chainState));
 }

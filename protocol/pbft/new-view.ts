@@ -52,7 +52,7 @@ export function enterView(s: PbftState, signed: Verified<NewView>): void {
   for (const { message } of signed.message.viewChanges)
     if (message.commit !== null) noteCommitCertificate(s, message.commit);
   const base = baseOf(signed.message);
-  entered.base = base !== null && base.certificate.height > s.ledger.height ? base : null;
+  entered.base = base !== null && base.certificate.height > s.chainState.height ? base : null;
   forgetUnreachable(s);
   persistHardState(s);
   s.pool.beginView(); // PBFT-NV-6
@@ -67,14 +67,14 @@ export function enterView(s: PbftState, signed: Verified<NewView>): void {
 export function reachBase(s: PbftState): void {
   if (s.view.base === null) return;
   const { kind, certificate } = s.view.base;
-  if (certificate.height <= s.ledger.height) {
+  if (certificate.height <= s.chainState.height) {
     s.view.base = null; // decided in the meantime, by catch-up
     return;
   }
   const path = pathTo(s, s.view, certificate);
   if (path === undefined) return;
   for (const [index, block] of path.entries()) {
-    const extension = s.ledger.extend(s.chain, block);
+    const extension = s.chainState.extend(s.chain, block);
     assert(!('refused' in extension), () => `a block that a quorum prepared is valid: ${JSON.stringify(extension)}`);
     const isBase = index === path.length - 1;
     if (isBase && kind === 'prepared') {
@@ -107,7 +107,7 @@ function pathTo(s: PbftState, view: ActiveView, certificate: Certificate): Block
   // A faulty primary can send one replica valid view-changes that show less than those it sends to others. A later view may then decide
   // against this base. But a base cannot contradict a decision of its own view or an earlier one (ADR 1).
   const head = s.headCertificate;
-  const wasDecidedBefore = head !== null && head.height >= s.ledger.height && head.view <= certificate.view;
+  const wasDecidedBefore = head !== null && head.height >= s.chainState.height && head.view <= certificate.view;
   assert(!wasDecidedBefore, 'a prepared block extends what was decided before it: more than f replicas are faulty');
   view.base = null;
   return undefined;
@@ -118,7 +118,7 @@ function walkBack(s: PbftState, certificate: Certificate): Block[] | 'apart' | u
   const holders = certificate.signatures.map((by) => by.replica);
   const path: Block[] = [];
   let wanted = certificate.hash;
-  for (let at: number = certificate.height; at > s.ledger.height; at--) {
+  for (let at: number = certificate.height; at > s.chainState.height; at--) {
     const known = s.known.get(hexOf(wanted));
     if (known === undefined) {
       // [PBFT-NV-4] A block's signers hold the block and its ancestors.
@@ -128,7 +128,7 @@ function walkBack(s: PbftState, certificate: Certificate): Block[] | 'apart' | u
     path.unshift(known.block);
     wanted = known.block.header.parent;
   }
-  return equalBytes(wanted, s.ledger.head.hash) ? path : 'apart';
+  return equalBytes(wanted, s.chainState.head.hash) ? path : 'apart';
 }
 
 /**
@@ -137,7 +137,7 @@ function walkBack(s: PbftState, certificate: Certificate): Block[] | 'apart' | u
  */
 export function reachDecided(s: PbftState): void {
   const certificate = s.headCertificate;
-  const distance = certificate === null ? 0 : certificate.height - s.ledger.height;
+  const distance = certificate === null ? 0 : certificate.height - s.chainState.height;
   if (certificate === null || distance <= 0 || distance > 2 * s.parameters.window) return;
   const path = walkBack(s, certificate);
   if (path === undefined) return;

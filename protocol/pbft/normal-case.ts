@@ -7,7 +7,7 @@ import { ACCEPTED_INTERVALS, ACCEPTED_MAX, PROPOSED_INTERVALS } from '../base/bo
 import { isLater } from '../base/certificate.ts';
 import { asHeight, type Height, next, plus, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import type { BlockProblem } from '../engine/ledger.ts';
+import type { BlockProblem } from '../engine/chain-state.ts';
 import { blockClock, timeProblem } from '../engine/wall-clock.ts';
 import type { PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, countedVote } from './accuse.ts';
@@ -24,10 +24,10 @@ const WORTHWHILE_BYTES = 48 << 10;
 export function propose(s: PbftState): void {
   if (!s.view.leading || s.view.mode !== 'active' || s.view.base !== null) return;
   const { window, checkpointInterval } = s.parameters;
-  while (s.mayPropose && s.chain.length < window && !s.ledger.endsEpoch(s.chain)) {
+  while (s.mayPropose && s.chain.length < window && !s.chainState.endsEpoch(s.chain)) {
     const height = plus.height(tip(s).height, 1);
     if (height > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return;
-    const bundles = s.pool.pick(s.chain, s.ledger, s.parameters);
+    const bundles = s.pool.pick(s.chain, s.chainState, s.parameters);
     if (bundles.length === 0) {
       s.mayPropose = false;
       return;
@@ -36,7 +36,7 @@ export function propose(s: PbftState): void {
       const bytes = bundles.reduce((sum, bundle) => sum + bundle.payload.length, 0);
       if (bytes < WORTHWHILE_BYTES) return;
     }
-    const extension = s.ledger.build(s.chain, { bundles, time: blockClock(s), proposer: s.self });
+    const extension = s.chainState.build(s.chain, { bundles, time: blockClock(s), proposer: s.self });
     if (extension === null) {
       s.mayPropose = false;
       return;
@@ -51,7 +51,7 @@ export function propose(s: PbftState): void {
 export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
   const { message, sender, signature } = signed;
   const { header, hash } = message.block;
-  if (message.view < s.view.number || header.height <= s.ledger.height) return;
+  if (message.view < s.view.number || header.height <= s.chainState.height) return;
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(sender, message.kind, 'not-primary'); // PBFT-PP-1
   if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
   if (sender === s.self) return;
@@ -77,7 +77,7 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
 export function onVote(s: PbftState, signed: Verified<Vote>): void {
   const { message, sender, signature } = signed;
   if (message.view === s.view.number) s.turnout.heard(message, sender, s.now); // WHY-8: also a late one
-  if (message.view < s.view.number || message.height <= s.ledger.height) return;
+  if (message.view < s.view.number || message.height <= s.chainState.height) return;
   if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
   if (message.height > horizonOf(s)) return; // far ahead: catch-up will bring it
   const counted = s.view.votes.add(message.kind, message.height, message.hash, sender, signature);
@@ -96,7 +96,7 @@ export function acceptProposals(s: PbftState): void {
     // [PBFT-PP-7] Allow one more interval, because the primary may see a stable checkpoint first.
     if (height > s.checkpoints.anchorHeight + ACCEPTED_INTERVALS * s.parameters.checkpointInterval) return;
     if (timeProblemOf(s, block) !== 0) return;
-    const extension = s.ledger.extend(s.chain, block);
+    const extension = s.chainState.extend(s.chain, block);
     if ('refused' in extension) {
       s.view.proposals.delete(height);
       if (isOffence(s, extension.refused)) s.out.refuse(primaryOf(s, s.view.number), 'pre-prepare', extension.refused);
@@ -196,10 +196,10 @@ export function noticeCommitQuorums(s: PbftState): void {
 /** [PBFT-C-2] Decides everything that the highest commit certificate covers, if its blocks are here; else catch-up will fetch them. */
 export function decideCovered(s: PbftState): void {
   const certificate = s.headCertificate;
-  if (certificate === null || certificate.height <= s.ledger.height) return;
+  if (certificate === null || certificate.height <= s.chainState.height) return;
   const last = acceptedAt(s, certificate.height);
   if (last === undefined || !equalBytes(last.block.hash, certificate.hash)) return;
-  const count = certificate.height - s.ledger.height;
+  const count = certificate.height - s.chainState.height;
   for (const [index, extension] of s.chain.slice(0, count).entries()) {
     // [GRANT-7] The later blocks stay in the chain, because the pool judges by their grants.
     s.chain.shift();
@@ -210,8 +210,8 @@ export function decideCovered(s: PbftState): void {
 
 /** [WHY-8] Samples one place at a time, for which every vote is wanted. The place is above all known ones, so no vote was dropped yet. */
 export function countTurnout(s: PbftState): void {
-  const { turnout, ledger, now, quorums, parameters } = s;
-  turnout.decided(ledger.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view.number) });
+  const { turnout, chainState, now, quorums, parameters } = s;
+  turnout.decided(chainState.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view.number) });
   if (s.view.mode !== 'active' || s.view.base !== null || !turnout.isDue(now, parameters.viewTimeoutMs)) return;
   const known = [tip(s).height, s.headCertificate?.height ?? 0, ...s.view.votes.heights(), ...s.view.proposals.keys()];
   turnout.begin(plus.height(asHeight(Math.max(...known)), 1));

@@ -9,9 +9,9 @@ import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type R
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Core, Stall } from '../core.ts';
 import { CatchUp } from '../engine/catch-up.ts';
+import type { ChainState } from '../engine/chain-state.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
 import { heedDisks } from '../engine/disk-low.ts';
-import type { Ledger } from '../engine/ledger.ts';
 import { CoreOutbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
@@ -62,7 +62,7 @@ export class Pbft extends Shell implements Core {
   /** Starts from the recovered log and guard, which are empty for a new chain. Throws if they contradict each other. */
   constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(now);
-    const s = newState(options, recovery.inherited?.ledger ?? null, now);
+    const s = newState(options, recovery.inherited?.chainState ?? null, now);
     this.s = s;
     recover(s, recovery);
   }
@@ -89,7 +89,7 @@ export class Pbft extends Shell implements Core {
       onTime,
       propose,
     ])
-      if (s.ledger.ended === null) go(s); // EPO-12
+      if (s.chainState.ended === null) go(s); // EPO-12
   }
 
   protected endStep(): Millis {
@@ -154,7 +154,7 @@ export class Pbft extends Shell implements Core {
       case 'status':
         s.turnout.status(sender, message, s.view.number, {
           now: s.now,
-          height: s.ledger.height,
+          height: s.chainState.height,
           window: s.parameters.window,
         });
         if (sender === primaryOf(s, s.view.number) && message.view === s.view.number && message.active)
@@ -176,7 +176,7 @@ export class Pbft extends Shell implements Core {
     switch (kind) {
       case 'prepare':
       case 'commit': {
-        if (message.view !== s.view.number || s.view.mode !== 'active' || message.height <= s.ledger.height) return;
+        if (message.view !== s.view.number || s.view.mode !== 'active' || message.height <= s.chainState.height) return;
         s.view.pledged.set(message.height, [...(s.view.pledged.get(message.height) ?? []), signed]);
         s.view.votes.add(kind, message.height, message.hash, s.self, signed.signature);
         return;
@@ -238,7 +238,7 @@ export class Pbft extends Shell implements Core {
   wantsBundle(bundle: SignedBundle, sender: ReplicaId): boolean {
     const { s } = this;
     if (sender === this.primary && s.view.mode === 'active') return false;
-    return s.pool.has(bundle.digest) || s.pool.ledgerProblem(bundle, s) === null;
+    return s.pool.has(bundle.digest) || s.pool.chainStateProblem(bundle, s) === null;
   }
 
   get primary(): ReplicaId {
@@ -290,16 +290,16 @@ function advance(s: PbftState): void {
   }
   const wasFull = s.chain.length >= ACCEPTED_MAX;
   decideCovered(s);
-  if (s.ledger.ended !== null) return;
+  if (s.chainState.ended !== null) return;
   reachDecided(s);
-  if (s.ledger.ended !== null) return;
+  if (s.chainState.ended !== null) return;
   leaveContradicted(s);
   if (wasFull && s.view.base === null) acceptProposals(s); // PBFT-B-2: there is room again
 }
 
-function newState(options: CoreOptions, inherited: Ledger | null, now: Millis): PbftState {
+function newState(options: CoreOptions, inherited: ChainState | null, now: Millis): PbftState {
   const { self, sha256 } = options;
-  const { ledger, genesis, epoch } = startOf(options, inherited);
+  const { chainState, genesis, epoch } = startOf(options, inherited);
   const quorums = byzantineQuorums(genesis.members.length);
   const s: PbftState = {
     genesis,
@@ -312,9 +312,9 @@ function newState(options: CoreOptions, inherited: Ledger | null, now: Millis): 
     wallAheadMs: 0,
     cutOff: null,
     out: new CoreOutbox(),
-    ledger,
+    chainState,
     headCertificate: null,
-    checkpoints: new Checkpoints(quorums, genesis.parameters.checkpointInterval, ledger.document.start.height),
+    checkpoints: new Checkpoints(quorums, genesis.parameters.checkpointInterval, chainState.document.start.height),
     catchUp: new CatchUp({
       noteCertificate: (certificate) => noteCommitCertificate(s, certificate),
       decideFetched: (block, certificate) => decideFetched(s, block, certificate),

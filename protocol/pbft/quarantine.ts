@@ -42,7 +42,7 @@ export function beginQuarantine(s: PbftState, { nonce, abstained }: QuarantineSt
     nonce,
     answered: new Set(),
     // [REC-10] Every voter of this epoch has decided its start block, and votes only above that block.
-    proven: s.ledger.document.start.height,
+    proven: s.chainState.document.start.height,
     viewFrom: (abstained.view ?? -1) + 1,
     signedHeight: abstained.height,
     since: s.now,
@@ -89,7 +89,7 @@ function termsOf(s: PbftState, quarantine: Quarantine): Readmission | null {
   const bound = boundOf(s, quarantine);
   const { headCertificate: certificate, prepared } = s;
   if (bound === null || certificate === null) return null;
-  if (certificate.height <= bound || s.ledger.height < certificate.height) return null;
+  if (certificate.height <= bound || s.chainState.height < certificate.height) return null;
   // The certificate must be later than every commit of this key, so that view-changes with it deny none of them (ACC-3).
   if (prepared === null || prepared.height <= bound) return null;
   return { view: asView(Math.max(certificate.view, quarantine.viewFrom - 1)), height: bound };

@@ -4,8 +4,8 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { next, plus, type ReplicaId } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
-import type { Extension } from '../engine/ledger.ts';
-import { decoded, hardStateIn, inherit, isOfOtherEpoch, known, recoverLedger } from '../engine/recover.ts';
+import type { Extension } from '../engine/chain-state.ts';
+import { decoded, hardStateIn, inherit, isOfOtherEpoch, known, recoverChainState } from '../engine/recover.ts';
 import type { CoreRecovery } from '../engine/start.ts';
 import { decodePayload, type WireContext } from '../wire/codec.ts';
 import { asVerified } from '../wire/replica-messages.ts';
@@ -26,7 +26,7 @@ export function recover(
   if (quarantine !== null) beginQuarantine(s, quarantine);
   rememberOwnWords(s, log, guard);
   if (inherited !== null) inherit(s, inherited);
-  if (log !== null) recoverLedger(s, log, (certificate) => noteCommitCertificate(s, certificate));
+  if (log !== null) recoverChainState(s, log, (certificate) => noteCommitCertificate(s, certificate));
   if (quarantine !== null) return; // REC-1: peers will send the view, and recovered blocks get no vote
   s.prepared = guard.lock;
   if (log !== null)
@@ -55,7 +55,7 @@ function rememberOwnWords(s: PbftState, log: RecoveredLog | null, guard: CoreRec
   s.ownWords.view = guard.view;
   const accepted = log?.accepted.findLast(({ bytes }) => !isOfOtherEpoch(s, bytes));
   const heights = [log?.checkpoint, log?.decided.at(-1), accepted, guard.lock].map((at) => at?.height ?? 0);
-  s.ownWords.height = Math.max(s.ledger.height, ...heights, guard.height ?? 0);
+  s.ownWords.height = Math.max(s.chainState.height, ...heights, guard.height ?? 0);
 }
 /** Recovers the highest view in the log or the guard. A pledge that the log lacks was never signed, because signing waits for both writes. */
 function recoverView(
@@ -106,13 +106,13 @@ function recoverView(
 function recoverChain(s: PbftState, log: RecoveredLog | null, context: WireContext): void {
   if (s.view.newView !== null) {
     const base = baseOf(s.view.newView.message);
-    if (base !== null && base.certificate.height > s.ledger.height) s.view.base = base;
+    if (base !== null && base.certificate.height > s.chainState.height) s.view.base = base;
   }
   if (log === null) return;
   const chain: Extension[] = [];
   for (const entry of log.accepted) {
     if (entry.view !== s.view.number || isOfOtherEpoch(s, entry.bytes)) continue;
-    const extension = s.ledger.extend(chain, decoded(entry.bytes, context));
+    const extension = s.chainState.extend(chain, decoded(entry.bytes, context));
     if ('refused' in extension) break;
     chain.push(extension);
   }

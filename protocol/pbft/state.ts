@@ -5,7 +5,7 @@ import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { asReplicaId, type Hash, type Height, type Millis, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import type { Extension } from '../engine/ledger.ts';
+import type { Extension } from '../engine/chain-state.ts';
 import type { SharedPeer, SharedState } from '../engine/state.ts';
 import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
@@ -32,7 +32,7 @@ export interface KnownBlock {
 
 export interface PbftState extends SharedState {
   // ---- decided
-  /** The highest commit certificate seen; may run ahead of the ledger while blocks are missing. Never goes back. */
+  /** The highest commit certificate seen; may run ahead of the chain state while blocks are missing. Never goes back. */
   headCertificate: Certificate | null;
 
   // ---- the view
@@ -108,7 +108,7 @@ export const isPrimary = (s: PbftState): boolean => primaryOf(s, s.view.number) 
 export { hexOf } from '../base/types.ts';
 
 /** The last block this replica accepted in its view, or the decided head: the parent of the next one. */
-export const parentOf = (s: PbftState): Pick<Block, 'header' | 'hash'> => s.chain.at(-1)?.block ?? s.ledger.head;
+export const parentOf = (s: PbftState): Pick<Block, 'header' | 'hash'> => s.chain.at(-1)?.block ?? s.chainState.head;
 
 /** Returns the height and hash of `parentOf(s)`. */
 export function tip(s: PbftState): { readonly height: Height; readonly hash: Hash } {
@@ -118,10 +118,10 @@ export function tip(s: PbftState): { readonly height: Height; readonly hash: Has
 
 /** The accepted block at a height above the decided head. */
 export const acceptedAt = (s: PbftState, height: Height): Extension | undefined =>
-  s.chain[height - s.ledger.height - 1];
+  s.chain[height - s.chainState.height - 1];
 
 /** Votes and proposals above this height are ignored, which bounds their memory. */
-export const horizonOf = (s: PbftState): Height => horizonAbove(s.ledger.height, s.parameters);
+export const horizonOf = (s: PbftState): Height => horizonAbove(s.chainState.height, s.parameters);
 
 /** True if this replica and its connected peers form a quorum. Timers that blame others run only then. */
 export function seesQuorum(s: PbftState): boolean {

@@ -84,7 +84,7 @@ const isQuiet = (s: PbftState): boolean =>
   s.chain.length === 0 &&
   s.view.base === null &&
   s.view.proposals.size === 0 &&
-  s.pool.overdue(s.ledger, s.now, 1).length === 0;
+  s.pool.overdue(s.chainState, s.now, 1).length === 0;
 
 /** True if a quorum, including this replica, has recently reported that it is active in this view. */
 function hearsQuorum(s: PbftState): boolean {

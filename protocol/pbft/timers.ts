@@ -60,8 +60,8 @@ export function statusOf(s: PbftState) {
     view: asView(Math.max(s.view.number, awaited + 1)),
     // A primary in quarantine leads nobody.
     active: s.view.mode === 'active' && s.view.number > awaited && !(s.quarantine !== null && isPrimary(s)),
-    height: s.ledger.height,
-    hash: s.ledger.head.hash,
+    height: s.chainState.height,
+    hash: s.chainState.head.hash,
     stable: s.checkpoints.stableHeight,
     lowest: s.lowest,
     time: ownWall(s),
@@ -94,7 +94,7 @@ function suspectPrimary(s: PbftState): void {
   if (isPrimary(s) || s.now < s.requestsCheckedAt) return;
   s.requestsCheckedAt = plus.millis(s.now, s.parameters.heartbeatMs);
   // [REQ-2] [REQ-5] A bundle could have been ordered, but the primary orders nothing or skips it.
-  for (const waiting of s.pool.overdue(s.ledger, plus.millis(s.now, -timeout), 16)) {
+  for (const waiting of s.pool.overdue(s.chainState, plus.millis(s.now, -timeout), 16)) {
     if (since(waiting.since) <= timeout) continue;
     if (since(s.decidedAt) > timeout) return give('a bundle waits and nothing is ordered');
     const rightly = 4 * Math.ceil(waiting.waitingBefore / s.parameters.blockBundlesMax);
@@ -107,14 +107,14 @@ function suspectPrimary(s: PbftState): void {
 export function keepAccounts(s: PbftState): void {
   s.stalls.keep(s.now, s.parameters.viewTimeoutMs);
   const mayJudge = s.view.mode === 'active' && s.quarantine === null && !isPrimary(s) && couldPropose(s);
-  s.pace.keep(s.now, mayJudge ? s.pool.owedSince(s.ledger, s.chain) : null, s.chain.length > 0, s.parameters);
+  s.pace.keep(s.now, mayJudge ? s.pool.owedSince(s.chainState, s.chain) : null, s.chain.length > 0, s.parameters);
 }
 
 /** [PACE-4] True if this replica can tell that the primary could propose the next block. */
 function couldPropose(s: PbftState): boolean {
   if (s.view.base !== null || !seesQuorum(s)) return false;
   // If this replica is behind, its waiting bundles may have been decided long ago.
-  if (s.catchUp.active || (s.headCertificate?.height ?? 0) > s.ledger.height) return false;
+  if (s.catchUp.active || (s.headCertificate?.height ?? 0) > s.chainState.height) return false;
   return tip(s).height < s.checkpoints.stableHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval; // PBFT-PP-7
 }
 

@@ -25,7 +25,7 @@ type Cast = Pick<Vote, 'kind' | 'height' | 'hash'>;
 
 /** [WHY-9] True for a member's first prepare if it is for another block than the prepared one: no commit of it is waited for then. */
 function tellsOfAnother(s: PbftState, { kind, height, hash }: Cast, sender: ReplicaId): boolean {
-  if (kind !== 'prepare' || height <= s.ledger.height || s.view.votes.of(kind, height, sender) !== undefined)
+  if (kind !== 'prepare' || height <= s.chainState.height || s.view.votes.of(kind, height, sender) !== undefined)
     return false;
   const prepared = s.view.commitPledged.has(height) ? s.view.votes.quorumHash(kind, height) : undefined;
   return prepared !== undefined && !equalBytes(prepared, hash);
@@ -33,7 +33,7 @@ function tellsOfAnother(s: PbftState, { kind, height, hash }: Cast, sender: Repl
 
 /** True if a quorum of this vote is still of use and not complete with those of `others`. */
 function isShort(s: PbftState, { kind, height, hash }: Cast, others: ReadonlySet<ReplicaId>): boolean {
-  if (height <= s.ledger.height || (kind === 'prepare' && s.view.commitPledged.has(height))) return false;
+  if (height <= s.chainState.height || (kind === 'prepare' && s.view.commitPledged.has(height))) return false;
   return s.view.votes.count(kind, height, hash, others) < s.quorums.quorum;
 }
 
@@ -57,14 +57,14 @@ export function tellsNews(
 ): boolean {
   const known = s.peers.get(sender)?.status;
   if (known === null || known === undefined || s.view.mode !== 'active' || s.quarantine !== null) return true;
-  const isAhead = height > s.ledger.height || stable > s.checkpoints.stableHeight;
+  const isAhead = height > s.chainState.height || stable > s.checkpoints.stableHeight;
   return epoch !== s.epoch || view !== s.view.number || active !== known.active || lowest !== known.lowest || isAhead;
 }
 
 /** True if the proposal is new and within the horizon, or is for a view not yet entered. Proposals are expensive to verify. */
 export function wantsProposal(s: PbftState, { view, block }: PrePrepare): boolean {
   const { height } = block.header;
-  if (view < s.view.number || height <= s.ledger.height) return false;
+  if (view < s.view.number || height <= s.chainState.height) return false;
   if (view > s.view.number || s.view.mode !== 'active') return true;
   const known = s.view.proposed.get(height);
   return height <= horizonOf(s) && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
@@ -77,7 +77,7 @@ export function isNeeded(s: PbftState, message: ReplicaMessage, sender: ReplicaI
     case 'prepare':
     case 'commit': {
       const { kind, height } = message;
-      const isOpen = height > s.ledger.height && height <= horizonOf(s);
+      const isOpen = height > s.chainState.height && height <= horizonOf(s);
       return isCurrent && isOpen && s.view.votes.of(kind, height, sender) === undefined;
     }
     case 'pre-prepare': {

@@ -43,8 +43,8 @@ export class Raft extends CrashCore {
     const { hardState, accepted } = this.recoverDecided(recovery);
     const hard = hardState === null ? null : decodeHardState(hardState);
     assert(hard !== undefined, 'the hard state is of a version and a protocol that this program knows');
-    this.#log.restore(this.s.ledger.height, hard?.last ?? asHeight(0), accepted);
-    this.#r = newState(this.s.ledger.height, hard);
+    this.#log.restore(this.s.chainState.height, hard?.last ?? asHeight(0), accepted);
+    this.#r = newState(this.s.chainState.height, hard);
     if (recovery.guard.view > this.#term.number) {
       // The log lost a vote that the guard remembers. Vote for nobody else in that term.
       this.#r.term = newTerm(recovery.guard.view, this.s.self);
@@ -325,8 +325,8 @@ export class Raft extends CrashCore {
 
   protected advance(): void {
     while (!this.isOver) {
-      const entry = this.#log.at(this.s.ledger.height + 1);
-      if (entry === undefined || this.s.ledger.height >= this.#r.committed) break;
+      const entry = this.#log.at(this.s.chainState.height + 1);
+      if (entry === undefined || this.s.chainState.height >= this.#r.committed) break;
       this.#r.deciding = true;
       this.decideValue(entry.value);
       this.#r.deciding = false;
@@ -352,7 +352,7 @@ export class Raft extends CrashCore {
   protected override fetched(block: Block): void {
     const { height } = block.header;
     const entry = this.#log.at(height);
-    if (entry === undefined || equalBytes(chained(this.s.ledger, [], entry.value).block.hash, block.hash)) return;
+    if (entry === undefined || equalBytes(chained(this.s.chainState, [], entry.value).block.hash, block.hash)) return;
     // A leader has every entry committed before its term (Raft, section 5.4). So if the leader of this term made the entry, or kept it, a later one has been elected.
     const isOver = this.leads || this.#term.matched >= height;
     this.#follow();

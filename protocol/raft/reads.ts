@@ -17,7 +17,7 @@ export function readingOf(s: CrashState, { term, committed }: RaftState, electio
     leads: term.role === 'leader' ? asView(term.number * n + s.self) : null,
     follows: election.hears(s) ? election.leader : null,
     top: asHeight(Math.max(committed, term.first)),
-    held: s.ledger.height,
+    held: s.chainState.height,
     back: (ballot) => term.role !== 'leader' && Math.floor(ballot / n) >= term.number,
     confirms: ({ size }) => size >= s.quorums.quorum,
   };

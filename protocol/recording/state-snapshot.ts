@@ -5,8 +5,8 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { type Hex, hexOf, type Millis } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
+import type { ChainState } from '../engine/chain-state.ts';
 import { SESSION_BYTES } from '../engine/client-sessions.ts';
-import type { Ledger } from '../engine/ledger.ts';
 import type { Pool } from '../engine/pool.ts';
 import type { WireContext } from '../wire/codec.ts';
 import { decodeSnapshot, encodeSnapshot, type SnapshotRefusal } from './snapshot.ts';
@@ -14,7 +14,7 @@ import { decodeSnapshot, encodeSnapshot, type SnapshotRefusal } from './snapshot
 /** The fields that every state needs for a snapshot. */
 export interface SnapshotHost extends WireContext {
   readonly pool: Pool;
-  readonly ledger: Ledger;
+  readonly chainState: ChainState;
   /** Blocks and values by their hashes. */
   readonly known: ReadonlyMap<Hex, { readonly block: Block }>;
 }
@@ -36,7 +36,7 @@ const CONSTANT = ['genesis', 'parameters', 'epoch', 'self', 'quorums', 'sha256']
 
 /** [FLR-1] Returns null if the snapshot would exceed `bytesMax`. Skips the encoding if the pool and the sessions already exceed it. */
 export function snapshotOf(s: SnapshotHost, { own, wakeAt }: Beside, bytesMax: number): Bytes | null {
-  if (s.pool.bytes + s.ledger.sessionCount * SESSION_BYTES > bytesMax) return null;
+  if (s.pool.bytes + s.chainState.sessionCount * SESSION_BYTES > bytesMax) return null;
   const bytes = encodeSnapshot({ ...stateFields(s), ...(own === undefined ? {} : { own: fieldsOf(own) }), wakeAt });
   return bytes.length <= bytesMax ? bytes : null;
 }

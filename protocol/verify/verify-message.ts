@@ -152,7 +152,7 @@ export function verifyClientFrame(frame: Frame, context: VerifyContext): ClientM
 
 /**
  * [EPO-4] True if the client signed this bundle for this chain, and all signatures of its control transaction are valid. A control
- * transaction that cannot end this epoch also passes: the ledger refuses it, and nobody is blamed (EPO-13).
+ * transaction that cannot end this epoch also passes: the chain state refuses it, and nobody is blamed (EPO-13).
  */
 export function verifyBundle(
   bundle: SignedBundle,

@@ -85,7 +85,7 @@ export interface CheckpointContent {
   readonly hash: Hash;
   readonly logRoot: Hash;
   readonly memberSetHash: Hash;
-  /** RFC 6962 root over the chunks of the replicated state (engine/ledger.ts). */
+  /** RFC 6962 root over the chunks of the replicated state (protocol/engine/chain-state.ts). */
   readonly stateDigest: Hash;
 }
 

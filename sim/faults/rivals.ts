@@ -1,4 +1,4 @@
-// Builds valid alternatives to proposed blocks, for a primary that proposes two chains. A block commits to the log below it, so the ledger
+// Builds valid alternatives to proposed blocks, for a primary that proposes two chains. A block commits to the log below it, so the chain state
 // builds each rival. If the parent has a rival, the new one extends that.
 
 import { toHex } from '../../crypto/bytes.ts';
@@ -7,18 +7,18 @@ import { asReplicaId, asWallTime } from '../../protocol/base/types.ts';
 import { type Block, blockHash, encodeHeader } from '../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { type Extension, Ledger } from '../../protocol/engine/ledger.ts';
+import { ChainState, type Extension } from '../../protocol/engine/chain-state.ts';
 import type { CertifiedBlock } from '../../protocol/wire/replica-messages.ts';
 
 export class Rivals {
   /** Follows the decided chain, so that the rivals are valid. */
-  #ledger: Ledger;
+  #chainState: ChainState;
   readonly #blocks = new Map<string, Block>();
   /** By the hash of the proposed block. Null if no rival could be built. */
   readonly #rivals = new Map<string, Block | null>();
 
   constructor(genesis: Genesis) {
-    this.#ledger = new Ledger({ sha256: native.sha256, genesis });
+    this.#chainState = new ChainState({ sha256: native.sha256, genesis });
   }
 
   /** Registers a possible parent. */
@@ -29,12 +29,12 @@ export class Rivals {
   /** Advances along the decided chain as far as its blocks are known. Takes hashes in hex, by height. */
   follow(decided: { get(height: number): string | undefined }): void {
     for (;;) {
-      const hash = decided.get(this.#ledger.height + 1);
+      const hash = decided.get(this.#chainState.height + 1);
       const block = hash === undefined ? undefined : this.#blocks.get(hash);
-      const extension = block && this.#ledger.extend([], block);
+      const extension = block && this.#chainState.extend([], block);
       if (extension === undefined || 'refused' in extension) return;
-      this.#ledger.apply(extension);
-      if (extension.next !== null) this.#ledger = this.#ledger.succeed();
+      this.#chainState.apply(extension);
+      if (extension.next !== null) this.#chainState = this.#chainState.succeed();
     }
   }
 
@@ -58,7 +58,7 @@ export class Rivals {
     const rival =
       chain === null
         ? null
-        : (this.#ledger.build(chain, { bundles: chosen, time, proposer: asReplicaId(proposer) })?.block ?? null);
+        : (this.#chainState.build(chain, { bundles: chosen, time, proposer: asReplicaId(proposer) })?.block ?? null);
     this.#rivals.set(toHex(block.hash), rival);
     if (rival !== null) this.know(rival);
     return rival;
@@ -66,15 +66,15 @@ export class Rivals {
 
   #pathTo(hash: Block['hash']): Extension[] | null {
     const path: Block[] = [];
-    for (let at = toHex(hash); at !== toHex(this.#ledger.head.hash); ) {
+    for (let at = toHex(hash); at !== toHex(this.#chainState.head.hash); ) {
       const block = this.#blocks.get(at);
-      if (block === undefined || block.header.height <= this.#ledger.height) return null;
+      if (block === undefined || block.header.height <= this.#chainState.height) return null;
       path.unshift(block);
       at = toHex(block.header.parent);
     }
     const chain: Extension[] = [];
     for (const block of path) {
-      const extension = this.#ledger.extend(chain, block);
+      const extension = this.#chainState.extend(chain, block);
       if ('refused' in extension) return null;
       chain.push(extension);
     }

@@ -13,7 +13,7 @@ import type {
   RecoveredLog,
   StoredBlock,
 } from '../../protocol/chain/log-records.ts';
-import { STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
+import { STATE_CHUNKS } from '../../protocol/engine/chain-state.ts';
 
 interface StoredCheckpoint {
   readonly place: Bytes;

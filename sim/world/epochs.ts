@@ -5,7 +5,7 @@ import type { Crypto } from '../../crypto/provider.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import { isRequest } from '../../loop/kinds.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { STATE_CHUNKS } from '../../protocol/engine/ledger.ts';
+import { STATE_CHUNKS } from '../../protocol/engine/chain-state.ts';
 import type { FetchedState } from '../../protocol/engine/observer.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { signersOf } from '../../protocol/verify/epoch-chain.ts';

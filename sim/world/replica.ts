@@ -449,9 +449,9 @@ export class SimReplica {
   /** [EPO-12] Starts the next epoch once the end of this one is durable. Works like a restart, but keeps the pool. */
   #nextEpoch({ waiting, endsQuarantine }: EpochEnd): void {
     if (this.world.strikes(this, 'epoch-ended')) return;
-    const ledger = this.core?.successor ?? null;
+    const chainState = this.core?.successor ?? null;
     const { bundles, frames } = this.#loop!.leave(); // it has ended, and did not crash
-    this.boot(ledger === null ? null : { ledger, lowest: contiguousFrom(this.disk) }, endsQuarantine);
+    this.boot(chainState === null ? null : { chainState, lowest: contiguousFrom(this.disk) }, endsQuarantine);
     for (const bundle of [...waiting, ...bundles])
       if (fits(bundle, this.epoch.parameters)) this.input({ type: 'bundle', bundle });
     this.world.began(this);

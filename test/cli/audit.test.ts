@@ -19,7 +19,7 @@ import { loadKey } from '../../keys/keystore.ts';
 import { type Certificate, type VotePhase, voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
-import { type Extension, Ledger } from '../../protocol/engine/ledger.ts';
+import { ChainState, type Extension } from '../../protocol/engine/chain-state.ts';
 import { Audit, encodeEvidence, evidenceOf, signingBytes, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload, frameSigningBytes, type Kind } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
@@ -39,13 +39,13 @@ t.setTimeout(0);
 class Forger {
   readonly directory: string;
   readonly network: ReturnType<typeof settingOf>;
-  readonly #ledger: Ledger;
+  readonly #chainState: ChainState;
 
   constructor(directory: string, n = 4) {
     this.directory = directory;
     mkdirSync(directory, { recursive: true });
     this.network = settingOf(n, {}, { operators: true });
-    this.#ledger = new Ledger({ sha256: native.sha256, genesis: this.network.genesis });
+    this.#chainState = new ChainState({ sha256: native.sha256, genesis: this.network.genesis });
     writeFileSync(this.path('genesis.json'), this.network.document);
   }
 
@@ -59,7 +59,7 @@ class Forger {
     for (const name of names) {
       const bundles = [new SimClient(this.network.genesis, name).bundle([Buffer.from(name)])];
       const time = asWallTime(1_700_000_000_000 + grown.length);
-      grown.push(this.#ledger.build(grown, { bundles, time, proposer: asReplicaId(0) })!);
+      grown.push(this.#chainState.build(grown, { bundles, time, proposer: asReplicaId(0) })!);
     }
     return grown;
   }

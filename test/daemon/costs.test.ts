@@ -115,7 +115,7 @@ t.test('[EPO-13] a peer is blamed for a forged control transaction, and not for 
   const by = ['a', 'b', 'c'];
   const later = new EpochWorld();
   later.end({ changes: [adding('e')], by, joins: { e: 0 } });
-  const { epoch, ledger } = world;
+  const { epoch, chainState } = world;
   const { crypto, taken } = counting();
   const said = (bundles: readonly SignedBundle[]) => {
     const code = codeOf(epoch, crypto, { kind: 'forward', bundles });
@@ -123,7 +123,7 @@ t.test('[EPO-13] a peer is blamed for a forged control transaction, and not for 
   };
   const early = world.bundle(controlFor(later.epoch, { changes, by, joins }));
   t.strictSame(said([early]), ['ok', 2], 'of the next epoch: the frame and the bundle are checked, and nothing in it');
-  t.equal(ledger.controlProblem(early, asHeight(1))?.refused, 'control-epoch', 'and the ledger refuses it');
+  t.equal(chainState.controlProblem(early, asHeight(1))?.refused, 'control-epoch', 'and the chain state refuses it');
   const sound = controlFor(epoch, { changes, by, joins });
   t.strictSame(said([world.bundle(forged(sound))]), ['bundle-signature', 3]);
   t.strictSame(said([world.bundle(sound, sound)]), ['bundle-signature', 2]);

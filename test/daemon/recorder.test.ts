@@ -569,7 +569,7 @@ t.test('FLR-3, FLR-5: hostile recordings fail with a code, and inject nothing in
       'a head that is none',
       2,
       /\[recording-(malformed|damaged)\]/,
-      (state) => void Object.assign(state, { ledger: {} }),
+      (state) => void Object.assign(state, { chainState: {} }),
     ],
     [
       'numbers that are text',

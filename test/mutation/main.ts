@@ -1,4 +1,4 @@
-// `npm run test:mutants`: tries one-line mutants of the protocols, the ledger, the verifiers, the guard and the log, one at a time. Prints those
+// `npm run test:mutants`: tries one-line mutants of the protocols, the chain state, the verifiers, the guard and the log, one at a time. Prints those
 // that no nearby test detects. docs/explain/adr/0012-mutants.md explains why this is our own tool.
 
 import {
@@ -39,7 +39,7 @@ const targets = [
   /^protocol\/(crash|epoch|paxos|pbft|raft)\/(?!explain)/,
   /^protocol\/base\/(bounds|quorum)\.js$/,
   /^protocol\/(shell|chain\/gaps|chain\/grant|engine\/start)\.js$/,
-  /^protocol\/engine\/(begin-epoch|catch-up|checkpoints|client-sessions|crash-proof|grants|ledger|observer|recover|votes|wall-clock)\.js$/,
+  /^protocol\/engine\/(begin-epoch|catch-up|checkpoints|client-sessions|crash-proof|grants|chainState|observer|recover|votes|wall-clock)\.js$/,
   /^protocol\/verify\/(conflict|epoch-chain|evidence|place|verify.*)\.js$/,
   /^keys\/guard\/(guard|rules|marks|pledges|sign-state|slots)\.js$/,
   // Not the disk in memory, which only tests and the simulator use, and not the words of errors.
@@ -58,7 +58,7 @@ const nearTests = [
   'protocol/crash/reads',
   'protocol/engine/clocks',
   'protocol/engine/grants',
-  'protocol/engine/ledger',
+  'protocol/engine/chainState',
   'protocol/engine/quotas',
   'protocol/engine/state-transfer',
   'protocol/epoch/after-end',

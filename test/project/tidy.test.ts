@@ -133,7 +133,7 @@ t.test('imports follow the arrows', async (t) => {
 t.test('imports inside protocol/ run one way', async (t) => {
   const order =
     'base chain wire epoch verify explanation.ts engine recording shell.ts pbft crash paxos raft cores.ts'.split(' ');
-  // The contract names the engine's Ledger, and the engine fills the contract's Ready: they are one layer.
+  // The contract names the engine's ChainState, and the engine fills the contract's Ready: they are one layer.
   const layerOf = (path: string) => order.indexOf(path === 'protocol/core.ts' ? 'engine' : (path.split('/')[1] ?? ''));
   const broken: string[] = [];
   for (const { path, imports } of sources.filter(({ folder }) => folder === 'protocol')) {

@@ -11,9 +11,9 @@ import { protocols } from '../../protocol/base/modes.ts';
 import { encodeMsgpack } from '../../protocol/base/msgpack.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import { CatchUp } from '../../protocol/engine/catch-up.ts';
+import { ChainState } from '../../protocol/engine/chain-state.ts';
 import { Checkpoints } from '../../protocol/engine/checkpoints.ts';
 import { SessionTable } from '../../protocol/engine/client-sessions.ts';
-import { Ledger } from '../../protocol/engine/ledger.ts';
 import { Pool } from '../../protocol/engine/pool.ts';
 import { Tally, VoteBox } from '../../protocol/engine/votes.ts';
 import { Pbft } from '../../protocol/pbft/pbft.ts';
@@ -190,7 +190,7 @@ t.test('FLR-1: the coverage of the runs above', async (t) => {
   // The other two are settled inside every step: see the test of the pool below, and leaveContradicted.
   t.same(
     still,
-    ['ledger.grants', 'pool.fresh', 'view.contradicted'],
+    ['chainState.grants', 'pool.fresh', 'view.contradicted'],
     'every other field of the state was more than one thing in snapshots',
   );
   const messages = 'status forward blocks block-data checkpoint checkpoint-proof state-chunk';
@@ -210,10 +210,10 @@ t.test('FLR-1: a core that has not taken a step yet, and fresh bundles of a pool
   t.same(a, b);
   t.equal(a?.lead, 0, 'what the recovery wants done is in it');
 
-  const ledger = new Ledger({ sha256: native.sha256, genesis });
+  const chainState = new ChainState({ sha256: native.sha256, genesis });
   const client = new SimClient(genesis, 'alice');
   const pool = new Pool();
-  const host = { now: asMillis(5), ledger, chain: [], parameters: genesis.parameters };
+  const host = { now: asMillis(5), chainState, chain: [], parameters: genesis.parameters };
   const bundles = [1, 2, 3].map((i) => client.bundle([text(`${i}`)]));
   for (const bundle of bundles) t.equal(pool.admit(bundle, host), 'pooled');
   pool.settle(bundles.slice(0, 1), { now: asMillis(6), hadRoom: true });
@@ -237,7 +237,7 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   VoteBox: ['epoch', 'quorums'],
   Checkpoints: ['quorums', 'interval', 'start'],
   CatchUp: ['actions'],
-  Ledger: ['sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
+  ChainState: ['sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
   Pool: ['bytes', 'cost', 'limits'],
   SessionTable: ['all', 'chunks', 'expiring'], // derived from its buckets
 };
@@ -433,4 +433,4 @@ t.test('FLR-2: the digest of a Ready covers every field, in any order of fields'
 });
 
 const prepare = () =>
-  ({ kind: 'prepare', epoch, view: asView(0), height: asHeight(1), hash: new Solo().ledger.head.hash }) as const;
+  ({ kind: 'prepare', epoch, view: asView(0), height: asHeight(1), hash: new Solo().chainState.head.hash }) as const;

@@ -15,7 +15,7 @@ import {
 } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
-import { Ledger } from '../../protocol/engine/ledger.ts';
+import { ChainState } from '../../protocol/engine/chain-state.ts';
 import { genesisEpoch } from '../../protocol/epoch/document.ts';
 import type { PbftState } from '../../protocol/pbft/state.ts';
 import { ModelChecks } from '../../sim/checks/model-checks.ts';
@@ -215,14 +215,14 @@ t.test('PBFT-PP-9: a real core that votes for a second chain is caught, though i
     const cluster = new Cluster({ Replica });
     const { genesis } = cluster;
     const view = asView(0);
-    const ledger = new Ledger({ sha256: native.sha256, genesis });
+    const chainState = new ChainState({ sha256: native.sha256, genesis });
     const content = (name: string) => ({
       bundles: [new SimClient(genesis, name).bundle([Buffer.from(name)])],
       time: asWallTime(Math.floor(cluster.now)),
       proposer: asReplicaId(0),
     });
-    const [x, y] = [ledger.build([], content('x'))!, ledger.build([], content('y'))!];
-    const z = ledger.build([y], content('z'))!;
+    const [x, y] = [chainState.build([], content('x'))!, chainState.build([], content('y'))!];
+    const z = chainState.build([y], content('z'))!;
     // The faulty primary shows x to node 3, and decides y with the others.
     cluster.crash(0);
     for (const to of [1, 2, 3]) {

@@ -6,8 +6,8 @@ import { native } from '../../crypto/native.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { grantIn } from '../../protocol/chain/grant.ts';
 import type { Input, Ready } from '../../protocol/core.ts';
+import { ChainState } from '../../protocol/engine/chain-state.ts';
 import { isFiller } from '../../protocol/engine/filler.ts';
-import { Ledger } from '../../protocol/engine/ledger.ts';
 import { decodeControl, isControl } from '../../protocol/epoch/control.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { type CheckName, KnownFailure } from '../../sim/checks/failure.ts';
@@ -75,7 +75,7 @@ class FirstConnectionsOnly extends Wrong {
 }
 
 const { write } = SimDisk.prototype;
-const { apply } = Ledger.prototype;
+const { apply } = ChainState.prototype;
 
 interface Bug {
   readonly name: string;
@@ -121,8 +121,8 @@ const BUGS: readonly Bug[] = [
     name: 'a revocation changes nothing',
     by: 'only-granted-write',
     fault: 'revocation',
-    plant: patched(Ledger, {
-      apply(this: Ledger, extension) {
+    plant: patched(ChainState, {
+      apply(this: ChainState, extension) {
         const revokes = extension.block.bundles.some((bundle) => grantIn(bundle)?.share === 0);
         apply.call(this, revokes ? { ...extension, grants: null } : extension);
       },

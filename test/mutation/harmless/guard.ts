@@ -1,4 +1,4 @@
-// Planted mistakes in the vote guard, the ledger and what all cores share that do no harm: each reason with the mistakes that it explains.
+// Planted mistakes in the vote guard, the chain state and what all cores share that do no harm: each reason with the mistakes that it explains.
 
 export const guard: Readonly<Record<string, readonly string[]>> = {
   'The condition only saves work: the longer way gives the same result.': [
@@ -6,12 +6,12 @@ export const guard: Readonly<Record<string, readonly string[]>> = {
     'protocol/chain/grant.ts isGrant: transaction[0] === tag[0] => true',
     'protocol/engine/client-sessions.ts sizesAt: span < height => true',
     'protocol/engine/grants.ts grantAt: lists.length === 0 => false',
-    'protocol/engine/ledger.ts build: isWhole => false',
+    'protocol/engine/chain-state.ts build: isWhole => false',
   ],
   'If the two numbers are equal, both branches give the same value.': [
     'keys/guard/marks.ts abstain: height > abstainedHeight => height >= abstainedHeight',
     'keys/guard/marks.ts abstain: view > abstainedView => view >= abstainedView',
-    'protocol/engine/ledger.ts build: time < parent.header.time => time <= parent.header.time',
+    'protocol/engine/chain-state.ts build: time < parent.header.time => time <= parent.header.time',
     'protocol/engine/wall-clock.ts clockOffset: wallAheadMs < low => wallAheadMs <= low',
   ],
   'The highest height is always held, and this comparison is made only for a height that is not.': [
@@ -78,22 +78,22 @@ export const guard: Readonly<Record<string, readonly string[]>> = {
   'The next check implies this one: own checkpoints lie above the stable one, and not above the head.': [
     'protocol/engine/checkpoints.ts learn: certificate.height <= this.stableHeight => certificate.height < this.stableHeight',
     'protocol/engine/checkpoints.ts learn: certificate.height <= this.stableHeight => false',
-    'protocol/engine/checkpoints.ts learn: certificate.height <= this.stableHeight || certificate.height > host.ledger.height => false',
-    'protocol/engine/checkpoints.ts learn: certificate.height > host.ledger.height => false',
+    'protocol/engine/checkpoints.ts learn: certificate.height <= this.stableHeight || certificate.height > host.chainState.height => false',
+    'protocol/engine/checkpoints.ts learn: certificate.height > host.chainState.height => false',
   ],
   'The map has no entry for null.': ['protocol/engine/checkpoints.ts sayResumed: this.#resumed === null => false'],
   'At one height `splitOf` only compares the two hashes, so the order of the votes does not matter.': [
     'protocol/verify/conflict.ts votesOfOneView: one.height <= other.height => one.height < other.height',
   ],
   'Only saves work: without the shortcut the live sessions are counted, with the same verdict.': [
-    'protocol/engine/ledger.ts checkpoint: this.#forgottenAt = this.height; => nothing',
-    'protocol/engine/ledger.ts sizes: checkpoint <= this.#forgottenAt => checkpoint < this.#forgottenAt',
-    'protocol/engine/ledger.ts sizes: checkpoint <= this.#forgottenAt => false',
+    'protocol/engine/chain-state.ts checkpoint: this.#forgottenAt = this.height; => nothing',
+    'protocol/engine/chain-state.ts sizes: checkpoint <= this.#forgottenAt => checkpoint < this.#forgottenAt',
+    'protocol/engine/chain-state.ts sizes: checkpoint <= this.#forgottenAt => false',
     'protocol/engine/client-sessions.ts sizesAt: span < height => span <= height',
   ],
   'Only saves work: the general path gives the same result for an empty input.': [
     'protocol/engine/crash-proof.ts attested: ready.deliver.length === 0 => false',
-    'protocol/engine/ledger.ts restore: bytes.length === 0 => false',
+    'protocol/engine/chain-state.ts restore: bytes.length === 0 => false',
     'protocol/engine/client-sessions.ts encode: changes.length === 0 => false',
     'protocol/engine/client-sessions.ts restore: bytes.length === 0 => false',
     'protocol/engine/votes.ts entries: this.#byReplica.size === 0 => false',

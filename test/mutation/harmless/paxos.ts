@@ -23,10 +23,10 @@ export const paxos: Readonly<Record<string, readonly string[]>> = {
     'protocol/crash/lease.ts constructor: this.#until = now; => nothing',
   ],
   'Only saves work: nothing asks for the acceptances of a decided slot, and the next decision drops them.': [
-    'protocol/paxos/basic.ts learn: slot <= this.s.ledger.height => false',
-    'protocol/paxos/basic.ts learn: slot <= this.s.ledger.height => slot < this.s.ledger.height',
-    'protocol/paxos/multi.ts learn: slot <= this.s.ledger.height => false',
-    'protocol/paxos/multi.ts learn: slot <= this.s.ledger.height => slot < this.s.ledger.height',
+    'protocol/paxos/basic.ts learn: slot <= this.s.chainState.height => false',
+    'protocol/paxos/basic.ts learn: slot <= this.s.chainState.height => slot < this.s.chainState.height',
+    'protocol/paxos/multi.ts learn: slot <= this.s.chainState.height => false',
+    'protocol/paxos/multi.ts learn: slot <= this.s.chainState.height => slot < this.s.chainState.height',
   ],
   'An idle proposer has ballot 0. No peer promises a ballot before its owner has, so the own promise finds it preparing.':
     [
@@ -103,9 +103,9 @@ export const paxos: Readonly<Record<string, readonly string[]>> = {
   ],
   'Unreachable: `reading` of Multi-Paxos is never null.': ['protocol/paxos/fast.ts reading: reading === null => false'],
   'The acceptor and the learner hold nothing of the decided slot.': [
-    'protocol/paxos/fast.ts sayAgain: s.ledger.height + 1 => s.ledger.height',
-    'protocol/paxos/fast.ts settle: s.ledger.height + 1 => s.ledger.height',
-    'protocol/paxos/fast.ts waits: s.ledger.height + 1 => s.ledger.height',
+    'protocol/paxos/fast.ts sayAgain: s.chainState.height + 1 => s.chainState.height',
+    'protocol/paxos/fast.ts settle: s.chainState.height + 1 => s.chainState.height',
+    'protocol/paxos/fast.ts waits: s.chainState.height + 1 => s.chainState.height',
   ],
   'A ballot counts as open only while the replica leads or hears its leader, so the replica is active.': [
     'protocol/paxos/fast.ts waits: !this.active => false',

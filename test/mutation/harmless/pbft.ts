@@ -14,9 +14,9 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
   ],
   '`giveUpChain` has just set the flag.': ['protocol/pbft/install.ts installState: s.mayPropose = true; => nothing'],
   '`reachBase` drops a base at or below the decided head in the same step.': [
-    'protocol/pbft/new-view.ts enterView: base.certificate.height > s.ledger.height => true',
-    'protocol/pbft/new-view.ts enterView: base !== null && base.certificate.height > s.ledger.height => true',
-    'protocol/pbft/new-view.ts enterView: base.certificate.height > s.ledger.height => base.certificate.height >= s.ledger.height',
+    'protocol/pbft/new-view.ts enterView: base.certificate.height > s.chainState.height => true',
+    'protocol/pbft/new-view.ts enterView: base !== null && base.certificate.height > s.chainState.height => true',
+    'protocol/pbft/new-view.ts enterView: base.certificate.height > s.chainState.height => base.certificate.height >= s.chainState.height',
   ],
   'Without a certificate the distance is 0, which returns as well.': [
     'protocol/pbft/new-view.ts reachDecided: certificate === null => false #2',
@@ -26,11 +26,11 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     "protocol/pbft/normal-case.ts fetchWithheld: s.view.mode !== 'active' => false",
   ],
   '`acceptedAt` finds no block at or below the decided head.': [
-    'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.ledger.height => false',
-    'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.ledger.height => certificate.height < s.ledger.height',
+    'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.chainState.height => false',
+    'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.chainState.height => certificate.height < s.chainState.height',
   ],
-  '`Ledger.build` returns null above the end of an epoch and without bundles.': [
-    'protocol/pbft/normal-case.ts propose: !s.ledger.endsEpoch(s.chain) => true',
+  '`ChainState.build` returns null above the end of an epoch and without bundles.': [
+    'protocol/pbft/normal-case.ts propose: !s.chainState.endsEpoch(s.chain) => true',
     'protocol/pbft/normal-case.ts propose: bundles.length === 0 => false',
   ],
   'The flag only saves a look at the pool.': [
@@ -93,8 +93,8 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/view-change.ts leaveGuiltyPrimary: s.quarantine !== null => false',
   ],
   '`commitPledged` holds no decided height.': [
-    'protocol/pbft/wants.ts tellsOfAnother: height <= s.ledger.height => false',
-    'protocol/pbft/wants.ts tellsOfAnother: height <= s.ledger.height => height < s.ledger.height',
+    'protocol/pbft/wants.ts tellsOfAnother: height <= s.chainState.height => false',
+    'protocol/pbft/wants.ts tellsOfAnother: height <= s.chainState.height => height < s.chainState.height',
   ],
   'The other votes come here only if their own block has a quorum, so no other block has one.': [
     "protocol/pbft/wants.ts tellsOfAnother: kind !== 'prepare' => false",
@@ -104,7 +104,7 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     ["protocol/pbft/new-view.ts pledgeAccepted: base.kind === 'prepared' => true"],
   'The path to the decided head is empty. Another block there trips an assertion only if more than f replicas are faulty.':
     [
-      'protocol/pbft/new-view.ts reachBase: certificate.height <= s.ledger.height => certificate.height < s.ledger.height',
+      'protocol/pbft/new-view.ts reachBase: certificate.height <= s.chainState.height => certificate.height < s.chainState.height',
       'protocol/pbft/new-view.ts reachDecided: distance <= 0 => distance < 0',
     ],
   '`decide` has just set `decidedAt`, and the timers run from the later of the two.': [
@@ -114,7 +114,7 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/normal-case.ts onPrePrepare: sender === s.self => false',
   ],
   'The head certificate is that of the decided head, so `reachDecided` does nothing. The same check follows it.': [
-    'protocol/pbft/pbft.ts advance: s.ledger.ended !== null => false',
+    'protocol/pbft/pbft.ts advance: s.chainState.ended !== null => false',
   ],
   'The check only saves work: the next step would accept the same proposals.': [
     'protocol/pbft/pbft.ts advance: wasFull => true',

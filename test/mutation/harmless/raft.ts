@@ -8,8 +8,8 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
       'protocol/crash/propose.ts extendChain: s.chainOf.push(value.hash); => nothing',
     ],
   'Every protocol forgets the acceptances of a height when it decides that height, so the list is empty anyway.': [
-    'protocol/crash/core.ts explainHeight: height <= this.s.ledger.height => false',
-    'protocol/crash/core.ts explainHeight: height <= this.s.ledger.height => height < this.s.ledger.height',
+    'protocol/crash/core.ts explainHeight: height <= this.s.chainState.height => false',
+    'protocol/crash/core.ts explainHeight: height <= this.s.chainState.height => height < this.s.chainState.height',
   ],
   'The caller and `handOver` both check that a transfer has begun.': [
     'protocol/crash/core.ts module: this.s.handOver !== null => true',

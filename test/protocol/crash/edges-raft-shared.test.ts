@@ -23,7 +23,8 @@ function stateOf(genesis = plain): CrashState {
   const self = asReplicaId(2);
   const actions = { noteCertificate() {}, decideFetched() {}, install() {} };
   const s = newState({ genesis, self, sha256 }, null, asMillis(NOW), actions);
-  while (s.ledger.height < 5) s.ledger.apply(s.ledger.build([], { bundles: [], time: asWallTime(0), proposer: self })!);
+  while (s.chainState.height < 5)
+    s.chainState.apply(s.chainState.build([], { bundles: [], time: asWallTime(0), proposer: self })!);
   return s;
 }
 
@@ -34,7 +35,7 @@ function withPeers(...changes: Partial<SharedPeer>[]): CrashState {
     connected: true,
     heardAt: s.now,
     heard: 'status',
-    status: statusWith({ height: s.ledger.height }),
+    status: statusWith({ height: s.chainState.height }),
     wallAheadMs: 0,
   };
   for (const [id, change] of changes.entries()) s.peers.set(asReplicaId(id), { ...well, ...change });

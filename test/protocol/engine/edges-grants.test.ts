@@ -66,7 +66,7 @@ t.test('the first of the largest shares counts', async (t) => {
 t.test('GRANT-3: a full list takes a revocation of an unknown client, but no grant', async (t) => {
   const grants = new Map(Array.from({ length: ISSUER_GRANTS_MAX }, (_, i) => [toHex(Uint8Array.of(i >> 8, i)), usual]));
   const problem = (share: number) =>
-    accessProblem([{ issuer, serial: 0, grants }], epoch, world.ledger.head.header, {
+    accessProblem([{ issuer, serial: 0, grants }], epoch, world.chainState.head.header, {
       ...world.bundle('x'),
       transactions: [encoded({ share })],
     });

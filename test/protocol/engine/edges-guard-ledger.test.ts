@@ -1,4 +1,4 @@
-// The ledger and its table of sessions at their edges: the limits of a block, a bucket that is nearly full, and the end of an epoch.
+// The chain state and its table of sessions at their edges: the limits of a block, a bucket that is nearly full, and the end of an epoch.
 
 import t from 'tap';
 import { asEpoch, asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
@@ -6,6 +6,7 @@ import type { BlockHeader } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { blockTransactionsMax } from '../../../protocol/chain/genesis.ts';
 import { bodyMarks } from '../../../protocol/chain/transaction-tree.ts';
+import type { Extension } from '../../../protocol/engine/chain-state.ts';
 import {
   BLOCK_OPENINGS_MAX,
   BUCKET_SESSIONS_MAX,
@@ -15,7 +16,6 @@ import {
   SessionTable,
   sessionKey,
 } from '../../../protocol/engine/client-sessions.ts';
-import type { Extension } from '../../../protocol/engine/ledger.ts';
 import { controlFor, EpochWorld, sha256 } from '../../support/core/epoch-world.ts';
 import { fillOtherBuckets } from '../../support/core/full-table.ts';
 import { altered, other, small } from '../../support/core/solo.ts';
@@ -37,14 +37,14 @@ function entry(bucket: number, number: number, expires: number): [string, Bucket
   return [sessionKey(session), { bucket, session }];
 }
 
-/** A chain whose checkpoint interval is 4. The ledger checks no signatures, so tests change the fields of bundles freely. */
+/** A chain whose checkpoint interval is 4. The chain state checks no signatures, so tests change the fields of bundles freely. */
 class World extends EpochWorld {
   constructor() {
     super(undefined, { parameters: small });
   }
 
   build(bundles: readonly SignedBundle[], chain: readonly Extension[] = []): Extension | null {
-    return this.ledger.build(chain, { bundles, ...proposed });
+    return this.chainState.build(chain, { bundles, ...proposed });
   }
 
   control(by = ['a', 'b', 'c']) {
@@ -53,7 +53,7 @@ class World extends EpochWorld {
 
   /** True if this bundle would open its session in its own bucket at `height`. Undecided blocks fill the heights between. */
   isAtHome(bundle: SignedBundle, height: number, chain: Extension[] = []): boolean {
-    while (this.ledger.height + chain.length + 1 < height)
+    while (this.chainState.height + chain.length + 1 < height)
       chain.push(this.build([this.bundle('in another bucket')], chain)!);
     return this.build([bundle], chain)!.sessions.get(sessionKey(bundle))!.bucket === bucketOf(sha256, bundle);
   }
@@ -62,7 +62,7 @@ class World extends EpochWorld {
   crowd(bundle: SignedBundle, free: number, expires = 60): void {
     const bucket = bucketOf(sha256, bundle);
     const sessions = new Map(Array.from({ length: BUCKET_SESSIONS_MAX - free }, (_, i) => entry(bucket, i, expires)));
-    this.ledger.apply({ ...this.build([bundle])!, sessions });
+    this.chainState.apply({ ...this.build([bundle])!, sessions });
   }
 }
 
@@ -78,7 +78,7 @@ t.test('BLK-2, BLK-5, BLK-8: a header may reach each limit, and must name its ch
   const world = new World();
   const { block } = world.build([world.bundle('x')])!;
   const verdict = (changes: Partial<BlockHeader>) => {
-    const extension = world.ledger.extend([], altered(block, changes));
+    const extension = world.chainState.extend([], altered(block, changes));
     return 'refused' in extension ? extension.refused : 'accepted';
   };
   const { parameters } = world.genesis;
@@ -101,7 +101,7 @@ t.test("CFT-V-4: the proposer's marks of a body count only if no bundle is left 
   const own = bodyMarks(sha256, [bundle]);
   const marks = { ...own, transactionRoot: stranger };
   const rootOf = (...bundles: SignedBundle[]) =>
-    world.ledger.build([], { bundles, marks, ...proposed })?.block.header.transactionRoot;
+    world.chainState.build([], { bundles, marks, ...proposed })?.block.header.transactionRoot;
   t.same([rootOf(bundle), rootOf(bundle, bundle)], [stranger, own.transactionRoot]);
 });
 
@@ -109,7 +109,11 @@ t.test('SES-6: a session remembers the positions of the transactions of its last
   const world = new World();
   const bundle = world.bundle('z');
   world.decide(world.bundle('x', 'y'), bundle);
-  t.has(world.ledger.session([], bundle, bundle.validUntil), { height: 1, firstTransaction: 2, transactionCount: 1 });
+  t.has(world.chainState.session([], bundle, bundle.validUntil), {
+    height: 1,
+    firstTransaction: 2,
+    transactionCount: 1,
+  });
 });
 
 t.test('SES-7: a block opens 64 sessions at most, and then counts as full', async (t) => {
@@ -126,7 +130,7 @@ t.test('SES-5: the last place of the table is taken once, also before its block 
   const [first, second] = [world.bundle('x'), world.bundle('y')];
   world.crowd(first, 1);
   fillOtherBuckets(t, bucketOf(sha256, first));
-  t.notOk(world.ledger.isSessionTableFull(first, world.ledger.height));
+  t.notOk(world.chainState.isSessionTableFull(first, world.chainState.height));
   for (const bundles of [
     [first, second],
     [second, first],
@@ -134,10 +138,10 @@ t.test('SES-5: the last place of the table is taken once, also before its block 
     const extension = world.build(bundles)!;
     t.equal(extension.block.bundles.length, 1);
     t.ok(world.build(bundles.slice(1), [extension]) === null);
-    t.same(world.ledger.extend([], { ...extension.block, bundles }), { refused: 'block-sessions-full' });
+    t.same(world.chainState.extend([], { ...extension.block, bundles }), { refused: 'block-sessions-full' });
   }
   world.decide(first);
-  t.ok(world.ledger.isSessionTableFull(second, world.ledger.height));
+  t.ok(world.chainState.isSessionTableFull(second, world.chainState.height));
   t.ok(world.build([{ ...first, sequence: 2 }]), 'a session that is there goes on');
 });
 
@@ -173,17 +177,17 @@ t.test('SES-1, SES-5: a session whose bucket is full is stored in another, and o
   const world = new World();
   const bundle = world.bundle('x');
   world.crowd(bundle, 0, 3);
-  t.notOk(world.ledger.isSessionTableFull(bundle, world.ledger.height));
+  t.notOk(world.chainState.isSessionTableFull(bundle, world.chainState.height));
   const extension = world.build([bundle, bundle, neighbourOf(bundle)])!;
   const bucketsOf = ({ sessions }: Extension) => [...sessions.values()].map(({ bucket }) => bucket);
   t.same([extension.block.bundles.length, bucketsOf(extension)], [2, [0, 1]]);
   t.ok(world.build([bundle], [extension]) === null);
-  world.ledger.apply(extension);
-  const { changed } = world.idle(2).ledger.checkpoint();
-  const { header, hash } = world.ledger.head;
+  world.chainState.apply(extension);
+  const { changed } = world.idle(2).chainState.checkpoint();
+  const { header, hash } = world.chainState.head;
   const restored = new World();
   restored.decide(bundle);
-  restored.ledger.restore(header, hash, new Map(changed.map(({ chunk, bytes }) => [chunk, bytes])));
+  restored.chainState.restore(header, hash, new Map(changed.map(({ chunk, bytes }) => [chunk, bytes])));
   for (const each of [world, restored]) {
     t.ok(each.build([bundle]) === null, 'not again when its own bucket has room');
     t.same(bucketsOf(each.build([{ ...bundle, sequence: 2 }])!), [0]);
@@ -197,9 +201,9 @@ t.test('SES-4, SES-5: a session that opens again changes its bucket only if it w
     world.crowd(bundle, 0, 3);
     const extension = world.build([{ ...bundle, validUntil: asHeight(expires) }])!;
     const verdicts = [world.isAtHome(bundle, 5, [extension])];
-    world.ledger.apply(extension);
+    world.chainState.apply(extension);
     verdicts.push(world.isAtHome(bundle, 5));
-    world.idle(2).ledger.checkpoint();
+    world.idle(2).chainState.checkpoint();
     verdicts.push(world.isAtHome(bundle, 5));
     t.same(verdicts, Array(3).fill(expires < 4), 'however many of the blocks below are decided');
   }
@@ -211,7 +215,7 @@ t.test('SES-8: a control transaction is ordered although the table is full', asy
   const control = { ...world.bundle(world.control()), session: plain.session };
   world.crowd(plain, 0);
   fillOtherBuckets(t, bucketOf(sha256, plain));
-  t.notOk(world.ledger.isSessionTableFull(control, world.ledger.height));
+  t.notOk(world.chainState.isSessionTableFull(control, world.chainState.height));
   t.equal(world.build([control])?.next?.epoch, 1);
 });
 
@@ -219,7 +223,7 @@ t.test('EPO-7, EPO-8: an invalid control transaction is left out, or makes its b
   const world = new World();
   const [plain, control] = [world.bundle('x'), world.control()];
   const bad = [world.bundle(control, 'x'), world.bundle(control.subarray(0, 20)), world.bundle(world.control(['a']))];
-  const problem = (bundle: SignedBundle) => world.ledger.controlProblem(bundle, asHeight(1));
+  const problem = (bundle: SignedBundle) => world.chainState.controlProblem(bundle, asHeight(1));
   t.same([plain, world.bundle(control)].map(problem), [null, null]);
   t.same(
     bad.slice(0, 2).map((bundle) => problem(bundle)?.refused),
@@ -231,28 +235,28 @@ t.test('EPO-7, EPO-8: an invalid control transaction is left out, or makes its b
     [plain.session],
   );
   for (const bundle of bad)
-    t.same(world.ledger.extend([], { ...block, bundles: [bundle] }), { refused: 'block-control' });
+    t.same(world.chainState.extend([], { ...block, bundles: [bundle] }), { refused: 'block-control' });
 });
 
 t.test('EPO-9, ACC-4: no block extends the end of its epoch, decided or not', async (t) => {
   const world = new World();
   const end = world.build([world.bundle(world.control())])!;
   const { block } = world.build([world.bundle('x')], [{ ...end, next: null }])!;
-  t.has(world.ledger.extend([end], block), { refused: 'block-after-epoch-end' });
-  world.ledger.apply(end);
-  t.has(world.ledger.extend([], block), { refused: 'block-after-epoch-end' });
+  t.has(world.chainState.extend([end], block), { refused: 'block-after-epoch-end' });
+  world.chainState.apply(end);
+  t.has(world.chainState.extend([], block), { refused: 'block-after-epoch-end' });
 });
 
 t.test('EPO-9, EPO-10: the state goes on in the next epoch, whenever its last checkpoint was', async (t) => {
   const [early, late] = [true, false].map((hasCheckpoint) => {
     const world = new World().idle(4);
-    const { ledger } = world;
-    if (hasCheckpoint) ledger.checkpoint();
+    const { chainState } = world;
+    if (hasCheckpoint) chainState.checkpoint();
     world.decide(world.bundle(world.control()));
-    t.ok(ledger.successor === world.ledger);
-    t.ok(ledger.build([], { bundles: [world.bundle('x')], ...proposed }) === null);
-    t.equal(world.ledger.sessionCount, 5);
-    return world.ledger.checkpoint().stateDigest;
+    t.ok(chainState.successor === world.chainState);
+    t.ok(chainState.build([], { bundles: [world.bundle('x')], ...proposed }) === null);
+    t.equal(world.chainState.sessionCount, 5);
+    return world.chainState.checkpoint().stateDigest;
   });
   t.same(early, late);
 });
@@ -338,7 +342,7 @@ t.test('SES-5: a session that an undecided block renews takes one place, wheneve
         ...world.build([world.bundle('y')])!,
         sessions: new Map([entry(bucket, 0, height)]),
       });
-      world.ledger.apply(until(expires));
+      world.chainState.apply(until(expires));
       const renewal = { ...until(60), opened: new Map([[bucket, 1]]) };
       t.equal(world.isAtHome(bundle, 5, [renewal]), free > 0, `expired at ${expires}, ${free} free`);
     }

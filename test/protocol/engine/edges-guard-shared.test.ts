@@ -8,11 +8,11 @@ import { LayoutWriter } from '../../../protocol/base/layout.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import { encodeHeader, LOG_LEAF_BYTES } from '../../../protocol/chain/block.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Checkpoints, placeOf } from '../../../protocol/engine/checkpoints.ts';
 import { attested } from '../../../protocol/engine/crash-proof.ts';
-import { Ledger } from '../../../protocol/engine/ledger.ts';
 import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
-import { hardStateIn, inherit, recoverLedger } from '../../../protocol/engine/recover.ts';
+import { hardStateIn, inherit, recoverChainState } from '../../../protocol/engine/recover.ts';
 import { VoteBox } from '../../../protocol/engine/votes.ts';
 import {
   blockClock,
@@ -45,7 +45,7 @@ class Host {
   readonly sha256 = sha256;
   readonly parameters = genesis.parameters;
   readonly epoch = epoch;
-  readonly ledger = new Ledger({ sha256, genesis });
+  readonly chainState = new ChainState({ sha256, genesis });
   readonly out = new CoreOutbox();
   readonly checkpoints: Checkpoints;
   readonly #client = new SimClient(genesis, 'alice');
@@ -57,8 +57,8 @@ class Host {
 
   decide() {
     const bundles = [this.#client.bundle([text('x')])];
-    const extension = this.ledger.build([], { bundles, time: asWallTime(0), proposer: asReplicaId(0) })!;
-    this.ledger.apply(extension);
+    const extension = this.chainState.build([], { bundles, time: asWallTime(0), proposer: asReplicaId(0) })!;
+    this.chainState.apply(extension);
     return extension.block;
   }
 
@@ -66,7 +66,7 @@ class Host {
   take(): CheckpointContent {
     for (let i = 0; i < 3; i++) this.decide();
     this.checkpoints.take(this, this.decide());
-    return placeOf(this.ledger);
+    return placeOf(this.chainState);
   }
 
   hear(place: CheckpointContent, ...senders: number[]): void {
@@ -162,7 +162,7 @@ t.test("PBFT-CP-2: a peer's certificate counts once, and only for a checkpoint t
 t.test('EPO-12: the next core knows the lowest block, and votes once for the inherited state', async (t) => {
   const host = new Host(3);
   for (let i = 0; i < 3; i++) host.decide();
-  inherit(host, { ledger: host.ledger, lowest: asHeight(2) });
+  inherit(host, { chainState: host.chainState, lowest: asHeight(2) });
   for (let i = 0; i < 2; i++) host.checkpoints.sayResumed(host);
   t.same([host.lowest, host.pledged], [2, [3]]);
 });
@@ -173,11 +173,11 @@ t.test('PBFT-CP-1: after a restart the vote for a checkpoint is cast again, unle
   const chunks = new Map(
     before.out.records.flatMap((each) => (each.type === 'state-chunk' ? [[each.chunk, each.bytes] as const] : [])),
   );
-  const header = encodeHeader(before.ledger.head.header);
+  const header = encodeHeader(before.chainState.head.header);
   const pledged = [null, encodeCheckpointCertificate(certified(place))].map((certificate) => {
     const host = new Host();
     const checkpoint = { height: place.height, place: encodeCheckpointPlace(place), certificate, header, chunks };
-    recoverLedger(host, { ...new SimDisk().recover(), checkpoint, stable: certificate && checkpoint }, () => {});
+    recoverChainState(host, { ...new SimDisk().recover(), checkpoint, stable: certificate && checkpoint }, () => {});
     host.checkpoints.sayResumed(host);
     return host.pledged;
   });
@@ -190,7 +190,7 @@ t.test('PBFT-VC-2: a restart gives the commit certificates of the log back to th
   const certificate: Certificate = { phase: 'commit', epoch, view: asView(2), ...place, signatures };
   const decided = [{ ...place, bytes: encodeStoredBlock(block), certificate: encodeCertificate(certificate) }];
   const views: number[] = [];
-  recoverLedger(new Host(), { ...new SimDisk().recover(), decided }, ({ view }) => views.push(view));
+  recoverChainState(new Host(), { ...new SimDisk().recover(), decided }, ({ view }) => views.push(view));
   t.same(views, [2]);
 });
 
@@ -224,7 +224,7 @@ t.test('CFT-PR-1, EPO-11: the epoch proof gets the proof of the last block', asy
   const host = new Host();
   const [first, last] = [host.decide(), host.decide()];
   for (const block of [first, last]) host.out.deliver.push({ block, certificate: null });
-  const next = { ...host.ledger.document, start: { height: last.header.height, hash: last.hash } };
+  const next = { ...host.chainState.document, start: { height: last.header.height, hash: last.hash } };
   host.out.ended = { next, link: { headerBytes: last.headerBytes, certificate: null, control: A }, waiting: [] };
   const { ended } = attested(host.out.ready(asMillis(0)), { self: asReplicaId(0), epoch, sign: () => signatureOf(0) });
   t.has(ended?.link, { certificate: { phase: 'decided', height: 2 } });
@@ -365,7 +365,11 @@ t.test('BLK-4, BLK-10: a time may lie D beyond the clocks of the voter and of a 
     [-101, 0, 0, 101],
   );
   t.same([problem(800, 800), problem(801, 800)], [0, 301], 'a chain that is ahead goes on at its own time');
-  t.same([problem(300, 300), problem(299, 300)], [-200, 0], "a time below the parent's is for the ledger to refuse");
+  t.same(
+    [problem(300, 300), problem(299, 300)],
+    [-200, 0],
+    "a time below the parent's is for the chain state to refuse",
+  );
   const confirmed = (time: number) =>
     timeProblem(clocksOf(700, [100, 100, 900]), asWallTime(time), { parent: asWallTime(0), heldUpMs: 0 });
   t.same([800, 801].map(confirmed), [0, 101], 'one other clock confirms its own');

@@ -83,13 +83,13 @@ t.test('SES-10: only in its last block does a bundle need no place, once, and on
     const w = new EpochWorld(undefined, { rules }).idle(PLACES);
     const next = w.height + 1;
     const [last, twin, later] = [firstOf(w, 1, next), firstOf(w, 1, next, text('y')), firstOf(w, 2, next + 1)];
-    const built = w.ledger.build([], {
+    const built = w.chainState.build([], {
       bundles: [later, last, last, twin],
       time: asWallTime(start),
       proposer: asReplicaId(0),
     });
     t.same(built?.block.bundles, rules && [last]);
-    t.equal(w.ledger.needsFillers, rules === 2);
+    t.equal(w.chainState.needsFillers, rules === 2);
     const filler = fillerAt(asHeight(3), w.epoch.members[0]!.publicKey, 'full-table');
     t.equal(isMemberFiller(filler, w.epoch, w.height), rules === 2);
   }

@@ -1,4 +1,4 @@
-// Closed chains (docs/how-to/access.md): the ledger, one core, simulated clusters and both APIs.
+// Closed chains (docs/how-to/access.md): the chain state, one core, simulated clusters and both APIs.
 // Suite: long, 8 s.
 
 import t from 'tap';
@@ -12,10 +12,10 @@ import { protocols } from '../../../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId, asWallTime, type Hash } from '../../../protocol/base/types.ts';
 import type { Bundle, SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { encodeGrant, type GrantChange, NO_END } from '../../../protocol/chain/grant.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { BLOCK_OPENINGS_MAX } from '../../../protocol/engine/client-sessions.ts';
 import { fillerAt } from '../../../protocol/engine/filler.ts';
 import { grantAt, grantsAtStart, ISSUER_GRANTS_MAX, withChange } from '../../../protocol/engine/grants.ts';
-import { Ledger } from '../../../protocol/engine/ledger.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { Pool } from '../../../protocol/engine/pool.ts';
 import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
@@ -44,7 +44,7 @@ function closed() {
   return {
     w,
     change: (more: Partial<GrantChange> = {}, by = north) => w.bundle(grant(w.genesis, { client, ...more }, by)),
-    problem: (bundle = w.bundle('x')) => w.ledger.accessProblem([], bundle),
+    problem: (bundle = w.bundle('x')) => w.chainState.accessProblem([], bundle),
     setIssuers(...keys: Bytes[]) {
       w.decide(
         w.bundle(controlFor(w.epoch, { changes: [{ change: 'set-issuers', issuers: keys }], by: ['a', 'b', 'c'] })),
@@ -85,13 +85,13 @@ t.test('GRANT-3 GRANT-4 GRANT-5: each change runs once, in the list of its issue
 t.test('GRANT-4: a full list takes no new client until a grant ends', async (t) => {
   const { w, change, problem } = closed();
   const nth = (serial: number) => ({ ...usual, serial, client: sha256(text(`${serial}`)) });
-  let grants = w.ledger.grants();
+  let grants = w.chainState.grants();
   for (let i = 1; i <= ISSUER_GRANTS_MAX; i++) grants = withChange(grants, nth(i), 0);
-  w.ledger.load({ ...w.ledger.dump(), grants });
+  w.chainState.load({ ...w.chainState.dump(), grants });
   t.same([problem(change({ serial: 900 })), problem(change({}, south))], ['grant-refused', null]);
   w.decide(change({ ...nth(1), serial: 800, end: start }));
   w.decide(change({ serial: 900 }));
-  t.equal(w.ledger.grants()[0]!.grants.size, ISSUER_GRANTS_MAX);
+  t.equal(w.chainState.grants()[0]!.grants.size, ISSUER_GRANTS_MAX);
 });
 
 t.test('GRANT-1 GRANT-8: epochs, observers and snapshots', async (t) => {
@@ -102,11 +102,11 @@ t.test('GRANT-1 GRANT-8: epochs, observers and snapshots', async (t) => {
   w.decide(change({ epoch: 1, share: 3 }));
   const observer = new Observer({ sha256, genesis: w.genesis }, null);
   observer.install(w.checkpoint());
-  t.same(observer.grants(), w.ledger.grants());
-  const copy = new Ledger({ sha256, genesis: w.genesis, document: w.epoch });
-  const snapshot = decodeSnapshot(encodeSnapshot(w.ledger.dump()), { sha256, parameters: w.epoch.parameters });
-  copy.load((snapshot as { value: ReturnType<Ledger['dump']> }).value);
-  t.same(copy.grants(), w.ledger.grants());
+  t.same(observer.grants(), w.chainState.grants());
+  const copy = new ChainState({ sha256, genesis: w.genesis, document: w.epoch });
+  const snapshot = decodeSnapshot(encodeSnapshot(w.chainState.dump()), { sha256, parameters: w.epoch.parameters });
+  copy.load((snapshot as { value: ReturnType<ChainState['dump']> }).value);
+  t.same(copy.grants(), w.chainState.grants());
   setIssuers(south.publicKey);
   t.equal(problem(), 'not-granted', 'the issuer has left');
   setIssuers();
@@ -148,7 +148,7 @@ t.test("GRANT-5: a backup refuses a stranger's bundle, and judges by undecided b
     const { solo, change } = backup();
     const blocks = isRevoked ? [change(), solo.block(), change({ serial: 2, share: 0 })] : [];
     for (const block of blocks) solo.hear(0, proposal(block));
-    const faulty = new Ledger({ sha256, genesis: { ...solo.genesis, issuers: undefined } });
+    const faulty = new ChainState({ sha256, genesis: { ...solo.genesis, issuers: undefined } });
     const chain = solo.chain.map((each) => ({ ...each, grants: null }));
     const { block } = faulty.build(chain, { bundles: [solo.client.bundle([text('x')])], ...byPrimary })!;
     t.same(codes(solo.hear(0, proposal(block))), ['block-not-granted']);
@@ -179,26 +179,27 @@ t.test('GRANT-7: the bundle of a revoked client is dropped, and the primary keep
 t.test('GRANT-7: no primary owes a forbidden bundle', async (t) => {
   const { w, change } = closed();
   w.decide(change());
-  const [pool, now, { ledger }, { parameters }] = [new Pool(), asMillis(1), w, w.epoch];
-  pool.admit(w.bundle('x'), { now, ledger, chain: [], parameters });
+  const [pool, now, { chainState }, { parameters }] = [new Pool(), asMillis(1), w, w.epoch];
+  pool.admit(w.bundle('x'), { now, chainState, chain: [], parameters });
   pool.markForwarded(pool.takeFresh(), now);
-  const revoking = ledger.build([], { bundles: [change({ serial: 2, share: 0 })], ...byPrimary })!;
-  t.same([pool.owedSince(ledger, []), pool.owedSince(ledger, [revoking])], [now, null]);
-  t.same(pool.pick([revoking], ledger, parameters), []);
-  ledger.apply(revoking);
-  t.same(pool.overdue(ledger, now, 1), []);
+  const revoking = chainState.build([], { bundles: [change({ serial: 2, share: 0 })], ...byPrimary })!;
+  t.same([pool.owedSince(chainState, []), pool.owedSince(chainState, [revoking])], [now, null]);
+  t.same(pool.pick([revoking], chainState, parameters), []);
+  chainState.apply(revoking);
+  t.same(pool.overdue(chainState, now, 1), []);
 });
 
 t.test('GRANT-7: copies of a grant leave room for other clients', async (t) => {
   const { w, change } = closed();
   w.decide(change());
-  const [pool, { ledger }, { parameters }] = [new Pool(), w, w.epoch];
+  const [pool, { chainState }, { parameters }] = [new Pool(), w, w.epoch];
   const copy = grant(w.genesis, { serial: 2 });
   const copies = Array.from({ length: BLOCK_OPENINGS_MAX }, () => w.bundle(copy));
   const others = [w.bundle('x'), change({ serial: 3 }), change({}, south)];
-  for (const bundle of [...copies, ...others]) pool.admit(bundle, { now: asMillis(1), ledger, chain: [], parameters });
+  for (const bundle of [...copies, ...others])
+    pool.admit(bundle, { now: asMillis(1), chainState, chain: [], parameters });
   const sessions = (bundles: SignedBundle[]) => bundles.map(({ session }) => session);
-  t.same(sessions(pool.pick([], ledger, parameters)), sessions([copies[0]!, ...others]));
+  t.same(sessions(pool.pick([], chainState, parameters)), sessions([copies[0]!, ...others]));
 });
 
 t.test('GRANT-7: a bundle stays if its grant is the second of two that are decided together', async (t) => {

@@ -5,7 +5,7 @@ import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asWallTime, type Millis } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { type Extension, Ledger } from '../../../protocol/engine/ledger.ts';
+import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import { Pool } from '../../../protocol/engine/pool.ts';
 import { POOL_LIMITS } from '../../../protocol/engine/pool-limits.ts';
 import { encodeBundlePayload } from '../../../protocol/wire/codec.ts';
@@ -19,21 +19,21 @@ const text = (value: string) => Buffer.from(value);
 
 function world(parameters: Parameters<typeof settingOf>[1] = {}) {
   const { genesis } = settingOf(4, { validUntilHorizon: 64, ...parameters });
-  const ledger = new Ledger({ sha256: native.sha256, genesis });
+  const chainState = new ChainState({ sha256: native.sha256, genesis });
   const pool = new Pool();
-  const state = { now: asMillis(1_700_000_000_000), ledger, chain: [], parameters: genesis.parameters };
+  const state = { now: asMillis(1_700_000_000_000), chainState, chain: [], parameters: genesis.parameters };
   const admit = (bundle: SignedBundle) => pool.admit(bundle, state);
-  const pick = (chain: readonly Extension[] = []) => pool.pick(chain, ledger, genesis.parameters);
+  const pick = (chain: readonly Extension[] = []) => pool.pick(chain, chainState, genesis.parameters);
   const build = (bundles: readonly SignedBundle[]): Extension => {
-    const extension = ledger.build([], { bundles, time: asWallTime(state.now), proposer: asReplicaId(0) });
+    const extension = chainState.build([], { bundles, time: asWallTime(state.now), proposer: asReplicaId(0) });
     if (extension === null || extension.block.bundles.length < bundles.length) throw new Error('not as a block');
     return extension;
   };
   const decide = (bundles: readonly SignedBundle[], hadRoom = true) => {
-    ledger.apply(build(bundles));
+    chainState.apply(build(bundles));
     return pool.settle(bundles, { now: state.now, hadRoom });
   };
-  return { genesis, ledger, pool, state, admit, pick, build, decide };
+  return { genesis, chainState, pool, state, admit, pick, build, decide };
 }
 
 /** The pool checks no signatures, so none is made. */
@@ -58,7 +58,7 @@ function bundle(
 const name = ({ client, session, sequence }: SignedBundle) => `${client[1]}.${session}.${sequence}`;
 
 t.test('REQ-3: a bundle that is not admitted is refused with a reason', async (t) => {
-  const { admit, decide, pool, ledger } = world();
+  const { admit, decide, pool, chainState } = world();
   t.equal(admit(bundle(1)), 'pooled');
   t.equal(admit(bundle(1)), 'known');
   t.equal(admit(bundle(1, { body: 'y' })), 'sequence-taken');
@@ -72,7 +72,7 @@ t.test('REQ-3: a bundle that is not admitted is refused with a reason', async (t
   t.strictSame(decide([bundle(1)]), []);
   t.equal(admit(bundle(1)), 'sequence-passed');
   t.strictSame(
-    pool.sweep(ledger).map(({ digest, code }) => [toHex(digest), code]),
+    pool.sweep(chainState).map(({ digest, code }) => [toHex(digest), code]),
     [[toHex(bundle(2, { validUntil: 1 }).digest), 'expired']],
     'and what can never be ordered any more is given back',
   );
@@ -129,11 +129,11 @@ t.test('REQ-4: bounded in all and per client, in bundles and in bytes', async (t
   t.equal(flood(2), 'client-quota');
   t.equal(flood(3), 'pool-full');
   const free = () => {
-    while (large.ledger.height < 61) {
-      const sequence = large.ledger.nextSequence([], bundle(9), asHeight(large.ledger.height + 1));
-      large.decide([bundle(9, { sequence, validUntil: large.ledger.height + 1 })]);
+    while (large.chainState.height < 61) {
+      const sequence = large.chainState.nextSequence([], bundle(9), asHeight(large.chainState.height + 1));
+      large.decide([bundle(9, { sequence, validUntil: large.chainState.height + 1 })]);
     }
-    large.pool.sweep(large.ledger);
+    large.pool.sweep(large.chainState);
     t.equal(large.pool.bytes, 0);
     return large.pool.cost;
   };
@@ -223,7 +223,7 @@ t.test('REQ-4, SES-1, SES-2: picked bundles are valid in the block they are pick
   gap.decide([bundle(9)]);
   t.strictSame(gap.pick().map(name), ['1.1.1'], 'no gap is jumped');
   t.strictSame(
-    gap.pool.sweep(gap.ledger).map(({ code }) => code),
+    gap.pool.sweep(gap.chainState).map(({ code }) => code),
     ['expired', 'sequence-gap'],
     'REQ-3: and what follows one is given back',
   );
@@ -258,14 +258,14 @@ t.test('REQ-1: each bundle is forwarded once, again after a while, and once to a
 });
 
 t.test('REQ-2: a bundle is overdue only if it could have been ordered', async (t) => {
-  const { admit, pool, state, ledger, decide } = world();
+  const { admit, pool, state, chainState, decide } = world();
   const first = bundle(1);
   const second = bundle(1, { sequence: 2 });
   const late = bundle(2, { validUntil: 1 });
   for (const one of [first, second, late]) admit(one);
   const overdue = (ms: number) =>
     pool
-      .overdue(ledger, asMillis(state.now + ms) as Millis, 9)
+      .overdue(chainState, asMillis(state.now + ms) as Millis, 9)
       .map(({ bundle: b, since }) => [name(b), since - state.now]);
   t.strictSame(overdue(-1), []);
   t.strictSame(overdue(0), [
@@ -281,10 +281,11 @@ t.test('REQ-2: a bundle is overdue only if it could have been ordered', async (t
 t.test(
   'REQ-5, REQ-2: the pool tracks which clients were skipped in this view, by full and non-full blocks',
   async (t) => {
-    const { admit, pool, state, ledger, decide } = world();
+    const { admit, pool, state, chainState, decide } = world();
     for (const client of [1, 2]) admit(bundle(client));
     const other = (sequence: number) => bundle(9, { sequence });
-    const passed = () => pool.overdue(ledger, state.now, 9).map(({ passedOver }) => [passedOver.all, passedOver.roomy]);
+    const passed = () =>
+      pool.overdue(chainState, state.now, 9).map(({ passedOver }) => [passedOver.all, passedOver.roomy]);
     decide([other(1)], true);
     decide([other(2)], false);
     t.strictSame(passed(), [
@@ -299,7 +300,7 @@ t.test(
     admit(bundle(1, { sequence: 2 }));
     decide([other(4)], true);
     decide([bundle(1)], true);
-    const [, , second] = [...pool.overdue(ledger, state.now, 9)];
+    const [, , second] = [...pool.overdue(chainState, state.now, 9)];
     t.strictSame([second?.bundle.sequence, second?.passedOver.all], [2, 0], 'and only blocks since its turn');
   },
 );
@@ -337,7 +338,7 @@ const action: fc.Arbitrary<Action> = fc.oneof(
 t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts agree', async (t) => {
   fc.assert(
     fc.property(fc.array(action, { maxLength: 120 }), (actions) => {
-      const { admit, pick, decide, pool, ledger } = world({ blockBundlesMax: 3 });
+      const { admit, pick, decide, pool, chainState } = world({ blockBundlesMax: 3 });
       const inside = new Map<string, SignedBundle>();
       const decided = new Set<string>();
       const report = (dropped: readonly { readonly digest: Uint8Array }[]) => {
@@ -347,8 +348,8 @@ t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts
       for (const step of actions) {
         if (step.type === 'admit') {
           const draft = bundle(step.client, { session: step.session });
-          const nextHeight = asHeight(ledger.height + 1);
-          const sequence = Math.max(1, ledger.nextSequence([], draft, nextHeight) + step.ahead);
+          const nextHeight = asHeight(chainState.height + 1);
+          const sequence = Math.max(1, chainState.nextSequence([], draft, nextHeight) + step.ahead);
           const one = bundle(step.client, {
             session: step.session,
             sequence,
@@ -361,9 +362,9 @@ t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts
           }
         } else if (step.type === 'decide') {
           // Sometimes use a bundle that only another replica had.
-          const height = asHeight(ledger.height + 1);
+          const height = asHeight(chainState.height + 1);
           const stranger = bundle(step.foreign ? 1 : 9, { validUntil: height, body: 'z' });
-          const sequence = ledger.nextSequence([], stranger, height);
+          const sequence = chainState.nextSequence([], stranger, height);
           const foreign = bundle(stranger.client[1]!, { sequence, validUntil: height, body: 'z' });
           const picked = step.foreign ? [foreign] : pick();
           if (picked.length === 0) continue;
@@ -374,7 +375,7 @@ t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts
             inside.delete(toHex(digest));
           }
           report(dropped);
-        } else report(pool.sweep(ledger));
+        } else report(pool.sweep(chainState));
         const bytes = [...inside.values()].reduce((sum, { payload }) => sum + payload.length, 0);
         if (pool.bundles !== inside.size || pool.bytes !== bytes) throw new Error('the counts differ');
         for (const one of inside.values()) if (!pool.has(one.digest)) throw new Error('a bundle vanished');
@@ -384,12 +385,12 @@ t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts
         decide(
           [
             bundle(9, {
-              sequence: ledger.nextSequence([], bundle(9), asHeight(ledger.height + 1)),
-              validUntil: ledger.height + 1,
+              sequence: chainState.nextSequence([], bundle(9), asHeight(chainState.height + 1)),
+              validUntil: chainState.height + 1,
             }),
           ].map((b) => b),
         );
-      report(pool.sweep(ledger));
+      report(pool.sweep(chainState));
       return inside.size === 0 && pool.bundles === 0 && pool.bytes === 0 && pick().length === 0;
     }),
     { seed: 21, numRuns: 60 },

@@ -12,6 +12,7 @@ import { protocols } from '../../../protocol/base/modes.ts';
 import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { encodeGrant } from '../../../protocol/chain/grant.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import {
   BUCKET_SESSIONS_MAX,
   bucketOf,
@@ -21,7 +22,6 @@ import {
   sessionKey,
   validBlocksMax,
 } from '../../../protocol/engine/client-sessions.ts';
-import { Ledger } from '../../../protocol/engine/ledger.ts';
 import { Dice } from '../../../sim/random.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Operators } from '../../../sim/users/operators.ts';
@@ -42,11 +42,11 @@ const { sha256 } = native;
 const changeOf = (cluster: Cluster) =>
   new Operators(cluster, false).bundle([{ change: 'set-parameter', parameter: 'window', value: 5 }], [], [0, 1, 2, 3]);
 
-function ledgerOf({ genesis }: Cluster) {
-  const ledger = new Ledger({ sha256, genesis });
+function chainStateOf({ genesis }: Cluster) {
+  const chainState = new ChainState({ sha256, genesis });
   const build = (...bundles: SignedBundle[]) =>
-    ledger.build([], { bundles, time: asWallTime(0), proposer: asReplicaId(0) });
-  return { ledger, build };
+    chainState.build([], { bundles, time: asWallTime(0), proposer: asReplicaId(0) });
+  return { chainState, build };
 }
 
 t.test('SES-2: long validity is earned by use', async (t) => {
@@ -55,7 +55,7 @@ t.test('SES-2: long validity is earned by use', async (t) => {
     [1, 64, 65, 1e9].map((sequence) => validBlocksMax(sequence, cluster.genesis.parameters)),
     [4_096, 4_096, 8_192, 100_000],
   );
-  const { build } = ledgerOf(cluster);
+  const { build } = chainStateOf(cluster);
   t.ok(build(client.bundle([text('x')], { sequence: 1, validUntil: 4_097 })));
   t.equal(build(client.bundle([text('x')], { sequence: 1, validUntil: 4_098 })), null);
 });
@@ -71,22 +71,26 @@ t.test('SES-7: a flood of new sessions delays no newcomer, and no primary is bla
   t.equal(Math.max(...cluster.checks.headers.map(({ bundleCount }) => bundleCount)), 64);
   t.equal(cluster.executedAt(0, honest), 2);
   t.same(started(cluster), []);
-  t.equal(ledgerOf(cluster).build(...flood.slice(0, 65))?.block.bundles.length, 64, 'the ledger keeps the rule too');
+  t.equal(
+    chainStateOf(cluster).build(...flood.slice(0, 65))?.block.bundles.length,
+    64,
+    'the chain state keeps the rule too',
+  );
 });
 
 t.test('SES-8: operators need no place in the table', async (t) => {
   const { cluster, client } = begin({ operators: true });
-  const { ledger, build } = ledgerOf(cluster);
+  const { chainState, build } = chainStateOf(cluster);
   const [change, template] = [changeOf(cluster), client.bundle([text('x')])];
   const [bucket, crowd] = [bucketOf(sha256, change), [] as SignedBundle[]];
   for (let session = 1; crowd.length <= BUCKET_SESSIONS_MAX; session++)
     if (bucketOf(sha256, { client: template.client, session }) === bucket) crowd.push({ ...template, session });
-  while (crowd.length > 1) ledger.apply(build(...crowd.splice(0, 64))!);
+  while (crowd.length > 1) chainState.apply(build(...crowd.splice(0, 64))!);
   t.ok(build(...crowd), 'SES-5: one full bucket keeps nobody out');
   fillOtherBuckets(t, bucket);
   t.equal(build(...crowd), null);
-  t.notOk(ledger.isSessionTableFull(change, ledger.height));
-  t.match(ledger.extend([], build(change)!.block), { next: { epoch: 1 } });
+  t.notOk(chainState.isSessionTableFull(change, chainState.height));
+  t.match(chainState.extend([], build(change)!.block), { next: { epoch: 1 } });
 });
 
 t.test('SES-3, SES-4: a chunk that was changed many times holds the live sessions, in order', async (t) => {

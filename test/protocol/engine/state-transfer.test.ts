@@ -9,7 +9,7 @@ import { FetchServer } from '../../../loop/server.ts';
 import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
-import { type Extension, Ledger, STATE_CHUNKS } from '../../../protocol/engine/ledger.ts';
+import { ChainState, type Extension, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import {
   encodeBody,
   encodeCertificate,
@@ -52,7 +52,7 @@ class Snapshot {
   readonly #chunks: ReadonlyMap<number, Bytes>;
   readonly #leaves: readonly Bytes[];
 
-  constructor(source: Ledger, block: Block, before: Snapshot | undefined) {
+  constructor(source: ChainState, block: Block, before: Snapshot | undefined) {
     const { stateDigest, logRoot, changed } = source.checkpoint();
     const { height } = block.header;
     this.block = block;
@@ -82,7 +82,7 @@ class Snapshot {
 
 /** The checkpoints of the others' first blocks, by rising height. */
 function snapshotsOf(solo: Solo, blocks: readonly Block[]): Snapshot[] {
-  const source = new Ledger({ sha256: native.sha256, genesis: solo.genesis });
+  const source = new ChainState({ sha256: native.sha256, genesis: solo.genesis });
   const snapshots: Snapshot[] = [];
   for (const block of blocks) {
     source.apply(source.extend([], block) as Extension);

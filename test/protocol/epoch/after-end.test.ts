@@ -39,7 +39,7 @@ function ended(after = 2): EpochWorld {
   return world.idle(after);
 }
 
-/** Returns a child of this block that no ledger would build. */
+/** Returns a child of this block that no chain state would build. */
 function forged(world: EpochWorld, parent: Block, text: string | Uint8Array): Block {
   const bundles = [world.bundle(text)];
   const { header } = parent;

@@ -1,4 +1,4 @@
-// The rules of epochs (docs/reference/spec.md) without a cluster: documents, control transactions, the function that judges them, the ledger's part,
+// The rules of epochs (docs/reference/spec.md) without a cluster: documents, control transactions, the function that judges them, the chain state's part,
 // and the chain of epochs that a stranger follows from the genesis document.
 
 import t from 'tap';
@@ -12,7 +12,7 @@ import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } 
 import { type Block, blockHash, bodyHash, encodeHeader, memberSetHash } from '../../../protocol/chain/block.ts';
 import { parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { epochOf } from '../../../protocol/engine/begin-epoch.ts';
-import { Ledger } from '../../../protocol/engine/ledger.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { Pool } from '../../../protocol/engine/pool.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
@@ -77,7 +77,7 @@ t.test('[EPO-1] [WIRE-32] an epoch is its document, and every header of it names
   const world = new EpochWorld();
   const first = genesisEpoch(sha256, world.genesis);
   t.same(first.hash, memberSetHash(sha256, asEpoch(0), world.genesis.members), 'epoch 0: the keys, as ever');
-  t.same(first.start, { height: 0, hash: world.ledger.genesisBlock.hash });
+  t.same(first.start, { height: 0, hash: world.chainState.genesisBlock.hash });
   world.idle(2);
   const second = world.end({ changes: [adding('e'), set('blockBytesMax', 300_000)], by: abc, joins: { e: 1 } });
   t.equal(second.epoch, 1);
@@ -343,9 +343,9 @@ t.test('[WIRE-33] control transactions: one encoding, and no bytes make the read
 
 /** Returns the block that a careless primary would build from these bundles on the head. Only the requested flaw is present. */
 function careless(world: EpochWorld, bundles: Block['bundles']): Block {
-  const { ledger } = world;
+  const { chainState } = world;
   const plain = world.bundle('filler');
-  const like = ledger.build([], {
+  const like = chainState.build([], {
     bundles: [plain],
     time: asWallTime(1_700_000_900_000),
     proposer: asReplicaId(0),
@@ -357,7 +357,7 @@ function careless(world: EpochWorld, bundles: Block['bundles']): Block {
     transactionCount: bundles.reduce((sum, { transactions }) => sum + transactions.length, 0),
     payloadBytes: bundles.reduce((sum, { payload }) => sum + payload.length, 0),
   };
-  header.transactionTotal = ledger.head.header.transactionTotal + header.transactionCount;
+  header.transactionTotal = chainState.head.header.transactionTotal + header.transactionCount;
   const headerBytes = encodeHeader(header);
   return { header, headerBytes, hash: blockHash(sha256, headerBytes), bundles };
 }
@@ -366,26 +366,26 @@ t.test(
   '[EPO-7] an invalid control transaction is refused at the pool, in a proposal and before a vote; nothing halts',
   async (t) => {
     const world = new EpochWorld();
-    const { ledger } = world;
-    const parameters = ledger.document.parameters;
+    const { chainState } = world;
+    const parameters = chainState.document.parameters;
     const good = world.bundle(controlFor(world.epoch, { changes: [set('blockBytesMax', 300_000)], by: abc }));
     const few = world.bundle(controlFor(world.epoch, { changes: [set('blockBytesMax', 300_000)], by: ['a'] }));
     const garbage = world.bundle(concat(Buffer.from('synod-v1:control'), Uint8Array.of(1, 2, 3)));
     const crowd = world.bundle('first', controlFor(world.epoch, { changes: [set('blockBytesMax', 300_000)], by: abc }));
     const plain = world.bundle('plain');
     const pool = new Pool();
-    const admit = (bundle: typeof good) => pool.admit(bundle, { now: asMillis(1), ledger, chain: [], parameters });
+    const admit = (bundle: typeof good) => pool.admit(bundle, { now: asMillis(1), chainState, chain: [], parameters });
     t.strictSame([few, garbage, crowd].map(admit), ['control-refused', 'control-refused', 'control-refused']);
-    t.equal(ledger.controlProblem(few, asHeight(1))?.refused, 'control-unauthorised');
-    t.equal(ledger.controlProblem(garbage, asHeight(1))?.refused, 'control-malformed');
-    t.equal(ledger.controlProblem(crowd, asHeight(1))?.refused, 'control-not-alone');
-    t.equal(ledger.controlProblem(plain, asHeight(1)), null);
+    t.equal(chainState.controlProblem(few, asHeight(1))?.refused, 'control-unauthorised');
+    t.equal(chainState.controlProblem(garbage, asHeight(1))?.refused, 'control-malformed');
+    t.equal(chainState.controlProblem(crowd, asHeight(1))?.refused, 'control-not-alone');
+    t.equal(chainState.controlProblem(plain, asHeight(1)), null);
     t.strictSame([good, plain].map(admit), ['pooled', 'pooled']);
 
     for (const bad of [few, garbage, crowd]) {
       const block = careless(world, [bad]);
-      t.equal(codeOf(ledger.extend([], block)), 'block-control', 'no vote for it, whoever proposes it');
-      const built = ledger.build([], {
+      t.equal(codeOf(chainState.extend([], block)), 'block-control', 'no vote for it, whoever proposes it');
+      const built = chainState.build([], {
         bundles: [bad, plain],
         time: asWallTime(1_700_000_900_000),
         proposer: asReplicaId(0),
@@ -398,10 +398,10 @@ t.test(
       controlFor(world.epoch, { changes: [set('blockBytesMax', 400_000)], by: abc, body: { validUntil: asHeight(2) } }),
     );
     t.equal(admit(late), 'pooled');
-    t.equal(pool.overdue(ledger, asMillis(9), 9).length, 3);
+    t.equal(pool.overdue(chainState, asMillis(9), 9).length, 3);
     world.idle(2);
     t.strictSame(
-      pool.sweep(ledger).map(({ digest, code }) => [toHex(digest), code]),
+      pool.sweep(chainState).map(({ digest, code }) => [toHex(digest), code]),
       [[toHex(late.digest), 'control-refused']],
     );
   },
@@ -409,42 +409,42 @@ t.test(
 
 t.test('[EPO-8] a control transaction is alone in its block, and goes before other waiting bundles', async (t) => {
   const world = new EpochWorld();
-  const { ledger } = world;
+  const { chainState } = world;
   const plain = world.bundle('plain');
   const control = world.bundle(controlFor(world.epoch, { changes: [set('blockBytesMax', 300_000)], by: abc }));
-  const built = ledger.build([], {
+  const built = chainState.build([], {
     bundles: [plain, control],
     time: asWallTime(1_700_000_900_000),
     proposer: asReplicaId(0),
   });
   t.strictSame(built?.block.bundles, [control]);
   t.equal(built?.next?.epoch, 1);
-  t.equal(codeOf(ledger.extend([], careless(world, [plain, control]))), 'block-control');
+  t.equal(codeOf(chainState.extend([], careless(world, [plain, control]))), 'block-control');
 });
 
 t.test('[EPO-9] nothing extends a block that ends the epoch, decided or not', async (t) => {
   const world = new EpochWorld();
-  const { ledger } = world;
+  const { chainState } = world;
   const at = { time: asWallTime(1_700_000_900_000), proposer: asReplicaId(0) };
-  const before = ledger.build([], { ...at, bundles: [world.bundle('before')] })!;
+  const before = chainState.build([], { ...at, bundles: [world.bundle('before')] })!;
   const control = world.bundle(controlFor(world.epoch, { changes: [set('blockBytesMax', 300_000)], by: abc }));
-  const end = ledger.build([before], { ...at, bundles: [control] })!;
-  t.ok(ledger.endsEpoch([before, end]));
-  t.notOk(ledger.endsEpoch([before]));
-  t.equal(ledger.build([before, end], { ...at, bundles: [world.bundle('after')] }), null, 'none is proposed');
+  const end = chainState.build([before], { ...at, bundles: [control] })!;
+  t.ok(chainState.endsEpoch([before, end]));
+  t.notOk(chainState.endsEpoch([before]));
+  t.equal(chainState.build([before, end], { ...at, bundles: [world.bundle('after')] }), null, 'none is proposed');
 
   // A faulty primary proposes an otherwise valid block on top of the end.
-  const other = new Ledger({ sha256, genesis: world.genesis });
+  const other = new ChainState({ sha256, genesis: world.genesis });
   const twin = other.build([], { ...at, bundles: [world.bundle('before')] })!;
   const after = other.build([twin], { ...at, bundles: [world.bundle('after')] })!.block;
   const onEnd = { ...after.header, height: asHeight(3), parent: end.block.hash };
   const headerBytes = encodeHeader(onEnd);
   const block = { header: onEnd, headerBytes, hash: blockHash(sha256, headerBytes), bundles: after.bundles };
-  t.equal(codeOf(ledger.extend([before, end], block)), 'block-after-epoch-end');
-  ledger.apply(before);
-  ledger.apply(end);
-  t.equal(ledger.ended?.next.epoch, 1);
-  t.equal(codeOf(ledger.extend([], block)), 'block-after-epoch-end');
+  t.equal(codeOf(chainState.extend([before, end], block)), 'block-after-epoch-end');
+  chainState.apply(before);
+  chainState.apply(end);
+  t.equal(chainState.ended?.next.epoch, 1);
+  t.equal(codeOf(chainState.extend([], block)), 'block-after-epoch-end');
 });
 
 t.test('[EPO-10] the next epoch starts with the whole state, as at a checkpoint', async (t) => {
@@ -452,25 +452,25 @@ t.test('[EPO-10] the next epoch starts with the whole state, as at a checkpoint'
   world.idle(5);
   const last = world.bundle('remembered');
   world.decide(last);
-  const total = world.ledger.head.header.transactionTotal;
+  const total = world.chainState.head.header.transactionTotal;
   world.end({ changes: [set('checkpointInterval', 64)], by: abc });
-  const { ledger } = world;
-  t.equal(ledger.height, 7);
-  t.equal(ledger.head.header.transactionTotal, total + 1);
-  t.equal(ledger.nextSequence([], last, asHeight(8)), 2, 'sessions go on: nothing is executed twice');
-  t.equal(ledger.ended, null);
+  const { chainState } = world;
+  t.equal(chainState.height, 7);
+  t.equal(chainState.head.header.transactionTotal, total + 1);
+  t.equal(chainState.nextSequence([], last, asHeight(8)), 2, 'sessions go on: nothing is executed twice');
+  t.equal(chainState.ended, null);
 
   // A replica that restores that state knows the epoch from it.
-  const { changed, stateDigest } = ledger.checkpoint();
+  const { changed, stateDigest } = chainState.checkpoint();
   const chunks = new Map(changed.map(({ chunk, bytes }) => [chunk, bytes]));
-  const restored = new Ledger({
+  const restored = new ChainState({
     sha256,
     genesis: world.genesis,
     document: world.epoch,
   });
-  restored.restore(ledger.head.header, ledger.head.hash, chunks);
+  restored.restore(chainState.head.header, chainState.head.hash, chunks);
   t.same(restored.stateDigest, stateDigest);
-  const next = ledger.build([], {
+  const next = chainState.build([], {
     bundles: [world.bundle('on')],
     time: asWallTime(1_700_000_900_000),
     proposer: asReplicaId(0),
@@ -651,7 +651,7 @@ t.test('any signed change has a single verdict, and every resulting epoch can ru
           joins: Object.fromEntries([...fresh].map((name) => [name, world.height])),
         });
         const bundle = world.bundle(bytes);
-        const problem = world.ledger.controlProblem(bundle, asHeight(world.height + 1));
+        const problem = world.chainState.controlProblem(bundle, asHeight(world.height + 1));
         const before = world.epoch.epoch;
         if (problem === null) {
           world.decide(bundle);
@@ -675,7 +675,7 @@ t.test('any signed change has a single verdict, and every resulting epoch can ru
           });
           t.equal(codeOf(parseGenesis(native, Buffer.from(text), text)), 'ok');
           t.ok(signaturesNeeded(world.epoch).need <= signaturesNeeded(world.epoch).operators);
-        } else t.equal(codeOf(world.ledger.extend([], careless(world, [bundle]))), 'block-control');
+        } else t.equal(codeOf(world.chainState.extend([], careless(world, [bundle]))), 'block-control');
         world.idle(1);
       }
       const chain = new EpochChain({ genesis: world.genesis, crypto: native });
@@ -753,15 +753,15 @@ t.test('[EPO-12] [FLR-1] a core inherits the same state that it would read from 
   const disk = new SimDisk();
   const observer = new Observer({ sha256, genesis: world.genesis }, null);
   for (const { block, certificate } of world.blocks) disk.write(observer.take(block, certificate));
-  const { epoch, ledger } = world;
-  ledger.checkpoint();
+  const { epoch, chainState } = world;
+  chainState.checkpoint();
   const genesis = genesisOf(world.genesis, epoch);
   const options = { genesis, document: epoch, self: asReplicaId(1), sha256 };
   const guard = { view: asView(0), led: null, lock: null };
   const connected = [0, 2, 3].map(asReplicaId);
   let now = start + 1_000;
   const read = new Pbft(options, { log: disk.recover(), connected, guard }, asMillis(now));
-  const inherited = { ledger, lowest: asHeight(disk.lowest) };
+  const inherited = { chainState, lowest: asHeight(disk.lowest) };
   const core = new Pbft(options, { log: null, inherited, connected, guard }, asMillis(now));
   t.same(core.snapshot(), read.snapshot());
   const first = core.step([], asMillis(now));
@@ -777,8 +777,8 @@ t.test('[EPO-12] [FLR-1] a core inherits the same state that it would read from 
 t.test('[EPO-10] the checkpoint at the start of an epoch is proved by its own members', async (t) => {
   const world = new EpochWorld();
   world.idle(1).end({ changes: [rekey('a', 'a2')], by: abc, joins: { a2: 0 } });
-  const { epoch, ledger } = world;
-  const { stateDigest, logRoot } = ledger.checkpoint();
+  const { epoch, chainState } = world;
+  const { stateDigest, logRoot } = chainState.checkpoint();
   const place = { epoch: epoch.epoch, ...epoch.start, logRoot, memberSetHash: epoch.hash, stateDigest };
   const text = checkpointSigningBytes(world.genesis.chainId, place);
   const signed = (signer: number) => signerOf(epoch.members[signer]!.publicKey).sign(text);

@@ -124,7 +124,8 @@ t.test('EPO-34 GRANT-3 GRANT-8: a revocation outlives own changes, and no grant 
         issuer.sign,
       ),
     );
-  const problems = (...bundles: ReturnType<typeof grant>[]) => bundles.map((each) => w.ledger.accessProblem([], each));
+  const problems = (...bundles: ReturnType<typeof grant>[]) =>
+    bundles.map((each) => w.chainState.accessProblem([], each));
   w.decide(grant(0, 5, 10));
   w.veto();
   w.veto();

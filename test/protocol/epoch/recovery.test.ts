@@ -116,7 +116,7 @@ t.test('[REC-21] [REC-22] [REC-23] operators end an epoch at a prepared block, f
 
   // A recovery is not a transaction: it cannot be ordered or reused.
   t.equal(controlVerdict(world.bundle(control), native, world.epoch), 'unfit');
-  t.match(world.ledger.controlProblem(world.bundle(control), base.block.header.height), {
+  t.match(world.chainState.controlProblem(world.bundle(control), base.block.header.height), {
     refused: 'control-recovery',
   });
   t.match(judgeRecovery(epochs.last, opened(control)), { refused: 'control-recovery' }, 'in the epoch that it began');

@@ -19,7 +19,7 @@ const peer = asReplicaId(1);
 function acceptorOf() {
   const out = new CoreOutbox();
   const values = new PaxosSolo('multi-paxos');
-  const host = { epoch, self: asReplicaId(0), ledger: { height: asHeight(0) }, out };
+  const host = { epoch, self: asReplicaId(0), chainState: { height: asHeight(0) }, out };
   const slotsSaid = () =>
     out.pledges.map(({ pledge }) => ('places' in pledge ? pledge.places.map(({ slot }) => slot) : []));
   return { acceptor: new Acceptor(), host, out, slotsSaid, value: (slot: number) => values.value(`_${slot}`) };

@@ -22,7 +22,7 @@ import {
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
 import { chained, makeValue } from '../../../protocol/crash/value.ts';
-import { Ledger } from '../../../protocol/engine/ledger.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import { decodeHardState } from '../../../protocol/paxos/hard-state.ts';
 import { Learner } from '../../../protocol/paxos/learner.ts';
@@ -53,7 +53,7 @@ function acceptorOf(height = 0) {
   const host = {
     epoch,
     self: asReplicaId(0),
-    ledger: { height: asHeight(height) },
+    chainState: { height: asHeight(height) },
     out: {
       records,
       resend: { push: () => 0 },
@@ -63,10 +63,10 @@ function acceptorOf(height = 0) {
   return { acceptor: new Acceptor(), host, records, pledges };
 }
 
-const ledger = () => new Ledger({ sha256, genesis });
+const chainState = () => new ChainState({ sha256, genesis });
 const valueIn = (slot: number, time = 1): Block =>
   makeValue(
-    { sha256, epoch, ledger: ledger() },
+    { sha256, epoch, chainState: chainState() },
     { slot: asHeight(slot), bundles: [], time: asWallTime(time), proposer: asReplicaId(0) },
   );
 const promiseOf = (accepted: readonly (readonly [number, number, number])[], decided = 0): PaxosPromise => ({
@@ -435,11 +435,11 @@ t.test('PXS-M-1 CFT-V-3: a free slot below a bound one becomes a no-op, which is
 });
 
 t.test('CFT-V-2: every replica omits the same invalid content from a block', async (t) => {
-  const l = ledger();
+  const l = chainState();
   const client = new SimClient(genesis, 'alice');
   const [one, two] = [client.bundle([text('1')]), client.bundle([text('2')])];
   const bundles = [one, one, two];
-  const context = { sha256, epoch, ledger: l };
+  const context = { sha256, epoch, chainState: l };
   const value = makeValue(context, { slot: asHeight(1), bundles, time: asWallTime(1), proposer: asReplicaId(2) });
   const extension = l.build([], { bundles: value.bundles, time: value.header.time, proposer: value.header.proposer })!;
   t.same(extension.block.bundles, [one, two], 'once each');

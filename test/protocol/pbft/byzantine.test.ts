@@ -12,8 +12,8 @@ import type { Block } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../../protocol/chain/log-records.ts';
+import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import { BUCKET_SESSIONS_MAX, bucketOf } from '../../../protocol/engine/client-sessions.ts';
-import { type Extension, Ledger } from '../../../protocol/engine/ledger.ts';
 import { signingBytes } from '../../../protocol/verify/verify.ts';
 import {
   decodeStoredBlock,
@@ -53,7 +53,7 @@ const explain = (cluster: Cluster, id: number) => cluster.nodes[id]!.core!.expla
 const started = (cluster: Cluster) => cluster.events.filter(({ type }) => type === 'view-change-started');
 const has = (cluster: Cluster, bundle: SignedBundle, ids: readonly number[] = cluster.live()) =>
   ids.every((id) => cluster.has(id, bundle));
-const newLedger = (genesis: Genesis) => new Ledger({ sha256: native.sha256, genesis });
+const newChainState = (genesis: Genesis) => new ChainState({ sha256: native.sha256, genesis });
 
 function submitTo(cluster: Cluster, ids: readonly number[], ...bundles: readonly SignedBundle[]): void {
   for (const bundle of bundles) for (const id of ids) cluster.submit(id, bundle);
@@ -72,26 +72,26 @@ function acceptedBy(cluster: Cluster, id: number, height: number): Block {
 class Puppet {
   readonly #cluster: Cluster;
   readonly #id: number;
-  readonly #ledger: Ledger;
+  readonly #chainState: ChainState;
 
   constructor(cluster: Cluster, id: number) {
     cluster.crash(id);
     this.#cluster = cluster;
     this.#id = id;
-    this.#ledger = newLedger(cluster.genesis);
+    this.#chainState = newChainState(cluster.genesis);
   }
 
   /** Returns a valid block with one new bundle, on top of these undecided blocks. */
   block(chain: readonly Extension[], name: string): Extension {
     const bundles = [new SimClient(this.#cluster.genesis, name).bundle([text(name)])];
     const time = asWallTime(Math.floor(this.#cluster.now));
-    const extension = this.#ledger.build(chain, { bundles, time, proposer: asReplicaId(this.#id) });
+    const extension = this.#chainState.build(chain, { bundles, time, proposer: asReplicaId(this.#id) });
     if (extension === null) throw new Error('a block that could stand');
     return extension;
   }
 
   extend(chain: readonly Extension[], block: Block): Extension {
-    const extension = this.#ledger.extend(chain, block);
+    const extension = this.#chainState.extend(chain, block);
     if ('refused' in extension) throw new Error(extension.refused);
     return extension;
   }
@@ -390,7 +390,7 @@ t.test(
   async (t) => {
     const cluster = begin();
     const { genesis } = cluster;
-    const ledger = newLedger(genesis);
+    const chainState = newChainState(genesis);
     const client = new SimClient(genesis, 'alice');
     const { log } = await openLogStore(new MemoryDisk().open(), {
       sha256: native.sha256,
@@ -403,9 +403,9 @@ t.test(
     for (let at = 1; at <= top; at++) {
       const bundles = Array.from({ length: 4 }, () => client.bundle([Buffer.alloc(120_000, at)]));
       const time = asWallTime(genesis.createdAt + at);
-      const extension = ledger.build([], { bundles, time, proposer: asReplicaId(0) });
+      const extension = chainState.build([], { bundles, time, proposer: asReplicaId(0) });
       if (extension === null) throw new Error('a block that could stand');
-      ledger.apply(extension);
+      chainState.apply(extension);
       const { hash, header, headerBytes } = extension.block;
       const { height } = header;
       const place = { phase: 'commit', epoch, view: asView(0), height, hash } as const;

@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import type { Block } from '../../../protocol/chain/block.ts';
-import { Ledger } from '../../../protocol/engine/ledger.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { bundle, replica } from '../../support/core/pbft-kit.ts';
 import { type Out, type Solo, text } from '../../support/core/solo.ts';
 
@@ -34,11 +34,11 @@ t.test(
 );
 
 t.test(
-  'PBFT-PP-2: bundles that the ledger has refused above an undecided block are tried again after the decision',
+  'PBFT-PP-2: bundles that the chain state has refused above an undecided block are tried again after the decision',
   async (t) => {
     const solo = replica({ self: 0 });
     const [first] = submit(solo);
-    const refusing = t.capture(Ledger.prototype, 'build', () => null);
+    const refusing = t.capture(ChainState.prototype, 'build', () => null);
     t.same(proposed(solo.all(bundle(solo))), []);
     refusing.restore();
     t.equal(proposed(solo.decide(first!)).length, 1);

@@ -202,9 +202,9 @@ t.test(
   async (t) => {
     const solo = replica({ parameters: small });
     history(solo, 4);
-    for (const extension of solo.chain) solo.ledger.apply(extension);
-    solo.ledger.checkpoint();
-    const heir = restart(solo, {}, { log: null, inherited: { ledger: solo.ledger, lowest: asHeight(3) } });
+    for (const extension of solo.chain) solo.chainState.apply(extension);
+    solo.chainState.checkpoint();
+    const heir = restart(solo, {}, { log: null, inherited: { chainState: solo.chainState, lowest: asHeight(3) } });
     t.strictSame([heir.pledgesOf('checkpoint').map(({ height }) => height), statusOf(heir)?.lowest], [[4], 3]);
   },
 );

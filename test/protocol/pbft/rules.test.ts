@@ -1,5 +1,5 @@
 // Tests the edge cases of each rule of docs/reference/spec.md on one core; the test plays its peers. rules-cluster.test.ts covers whole clusters,
-// ledger.test.ts the ledger, and pool.test.ts the pool.
+// engine/chain-state.test.ts the chain state, and pool.test.ts the pool.
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
@@ -18,7 +18,7 @@ import {
 } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { type Extension, Ledger } from '../../../protocol/engine/ledger.ts';
+import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import { encodePayload, LINKS_MAX } from '../../../protocol/wire/codec.ts';
 import type {
   CheckpointVote,
@@ -1006,7 +1006,7 @@ t.test('PBFT-CP-1: at each interval, over the whole state, once its chunks are w
   t.equal(solo.pledgesOf('checkpoint').length, 1);
   t.equal(own.height, 4);
   t.ok(equalBytes(own.hash, solo.chain[3]!.block.hash));
-  const mirror = new Ledger({ sha256: native.sha256, genesis: solo.genesis });
+  const mirror = new ChainState({ sha256: native.sha256, genesis: solo.genesis });
   for (const { block } of solo.chain) mirror.apply(mirror.extend([], block) as Extension);
   const { stateDigest, logRoot } = mirror.checkpoint();
   t.ok(equalBytes(own.stateDigest, stateDigest));

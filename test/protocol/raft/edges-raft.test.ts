@@ -4,7 +4,7 @@ import t from 'tap';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import { makeCore, restoreCore } from '../../../protocol/cores.ts';
-import { Ledger } from '../../../protocol/engine/ledger.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { decodeHardState } from '../../../protocol/raft/hard-state.ts';
 import { EntryLog } from '../../../protocol/raft/log.ts';
 import { Progress } from '../../../protocol/raft/progress.ts';
@@ -611,7 +611,7 @@ t.test('CFT-RP-2: a question that came over an old connection is not answered ov
 /** Returns a bundle that ends the epoch. */
 function ending(solo: CrashSolo) {
   const draft = { changes: [rekey('a', 'd')], by: ['a', 'b', 'c'], joins: { d: 0 } };
-  return bundleOf(solo, 1, controlFor(new Ledger(solo.options).document, draft));
+  return bundleOf(solo, 1, controlFor(new ChainState(solo.options).document, draft));
 }
 
 t.test('EPO-12: a leader announces the decision that ends the epoch, and then sends nothing', async (t) => {
@@ -626,10 +626,10 @@ t.test('EPO-12: a leader announces the decision that ends the epoch, and then se
 t.test('EPO-12: from memory or from the log, the next core signs its start and holds no old entry', async (t) => {
   const solo = follower();
   solo.step(append(0, 1, solo.value(1, 0, [ending(solo)])), append(0, 1, solo.value(2)), commit(1));
-  const ledger = solo.core.successor!;
-  const { document } = ledger;
+  const chainState = solo.core.successor!;
+  const { document } = chainState;
   const options = { ...solo.options, genesis: genesisOf(usual, document), epoch: document.epoch, document };
-  for (const from of [{ log: solo.disk.recover() }, { log: null, inherited: { ledger, lowest: asHeight(1) } }]) {
+  for (const from of [{ log: solo.disk.recover() }, { log: null, inherited: { chainState, lowest: asHeight(1) } }]) {
     const core = makeCore(options, { ...from, guard: { view: asView(0), led: null, lock: null } }, asMillis(start));
     t.match(core.step([], asMillis(start)).pledges, [{ pledge: { kind: 'checkpoint', epoch: 1, height: 1 } }]);
     t.equal(core.explain().inFlight, 0);

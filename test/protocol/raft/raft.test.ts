@@ -9,7 +9,7 @@ import type { Input } from '../../../protocol/core.ts';
 import { Election } from '../../../protocol/crash/election.ts';
 import type { CrashState } from '../../../protocol/crash/state.ts';
 import { makeValue } from '../../../protocol/crash/value.ts';
-import { Ledger } from '../../../protocol/engine/ledger.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { decodeHardState, encodeHardState } from '../../../protocol/raft/hard-state.ts';
 import { EntryLog, isUpToDate } from '../../../protocol/raft/log.ts';
 import { Raft } from '../../../protocol/raft/raft.ts';
@@ -34,9 +34,9 @@ const text = (value: string) => Buffer.from(value);
 
 const valueIn = (slot: number, time = 1): Block => {
   const { sha256 } = native;
-  const ledger = new Ledger({ sha256, genesis });
+  const chainState = new ChainState({ sha256, genesis });
   const fields = { slot: asHeight(slot), bundles: [], time: asWallTime(time), proposer: asReplicaId(0) };
-  return makeValue({ sha256, epoch, ledger }, fields);
+  return makeValue({ sha256, epoch, chainState }, fields);
 };
 
 /** A log with entries of these terms above a decided height. */

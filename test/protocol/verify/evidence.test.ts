@@ -16,7 +16,7 @@ import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '..
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { Evidence } from '../../../protocol/core.ts';
-import { Ledger } from '../../../protocol/engine/ledger.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { encodeHardState } from '../../../protocol/pbft/hard-state.ts';
 import { denies } from '../../../protocol/verify/conflict.ts';
 import {
@@ -369,11 +369,11 @@ const offencesIn = (cluster: Cluster, seen: readonly Seen[]) =>
 
 /** Two valid blocks for height 1, from the primary of a view. */
 function rivals(cluster: Cluster, proposer: number): [Block, Block] {
-  const ledger = new Ledger({ sha256: native.sha256, genesis: cluster.genesis });
+  const chainState = new ChainState({ sha256: native.sha256, genesis: cluster.genesis });
   const block = (name: string) => {
     const bundles = [new SimClient(cluster.genesis, name).bundle([text(name)])];
     const time = asWallTime(Math.floor(cluster.now));
-    return ledger.build([], { bundles, time, proposer: asReplicaId(proposer) })!.block;
+    return chainState.build([], { bundles, time, proposer: asReplicaId(proposer) })!.block;
   };
   return [block('x'), block('y')];
 }
@@ -564,10 +564,10 @@ t.test('PBFT-PP-9: a replica whose chain contradicts a decision stops voting in 
   cluster.partition = null;
   // The next proposal of the view follows at once. Its parent is the decided block, not the block that this replica voted for.
   const bundles = [new SimClient(cluster.genesis, 'z').bundle([text('z')])];
-  const ledger = new Ledger({ sha256: native.sha256, genesis: cluster.genesis });
-  const above = ledger.extend([], y);
+  const chainState = new ChainState({ sha256: native.sha256, genesis: cluster.genesis });
+  const above = chainState.extend([], y);
   if ('refused' in above) return t.fail(above.refused);
-  const z = ledger.build([above], { bundles, time: asWallTime(cluster.now), proposer: asReplicaId(0) })!.block;
+  const z = chainState.build([above], { bundles, time: asWallTime(cluster.now), proposer: asReplicaId(0) })!.block;
   cluster.until(() => cluster.height(3) === 1, 4 * T);
   says(cluster, 0, 3, propose(z));
   t.equal(cluster.checks.signedBy(asReplicaId(3), 'prepare 0 1'), toHex(x.hash));

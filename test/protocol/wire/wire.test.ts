@@ -21,7 +21,7 @@ import {
 } from '../../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, parseGenesis } from '../../../protocol/chain/genesis.ts';
-import { genesisBlock } from '../../../protocol/engine/ledger.ts';
+import { genesisBlock } from '../../../protocol/engine/chain-state.ts';
 import { checkpointSigningText } from '../../../protocol/verify/checkpoint-note.ts';
 import { certificateValue } from '../../../protocol/wire/certificate.ts';
 import { followedPayload } from '../../../protocol/wire/client-payloads.ts';

@@ -10,8 +10,8 @@ import type { Genesis, GenesisDocument } from '../../../protocol/chain/genesis.t
 import type { Core, Input, Ready } from '../../../protocol/core.ts';
 import { makeCore } from '../../../protocol/cores.ts';
 import { chained, makeValue } from '../../../protocol/crash/value.ts';
+import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import { placeOf } from '../../../protocol/engine/checkpoints.ts';
-import { Ledger, STATE_CHUNKS } from '../../../protocol/engine/ledger.ts';
 import type { CoreOptions, CoreRecovery } from '../../../protocol/engine/start.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import { asVerified, type ReplicaMessage, type Status } from '../../../protocol/wire/replica-messages.ts';
@@ -88,12 +88,12 @@ export class CrashSolo {
   /** Milliseconds since the start. */
   now = 0;
   /** Decided by the other replicas. */
-  readonly #ledger: Ledger;
+  readonly #chainState: ChainState;
   #unsynced: Step[] = [];
 
   constructor(genesis: Genesis, self = 2) {
     this.options = { genesis, self: asReplicaId(self), sha256 };
-    this.#ledger = new Ledger(this.options);
+    this.#chainState = new ChainState(this.options);
     this.core = this.#boot(null, 0);
   }
 
@@ -183,13 +183,13 @@ export class CrashSolo {
 
   value(slot: number, proposer = 0, bundles: readonly SignedBundle[] = []): Block {
     const fields = { slot: asHeight(slot), bundles, time: asWallTime(start), proposer: asReplicaId(proposer) };
-    return makeValue({ sha256, epoch, ledger: this.#ledger }, fields);
+    return makeValue({ sha256, epoch, chainState: this.#chainState }, fields);
   }
 
   /** The others decide this value next. Returns its block. */
   decideElsewhere(value: Block): Block {
-    const extension = chained(this.#ledger, [], value);
-    this.#ledger.apply(extension);
+    const extension = chained(this.#chainState, [], value);
+    this.#chainState.apply(extension);
     return extension.block;
   }
 
@@ -206,7 +206,7 @@ export class CrashSolo {
   install(values: readonly Block[]): void {
     const { header, headerBytes } = values.map((value) => this.decideElsewhere(value)).at(-1)!;
     const chunks: Uint8Array[] = Array.from({ length: STATE_CHUNKS }, () => new Uint8Array(0));
-    for (const { chunk, bytes } of this.#ledger.checkpoint().changed) chunks[chunk] = bytes;
+    for (const { chunk, bytes } of this.#chainState.checkpoint().changed) chunks[chunk] = bytes;
     const tree = new MerkleTree(
       sha256,
       chunks.map((bytes) => leafHash(sha256, bytes)),
@@ -214,7 +214,7 @@ export class CrashSolo {
     const signatures = [0, 1].map((id) => ({ replica: asReplicaId(id), signature: new Uint8Array(64) }));
     this.take(connected(1), status(1, { height: asHeight(100), lowest: asHeight(100) }));
     this.take(
-      heard(1, { kind: 'checkpoint-proof', checkpoint: { ...placeOf(this.#ledger), signatures }, headerBytes }),
+      heard(1, { kind: 'checkpoint-proof', checkpoint: { ...placeOf(this.#chainState), signatures }, headerBytes }),
       ...chunks.map((bytes, chunk) =>
         heard(1, { kind: 'state-chunk', height: header.height, chunk, bytes, proof: tree.inclusionProof(chunk) }),
       ),

@@ -10,7 +10,7 @@ import { asHash, asHeight, asReplicaId, asView, asWallTime, type Height } from '
 import type { Block, EpochInclusion } from '../../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../../protocol/chain/genesis.ts';
-import { Ledger, STATE_CHUNKS } from '../../../protocol/engine/ledger.ts';
+import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import type { FetchedState } from '../../../protocol/engine/observer.ts';
 import {
   type Change,
@@ -123,23 +123,23 @@ export class EpochWorld {
   readonly documents: EpochDocument[] = [];
   /** Called when a bundle is submitted to a node (sockets/epoch-nodes.ts). */
   onBundle: ((bundle: SignedBundle) => void) | undefined;
-  ledger: Ledger;
+  chainState: ChainState;
   #session = 0;
 
   constructor(names: readonly string[] = ['a', 'b', 'c', 'd'], more: Parameters<typeof genesisWith>[1] = {}) {
     const { genesis, document } = genesisWith(names, more);
     this.genesis = genesis;
     this.document = document;
-    this.ledger = new Ledger({ sha256, genesis });
+    this.chainState = new ChainState({ sha256, genesis });
     this.documents.push(this.epoch);
   }
 
   get epoch(): EpochDocument {
-    return this.ledger.document;
+    return this.chainState.document;
   }
 
   get height(): Height {
-    return this.ledger.height;
+    return this.chainState.height;
   }
 
   /** A bundle in a session of its own. */
@@ -161,19 +161,19 @@ export class EpochWorld {
 
   /** Decides a block of these bundles. If the block ends the epoch, the next epoch begins. */
   decide(...bundles: readonly SignedBundle[]): Block {
-    const extension = this.ledger.build([], {
+    const extension = this.chainState.build([], {
       bundles,
       time: asWallTime(start + this.height + 1),
       proposer: asReplicaId(0),
     });
     if (extension === null) throw new Error('none of these bundles may stand there');
-    const again = this.ledger.extend([], extension.block);
+    const again = this.chainState.extend([], extension.block);
     if ('refused' in again) throw new Error(again.refused);
     const { block } = extension;
     this.blocks.push({ block, certificate: this.certify(block), epoch: this.epoch });
-    this.ledger.apply(again);
-    if (this.ledger.ended === null) return block;
-    this.ledger = this.ledger.succeed();
+    this.chainState.apply(again);
+    if (this.chainState.ended === null) return block;
+    this.chainState = this.chainState.succeed();
     this.documents.push(this.epoch);
     return block;
   }
@@ -184,8 +184,8 @@ export class EpochWorld {
 
   /** Takes a checkpoint at the head. */
   checkpoint(): FetchedState {
-    const { document, head, height } = this.ledger;
-    const { stateDigest, logRoot, changed } = this.ledger.checkpoint();
+    const { document, head, height } = this.chainState;
+    const { stateDigest, logRoot, changed } = this.chainState.checkpoint();
     for (const { chunk, bytes } of changed) this.#chunks.set(chunk, bytes);
     const place = {
       epoch: document.epoch,
@@ -232,13 +232,13 @@ export class EpochWorld {
   /** [REC-24] Continues after the block at which a recovery ended the epoch; discards the blocks above it. */
   recover(next: EpochDocument): void {
     this.blocks.length = next.start.height;
-    const ledger = new Ledger({ sha256, genesis: this.genesis });
+    const chainState = new ChainState({ sha256, genesis: this.genesis });
     for (const { block } of this.blocks) {
-      const extension = ledger.extend([], block);
+      const extension = chainState.extend([], block);
       if ('refused' in extension) throw new Error(extension.refused);
-      ledger.apply(extension);
+      chainState.apply(extension);
     }
-    this.ledger = ledger.succeed(next);
+    this.chainState = chainState.succeed(next);
     this.documents.push(next);
   }
 

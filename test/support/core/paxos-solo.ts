@@ -15,7 +15,7 @@ import type { RecoveredLog } from '../../../protocol/chain/log-records.ts';
 import type { Audience, Core, CoreEvent, Input, Ready } from '../../../protocol/core.ts';
 import { makeCore } from '../../../protocol/cores.ts';
 import { makeValue } from '../../../protocol/crash/value.ts';
-import { Ledger } from '../../../protocol/engine/ledger.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import {
   asVerified,
   type ReplicaMessage,
@@ -70,7 +70,7 @@ export class PaxosSolo {
   readonly others: readonly number[];
   readonly #self: number;
   readonly #genesis: Genesis;
-  readonly #ledger: Ledger;
+  readonly #chainState: ChainState;
   readonly #values = new Map<string, Block>();
   readonly #names = new Map<string, string>();
   readonly #statuses = new Map<number, string>();
@@ -81,7 +81,7 @@ export class PaxosSolo {
   constructor(protocol: Protocol, options: Options = {}) {
     this.#self = options.self ?? 0;
     this.#genesis = genesisFor(protocol, options);
-    this.#ledger = new Ledger({ sha256, genesis: this.#genesis });
+    this.#chainState = new ChainState({ sha256, genesis: this.#genesis });
     this.others = this.#genesis.members.map(({ id }) => id).filter((id) => id !== this.#self);
     this.core = this.#coreFrom(null);
     this.step();
@@ -207,7 +207,7 @@ export class PaxosSolo {
     const bundles = name.startsWith('_') ? [] : [this.#bundle(name.replace(/\d+/, ''))];
     const proposer = asReplicaId(this.others[0]!);
     const value = makeValue(
-      { sha256, epoch, ledger: this.#ledger },
+      { sha256, epoch, chainState: this.#chainState },
       { slot, bundles, time: asWallTime(start), proposer },
     );
     this.#remember(value);
@@ -217,7 +217,9 @@ export class PaxosSolo {
   #bundle(name: string): SignedBundle {
     const by = this.#genesis.members.map((member) => member.name);
     const transaction =
-      name === 'end' ? controlFor(this.#ledger.document, { changes: [adding('z')], by, joins: { z: 0 } }) : text(name);
+      name === 'end'
+        ? controlFor(this.#chainState.document, { changes: [adding('z')], by, joins: { z: 0 } })
+        : text(name);
     const bundle = new SimClient(this.#genesis, name, 1, standInKey(name)).bundle([transaction]);
     this.#names.set(toHex(bundle.digest), name);
     return bundle;

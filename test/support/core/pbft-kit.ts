@@ -6,8 +6,8 @@ import { native } from '../../../crypto/native.ts';
 import type { Certificate, VotePhase } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
+import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import { placeOf } from '../../../protocol/engine/checkpoints.ts';
-import { Ledger, STATE_CHUNKS } from '../../../protocol/engine/ledger.ts';
 import type { CoreRecovery, QuarantineStart } from '../../../protocol/engine/start.ts';
 import type { PbftPledge, StandingMessage, Status, ViewChange } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
@@ -131,17 +131,17 @@ export function catchUp(solo: Solo, blocks: readonly Block[], view = 0, more: re
 
 /** The replica takes the state after these blocks from a peer. */
 export function install(solo: Solo, blocks: readonly Block[]): Out {
-  const ledger = new Ledger({ sha256: native.sha256, genesis: solo.genesis });
+  const chainState = new ChainState({ sha256: native.sha256, genesis: solo.genesis });
   for (const block of blocks) {
-    const extension = ledger.extend([], block);
+    const extension = chainState.extend([], block);
     if ('refused' in extension) throw new Error(extension.refused);
-    ledger.apply(extension);
+    chainState.apply(extension);
   }
   const chunks = new Array<Bytes>(STATE_CHUNKS).fill(new Uint8Array(0));
-  for (const { chunk, bytes } of ledger.checkpoint().changed) chunks[chunk] = bytes;
+  for (const { chunk, bytes } of chainState.checkpoint().changed) chunks[chunk] = bytes;
   const levels = levelsOver(chunks.map((bytes) => leafHash(native.sha256, bytes)));
   const last = blocks.at(-1)!;
-  const checkpoint = { ...placeOf(ledger), signatures: solo.certificate('commit', last).signatures };
+  const checkpoint = { ...placeOf(chainState), signatures: solo.certificate('commit', last).signatures };
   const pruned = solo.status({ height: asHeight(100), lowest: asHeight(100) });
   solo.all(...solo.others.map((id) => heard(id, pruned)));
   const server = Number(solo.asked.get('fetch-checkpoint'));
@@ -151,7 +151,7 @@ export function install(solo: Solo, blocks: readonly Block[]): Out {
     heard(server, { kind: 'checkpoint-proof', checkpoint, headerBytes: last.headerBytes }),
     ...chunks.map((bytes, chunk) => {
       const proof = levels.flatMap((level, up) => level[(chunk >> up) ^ 1] ?? []);
-      return heard(server, { kind: 'state-chunk', height: ledger.height, chunk, bytes, proof });
+      return heard(server, { kind: 'state-chunk', height: chainState.height, chunk, bytes, proof });
     }),
     ...rest.map(connected),
     ...solo.others.map((id) => heard(id, solo.status())),

@@ -8,7 +8,7 @@ import { type Block, type BlockHeader, blockHash, encodeHeader } from '../../../
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { Audience, Input, Ready } from '../../../protocol/core.ts';
-import { type Extension, Ledger } from '../../../protocol/engine/ledger.ts';
+import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
@@ -55,7 +55,7 @@ export class Solo {
   readonly core: Pbft;
   readonly quorum: number;
   /** The peers' chain, which builds the blocks that they propose. */
-  readonly ledger: Ledger;
+  readonly chainState: ChainState;
   readonly chain: Extension[] = [];
   readonly client: SimClient;
   now = 1_700_000_000_000;
@@ -86,7 +86,7 @@ export class Solo {
     this.now = now ?? this.now;
     this.quorum = byzantineQuorums(n).quorum;
     this.client = new SimClient(this.genesis, 'alice');
-    this.ledger = new Ledger({ sha256: native.sha256, genesis: this.genesis });
+    this.chainState = new ChainState({ sha256: native.sha256, genesis: this.genesis });
     this.core = new Pbft(
       { genesis: this.genesis, self: asReplicaId(self), sha256: native.sha256 },
       recovery,
@@ -167,7 +167,7 @@ export class Solo {
     proposer?: number;
     time?: number;
   } = {}): Block {
-    const extension = this.ledger.build(this.chain, {
+    const extension = this.chainState.build(this.chain, {
       bundles,
       time: asWallTime(time),
       proposer: asReplicaId(proposer),

@@ -85,7 +85,7 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
 }
 
 const PARTS: ReadonlySet<string> = new Set(
-  'ledger checkpoints catchUp view viewChanges pool pace stalls own'.split(' '),
+  'chainState checkpoints catchUp view viewChanges pool pace stalls own'.split(' '),
 );
 
 /** Records which fields have changed, including nested ones. A field that never changes is untested. */

@@ -423,11 +423,11 @@ export class BoundFromNothing extends Wrong {
 
 /** Ends the quarantine as soon as the peers answer, before their proven height is passed. */
 class QuarantineTooShort extends Wrong {
-  protected override spoil({ quarantine, prepared, quorums, ledger, view, out }: PbftState): void {
+  protected override spoil({ quarantine, prepared, quorums, chainState, view, out }: PbftState): void {
     if (quarantine === null || quarantine.asked || prepared === null) return;
     if (quarantine.answered.size < quorums.quorum) return;
     quarantine.asked = true;
-    out.readmit = { view: view.number, height: ledger.height, prepared };
+    out.readmit = { view: view.number, height: chainState.height, prepared };
   }
 }
 

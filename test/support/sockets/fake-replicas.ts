@@ -11,7 +11,7 @@ import { asEpoch, asHeight, asMillis, asReplicaId, asView, type ReplicaId } from
 import { type Block, memberSetHash } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
-import { genesisBlock } from '../../../protocol/engine/ledger.ts';
+import { genesisBlock } from '../../../protocol/engine/chain-state.ts';
 import { signingBytes } from '../../../protocol/verify/verify.ts';
 import type * as door from '../../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';

@@ -1,4 +1,4 @@
-// The rules of blocks, sessions and quorums (docs/reference/spec.md) on the ledger alone: exact edges, and properties over random histories.
+// The rules of blocks, sessions and quorums (docs/reference/spec.md) on the chain state alone: exact edges, and properties over random histories.
 
 import { createHash } from 'node:crypto';
 import t from 'tap';
@@ -19,8 +19,8 @@ import {
 } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
+import { ChainState, type Extension, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import { bucketOf, type ClientSession, SESSION_BUCKETS, sessionKey } from '../../../protocol/engine/client-sessions.ts';
-import { type Extension, Ledger, STATE_CHUNKS } from '../../../protocol/engine/ledger.ts';
 import { Tally, VoteBox } from '../../../protocol/engine/votes.ts';
 import { decodeStoredBlock, encodeBody, encodeStoredBlock, isRefusal } from '../../../protocol/wire/codec.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
@@ -37,32 +37,37 @@ const time = asWallTime(1_700_000_000_500);
 const small = { checkpointInterval: 16, validUntilHorizon: 64 } satisfies GenesisDocument['parameters'];
 const { genesis } = settingOf(4, small);
 
-const newLedger = (of = genesis) => new Ledger({ sha256: native.sha256, genesis: of });
+const newChainState = (of = genesis) => new ChainState({ sha256: native.sha256, genesis: of });
 const proposer = asReplicaId(0);
 
-function build(ledger: Ledger, chain: readonly Extension[], bundles: readonly SignedBundle[], at = time): Extension {
-  const extension = ledger.build(chain, { bundles, time: at, proposer });
+function build(
+  chainState: ChainState,
+  chain: readonly Extension[],
+  bundles: readonly SignedBundle[],
+  at = time,
+): Extension {
+  const extension = chainState.build(chain, { bundles, time: at, proposer });
   if (extension === null) throw new Error('none of these bundles may stand there');
   return extension;
 }
 
-function extended(ledger: Ledger, chain: readonly Extension[], block: Block): Extension {
-  const extension = ledger.extend(chain, block);
+function extended(chainState: ChainState, chain: readonly Extension[], block: Block): Extension {
+  const extension = chainState.extend(chain, block);
   if ('refused' in extension) throw new Error(extension.refused);
   return extension;
 }
 
-const refusal = (ledger: Ledger, chain: readonly Extension[], block: Block): string => {
-  const extension = ledger.extend(chain, block);
+const refusal = (chainState: ChainState, chain: readonly Extension[], block: Block): string => {
+  const extension = chainState.extend(chain, block);
   return 'refused' in extension ? extension.refused : 'accepted';
 };
 
 /** Returns a block of these bundles with a correct header, even if the bundles break the rules. */
-function unchecked(ledger: Ledger, bundles: readonly SignedBundle[], at = time): Block {
-  const { header: parent, hash } = ledger.head;
-  const careless = newLedger();
-  // We cannot build a ledger with the same head and no sessions, so alter a valid block instead.
-  const valid = build(ledger, [], [fresh(parent.height + 1)], at).block;
+function unchecked(chainState: ChainState, bundles: readonly SignedBundle[], at = time): Block {
+  const { header: parent, hash } = chainState.head;
+  const careless = newChainState();
+  // We cannot build a chain state with the same head and no sessions, so alter a valid block instead.
+  const valid = build(chainState, [], [fresh(parent.height + 1)], at).block;
   const leaves = bundles.flatMap((bundle) => bundle.leaves);
   const header = {
     ...valid.header,
@@ -75,17 +80,17 @@ function unchecked(ledger: Ledger, bundles: readonly SignedBundle[], at = time):
     payloadBytes: bundles.reduce((sum, bundle) => sum + bundle.payload.length, 0),
     memberSetHash: careless.memberSetHash,
   };
-  const logRoot = asHash(rootOf([...logLeaves(ledger), sha(concat(Uint8Array.of(0), logLeafData(header)))]));
+  const logRoot = asHash(rootOf([...logLeaves(chainState), sha(concat(Uint8Array.of(0), logLeafData(header)))]));
   return withHeader({ ...header, logRoot }, bundles);
 }
 
-const histories = new WeakMap<Ledger, Bytes[]>();
-const logLeaves = (ledger: Ledger) => histories.get(ledger) ?? [];
+const histories = new WeakMap<ChainState, Bytes[]>();
+const logLeaves = (chainState: ChainState) => histories.get(chainState) ?? [];
 
-function apply(ledger: Ledger, bundles: readonly SignedBundle[]): Block {
-  const { block } = build(ledger, [], bundles);
-  ledger.apply(extended(ledger, [], block));
-  histories.set(ledger, [...logLeaves(ledger), sha(concat(Uint8Array.of(0), logLeafData(block.header)))]);
+function apply(chainState: ChainState, bundles: readonly SignedBundle[]): Block {
+  const { block } = build(chainState, [], bundles);
+  chainState.apply(extended(chainState, [], block));
+  histories.set(chainState, [...logLeaves(chainState), sha(concat(Uint8Array.of(0), logLeafData(block.header)))]);
   return block;
 }
 
@@ -110,18 +115,18 @@ function fresh(validUntil = 60): SignedBundle {
 }
 
 /** Empty blocks are invalid, so a new client's bundle advances the height. */
-function advanceTo(ledger: Ledger, height: number): void {
-  while (ledger.height < height) {
-    apply(ledger, [fresh(ledger.height + 1)]);
-    if (ledger.height % small.checkpointInterval === 0) ledger.checkpoint();
+function advanceTo(chainState: ChainState, height: number): void {
+  while (chainState.height < height) {
+    apply(chainState, [fresh(chainState.height + 1)]);
+    if (chainState.height % small.checkpointInterval === 0) chainState.checkpoint();
   }
 }
 
 // ---- blocks -----------------------------------------------------------------------------------------------------------
 
 t.test('BLK-1: the hash of a block is the SHA-256 of its 256 bytes', async (t) => {
-  const ledger = newLedger();
-  const { block } = build(ledger, [], [fresh()]);
+  const chainState = newChainState();
+  const { block } = build(chainState, [], [fresh()]);
   t.equal(HEADER_BYTES, 256);
   t.equal(block.headerBytes.length, 256);
   t.ok(equalBytes(block.hash, sha(block.headerBytes)));
@@ -130,33 +135,36 @@ t.test('BLK-1: the hash of a block is the SHA-256 of its 256 bytes', async (t) =
 });
 
 t.test('BLK-2: every block names its parent, from the genesis block that everyone computes', async (t) => {
-  const ledger = newLedger();
+  const chainState = newChainState();
   const again = settingOf(4, small);
-  t.ok(equalBytes(ledger.genesisBlock.hash, newLedger(again.genesis).genesisBlock.hash));
+  t.ok(equalBytes(chainState.genesisBlock.hash, newChainState(again.genesis).genesisBlock.hash));
   const others = settingOf(4, { ...small, window: 3 }).genesis;
-  t.notOk(equalBytes(ledger.genesisBlock.hash, newLedger(others).genesisBlock.hash), 'another document, another chain');
-  t.strictSame([ledger.genesisBlock.header.height, ledger.genesisBlock.header.transactionTotal], [0, 0]);
-  const first = build(ledger, [], [fresh()]);
-  t.ok(equalBytes(first.block.header.parent, ledger.genesisBlock.hash));
+  t.notOk(
+    equalBytes(chainState.genesisBlock.hash, newChainState(others).genesisBlock.hash),
+    'another document, another chain',
+  );
+  t.strictSame([chainState.genesisBlock.header.height, chainState.genesisBlock.header.transactionTotal], [0, 0]);
+  const first = build(chainState, [], [fresh()]);
+  t.ok(equalBytes(first.block.header.parent, chainState.genesisBlock.hash));
   t.equal(first.block.header.height, 1);
-  const second = build(ledger, [first], [fresh()]);
+  const second = build(chainState, [first], [fresh()]);
   t.ok(equalBytes(second.block.header.parent, first.block.hash));
   const wrong = [
-    { parent: ledger.genesisBlock.hash },
+    { parent: chainState.genesisBlock.hash },
     { height: asHeight(3) },
     { height: asHeight(1) },
     { parent: asHash(new Uint8Array(32)) },
   ];
   for (const change of wrong) {
     const block = withHeader({ ...second.block.header, ...change }, second.block.bundles);
-    t.equal(refusal(ledger, [first], block), 'block-wrong-parent');
+    t.equal(refusal(chainState, [first], block), 'block-wrong-parent');
   }
-  t.equal(refusal(ledger, [], second.block), 'block-wrong-parent', 'nothing stands on a block that is not there');
-  t.throws(() => ledger.apply(second), InvariantViolation);
+  t.equal(refusal(chainState, [], second.block), 'block-wrong-parent', 'nothing stands on a block that is not there');
+  t.throws(() => chainState.apply(second), InvariantViolation);
 });
 
 t.test('BLK-3: both roots are those of RFC 6962', async (t) => {
-  const ledger = newLedger();
+  const chainState = newChainState();
   const client = new SimClient(genesis, 'roots');
   const leaves: Bytes[] = [];
   for (let height = 1; height <= 9; height++) {
@@ -164,7 +172,7 @@ t.test('BLK-3: both roots are those of RFC 6962', async (t) => {
       client.bundle(Array.from({ length: count }, (_, i) => text(`${height}-${i}`))),
     );
     const { block } = build(
-      ledger,
+      chainState,
       [],
       bundles.map((bundle) => ({ ...bundle, validUntil: asHeight(60) })),
     );
@@ -174,32 +182,32 @@ t.test('BLK-3: both roots are those of RFC 6962', async (t) => {
     leaves.push(sha(concat(Uint8Array.of(0), logLeafData(block.header))));
     t.ok(equalBytes(block.header.logRoot, rootOf(leaves)), `the log with block ${height}`);
     const lie = { ...block.header, logRoot: asHash(sha(block.header.logRoot)) };
-    t.equal(refusal(ledger, [], withHeader(lie, block.bundles)), 'block-log-root-wrong');
-    ledger.apply(extended(ledger, [], block));
+    t.equal(refusal(chainState, [], withHeader(lie, block.bundles)), 'block-log-root-wrong');
+    chainState.apply(extended(chainState, [], block));
   }
 });
 
 // The compiler runs this test: the build fails if the two clocks are interchangeable.
 // @ts-expect-error: the clock of the timers dates no block
-asMillis(0) satisfies Parameters<Ledger['build']>[1]['time'];
+asMillis(0) satisfies Parameters<ChainState['build']>[1]['time'];
 // @ts-expect-error: the time of a block sets no timer
 time satisfies ReturnType<typeof asMillis>;
 
 t.test('BLK-4: time does not run back', async (t) => {
-  const ledger = newLedger();
-  const first = build(ledger, [], [fresh()]);
-  const next = build(ledger, [first], [fresh()]).block;
+  const chainState = newChainState();
+  const first = build(chainState, [], [fresh()]);
+  const next = build(chainState, [first], [fresh()]).block;
   const at = (by: number) => withHeader({ ...next.header, time: asWallTime(time + by) }, next.bundles);
-  t.equal(refusal(ledger, [first], at(-1)), 'block-time-runs-back');
-  t.not(refusal(ledger, [first], at(0)), 'block-time-runs-back', 'the same is enough');
-  const early = build(ledger, [first], [fresh()], asWallTime(time - 1000));
+  t.equal(refusal(chainState, [first], at(-1)), 'block-time-runs-back');
+  t.not(refusal(chainState, [first], at(0)), 'block-time-runs-back', 'the same is enough');
+  const early = build(chainState, [first], [fresh()], asWallTime(time - 1000));
   t.equal(early.block.header.time, time, "a primary whose clock is behind takes its parent's time");
 });
 
 t.test('BLK-5: the header commits to the body, and the limits hold', async (t) => {
-  const ledger = newLedger();
+  const chainState = newChainState();
   const bundles = [fresh(), fresh(), fresh()];
-  const { block } = build(ledger, [], bundles);
+  const { block } = build(chainState, [], bundles);
   const context = { sha256: native.sha256, parameters: genesis.parameters };
   const verdict = (of: Block, body = of.bundles) => {
     const stored = decodeStoredBlock({ header: of.headerBytes, body: encodeBody(body) }, context);
@@ -222,10 +230,10 @@ t.test('BLK-5: the header commits to the body, and the limits hold', async (t) =
   t.equal(change({ payloadBytes: block.header.payloadBytes + 1 }), 'block-body-mismatch payloadBytes');
   t.equal(change({ transactionRoot: asHash(new Uint8Array(32)) }), 'block-body-mismatch transactionRoot');
   const total = { ...block.header, transactionTotal: block.header.transactionTotal + 1 };
-  t.equal(refusal(ledger, [], withHeader(total, bundles)), 'block-totals-wrong');
+  t.equal(refusal(chainState, [], withHeader(total, bundles)), 'block-totals-wrong');
 
   const tight = settingOf(4, { ...small, blockBundlesMax: 2 }).genesis;
-  const limited = newLedger(tight);
+  const limited = newChainState(tight);
   const clients = [1, 2, 3].map((i) => new SimClient(tight, `tight-${i}`).bundle([text('x')], { validUntil: 60 }));
   t.not(refusal(limited, [], build(limited, [], clients.slice(1)).block), 'block-too-large');
   t.equal(refusal(limited, [], build(limited, [], clients).block), 'block-too-large', 'one bundle too many');
@@ -234,7 +242,7 @@ t.test('BLK-5: the header commits to the body, and the limits hold', async (t) =
       validUntil: 60,
     }),
   );
-  t.equal(refusal(ledger, [], build(ledger, [], large).block), 'block-too-large', 'one byte too many');
+  t.equal(refusal(chainState, [], build(chainState, [], large).block), 'block-too-large', 'one byte too many');
 });
 
 t.test('BLK-8: a block of tiny transactions holds as many as its bytes allow at 32 each, or a bundle', async (t) => {
@@ -245,12 +253,12 @@ t.test('BLK-8: a block of tiny transactions holds as many as its bytes allow at 
         Array.from({ length: 8 }, () => text('x')),
         { validUntil: 60 },
       );
-    const ledger = newLedger(genesis);
+    const chainState = newChainState(genesis);
     const bundles = Array.from({ length: count / 8 }, one);
-    const { block } = build(ledger, [], bundles);
+    const { block } = build(chainState, [], bundles);
     const context = { sha256: native.sha256, parameters: genesis.parameters };
     const stored = decodeStoredBlock({ header: block.headerBytes, body: encodeBody(bundles) }, context);
-    return [refusal(ledger, [], block), isRefusal(stored) ? stored.field : 'ok'];
+    return [refusal(chainState, [], block), isRefusal(stored) ? stored.field : 'ok'];
   };
   const refused = ['block-too-large', 'block.transactionCount'];
   const bytes = { blockBytesMax: 2048, bundleTransactionsMax: 8 };
@@ -262,51 +270,51 @@ t.test('BLK-8: a block of tiny transactions holds as many as its bytes allow at 
 });
 
 t.test('BLK-6: a block holds at least one bundle', async (t) => {
-  const ledger = newLedger();
-  const { header } = build(ledger, [], [fresh()]).block;
-  t.equal(refusal(ledger, [], withHeader(header, [])), 'block-empty');
-  t.equal(ledger.build([], { bundles: [], time, proposer }), null, 'and nobody builds another one');
+  const chainState = newChainState();
+  const { header } = build(chainState, [], [fresh()]).block;
+  t.equal(refusal(chainState, [], withHeader(header, [])), 'block-empty');
+  t.equal(chainState.build([], { bundles: [], time, proposer }), null, 'and nobody builds another one');
 });
 
 // ---- sessions ---------------------------------------------------------------------------------------------------------
 
 t.test('SES-1: the last sequence plus one, from 1', async (t) => {
-  const ledger = newLedger();
+  const chainState = newChainState();
   const client = new SimClient(genesis, 'sequence');
   const at = (sequence: number) => client.bundle([text(`s${sequence}`)], { sequence, validUntil: 30 });
-  const verdict = (...sequences: number[]) => refusal(ledger, [], unchecked(ledger, sequences.map(at)));
+  const verdict = (...sequences: number[]) => refusal(chainState, [], unchecked(chainState, sequences.map(at)));
   t.equal(verdict(2), 'block-bundle-out-of-sequence', 'a new session starts at 1');
   t.equal(verdict(1), 'accepted');
   t.equal(verdict(1, 2, 3), 'accepted');
   t.equal(verdict(1, 3), 'block-bundle-out-of-sequence', 'no gap');
   t.equal(verdict(1, 1), 'block-bundle-out-of-sequence', 'no repetition');
   t.equal(verdict(2, 1), 'block-bundle-out-of-sequence', 'in order');
-  apply(ledger, [at(1), at(2)]);
+  apply(chainState, [at(1), at(2)]);
   for (const sequence of [1, 2, 4]) t.equal(verdict(sequence), 'block-bundle-out-of-sequence', `${sequence} after 2`);
   t.equal(verdict(3), 'accepted');
   const twin = new SimClient(genesis, 'sequence', 2).bundle([text('x')], { validUntil: 30 });
-  t.equal(refusal(ledger, [], unchecked(ledger, [twin])), 'accepted', 'another session counts for itself');
-  t.equal(ledger.build([], { bundles: [at(2)], time, proposer }), null, 'and no primary proposes it');
+  t.equal(refusal(chainState, [], unchecked(chainState, [twin])), 'accepted', 'another session counts for itself');
+  t.equal(chainState.build([], { bundles: [at(2)], time, proposer }), null, 'and no primary proposes it');
 });
 
 t.test('REQ-5: a primary omits only the bundles that would make its block invalid', async (t) => {
-  const ledger = newLedger();
+  const chainState = newChainState();
   const client = new SimClient(genesis, 'picky');
   const at = (sequence: number, validUntil = 30) => client.bundle([text(`s${sequence}`)], { sequence, validUntil });
   const others = [fresh(), fresh()];
   const candidates = [at(2), others[0]!, at(1), at(1), at(3), fresh(0), at(2, 29), fresh(66), others[1]!];
-  const { block } = build(ledger, [], candidates);
+  const { block } = build(chainState, [], candidates);
   t.strictSame(
     block.bundles.map((bundle) => candidates.indexOf(bundle)),
     [1, 2, 6, 8],
   );
-  t.equal(refusal(ledger, [], block), 'accepted');
+  t.equal(refusal(chainState, [], block), 'accepted');
 });
 
 t.test('SES-2: a bundle is valid from valid-until minus the horizon to valid-until', async (t) => {
-  const ledger = newLedger();
-  advanceTo(ledger, 9);
-  const verdict = (validUntil: number) => refusal(ledger, [], unchecked(ledger, [fresh(validUntil)]));
+  const chainState = newChainState();
+  advanceTo(chainState, 9);
+  const verdict = (validUntil: number) => refusal(chainState, [], unchecked(chainState, [fresh(validUntil)]));
   t.equal(verdict(9), 'block-bundle-out-of-date');
   t.equal(verdict(10), 'accepted', 'at its last height');
   t.equal(verdict(74), 'accepted', 'at its first one');
@@ -314,32 +322,32 @@ t.test('SES-2: a bundle is valid from valid-until minus the horizon to valid-unt
 });
 
 t.test('SES-3: a session is forgotten when all its bundles have expired, and not before', async (t) => {
-  const ledger = newLedger();
+  const chainState = newChainState();
   const client = new SimClient(genesis, 'forgotten');
   const first = client.bundle([text('first')], { validUntil: 20 });
   const second = client.bundle([text('second')], { validUntil: 12 });
-  apply(ledger, [first, second]);
-  const sequence = (height: number) => ledger.nextSequence([], first, asHeight(height));
+  apply(chainState, [first, second]);
+  const sequence = (height: number) => chainState.nextSequence([], first, asHeight(height));
   t.equal(sequence(20), 3, "remembered at the highest valid-until of its bundles, not the last one's");
   t.equal(sequence(21), 1, 'and a new one from there');
-  advanceTo(ledger, 19);
+  advanceTo(chainState, 19);
   t.equal(
-    refusal(ledger, [], unchecked(ledger, [first])),
+    refusal(chainState, [], unchecked(chainState, [first])),
     'block-bundle-out-of-sequence',
     'a replay at its last height',
   );
   const third = client.bundle([text('third')], { sequence: 3, validUntil: 20 });
-  t.equal(refusal(ledger, [], unchecked(ledger, [third])), 'accepted');
-  advanceTo(ledger, 20);
-  t.equal(refusal(ledger, [], unchecked(ledger, [first])), 'block-bundle-out-of-date', 'and one after it');
+  t.equal(refusal(chainState, [], unchecked(chainState, [third])), 'accepted');
+  advanceTo(chainState, 20);
+  t.equal(refusal(chainState, [], unchecked(chainState, [first])), 'block-bundle-out-of-date', 'and one after it');
   const anew = client.bundle([text('anew')], { sequence: 1, validUntil: 40 });
-  t.equal(refusal(ledger, [], unchecked(ledger, [anew])), 'accepted', 'a new life of the session');
-  t.equal(ledger.session([], first, asHeight(20))?.lastSequence, 2, 'kept in the table until a checkpoint');
-  advanceTo(ledger, 32);
-  const kept = ledger.sessionCount;
-  ledger.checkpoint();
-  t.equal(ledger.sessionCount, kept);
-  t.equal(ledger.session([], first, asHeight(20)), undefined, 'which forgets it');
+  t.equal(refusal(chainState, [], unchecked(chainState, [anew])), 'accepted', 'a new life of the session');
+  t.equal(chainState.session([], first, asHeight(20))?.lastSequence, 2, 'kept in the table until a checkpoint');
+  advanceTo(chainState, 32);
+  const kept = chainState.sessionCount;
+  chainState.checkpoint();
+  t.equal(chainState.sessionCount, kept);
+  t.equal(chainState.session([], first, asHeight(20)), undefined, 'which forgets it');
 });
 
 // ---- properties -------------------------------------------------------------------------------------------------------
@@ -365,9 +373,9 @@ const moves = fc.array(
 );
 const keys = [0, 1, 2, 3].map((i) => new SimClient(genesis, `property-${i}`));
 
-/** Returns bundles for the next block of this chain, in sequence. The ledger checks no signatures, so none are made. */
-function bundlesOf(ledger: Ledger, chain: readonly Extension[], block: readonly Move[]): SignedBundle[] {
-  const height = asHeight(ledger.height + chain.length + 1);
+/** Returns bundles for the next block of this chain, in sequence. The chain state checks no signatures, so none are made. */
+function bundlesOf(chainState: ChainState, chain: readonly Extension[], block: readonly Move[]): SignedBundle[] {
+  const height = asHeight(chainState.height + chain.length + 1);
   const taken = new Map<string, number>();
   return block.map(({ client, session, transactions, lasts }, index) => {
     const named = { client: keys[client]!.key.publicKey, session };
@@ -375,7 +383,7 @@ function bundlesOf(ledger: Ledger, chain: readonly Extension[], block: readonly 
     const data = Array.from({ length: transactions }, (_, i) => text(`${height}/${index}/${i}`));
     const maker = new SimClient(genesis, `property-${client}`, session);
     const draft = maker.bundle(data, { sequence: 1, validUntil: height + lasts });
-    const sequence = taken.get(key) ?? ledger.nextSequence(chain, draft, height);
+    const sequence = taken.get(key) ?? chainState.nextSequence(chain, draft, height);
     taken.set(key, sequence + 1);
     return maker.bundle(data, { sequence, validUntil: height + lasts });
   });
@@ -391,7 +399,7 @@ const copyOf = (block: Block): Block => {
 t.test('SES-4, BLK-2: build and extend agree; undecided and decided blocks give the same results', async (t) => {
   fc.assert(
     fc.property(moves, fc.nat(6), (blocks, depth) => {
-      const [writer, reader] = [newLedger(), newLedger()];
+      const [writer, reader] = [newChainState(), newChainState()];
       const chain: Extension[] = [];
       for (const move of blocks) {
         const built = build(writer, chain, bundlesOf(writer, chain, move));
@@ -416,24 +424,24 @@ t.test('SES-4, BLK-2: build and extend agree; undecided and decided blocks give 
 t.test('SES-4, SES-3: a state restored from its chunks is the same state', async (t) => {
   fc.assert(
     fc.property(moves, fc.integer({ min: 1, max: 40 }), (blocks, at) => {
-      const ledger = newLedger();
+      const chainState = newChainState();
       const chunks = new Map<number, Bytes>();
-      let restored: Ledger | null = null;
+      let restored: ChainState | null = null;
       for (const [index, move] of blocks.entries()) {
-        const { block } = build(ledger, [], bundlesOf(ledger, [], move));
+        const { block } = build(chainState, [], bundlesOf(chainState, [], move));
         if (restored !== null && refusal(restored, [], block) !== 'accepted') return false;
-        for (const one of [ledger, restored]) if (one !== null) one.apply(extended(one, [], copyOf(block)));
-        if (ledger.height % 4 === 0 || index + 1 === at) {
-          const { stateDigest, logRoot, changed } = ledger.checkpoint();
+        for (const one of [chainState, restored]) if (one !== null) one.apply(extended(one, [], copyOf(block)));
+        if (chainState.height % 4 === 0 || index + 1 === at) {
+          const { stateDigest, logRoot, changed } = chainState.checkpoint();
           for (const { chunk, bytes } of changed) chunks.set(chunk, bytes);
           if (!equalBytes(logRoot, block.header.logRoot)) return false;
           if (restored !== null) {
             if (!equalBytes(restored.checkpoint().stateDigest, stateDigest)) return false;
           } else if (index + 1 >= at) {
-            restored = newLedger();
-            restored.restore(ledger.head.header, ledger.head.hash, chunks);
+            restored = newChainState();
+            restored.restore(chainState.head.header, chainState.head.hash, chunks);
             if (!equalBytes(restored.stateDigest, stateDigest)) return false;
-            if (restored.sessionCount !== ledger.sessionCount) return false;
+            if (restored.sessionCount !== chainState.sessionCount) return false;
           }
         }
       }
@@ -442,11 +450,11 @@ t.test('SES-4, SES-3: a state restored from its chunks is the same state', async
     { seed: 12, numRuns: 25 },
   );
   t.equal(STATE_CHUNKS, 1 + SESSION_BUCKETS);
-  const ledger = newLedger();
-  const digest = toHex(ledger.checkpoint().stateDigest);
-  apply(ledger, [fresh()]);
-  t.not(toHex(ledger.checkpoint().stateDigest), digest, 'and another state has another digest');
-  const receipt: ClientSession | undefined = ledger.session(
+  const chainState = newChainState();
+  const digest = toHex(chainState.checkpoint().stateDigest);
+  apply(chainState, [fresh()]);
+  t.not(toHex(chainState.checkpoint().stateDigest), digest, 'and another state has another digest');
+  const receipt: ClientSession | undefined = chainState.session(
     [],
     { ...fresh(), client: new Uint8Array(32) },
     asHeight(1),
@@ -462,20 +470,24 @@ t.test('SES-4: the digest does not remember in which order sessions came', async
     if (bucketOf(native.sha256, bundle) === 0) inFirst.push(bundle);
   }
   const [low, high] = inFirst.sort((a, b) => (toHex(a.client) < toHex(b.client) ? -1 : 1));
-  const ledger = newLedger();
-  for (const bundle of [high!, low!]) apply(ledger, [bundle]);
-  const { changed } = ledger.checkpoint();
+  const chainState = newChainState();
+  for (const bundle of [high!, low!]) apply(chainState, [bundle]);
+  const { changed } = chainState.checkpoint();
   const written = changed.find(({ chunk }) => chunk === 1)!.bytes;
   t.ok(equalBytes(written.subarray(0, 32), low!.client), 'by key, whoever came first');
-  const restored = newLedger();
-  restored.restore(ledger.head.header, ledger.head.hash, new Map(changed.map(({ chunk, bytes }) => [chunk, bytes])));
+  const restored = newChainState();
+  restored.restore(
+    chainState.head.header,
+    chainState.head.hash,
+    new Map(changed.map(({ chunk, bytes }) => [chunk, bytes])),
+  );
   t.equal(restored.sessionCount, 2);
-  const { block } = build(ledger, [], [{ ...high!, sequence: 2 }]);
-  for (const one of [ledger, restored]) one.apply(extended(one, [], block));
-  t.ok(equalBytes(restored.checkpoint().stateDigest, ledger.checkpoint().stateDigest));
+  const { block } = build(chainState, [], [{ ...high!, sequence: 2 }]);
+  for (const one of [chainState, restored]) one.apply(extended(one, [], block));
+  t.ok(equalBytes(restored.checkpoint().stateDigest, chainState.checkpoint().stateDigest));
 
   // A forgotten session must leave its chunk, or a restored state would keep it forever.
-  const cleared = newLedger();
+  const cleared = newChainState();
   apply(cleared, [low!]);
   cleared.checkpoint();
   for (let height = 2; height <= 41; height++) apply(cleared, [fresh(height)]);

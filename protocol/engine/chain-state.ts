@@ -41,7 +41,7 @@ import { decodeLogChunk, encodeLogChunk } from './log-chunk.ts';
 export { genesisBlock } from '../chain/genesis-block.ts';
 export { documentIn } from './log-chunk.ts';
 
-/** A valid block and its changes to the state. Undecided extensions form a chain above the ledger. */
+/** A valid block and its changes to the state. Undecided extensions form a chain above the chain state. */
 export interface Extension {
   readonly block: Block;
   readonly frontier: Frontier;
@@ -92,7 +92,7 @@ class Execution {
   transactions = 0;
 }
 
-export class Ledger {
+export class ChainState {
   readonly #sha256: Sha256;
   readonly #genesis: Genesis;
   #sessions = new SessionTable();
@@ -107,11 +107,11 @@ export class Ledger {
   #grants: Grants;
   #head: { header: BlockHeader; hash: Hash };
   #ended: { readonly next: EpochDocument; readonly control: Bytes } | null = null;
-  #successor: Ledger | null = null;
+  #successor: ChainState | null = null;
   /** The root of `#chunkLeaves`. Null if not computed since they changed. */
   #stateDigest: Hash | null = null;
 
-  /** `document` gives the members and parameters. If it is absent, the ledger is in the first epoch. */
+  /** `document` gives the members and parameters. If it is absent, the chain state is in the first epoch. */
   constructor({
     sha256,
     genesis,
@@ -424,25 +424,25 @@ export class Ledger {
   }
 
   /**
-   * [EPO-10] Returns the next epoch's ledger, which takes over all state. Do not use this ledger afterwards. Called once, when the block
+   * [EPO-10] Returns the next epoch's chain state, which takes over all state. Do not use this chain state afterwards. Called once, when the block
    * that ends the epoch is decided.
    * @param recovered [REC-24] the next epoch, if a recovery has ended this one at the head
    */
-  succeed(recovered: EpochDocument | null = null): Ledger {
+  succeed(recovered: EpochDocument | null = null): ChainState {
     const document = recovered ?? this.#ended?.next;
     assert(document !== undefined && equalBytes(document.start.hash, this.#head.hash), 'the epoch has ended here');
-    const ledger = new Ledger({ sha256: this.#sha256, genesis: this.#genesis, document });
-    ledger.#sessions = this.#sessions;
-    ledger.#chunkLeaves = this.#chunkLeaves;
-    ledger.#frontier = this.#frontier;
-    ledger.#grants = grantsAtStart(document, this.#grants);
-    ledger.#head = this.#head;
-    this.#successor = ledger;
-    return ledger;
+    const chainState = new ChainState({ sha256: this.#sha256, genesis: this.#genesis, document });
+    chainState.#sessions = this.#sessions;
+    chainState.#chunkLeaves = this.#chunkLeaves;
+    chainState.#frontier = this.#frontier;
+    chainState.#grants = grantsAtStart(document, this.#grants);
+    chainState.#head = this.#head;
+    this.#successor = chainState;
+    return chainState;
   }
 
-  /** The ledger of the next epoch, once this one has ended and its state has been written; null until then. */
-  get successor(): Ledger | null {
+  /** The chain state of the next epoch, once this one has ended and its state has been written; null until then. */
+  get successor(): ChainState | null {
     return this.#successor;
   }
 
@@ -503,7 +503,7 @@ export class Ledger {
     };
   }
 
-  load({ sessions, chunkLeaves, frontier, head, ended, grants }: ReturnType<Ledger['dump']>): void {
+  load({ sessions, chunkLeaves, frontier, head, ended, grants }: ReturnType<ChainState['dump']>): void {
     this.#ended = ended;
     this.#grants = grants;
     this.#forgottenAt = 0;
