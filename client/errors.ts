@@ -1,69 +1,17 @@
-// The client's errors, each with a stable code (docs/reference/sdk.md, "Errors") and a message.
+// The client's errors, each with a stable code and a message. docs/reference/errors.md is generated from this table.
 
-/** Codes never change their meaning; new ones may be added. */
-export type ClientErrorCode =
-  // connect
-  | 'option-invalid'
-  | 'option-unknown'
-  | 'key-invalid'
-  | 'genesis-invalid'
-  | 'unknown-replica'
-  | 'too-few-replicas'
-  | 'connect-timeout'
-  | 'epoch-fork'
-  | 'recovery-unknown'
-  | 'rules-unknown'
-  // provenValue, State
-  | 'value-unproven'
-  | 'sqlite-missing'
-  | 'state-damaged'
-  | 'state-misused'
-  // submit: refused here, nothing was sent
-  | 'no-key'
-  | 'client-queue-full'
-  | 'transaction-empty'
-  | 'transaction-too-large'
-  | 'bundle-empty'
-  | 'bundle-too-large'
-  | 'control-refused'
-  // submit: the cluster's answer; the transaction is not in the log and never will be
-  | 'expired'
-  | 'session-ended'
-  | 'bundle-invalid'
-  // submit: the transaction is not in the log, and cannot be until the replicas have forgotten its session
-  | 'sequence-passed'
-  // submit: the transaction may be in the log, but no replica has a receipt
-  | 'outcome-unknown'
-  // submit: not ordered so far, but a replica that is faulty or runs no application may still order it
-  | 'app-refused'
-  // submit: not ordered, and cannot be unless the grants change while the bundle is valid
-  | 'not-granted'
-  | 'grant-refused'
-  // certifiedQuery, verifyState
-  | 'state-uncertified'
-  // outbox
-  | 'outbox-id-reused'
-  | 'outbox-storage'
-  // complete
-  | 'receipt-invalid'
-  // follow, complete
-  | 'read-refused'
-  | 'pruned'
-  | 'history-fork'
-  // any time; a transaction in flight may still be ordered
-  | 'closed';
-
-const sentences: Record<ClientErrorCode, string> = {
+export const clientSentences = {
   'option-invalid': 'an option is out of its range',
   'option-unknown': 'there is no such option; use one of the known names',
   'key-invalid': 'give a seed of 32 bytes or the content of a key file; a sealed file needs Node and its passphrase',
   'genesis-invalid': 'the genesis document is not valid',
   'unknown-replica': 'a given replica is not a member of any known epoch',
   'too-few-replicas': 'fewer than f+1 replicas were given, so a single faulty one could deceive this client',
-  'connect-timeout': 'not enough replicas could be reached in time',
+  'connect-timeout': 'not enough replicas could be reached in time; `details.replicas` says why for each',
   'epoch-fork':
     'replicas prove two histories with keys of an epoch that has ended; give the epochs of a replica that you trust',
-  'rules-unknown': 'the network has switched to rules that this version does not know; install a later version',
+  'rules-unknown':
+    'the network has switched to rules that this version does not know; install a later version; pending submissions may still be ordered',
   'recovery-unknown':
     'operators have recovered this network after a loss of state; ask them for the hash of the recovery, and give it as one of `recoveries`',
   'value-unproven': 'the proof does not show this value for this key; check the key, or ask another replica',
@@ -72,20 +20,22 @@ const sentences: Record<ClientErrorCode, string> = {
     'the stored entries do not match their hash; stop the replica and move the directory of this file aside',
   'state-misused': 'the application has called its State in a wrong way',
   'no-key': 'this client was made without a key, so it can read but not submit',
-  'client-queue-full': 'too many transactions wait in this client; await drained()',
+  'client-queue-full': 'too many transactions wait in this client, and nothing was sent; await drained()',
   'transaction-empty': 'a transaction has at least one byte',
-  'transaction-too-large': 'the transaction is larger than transactionBytesMax',
+  'transaction-too-large': 'the transaction is larger than transactionBytesMax; nothing was sent',
   'bundle-empty': 'a bundle has at least one transaction',
-  'bundle-too-large': 'the bundle is larger than bundleBytesMax or bundleTransactionsMax',
+  'bundle-too-large': 'the bundle is larger than bundleBytesMax or bundleTransactionsMax; nothing was sent',
   'control-refused':
     'a transaction that begins with synod-v1:control must be a valid change of the current epoch, and this one is not; nothing was sent',
-  expired: 'the bundle was not ordered by its last valid height; it can never be ordered',
-  'session-ended': 'an earlier bundle of the same session was refused permanently, so this one can never be ordered',
-  'sequence-passed': 'another bundle has used this sequence number of the session',
-  'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle',
-  'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed',
+  expired: 'the bundle was not ordered by its last valid height; it can never be ordered, so submit again',
+  'session-ended':
+    'an earlier bundle of the same session was refused permanently, so this one can never be ordered; submit again',
+  'sequence-passed':
+    'another bundle has used this sequence number, so this one cannot be ordered while the replicas remember the session; use each session once',
+  'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle; look into an archive',
+  'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed; check the genesis document',
   'app-refused':
-    'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction',
+    'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction; a faulty replica may still order these bundles',
   'not-granted': 'the chain is closed, and this client key has no grant; ask an issuer to run `synod grant add`',
   'grant-refused':
     'the grant transaction is invalid or outdated, or its issuer has a full list; check `synod grant list`, and sign a new one',
@@ -96,11 +46,14 @@ const sentences: Record<ClientErrorCode, string> = {
   'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',
   'read-refused':
     'reading is closed to this key; use a key with a grant, or ask the operators to add the key to `clients` in their config files; a source may need its `publicKey`',
-  pruned: 'no reachable replica has the block any more',
+  pruned: 'no reachable replica has the block any more; follow from `details.lowest`',
   'history-fork':
     'a block that was verified earlier is not in the certified chain: it is from another network, or somebody has signed two histories',
-  closed: 'the client was closed',
+  closed: 'the client was closed; a transaction in flight may still be ordered',
 };
+
+/** Codes never change their meaning; new ones may be added. */
+export type ClientErrorCode = keyof typeof clientSentences;
 
 /** Plain values only, so that an error can be logged as JSON. */
 export type ErrorDetails = Readonly<Record<string, string | number | readonly string[]>>;
@@ -113,7 +66,7 @@ export class ClientError extends Error {
 
   constructor(code: ClientErrorCode, details: ErrorDetails = {}) {
     const facts = Object.entries(details).map(([key, value]) => `${key}: ${String(value)}`);
-    super(`${code}: ${sentences[code]}${facts.length === 0 ? '' : ` (${facts.join(', ')})`}`);
+    super(`${code}: ${clientSentences[code]}${facts.length === 0 ? '' : ` (${facts.join(', ')})`}`);
     this.code = code;
     this.details = details;
   }

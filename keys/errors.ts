@@ -2,33 +2,24 @@
 
 type Fields = Readonly<Record<string, string | number>>;
 
-/** Stable codes for problems with a key, its file or its passphrase. */
-export type KeyErrorCode =
-  /** A seed is not 32 bytes. */
-  | 'key-seed-invalid'
-  /** There is a file already; a key is never overwritten. */
-  | 'key-file-exists'
-  | 'key-file-missing'
-  /** The group or other users have access to the file: run `chmod 600`. */
-  | 'key-file-mode'
-  /** The file belongs to another user than this process. */
-  | 'key-file-owner'
-  /** Not a key file: too large, not JSON, or not the documented shape. */
-  | 'key-file-invalid'
-  /** The operating system refused; `errno` says how. */
-  | 'key-file-io'
-  /** Wrong passphrase, or a damaged envelope: the two cannot be told apart. */
-  | 'key-passphrase'
-  /** The file is sealed and no passphrase was given, or an empty one. */
-  | 'key-passphrase-missing'
-  /** The secret in the file does not belong to the public key in it. */
-  | 'key-mismatch'
-  /** The next key has no sign-state file of its own. */
-  | 'key-without-sign-state'
-  /** The key in the file differs from this member's key in the genesis document. */
-  | 'key-not-member'
-  /** The log's current epoch has no member of this name: the member was removed, or has not joined yet. */
-  | 'not-a-member';
+/** The stable codes for a problem with a key, its file or its passphrase. */
+export const keySentences = {
+  'key-seed-invalid': 'the secret in the key file has the wrong length',
+  'key-file-exists': 'there is a file already, and a key is never overwritten',
+  'key-file-missing': 'there is no such key file',
+  'key-file-mode': 'users other than its owner may read or write the key file',
+  'key-file-owner': 'the key file belongs to another user',
+  'key-file-invalid': 'this is not a key file',
+  'key-file-io': 'the system refused access to the key or passphrase file',
+  'key-passphrase': 'the passphrase is wrong, or the key file is damaged',
+  'key-passphrase-missing': 'the key is sealed and no passphrase was given',
+  'key-mismatch': 'the secret in the key file does not belong to the public key in it',
+  'key-without-sign-state': 'the next key has no sign-state file beside it, so it could not vote',
+  'key-not-member': 'the key is not the one that the epoch has for this member',
+  'not-a-member': 'this replica is not a member in the current epoch',
+};
+
+export type KeyErrorCode = keyof typeof keySentences;
 
 export class KeyError extends Error {
   override readonly name = 'KeyError';
@@ -42,32 +33,25 @@ export class KeyError extends Error {
   }
 }
 
-/** Stable codes of why a guard cannot be opened or used. */
-export type GuardErrorCode =
-  /** There is no sign-state file. The key's earlier votes are unknown, so it must not vote. */
-  | 'guard-missing'
-  /** The sign-state is a founder's, and no start has bound it to a chain. */
-  | 'guard-unbound'
-  /** The file cannot be trusted. The key's earlier votes are unknown, so it must not vote. */
-  | 'guard-damaged'
-  /** The file is a copy, or was restored from a backup. It may lack later votes, so the key must not vote. */
-  | 'guard-copied'
-  /** [REC-20] The epoch was sealed for a recovery: nothing is signed in it any more. */
-  | 'guard-sealed'
-  /** Some of this key's promises in this epoch are lost. Crash-fault mode cannot compensate for that (CFT-R-1). */
-  | 'guard-memory-lost'
-  /** The file belongs to another key or another chain. */
-  | 'guard-wrong-owner'
-  /** The file has seen a later epoch than the one asked for. */
-  | 'guard-epoch-passed'
-  /** Another process (or another guard of this one) uses the file. */
-  | 'guard-locked'
-  /** This system offers no lock: on Linux, the flock command of util-linux or busybox is needed. */
-  | 'guard-lock-unavailable'
-  /** A write or a sync failed, now or earlier; nothing is signed until the process is started again. */
-  | 'guard-poisoned'
-  /** `close` was called. */
-  | 'guard-closed';
+/** The stable codes for a guard that cannot be opened or used. */
+export const guardSentences = {
+  'guard-missing': 'there is no sign-state file, so it is not known what this key has signed',
+  'guard-damaged': 'the sign-state file is damaged, so it is not known what this key has signed',
+  'guard-copied': 'the sign-state file is a copy, or was put back: what this key has signed since is not in it',
+  // [REC-20]
+  'guard-sealed': 'this epoch was sealed for a recovery, so the replica no longer votes in it',
+  // [CFT-R-1]
+  'guard-memory-lost': 'some promises of this key are lost, and this protocol cannot recover from that',
+  'guard-wrong-owner': 'the sign-state file belongs to another key or another chain',
+  'guard-unbound': 'this key was made to found a network, but the genesis document does not give it to this member',
+  'guard-epoch-passed': 'the sign-state file has seen a later epoch',
+  'guard-locked': "another process uses this replica's sign-state file",
+  'guard-lock-unavailable': 'this system offers no file lock',
+  'guard-poisoned': 'the sign-state file could not be written',
+  'guard-closed': 'the sign-state file is closed',
+};
+
+export type GuardErrorCode = keyof typeof guardSentences;
 
 export class GuardError extends Error {
   override readonly name = 'GuardError';

@@ -1,32 +1,21 @@
-// The errors of the replication log, as stable codes with fields. The daemon makes the messages for operators.
+// The errors of the replication log, as stable codes with fields. The command line adds the remedies.
 
-/**
- * - `storage-damaged`: bytes on disk differ from those written; fields `kind` and, if known, `height` or `sequence`.
- * - `storage-lost-writes`: the log lacks writes on which this replica's signatures depend; fields `expected`, `found`, `advice`.
- * - `storage-wrong-chain`: the directory belongs to another chain; fields `expected`, `found` (hex).
- * - `storage-format-newer`: written by a later version; fields `supported`, `found`.
- * - `storage-format-older`: written by an earlier one, with another layout; the same fields.
- * - `storage-locked`: another process has the directory open.
- * - `storage-not-writable`: the directory cannot be created or written.
- * - `storage-backend-unavailable`: this Node cannot load the engine that wrote the directory; fields `backend`, `reason`.
- * - `storage-open-failed`: the engine does not open, for another reason.
- * - `storage-write-failed`: a write or its sync failed (disk full included); fatal, since nobody knows what is durable now.
- * - `storage-read-failed`: the engine reports an error on reading that is not damage.
- * - `storage-closed`: called after close.
- */
-export type StorageErrorCode =
-  | 'storage-damaged'
-  | 'storage-lost-writes'
-  | 'storage-wrong-chain'
-  | 'storage-format-newer'
-  | 'storage-format-older'
-  | 'storage-locked'
-  | 'storage-not-writable'
-  | 'storage-backend-unavailable'
-  | 'storage-open-failed'
-  | 'storage-write-failed'
-  | 'storage-read-failed'
-  | 'storage-closed';
+export const storageSentences = {
+  'storage-damaged': 'the log on disk is not what was written',
+  'storage-lost-writes': 'the log is older than what this replica has signed for',
+  'storage-wrong-chain': 'the data directory belongs to another chain',
+  'storage-format-newer': 'the log was written by a later version',
+  'storage-format-older': 'the log was written by an earlier version, which used another format',
+  'storage-locked': 'another process has the log open',
+  'storage-not-writable': 'the data directory cannot be written',
+  'storage-backend-unavailable': 'the data directory was written by a database that this Node cannot load',
+  'storage-open-failed': 'the log could not be opened',
+  'storage-write-failed': 'a write to the log failed, and nobody knows what is durable now',
+  'storage-read-failed': 'the log could not be read',
+  'storage-closed': 'the log is closed',
+};
+
+export type StorageErrorCode = keyof typeof storageSentences;
 
 export type StorageErrorFields = Readonly<Record<string, string | number>>;
 

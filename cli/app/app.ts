@@ -12,7 +12,7 @@ import { isForApp } from '../../daemon/app/executor.ts';
 import { loadGenesis } from '../../daemon/config.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { readChainFile } from '../audit/chain-file.ts';
-import { Complaint, EXIT, orComplain, usageError } from '../shared/errors.ts';
+import { Complaint, orComplain, usageError } from '../shared/errors.ts';
 import { wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { blocksOf, seeded } from './blocks.ts';
@@ -93,10 +93,9 @@ async function* recordedBlocks(file: string, genesis: Genesis): AsyncGenerator<O
   for await (const block of readChainFile(file, genesis)) {
     if ('refused' in block)
       throw new Complaint({
-        code: block.refused,
+        refused: block.refused,
         sentence: block.problem,
         remedy: 'Export the chain again.',
-        exit: EXIT.notProved,
       });
     const { height, time } = block.header;
     if (height !== next++) throw usageError(`${file} begins at block ${height}`, 'Export the chain with --from 1.');

@@ -190,10 +190,9 @@ function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): 
 
 function notHeld(file: string, code: string, detail: string): Complaint {
   return new Complaint({
-    code,
+    refused: code,
     sentence: `not proved: ${file}: ${detail}`,
     remedy: 'Leave it out, or fetch it again. Is this the genesis document of the right network?',
-    exit: EXIT.notProved,
   });
 }
 

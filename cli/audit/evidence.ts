@@ -20,7 +20,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
 import { latestEpochs } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, EXIT, orComplain, usageError } from '../shared/errors.ts';
+import { Complaint, orComplain, usageError } from '../shared/errors.ts';
 import { addNetworkOptions, findNetwork, type NetworkOptions } from '../shared/network.ts';
 import { duration } from '../shared/options.ts';
 import { note, paletteFor, table, writeLine } from '../shared/output.ts';
@@ -141,7 +141,6 @@ async function ofNetwork(options: Options): Promise<Source> {
     code: 'no-replica-answers',
     sentence: `none of ${replicas.length} replicas answered`,
     remedy: 'Are they running? If a replica is down or on another host, use --config on its host.',
-    exit: EXIT.unreachable,
   });
 }
 

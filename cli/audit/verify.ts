@@ -20,7 +20,7 @@ import {
 } from '../../protocol/verify/verify.ts';
 import { withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, EXIT, orComplain, usageError } from '../shared/errors.ts';
+import { Complaint, orComplain, usageError } from '../shared/errors.ts';
 import { firstBytes } from '../shared/input-files.ts';
 import { findNetwork, genesisPath } from '../shared/network.ts';
 import { collected } from '../shared/options.ts';
@@ -243,10 +243,9 @@ const remedies: Readonly<Record<string, string>> = {
 
 function notProved(file: string, code: string, detail: string): Complaint {
   return new Complaint({
-    code,
+    refused: code,
     sentence: `not proved: ${file}${detail === '' ? '' : `: ${detail}`}`,
     remedy: remedies[code] ?? 'Do not trust it. Is this the genesis document of the right network?',
-    exit: EXIT.notProved,
   });
 }
 

@@ -11,7 +11,7 @@ import { recoveryIn } from '../../protocol/epoch/control.ts';
 import { decodeControl, decodeEpochProof, type EpochChain } from '../../protocol/verify/verify.ts';
 import { httpOption } from '../shared/endpoints.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, EXIT, orComplain, usageError } from '../shared/errors.ts';
+import { Complaint, orComplain, usageError } from '../shared/errors.ts';
 import { epochsPath, findNetwork, genesisPath } from '../shared/network.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { longestOf } from '../shared/replica-http.ts';
@@ -63,7 +63,6 @@ async function epochsOf(options: EpochOptions): Promise<EpochChain> {
       code: 'unreachable',
       sentence: 'no replica gives valid epoch proofs',
       remedy: "Start a replica, or give a replica's data/epochs with --epochs.",
-      exit: EXIT.unreachable,
     });
   if (missing > 0) note(`no valid answer from ${missing} of ${told.length} replicas`);
   return longestOf(loadEpochs(genesis, epochs), told);

@@ -183,7 +183,6 @@ async function sign(file: string, options: SignOptions): Promise<void> {
           .map((m) => m.name)
           .join(', ') || 'nobody'
       }.`,
-      exit: EXIT.usage,
     });
   const others = control.signatures.filter(({ operatorKey }) => !equalBytes(operatorKey, publicKey));
   const signatures = [...others, { operatorKey: publicKey, signature: signer.signControl(control.digest) }];
@@ -203,10 +202,9 @@ export function refused(
   first: { readonly code: string; readonly field: string; readonly problem: string } | undefined,
 ): Complaint {
   return new Complaint({
-    code: first?.code ?? 'control-refused',
+    refused: first?.code ?? 'control-refused',
     sentence: `the replicas would refuse it: ${first?.field ?? ''}: ${first?.problem ?? ''}`,
     remedy: 'Nothing was signed or written. docs/reference/node.md says what each refusal means.',
-    exit: EXIT.notProved,
   });
 }
 
@@ -277,7 +275,6 @@ function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefi
       code: 'control-overtaken',
       sentence: `another change ended epoch ${next.epoch - 1}, at height ${next.start.height}: ${end.body.changes.map(changeInWords).join('; ')}`,
       remedy: `This change is obsolete: create it again for epoch ${epochs.last.epoch}, the present one, and have it signed again.`,
-      exit: EXIT.failure,
     });
   }
   return undefined;
@@ -291,5 +288,4 @@ const notTaken = (last: string): Complaint =>
     code: 'control-not-decided',
     sentence: `the epoch has not ended: ${last}`,
     remedy: '`synod control show` says what would be refused; it may still be decided until its last height.',
-    exit: EXIT.failure,
   });

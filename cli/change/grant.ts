@@ -8,7 +8,7 @@ import { signGrant } from '../../keys/issuer-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Grant, grantIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
 import { latestEpochs, withClient, within } from '../shared/clients.ts';
-import { Complaint, EXIT, usageError } from '../shared/errors.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { addNetworkOptions, findNetwork, type NetworkOptions } from '../shared/network.ts';
@@ -95,7 +95,6 @@ async function sign(client: string, options: SignOptions): Promise<void> {
       code: 'issuer-unknown',
       sentence: `${toHex(secret.publicKey)} is not an issuer in epoch ${epoch}`,
       remedy: 'Operators name issuers with `synod param issuers`. If a later epoch has begun, give --epochs FILE.',
-      exit: EXIT.usage,
     });
   const change = { client: keyOf(client), share, end, epoch, serial };
   const transaction = signGrant(secret, chainId, change);
@@ -127,7 +126,6 @@ async function submit(
       code: 'grant-not-decided',
       sentence: `no receipt came within ${options.timeout} ms`,
       remedy: 'The change may still be ordered. Check `synod grant list` and `synod why`.',
-      exit: EXIT.failure,
     });
   const { height } = await withClient({ network: findNetwork(options), key }, (client) =>
     within(options.timeout, client.submit(transaction), late),
@@ -156,7 +154,6 @@ async function list(options: SubmitOptions & { readonly http?: string; readonly 
       code: 'no-replica-answers',
       sentence: 'no replica has shown its grants',
       remedy: 'Give --http URL of a running replica that lets you read.',
-      exit: EXIT.unreachable,
     });
   if (options.json === true) return writeLine(JSON.stringify(newest));
   const { epoch, height, issuers } = newest;

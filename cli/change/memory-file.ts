@@ -13,7 +13,7 @@ import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import { Complaint, EXIT } from '../shared/errors.ts';
+import { Complaint } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 
 /** A certificate and its block's header, which is null if no available log leads to the block. */
@@ -96,7 +96,6 @@ export function readMemory(file: string): Memory {
       code: 'memory-file-malformed',
       sentence: `${file}: ${problem}`,
       remedy: 'Give files that `synod recover seal` wrote, unchanged.',
-      exit: EXIT.usage,
     });
   const { chainId, member, isSealed, found, links } = readJsonFile(file, schema, FILE_BYTES_MAX, malformed);
   return {

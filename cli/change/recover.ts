@@ -186,7 +186,6 @@ async function draft(files: readonly string[], options: DraftOptions): Promise<v
       code: 'recovery-without-base',
       sentence: `no block of epoch ${epoch.epoch} is certified in these files and stored in a log`,
       remedy: 'If the first epoch has no block, create a new network. Otherwise find a log that has one.',
-      exit: EXIT.notProved,
     });
   const changes: Change[] = [
     { change: 'recover', header: base.header, certificate: encodeCertificate(base.certificate) },
@@ -217,7 +216,6 @@ async function draft(files: readonly string[], options: DraftOptions): Promise<v
       sentence: 'blocks that were decided may be lost',
       remedy:
         'Look for more logs, receipts and exports, and seal every member that has its sign-state. --force writes the recovery anyway.',
-      exit: EXIT.notProved,
     });
   await writeControlFile(out, recovery, changes.map(changeInWords), false);
   await writeLine(`the hash of this recovery: ${toHex(recovery.digest)}`);
@@ -293,10 +291,9 @@ function learn(file: string, links: readonly Uint8Array[], epochs: EpochChain): 
 
 const notProved = (file: string, code: string): Complaint =>
   new Complaint({
-    code,
+    refused: code,
     sentence: `not proved: ${file}`,
     remedy: 'Is it of this network? If it rests on an earlier recovery, accept that first (`synod recover accept`).',
-    exit: EXIT.notProved,
   });
 
 /** Hex that a schema has checked. */
@@ -345,9 +342,8 @@ function linkOf(file: string, control: Control): Uint8Array {
 
 const notSigned = (file: string, code: string, field: string): Complaint =>
   new Complaint({
-    code,
+    refused: code,
     sentence: `${file} is not an acceptable recovery: ${field}`,
     remedy:
       'A quorum of the operators must have signed it, and each new key: `synod control show` says what is missing.',
-    exit: EXIT.notProved,
   });

@@ -17,7 +17,7 @@ import { thisBuild } from '../../protocol/base/versions.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
 import { foundingProblem } from '../../protocol/epoch/successor.ts';
 import { keyOf } from '../change/member.ts';
-import { Complaint, EXIT, orComplain, usageError } from '../shared/errors.ts';
+import { Complaint, orComplain, usageError } from '../shared/errors.ts';
 import { bytesOf } from '../shared/input-files.ts';
 import {
   CONFIG_FILE,
@@ -172,7 +172,6 @@ async function accept(file: string, options: AcceptOptions): Promise<void> {
       code: 'genesis-differs',
       sentence: `${file} does not have the chain id ${options.chain}`,
       remedy: 'Run `synod genesis show` on this file, and compare the words again.',
-      exit: EXIT.notProved,
     });
   const party = ownPartyIn(genesis, directory);
   const config = json(configOf(genesis, party, options));

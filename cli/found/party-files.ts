@@ -12,7 +12,7 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { type Party, partySigningBytes, signParty } from '../../keys/party.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { ADDRESS_PATTERN, type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
-import { Complaint, EXIT, usageError } from '../shared/errors.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import {
@@ -77,7 +77,6 @@ const invalid = (file: string, problem: string): Complaint =>
     code: 'party-invalid',
     sentence: `${file}: ${printable(problem)}`,
     remedy: 'Use the party.json that `synod keys generate --party` wrote, unchanged.',
-    exit: EXIT.usage,
   });
 
 /** [FND-1] Returns the party, if both of its keys have signed it. @throws Complaint */
@@ -105,7 +104,6 @@ export function ownPartyIn({ members }: Genesis, directory: string): Party {
       code: 'party-changed',
       sentence: `the genesis document has ${problem}`,
       remedy: 'Do not start. Tell the other parties, and have the document assembled again.',
-      exit: EXIT.notProved,
     });
   const member = members.find(({ name }) => name === party.name);
   if (member === undefined) throw changed(`no member ${party.name}`);

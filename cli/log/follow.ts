@@ -90,7 +90,6 @@ function forked(height: number): Complaint {
     code: 'state-other-history',
     sentence: `the network's history differs from the one remembered at height ${height}`,
     remedy: 'Either the state file is of another network, or more than f replicas are faulty. Keep both, and ask.',
-    exit: EXIT.notProved,
   });
 }
 
@@ -113,7 +112,6 @@ function readPlace(file: string, genesis: Genesis): StreamPosition | null {
       code: 'state-invalid',
       sentence: `${file}: ${problem}`,
       remedy: 'Give the file of this network.',
-      exit: EXIT.usage,
     });
   let json: unknown;
   try {

@@ -8,7 +8,7 @@ import type { Client, Receipt } from '../../client/index.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { withClient, within } from '../shared/clients.ts';
-import { Complaint, EXIT, usageError } from '../shared/errors.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { addNetworkOptions, findNetwork, type NetworkOptions } from '../shared/network.ts';
 import { collected, duration } from '../shared/options.ts';
@@ -108,7 +108,6 @@ function send(client: Client, transaction: Bytes, { wait, timeout }: Options): S
       code: 'not-in-time',
       sentence: `no answer within ${timeout} ms; the transaction may still be ordered`,
       remedy: '`synod status` shows whether the network makes progress.',
-      exit: EXIT.unreachable,
     });
   return wait === 'accepted'
     ? within<Outcome>(timeout, accepted(client, transaction), late)

@@ -15,7 +15,7 @@ import {
 import { effectsTold, inputTold, type NameOf, type Told } from '../../inspect/replay/words.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
-import { Complaint, EXIT, usageError } from '../shared/errors.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
 import { ReaderGone, writeLine } from '../shared/output.ts';
 import { type Recording, readRecording, segmentsAt } from './recordings.ts';
 
@@ -85,7 +85,6 @@ const complaintOf = ({ refused, file, problem }: RecordingProblem): Complaint =>
     code: refused,
     sentence: `${file}: ${printable(problem)}`,
     remedy: advice[refused],
-    exit: EXIT.usage,
   });
 
 interface ReplayPosition {
@@ -131,7 +130,6 @@ class Run {
         code: 'recording-malformed',
         sentence: `segment ${head.number} of ${file}: what it shows makes no sense: ${printable(String(error))}`,
         remedy: 'If it is as synod wrote it, that is a bug: SECURITY.md says where to send it.',
-        exit: EXIT.usage,
       });
     }
   }

@@ -21,7 +21,7 @@ import type { NodeConfig } from '../../daemon/config.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
-import { Complaint, EXIT } from '../shared/errors.ts';
+import { Complaint } from '../shared/errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { CONFIG_FILE, createSignState, createWhole, refuseToOverwrite } from '../shared/network-files.ts';
 import { writeLine } from '../shared/output.ts';
@@ -187,5 +187,4 @@ const refused = (problem: string): Complaint =>
     sentence: `this is not what \`synod backup\` wrote: ${problem}`,
     remedy:
       'Restore what `synod backup` wrote; or leave data/sign-state out, put the rest in its place and run `synod repair CONFIG --readmit`.',
-    exit: EXIT.usage,
   });

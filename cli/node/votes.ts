@@ -7,7 +7,7 @@ import type { Client } from '../../client/index.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { openClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, EXIT } from '../shared/errors.ts';
+import { Complaint } from '../shared/errors.ts';
 import type { OwnFiles } from '../shared/own-keys.ts';
 
 const ASK_MS = 3_000;
@@ -52,7 +52,6 @@ const unknown = (member: string, silent: readonly string[], quorum: number): Com
     sentence: `no answer from ${silent.join(', ')}: ${member} comes back only if ${quorum} others remember what they have signed`,
     remedy:
       'Start them first, and run this command again. If you know that they have their sign-state files, and that no other member is being restored, add --force. If several sign-states are lost: `synod recover --help`.',
-    exit: EXIT.unreachable,
   });
 
 export const epochsOf = ({ config: { epochsFile }, genesis }: OwnFiles) =>

@@ -6,7 +6,7 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import type { Member } from '../../protocol/base/types.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { Complaint, EXIT } from './errors.ts';
+import { Complaint } from './errors.ts';
 import type { Network } from './network.ts';
 import { fetchEpochs, longestOf } from './replica-http.ts';
 
@@ -62,8 +62,7 @@ export async function latestEpochs({
 export async function withClient<T>(use: ClientUse, work: (client: Client) => Promise<T>): Promise<T> {
   const client = await openClient(use);
   const { promise: interrupted, reject: interrupt } = deferred<never>();
-  const onSignal = () =>
-    interrupt(new Complaint({ code: 'interrupted', sentence: 'interrupted', exit: EXIT.interrupted }));
+  const onSignal = () => interrupt(new Complaint({ code: 'interrupted', sentence: 'interrupted' }));
   process.once('SIGINT', onSignal);
   process.once('SIGTERM', onSignal);
   try {

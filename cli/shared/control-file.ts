@@ -6,7 +6,7 @@ import { z } from 'zod';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
-import { Complaint, EXIT } from './errors.ts';
+import { Complaint } from './errors.ts';
 import { bytesOf, readJsonFile } from './input-files.ts';
 
 /** More than the largest control transaction in hex, with what surrounds it. */
@@ -110,6 +110,5 @@ function malformed(file: string, problem: string): Complaint {
     code: 'control-file-malformed',
     sentence: `${file}: ${problem}`,
     remedy: 'Give a file that `synod member`, `synod param` or `synod control` wrote, unchanged.',
-    exit: EXIT.usage,
   });
 }

@@ -6,7 +6,7 @@ import { unknownRules } from '../../daemon/node/history-error.ts';
 import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../../inspect/proofs/epochs-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { Complaint, EXIT } from './errors.ts';
+import { Complaint } from './errors.ts';
 
 /** Returns the epochs that the file proves, or only the genesis epoch if there is no file. */
 export function loadEpochs(genesis: Genesis, file: string | undefined): EpochChain {
@@ -19,10 +19,9 @@ export function loadEpochs(genesis: Genesis, file: string | undefined): EpochCha
   if (chain instanceof EpochChain) return chain;
   if ('beyond' in chain) throw unknownRules(chain.beyond);
   throw new Complaint({
-    code: chain.refused,
+    refused: chain.refused,
     sentence: `not proved: ${file}: ${chain.problem}`,
     remedy:
       'Take the epochs of a replica of this network (GET /v1/epochs at its HTTP API), and the right genesis document.',
-    exit: EXIT.notProved,
   });
 }

@@ -5,29 +5,92 @@ import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
 import type { ConfigProblem } from '../../daemon/config.ts';
 import { HistoryError } from '../../daemon/node/history-error.ts';
-import { GuardError, type GuardErrorCode, KeyError, type KeyErrorCode } from '../../keys/errors.ts';
-import { StorageError, type StorageErrorCode } from '../../storage/errors.ts';
+import {
+  GuardError,
+  type GuardErrorCode,
+  guardSentences,
+  KeyError,
+  type KeyErrorCode,
+  keySentences,
+} from '../../keys/errors.ts';
+import { StorageError, type StorageErrorCode, storageSentences } from '../../storage/errors.ts';
 
-/** Documented in docs/reference/node.md. */
+/** docs/reference/errors.md says what each one means. */
 export const EXIT = {
   ok: 0,
-  /** The request was valid but failed. For `why`: not healthy, or no replica answers. */
   failure: 1,
-  /** A wrong argument, config, genesis document or key file: nothing was attempted. */
   usage: 2,
-  /** `verify`: not proved. */
   notProved: 3,
-  /** No replica could be reached, or not in time. */
   unreachable: 4,
-  /** `audit`: members are proved guilty. */
   guilty: 5,
-  /** `audit`: the chains fork, and too few can be named. */
   tooFew: 6,
-  /** Ctrl-C before the end. */
   interrupted: 130,
 } as const;
 
 export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
+
+const { failure, usage, notProved, unreachable, interrupted } = EXIT;
+
+/** For each code, the exit code and the line of docs/reference/errors.md. The message itself gives the details. */
+export const complaints = {
+  usage: [usage, 'an argument is wrong; see `synod COMMAND --help`'],
+  'config-unreadable': [usage, 'the config cannot be read; check its path and owner'],
+  'config-invalid': [usage, 'the config is wrong; correct the named field'],
+  'config-genesis': [usage, 'the config disagrees with the genesis document; correct the named field'],
+  'genesis-unreadable': [usage, 'the genesis document cannot be read; check its path'],
+  'genesis-invalid': [usage, "the genesis document is wrong; take the other members' copy, byte for byte"],
+  'genesis-differs': [notProved, 'the genesis document has another chain id; do not start'],
+  'party-invalid': [usage, 'the party file is damaged or not signed; ask for it again'],
+  'party-changed': [notProved, 'the genesis document has changed your entry; do not start'],
+  'directory-not-empty': [usage, 'nothing is overwritten; give a new directory'],
+  'no-free-ports': [failure, 'give `--base-port`'],
+  'no-replica-answers': [unreachable, 'check that replicas run, and that this is the right network'],
+  unreachable: [unreachable, 'no replica gives valid epoch proofs; start one, or give `--epochs`'],
+  'not-in-time': [unreachable, 'no receipt came in time; the transaction may still be ordered'],
+  'probe-failed': [failure, 'the node is not alive or not ready; run `synod why`'],
+  'state-invalid': [usage, 'the file of `follow --state` is damaged or of another network'],
+  'state-other-history': [notProved, 'the history differs from that of `follow --state`; keep the file, and ask'],
+  'chain-empty': [failure, 'there is no block to export'],
+  'blocks-missing': [failure, 'export other heights, or from a node that has kept these blocks'],
+  'epochs-unknown': [failure, 'a block is of an unknown epoch; give `--epochs`'],
+  'control-file-malformed': [usage, 'give the file of a change, as it was written'],
+  'operator-unknown': [usage, "sign with an operator's key of the current epoch"],
+  'control-overtaken': [failure, 'another change ended the epoch; make this one again'],
+  'control-not-decided': [failure, 'the change may still be decided; see `synod control show`'],
+  'issuer-unknown': [usage, "sign with an issuer's key of the current epoch"],
+  'grant-not-decided': [failure, 'the grant may still be ordered; check `synod grant list`'],
+  'no-log': [failure, 'there is no log to convert; check `dataDir`'],
+  'not-a-backup': [usage, 'restore what `synod backup` wrote'],
+  'too-few-votes': [failure, 'no quorum would vote; repair one member at a time (from `recover`: exit 3)'],
+  'votes-unknown': [unreachable, 'too few members answer; start them first'],
+  'nothing-to-undo': [failure, 'the quarantine has ended, or the earlier sign-state is not here'],
+  'memory-file-malformed': [usage, 'give the files of `synod recover seal`, as they were written'],
+  'recovery-unneeded': [failure, 'a quorum still votes; use `synod repair`'],
+  'recovery-without-base': [notProved, 'no given log holds a certified block of the epoch; find one'],
+  'recovery-loses': [notProved, 'decided blocks may be lost; look for more logs, receipts and exports'],
+  'recording-missing': [usage, 'give `data/recorder`, or one of its `.flight` files'],
+  'recording-malformed': [usage, 'the file is no recording'],
+  'recording-damaged': [usage, 'a checksum is wrong; copy the file again'],
+  'recording-version': [usage, 'replay the file with the version that wrote it'],
+  'replay-differs': [failure, 'a step had another result; with the same version this is a bug, so please report it'],
+  'app-check-differs': [failure, 'two copies of the application return different hashes or results'],
+  'app-check-forgets': [failure, 'a restart changes the height or the hash'],
+  'app-check-not-atomic': [failure, 'a kill leaves a part of a block'],
+  'app-check-snapshot': [failure, 'a restored snapshot differs from its source'],
+  'app-check-fails': [failure, 'the application throws, hangs or returns a malformed answer'],
+  'sim-resume-file': [usage, 'give another file, or the same options as before'],
+  'sim-worker-ended': [failure, 'a process of the simulator ended; run its seed alone'],
+  'input-invalid': [usage, 'the demo cannot order this Bitcoin block'],
+  'not-ready': [failure, 'a replica of the demo did not start; read its log with `--keep`'],
+  'replica-ended': [failure, 'a replica of the demo ended; read its log with `--keep`'],
+  'no-primary': [failure, 'the demo found no primary'],
+  'not-ordered': [failure, 'the demo lacks receipts'],
+  'all-replicas-ended': [failure, 'every replica of `synod dev` ended; their last lines say why'],
+  output: [failure, 'standard output failed'],
+  interrupted: [interrupted, 'a signal ended the command'],
+} as const satisfies Record<string, readonly [ExitCode, string]>;
+
+type ComplaintCode = keyof typeof complaints;
 
 /** Something the user can act on; thrown by commands, printed once, at the edge. */
 export class Complaint extends Error {
@@ -36,21 +99,23 @@ export class Complaint extends Error {
   readonly remedy: string;
   readonly exit: ExitCode;
 
-  constructor(complaint: {
-    readonly code: string;
-    readonly sentence: string;
-    readonly remedy?: string;
-    readonly exit?: ExitCode;
-  }) {
+  /** `refused` passes on the code of a verifier, or of the rules for a change. Its exit code is `notProved`. */
+  constructor(
+    complaint: ({ readonly code: ComplaintCode } | { readonly refused: string }) & {
+      readonly sentence: string;
+      readonly remedy?: string;
+      readonly exit?: ExitCode;
+    },
+  ) {
     super(complaint.sentence);
-    this.code = complaint.code;
+    this.code = 'code' in complaint ? complaint.code : complaint.refused;
     this.remedy = complaint.remedy ?? '';
-    this.exit = complaint.exit ?? EXIT.failure;
+    this.exit = complaint.exit ?? ('code' in complaint ? complaints[complaint.code][0] : notProved);
   }
 }
 
 export const usageError = (sentence: string, remedy = '`synod --help` lists the commands.'): Complaint =>
-  new Complaint({ code: 'usage', sentence, remedy, exit: EXIT.usage });
+  new Complaint({ code: 'usage', sentence, remedy });
 
 const remedies: Record<ConfigProblem['refused'], string> = {
   'config-unreadable': 'Give the path of a config.json as `synod init` writes it, readable for this user.',
@@ -67,39 +132,10 @@ export function orComplain<T extends object>(value: T | ConfigProblem): T {
     code: value.refused,
     sentence: `${value.file}: ${value.field}: ${value.problem}`,
     remedy: remedies[value.refused],
-    exit: EXIT.usage,
   });
 }
 
 const isProblem = (value: object): value is ConfigProblem => 'refused' in value && 'file' in value && 'field' in value;
-
-const keySentences: Record<KeyErrorCode | GuardErrorCode, string> = {
-  'key-seed-invalid': 'the secret in the key file has the wrong length',
-  'key-file-exists': 'there is a file already, and a key is never overwritten',
-  'key-file-missing': 'there is no such key file',
-  'key-file-mode': 'users other than its owner may read or write the key file',
-  'key-file-owner': 'the key file belongs to another user',
-  'key-file-invalid': 'this is not a key file',
-  'key-file-io': 'the system refused access to the key or passphrase file',
-  'key-passphrase': 'the passphrase is wrong, or the key file is damaged',
-  'key-passphrase-missing': 'the key is sealed and no passphrase was given',
-  'key-mismatch': 'the secret in the key file does not belong to the public key in it',
-  'key-without-sign-state': 'the next key has no sign-state file beside it, so it could not vote',
-  'key-not-member': 'the key is not the one that the epoch has for this member',
-  'not-a-member': 'this replica is not a member in the current epoch',
-  'guard-missing': 'there is no sign-state file, so it is not known what this key has signed',
-  'guard-damaged': 'the sign-state file is damaged, so it is not known what this key has signed',
-  'guard-copied': 'the sign-state file is a copy, or was put back: what this key has signed since is not in it',
-  'guard-sealed': 'this epoch was sealed for a recovery, so the replica no longer votes in it',
-  'guard-memory-lost': 'some promises of this key are lost, and this protocol cannot recover from that',
-  'guard-wrong-owner': 'the sign-state file belongs to another key or another chain',
-  'guard-unbound': 'this key was made to found a network, but the genesis document does not give it to this member',
-  'guard-epoch-passed': 'the sign-state file has seen a later epoch',
-  'guard-locked': "another process uses this replica's sign-state file",
-  'guard-lock-unavailable': 'this system offers no file lock',
-  'guard-poisoned': 'the sign-state file could not be written',
-  'guard-closed': 'the sign-state file is closed',
-};
 
 const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'key-file-exists': 'Give another path.',
@@ -130,21 +166,6 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'guard-locked':
     'Is the replica running already? One key must never run twice. A backup or convert-log also holds the lock.',
   'guard-lock-unavailable': 'On Linux, install the flock command (util-linux).',
-};
-
-const storageSentences: Record<StorageErrorCode, string> = {
-  'storage-damaged': 'the log on disk is not what was written',
-  'storage-lost-writes': 'the log is older than what this replica has signed for',
-  'storage-wrong-chain': 'the data directory belongs to another chain',
-  'storage-format-newer': 'the log was written by a later version',
-  'storage-format-older': 'the log was written by an earlier version, which used another format',
-  'storage-locked': 'another process has the log open',
-  'storage-not-writable': 'the data directory cannot be written',
-  'storage-backend-unavailable': 'the data directory was written by a database that this Node cannot load',
-  'storage-open-failed': 'the log could not be opened',
-  'storage-write-failed': 'a write to the log failed, and nobody knows what is durable now',
-  'storage-read-failed': 'the log could not be read',
-  'storage-closed': 'the log is closed',
 };
 
 const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
@@ -184,7 +205,7 @@ export function explainError(error: unknown): { readonly text: string; readonly 
   }
   if (error instanceof KeyError || error instanceof GuardError) {
     const advice = keyAdvice[error.code];
-    const sentence = withFacts(keySentences[error.code], error.fields);
+    const sentence = withFacts({ ...keySentences, ...guardSentences }[error.code], error.fields);
     return {
       text: `synod: ${sentence} [${error.code}]\n${advice === undefined ? '' : `  ${advice}\n`}`,
       exit: transientCodes.includes(error.code) ? EXIT.failure : EXIT.usage,

@@ -14,7 +14,7 @@ import { asEpoch } from '../../protocol/base/types.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
 import { ADDRESS_PATTERN, type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
 import { foundingProblem } from '../../protocol/epoch/successor.ts';
-import { Complaint, EXIT, usageError } from './errors.ts';
+import { Complaint, usageError } from './errors.ts';
 import { writeKeyFile } from './key-files.ts';
 import { type HostAndPort, urlHost } from './options.ts';
 
@@ -209,7 +209,6 @@ export function refuseToOverwrite(directory: string): void {
     code: 'directory-not-empty',
     sentence: `${directory} exists and is not empty`,
     remedy: 'Keys and chains are never overwritten: give a new directory.',
-    exit: EXIT.usage,
   });
 }
 

@@ -5,7 +5,7 @@ import { appendFileSync, existsSync, readFileSync, statSync, truncateSync } from
 import { z } from 'zod';
 import { protocols } from '../../protocol/base/modes.ts';
 import type { RunOutcome } from '../../sim/run.ts';
-import { Complaint, EXIT } from '../shared/errors.ts';
+import { Complaint } from '../shared/errors.ts';
 
 /** A million seeds take about 400 MB. */
 const FILE_BYTES_MAX = 512 << 20;
@@ -99,6 +99,5 @@ function complaint(path: string, problem: string): Complaint {
     code: 'sim-resume-file',
     sentence: `--resume ${path}: ${problem}`,
     remedy: 'Give another file, or the same options as before.',
-    exit: EXIT.usage,
   });
 }

@@ -11,7 +11,7 @@ import {
   findEndpoints,
   problemWords,
 } from '../shared/endpoints.ts';
-import { Complaint, EXIT } from '../shared/errors.ts';
+import { Complaint } from '../shared/errors.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { fetchAnswer } from '../shared/replica-http.ts';
 
@@ -90,7 +90,6 @@ async function explain(place: string, options: EndpointOptions): Promise<void> {
       code: 'no-replica-answers',
       sentence: told.map(({ name, problem }) => `${name}: ${problemWords(problem ?? '')}`).join('; '),
       remedy: '`synod why` asks the same endpoints.',
-      exit: EXIT.unreachable,
     });
   if (options.json !== true) await print(best, answered, told);
 }

@@ -5,7 +5,7 @@ import { buildInWords } from '../../daemon/version.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { gapsInWords } from '../../protocol/chain/gaps.ts';
 import { openClient } from '../shared/clients.ts';
-import { Complaint, EXIT } from '../shared/errors.ts';
+import { Complaint } from '../shared/errors.ts';
 import {
   addNetworkOptions,
   findNetwork,
@@ -65,7 +65,6 @@ async function status(options: Options): Promise<void> {
       code: 'no-replica-answers',
       sentence: `none of ${rows.length} replicas answered within ${options.timeout} ms`,
       remedy: 'Are they running, and is this the right network?',
-      exit: EXIT.unreachable,
     });
 }
 

@@ -7,15 +7,11 @@ import type { AppService } from '../app/app-service.ts';
 import { hex } from '../app/executor.ts';
 import { deferred } from '../deferred.ts';
 import { type Exchange, integer, isFault, json, type Route, whenSolvent } from './exchange.ts';
-import { problem } from './problem.ts';
+import { plainProblem, problem } from './problem.ts';
 
 const WAIT_MS_MAX = 10_000;
-const unavailable = problem(
-  'app-unavailable',
-  'the application cannot answer for this height now; see /v1/why, or ask another replica',
-  { retryAfterSeconds: 1 },
-);
-const notKept = problem('app-not-kept', 'this node does not have that; ask a member for a recent height');
+const unavailable = plainProblem('app-unavailable', { retryAfterSeconds: 1 });
+const notKept = problem('app-not-kept');
 
 type Answer = (app: AppService, height: number, exchange: Exchange) => ReturnType<Route['answer']>;
 
@@ -25,10 +21,7 @@ export function appRoutes(app: AppService | undefined, epochs: EpochChain): Rout
     method: 'GET',
     path,
     query,
-    answer: (exchange) =>
-      app === undefined
-        ? problem('app-absent', 'this node runs no application; start it with --app')
-        : atHeight(app, exchange, answer),
+    answer: (exchange) => (app === undefined ? problem('app-absent') : atHeight(app, exchange, answer)),
   });
   return [
     get('/v1/query/{path}', ['data', 'height'], query),

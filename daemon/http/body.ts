@@ -4,7 +4,7 @@ import type { IncomingMessage } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import { type Exchange, isFault } from './exchange.ts';
-import { type Problem, problem } from './problem.ts';
+import { type Problem, plainProblem, problem } from './problem.ts';
 
 /** Reads the whole body and passes it to `use`, or returns a problem. The memory counts against the address until `use` has ended. */
 export async function withBody<Result>(
@@ -19,9 +19,7 @@ export async function withBody<Result>(
   if (length !== undefined && length > bytesMax) return tooLarge;
   const encoding = request.headers['content-encoding'];
   if (encoding !== undefined && encoding !== 'identity')
-    return problem('content-encoding-unsupported', 'compressed bodies are not supported', {
-      field: 'content-encoding',
-    });
+    return plainProblem('content-encoding-unsupported', { field: 'content-encoding' });
   const reserved = length ?? bytesMax;
   if (!memory.hasRoom(address)) return problem('busy', 'too many uploads at once', { retryAfterSeconds: 1 });
   memory.hold(address, reserved);

@@ -3,7 +3,7 @@
 import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import { type Exchange, json, type Reply } from './exchange.ts';
-import { type Problem, problem } from './problem.ts';
+import { type Problem, plainProblem } from './problem.ts';
 
 /** For a node that stores no evidence. */
 export const noEvidence: EvidenceSource = { pieces: [], newViews: [], read: async () => null };
@@ -24,6 +24,6 @@ export function evidenceList({ pieces, newViews }: EvidenceSource): Reply {
 
 export async function evidenceFile(source: EvidenceSource, { path }: Exchange): Promise<Reply | Problem> {
   const body = await source.read(path.get('id') ?? '');
-  if (body === null) return problem('evidence-not-found', 'no evidence of this name is kept', { field: 'id' });
+  if (body === null) return plainProblem('evidence-not-found', { field: 'id' });
   return { status: 200, contentType: 'application/octet-stream', body };
 }

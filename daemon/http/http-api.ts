@@ -288,7 +288,7 @@ export class HttpApi {
     } catch (error) {
       // A read error or a bug. Log the cause, but do not show it to the client.
       this.#options.onError?.(error, name);
-      reply = problemReply(problem('internal', 'this replica could not answer'));
+      reply = problemReply(problem('internal'));
     }
     if (request.method === 'POST' ? reply.status >= 400 : reply.status === 401) await this.#payRefusal(socket, account);
     this.#send(response, reply, 'route' in matched ? matched.route.role : 'public', gone);
@@ -388,9 +388,9 @@ function refuseConnection(error: NodeJS.ErrnoException, socket: Duplex): void {
   }
   const refused =
     error.code === 'HPE_HEADER_OVERFLOW'
-      ? problem('headers-too-large', 'the headers are too large')
+      ? problem('headers-too-large')
       : error.code === 'ERR_HTTP_REQUEST_TIMEOUT'
-        ? problem('request-timeout', 'the request did not arrive in time')
+        ? problem('request-timeout')
         : problem('request-malformed', 'this is not an HTTP request');
   const { status, body } = problemReply(refused);
   socket.end(

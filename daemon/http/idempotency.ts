@@ -1,7 +1,7 @@
 // Idempotency-Key: a repeated POST with the same key and body gets the first one's answer, and is not ordered twice. Only this process
 // remembers the recent keys. For a guarantee across restarts, use the client SDK: the chain itself deduplicates its bundles.
 
-import { type Problem, problem } from './problem.ts';
+import { type Problem, plainProblem } from './problem.ts';
 import type { Job } from './submitter.ts';
 
 const keysMax = 1024;
@@ -22,12 +22,12 @@ export class IdempotencyKeys {
   find(owner: string, key: string | string[] | undefined, bodyDigest: () => string): Job | Problem | null {
     if (key === undefined) return null;
     if (typeof key !== 'string' || !/^[\x21-\x7e]{1,128}$/.test(key))
-      return problem('idempotency-key-invalid', '1 to 128 printable ASCII characters', { field: 'idempotency-key' });
+      return plainProblem('idempotency-key-invalid', { field: 'idempotency-key' });
     const entry = this.#owners.get(owner)?.get(key);
     if (entry === undefined || entry.refused) return null;
     this.#set(owner, key, entry);
     if (entry.bodyDigest === bodyDigest()) return entry.job;
-    return problem('idempotency-key-reused', 'this key was used with another body', { field: 'idempotency-key' });
+    return plainProblem('idempotency-key-reused', { field: 'idempotency-key' });
   }
 
   keep(owner: string, key: string | string[] | undefined, bodyDigest: () => string, job: Job): void {

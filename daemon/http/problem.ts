@@ -1,72 +1,81 @@
-// The errors of the HTTP API, each with a stable code and a status. Messages are for people and may change. Codes are documented in
-// openapi.json and never change their meaning.
+// The errors of the HTTP API. Codes never change their meaning. Messages are for people and may change.
 
-const statuses = {
-  'host-unknown': 421,
-  'origin-refused': 403,
-  'token-missing': 401,
-  'token-unknown': 401,
-  'role-missing': 403,
-  'role-not-served': 403,
-  'not-found': 404,
-  'block-not-found': 404,
-  'block-pruned': 410,
-  'bundle-not-found': 404,
-  'checkpoint-not-found': 404,
-  'tile-not-found': 404,
-  'tile-pruned': 410,
-  'evidence-not-found': 404,
-  'method-not-allowed': 405,
-  'query-invalid': 400,
-  'path-invalid': 400,
-  'request-malformed': 400,
-  'request-timeout': 408,
-  'headers-too-large': 431,
-  'content-type-unsupported': 415,
-  'content-encoding-unsupported': 415,
-  'body-empty': 400,
-  'body-too-large': 413,
-  'body-not-json': 400,
-  'body-invalid': 400,
-  'transaction-empty': 400,
-  'transaction-too-large': 413,
-  'transactions-too-many': 413,
-  'bundle-too-large': 413,
-  'idempotency-key-invalid': 400,
-  'idempotency-key-reused': 422,
-  'submissions-disabled': 403,
-  busy: 503,
-  'client-quota': 429,
-  'pool-full': 503,
-  'disk-low': 503,
-  'sessions-full': 503,
-  'control-refused': 422,
-  'not-granted': 403,
-  'grant-refused': 422,
-  'app-absent': 501,
-  'app-not-kept': 404,
-  'app-refused': 422,
-  'app-unavailable': 503,
-  'not-ordered': 503,
-  'reads-unsupported': 501,
-  'reads-full': 503,
-  'read-unconfirmed': 503,
-  draining: 503,
-  'no-quorum': 503,
-  'view-change': 503,
-  'catching-up': 503,
-  behind: 503,
-  'block-missing': 503,
-  'working-set': 503,
-  quarantine: 503,
-  'loop-slow': 503,
-  internal: 500,
-} as const;
+/** For each code, the status and the meaning. The meaning is also the message, unless the caller has a better one. */
+export const problems = {
+  'host-unknown': [421, 'the Host is a name that this node does not know; add it to `http.names`'],
+  'origin-refused': [403, 'the request comes from a page of another site'],
+  'token-missing': [401, 'the role needs a token'],
+  'token-unknown': [401, 'this node does not know the token; ask its operator for a new one'],
+  'role-missing': [403, 'the token lacks the role'],
+  'role-not-served': [403, 'the role is off, or has another port; see `http.roles`'],
+  'not-found': [404, 'see /v1/openapi.json for what is here'],
+  'block-not-found': [404, 'the block is not decided yet'],
+  'block-pruned': [410, 'this node no longer has the block; ask one that keeps more'],
+  'bundle-not-found': [404, 'not decided, or no longer kept'],
+  'checkpoint-not-found': [404, 'this epoch has no signed checkpoint here yet: ask again after more blocks'],
+  'tile-not-found': [404, 'the tile reaches above the last block here'],
+  'tile-pruned': [410, 'the tile needs a block that was pruned, or skipped by a state transfer'],
+  'evidence-not-found': [404, 'no evidence of this name is kept'],
+  'method-not-allowed': [405, 'the header `allow` names the methods'],
+  'query-invalid': [400, 'a parameter is unknown, repeated or out of its range'],
+  'path-invalid': [400, 'a part of the path is malformed'],
+  'request-malformed': [400, 'the request is not HTTP, or was cut off'],
+  'request-timeout': [408, 'the request did not arrive in time'],
+  'headers-too-large': [431, 'the headers are too large'],
+  'content-type-unsupported': [415, 'send application/json, or application/octet-stream for one transaction'],
+  'content-encoding-unsupported': [415, 'compressed bodies are not supported'],
+  'body-empty': [400, 'a transaction has at least one byte'],
+  'body-too-large': [413, 'the body is larger than any bundle of this chain'],
+  'body-not-json': [400, 'the body is not JSON'],
+  'body-invalid': [400, 'correct the named field of the body'],
+  'transaction-empty': [400, 'a transaction has at least one byte'],
+  'transaction-too-large': [413, 'a transaction is larger than `transactionBytesMax`'],
+  'transactions-too-many': [413, 'there are more transactions than `bundleTransactionsMax`'],
+  'bundle-too-large': [413, 'the transactions together are larger than `bundleBytesMax`'],
+  'idempotency-key-invalid': [400, '1 to 128 printable ASCII characters'],
+  'idempotency-key-reused': [422, 'this key was used with another body'],
+  'submissions-disabled': [403, 'this replica has no client key of its own'],
+  busy: [503, 'this replica takes no more at the moment'],
+  'client-quota': [429, 'too many transactions from this HTTP API wait to be ordered'],
+  'pool-full': [503, 'too many bundles wait to be ordered'],
+  'disk-low': [503, 'the disks of too many members are nearly full'],
+  'sessions-full': [503, 'the chain has no room for another session'],
+  'control-refused': [
+    422,
+    'the control transaction is invalid, or may not end this epoch; `synod control show` says why',
+  ],
+  'not-granted': [
+    403,
+    'the chain is closed, and the client key of this request has no grant; ask an issuer to run `synod grant add`',
+  ],
+  'grant-refused': [
+    422,
+    'the grant transaction is invalid or outdated, or its issuer has a full list; check `synod grant list`, and sign a new one',
+  ],
+  'app-absent': [501, 'this node runs no application; start it with --app'],
+  'app-not-kept': [404, 'this node does not have that; ask a member for a recent height'],
+  'app-refused': [422, "the application refuses; the message is the application's own code"],
+  'app-unavailable': [503, 'the application cannot answer for this height now; see /v1/why, or ask another replica'],
+  'not-ordered': [503, 'the transactions were not ordered and never will be, so they may be sent again'],
+  'reads-unsupported': [
+    501,
+    'a PBFT chain, an auxiliary and an observer have no read points: take the heads of a quorum, or receipts',
+  ],
+  'reads-full': [503, 'too many reads wait here'],
+  'read-unconfirmed': [503, 'no leader was confirmed in time, or this replica did not get so far'],
+  draining: [503, 'this replica is shutting down'],
+  'no-quorum': [503, 'too few members answer'],
+  'view-change': [503, 'no view is active'],
+  'catching-up': [503, 'this replica is behind, and gains'],
+  behind: [503, 'this replica is behind, and makes no progress'],
+  'block-missing': [503, 'this replica lacks a certified block'],
+  'working-set': [503, 'no member of the latest working set has promised'],
+  quarantine: [503, 'this replica may have forgotten votes, so it does not vote'],
+  'loop-slow': [503, 'the event loop is late; restart the process'],
+  internal: [500, 'this replica could not answer'],
+} as const satisfies Record<string, readonly [number, string]>;
 
-export type ProblemCode = keyof typeof statuses;
-
-/** Every code, for the test that compares them with openapi.json. */
-export const problemCodes = Object.keys(statuses);
+export type ProblemCode = keyof typeof problems;
 
 export interface Problem {
   readonly status: number;
@@ -78,14 +87,11 @@ export interface Problem {
   readonly retryAfterSeconds?: number;
 }
 
-export function problem(
-  code: ProblemCode,
-  message: string,
-  more: Partial<Pick<Problem, 'field' | 'retryAfterSeconds'>> = {},
-): Problem {
-  return { status: statuses[code], code, message, ...more };
+type Details = Partial<Pick<Problem, 'field' | 'retryAfterSeconds'>>;
+
+export function problem(code: ProblemCode, message: string = problems[code][1], more: Details = {}): Problem {
+  return { status: problems[code][0], code, message, ...more };
 }
 
-export function isProblem<T extends object>(value: T | Problem): value is Problem {
-  return 'status' in value && 'code' in value && 'message' in value;
-}
+/** Returns the problem with the message of the table. */
+export const plainProblem = (code: ProblemCode, more: Details): Problem => problem(code, undefined, more);

@@ -4,7 +4,6 @@ import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom, lackInWords, lacks } from '../../protocol/chain/gaps.ts';
-import type { ReadRefusal } from '../../protocol/core.ts';
 import { certificateForm, type EpochChain } from '../../protocol/verify/verify.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import { placeField } from '../gateway/places.ts';
@@ -12,14 +11,8 @@ import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { type Exchange, integer, isFault, json, type Reply, word } from './exchange.ts';
 import { blockForm, committedForm, headerForm, receiptsFit } from './forms.ts';
-import { type Problem, problem } from './problem.ts';
+import { type Problem, plainProblem, problem } from './problem.ts';
 
-const pointProblems: Readonly<Record<ReadRefusal, string>> = {
-  'reads-unsupported':
-    'a PBFT chain, an auxiliary and an observer have no read points: take the heads of a quorum, or receipts',
-  'reads-full': 'too many reads wait here',
-  'read-unconfirmed': 'no leader was confirmed in time, or this replica did not get so far',
-};
 const headersMax = 256;
 const headersDefault = 32;
 const headersBytesMax = 4 << 20;
@@ -95,7 +88,7 @@ export class BlockRoutes {
     const point = await this.#replica.readPoint();
     if ('height' in point) return json(200, { height: point.height });
     const { refused } = point;
-    return problem(refused, pointProblems[refused], refused === 'reads-unsupported' ? {} : { retryAfterSeconds: 1 });
+    return plainProblem(refused, refused === 'reads-unsupported' ? {} : { retryAfterSeconds: 1 });
   }
 
   bundle({ path, query, account }: Exchange): Promise<Reply | Problem> {
@@ -106,7 +99,7 @@ export class BlockRoutes {
       const receipts = word(query.get('receipts'), { name: 'receipts', words: ['each', 'none'] });
       if (isFault(receipts)) return receipts;
       const delivered = await this.#tracker.find(asHash(digest), account);
-      if (delivered === null) return problem('bundle-not-found', 'not decided, or no longer kept', { field: 'digest' });
+      if (delivered === null) return plainProblem('bundle-not-found', { field: 'digest' });
       const all = delivered.receipt.transactionCount;
       const first = integer(query.get('first'), { name: 'first', min: 0, max: all - 1, fallback: 0 });
       if (isFault(first)) return first;

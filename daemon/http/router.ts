@@ -23,8 +23,7 @@ export function matchRoute(routes: readonly Route[], method: string, url: string
     if (method === route.method || (method === 'HEAD' && route.method === 'GET')) return { route, path: found, search };
     allowed.push(...(route.method === 'GET' ? ['GET', 'HEAD'] : [route.method]));
   }
-  if (allowed.length === 0)
-    return { problem: problem('not-found', 'see /v1/openapi.json for what is here'), allow: null };
+  if (allowed.length === 0) return { problem: problem('not-found'), allow: null };
   const allow = allowed.join(', ');
   return { problem: problem('method-not-allowed', `allowed here: ${allow}`), allow };
 }

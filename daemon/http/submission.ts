@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { fromBase64 } from '../../crypto/base64.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
-import { type Problem, problem } from './problem.ts';
+import { type Problem, plainProblem, problem } from './problem.ts';
 
 /** Upper bounds of the encoding overhead, per bundle and per transaction (docs/reference/wire.md, "Bundles"). */
 const bundleOverheadBytes = 128;
@@ -34,13 +34,7 @@ export function parseSubmission(
       return fromJson(body, parameters);
     default:
       // A web page cannot send either type to another site without a CORS preflight, so it cannot submit here.
-      return problem(
-        'content-type-unsupported',
-        'send application/json, or application/octet-stream for one transaction',
-        {
-          field: 'content-type',
-        },
-      );
+      return plainProblem('content-type-unsupported', { field: 'content-type' });
   }
 }
 
@@ -69,7 +63,7 @@ function fromJson(body: Bytes, parameters: Parameters): Submission | Problem {
   try {
     json = JSON.parse(Buffer.from(body.buffer, body.byteOffset, body.length).toString('utf8'));
   } catch {
-    return problem('body-not-json', 'the body is not JSON');
+    return problem('body-not-json');
   }
   if (typeof json !== 'object' || json === null || Array.isArray(json))
     return problem('body-invalid', 'the body is not a JSON object');

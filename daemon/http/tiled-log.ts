@@ -19,10 +19,7 @@ export async function checkpointNote(
   { log, crypto, genesis }: ReplicaPort,
   epochs: EpochChain,
 ): Promise<Reply | Problem> {
-  const none = problem(
-    'checkpoint-not-found',
-    'this epoch has no signed checkpoint here yet: ask again after more blocks',
-  );
+  const none = problem('checkpoint-not-found');
   const stored = (await log.readCheckpoint())?.certificate ?? null;
   if (stored === null) return none;
   const checkpoint = decodeCheckpointCertificate(stored);

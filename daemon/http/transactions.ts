@@ -11,7 +11,7 @@ import { withBody } from './body.ts';
 import { type Exchange, integer, isFault, json, type Reply, whenSolvent, word } from './exchange.ts';
 import { type BundleSlice, committedForm, receiptsFit } from './forms.ts';
 import { IdempotencyKeys } from './idempotency.ts';
-import { type Problem, problem } from './problem.ts';
+import { type Problem, plainProblem, problem } from './problem.ts';
 import { parseSubmission } from './submission.ts';
 import type { Job, SubmitRefusal, Submitter } from './submitter.ts';
 import type { Submitters } from './submitters.ts';
@@ -23,21 +23,6 @@ export const waitMsMax = 60_000;
 const bodyOverheadBytes = 16 << 10;
 /** A byte of a body or an answer is scanned, converted and copied. It is charged as this many hashed bytes. */
 const passesPerByte = 8;
-
-const sentences: Record<SubmitRefusal, string> = {
-  busy: 'this replica takes no more at the moment',
-  draining: 'this replica is shutting down',
-  'disk-low': 'the disks of too many members are nearly full',
-  'pool-full': 'too many bundles wait to be ordered',
-  'client-quota': 'too many transactions from this HTTP API wait to be ordered',
-  'sessions-full': 'the chain has no room for another session',
-  'control-refused': 'the control transaction is invalid, or may not end this epoch; `synod control show` says why',
-  'not-granted':
-    'the chain is closed, and the client key of this request has no grant; ask an issuer to run `synod grant add`',
-  'grant-refused':
-    'the grant transaction is invalid or outdated, or its issuer has a full list; check `synod grant list`, and sign a new one',
-  'not-ordered': 'the transactions were not ordered and never will be, so they may be sent again',
-};
 
 export interface TransactionsOptions {
   readonly submitters: Submitters | null;
@@ -61,7 +46,7 @@ export class Transactions {
     const { query, gone, account } = exchange;
     const { submitters, memory } = this.#options;
     const parameters = this.#options.parameters();
-    if (submitters === null) return problem('submissions-disabled', 'this replica has no client key of its own');
+    if (submitters === null) return problem('submissions-disabled');
     const submitter = submitters.of(exchange.bearer ?? null);
     const wait = word(query.get('wait'), { name: 'wait', words: ['committed', 'accepted'] });
     const receipts = word(query.get('receipts'), { name: 'receipts', words: ['each', 'none'] });
@@ -181,7 +166,7 @@ function underWay(status: 'accepted' | 'pending', bundle: string, { first, count
 
 function refusal(refused: SubmitRefusal): Problem {
   const isFinal = refused === 'control-refused' || refused === 'grant-refused' || refused === 'not-granted';
-  return problem(refused, sentences[refused], isFinal ? {} : { retryAfterSeconds: 1 });
+  return plainProblem(refused, isFinal ? {} : { retryAfterSeconds: 1 });
 }
 
 function digestOf(body: Bytes, contentType: string | undefined): string {

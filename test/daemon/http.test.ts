@@ -9,7 +9,7 @@ import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { Account } from '../../daemon/access/budget.ts';
 import { receiptsFit } from '../../daemon/http/forms.ts';
 import { IdempotencyKeys } from '../../daemon/http/idempotency.ts';
-import { problemCodes } from '../../daemon/http/problem.ts';
+import { problems } from '../../daemon/http/problem.ts';
 import openapi from '../../daemon/openapi.json' with { type: 'json' };
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
@@ -837,6 +837,7 @@ t.test('HTTP: the server answers open requests before it closes', async (t) => {
 
 t.test('openapi.json describes exactly the routes, their parameters and the codes', async (t) => {
   const { http } = await world(t);
+  const problemCodes = Object.keys(problems);
   interface Operation {
     readonly operationId: string;
     readonly parameters?: readonly { readonly name: string; readonly in: string }[];

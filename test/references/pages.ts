@@ -1,7 +1,9 @@
 // Every generated file, by its path in the repository.
 
+import { errorsPage } from './errors.ts';
 import { metricsPage } from './metrics.ts';
 
 export const pages: Readonly<Record<string, () => string | Promise<string>>> = {
+  'docs/reference/errors.md': errorsPage,
   'docs/reference/metrics.md': metricsPage,
 };

@@ -1,9 +1,10 @@
 // The generated reference pages say what the code says.
 
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
 import { seriesTable } from '../../daemon/series.ts';
+import { errorsPage } from './errors.ts';
 import { pages } from './pages.ts';
 
 for (const [path, generate] of Object.entries(pages))
@@ -14,6 +15,23 @@ for (const [path, generate] of Object.entries(pages))
 t.test('every series has a description', async (t) => {
   t.strictSame(
     Object.entries(seriesTable).filter(([, { help }]) => !help.endsWith('.')),
+    [],
+  );
+});
+
+// The compiler checks all other codes. The readers of files give theirs as plain strings.
+t.test('every code that a reader of files refuses with is described', async (t) => {
+  const patterns = [...errorsPage().matchAll(/(?<=^\| |`, )`([a-z*-]+)`/gm)].map(
+    ([, pattern = '']) => new RegExp(`^${pattern.replace('*', '.+')}$`),
+  );
+  const codes = ['cli/audit', 'inspect/proofs'].flatMap((folder) =>
+    readdirSync(projectPath(folder)).flatMap(
+      (file) => readFileSync(projectPath(`${folder}/${file}`), 'utf8').match(/(?<=refused: ')[a-z-]+/g) ?? [],
+    ),
+  );
+  t.ok(codes.includes('chain-file-malformed'));
+  t.strictSame(
+    codes.filter((code) => !patterns.some((pattern) => pattern.test(code))),
     [],
   );
 });

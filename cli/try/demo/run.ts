@@ -81,7 +81,7 @@ export async function runDemo(options: DemoOptions): Promise<number> {
   }
 }
 
-const interrupted = new Complaint({ code: 'interrupted', sentence: 'interrupted', exit: EXIT.interrupted });
+const interrupted = new Complaint({ code: 'interrupted', sentence: 'interrupted' });
 
 function readBlock(file: string): BitcoinBlock {
   const block = parseBitcoinBlock(native.sha256, readFileSync(file));
@@ -90,7 +90,6 @@ function readBlock(file: string): BitcoinBlock {
     code: 'input-invalid',
     sentence: `${file}: ${block.problem}`,
     remedy: 'Give a raw block from before segwit (August 2017) or without witness data.',
-    exit: EXIT.usage,
   });
 }
 
@@ -101,7 +100,6 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
     throw new Complaint({
       code: 'input-invalid',
       sentence: 'a transaction is larger than the chain allows',
-      exit: EXIT.usage,
     });
   const { genesis } = network;
   const { n, f, quorum } = quorumsOf(genesis);
