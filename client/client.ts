@@ -76,10 +76,10 @@ export class Client {
   readonly #signer: ClientSigner;
   readonly #maySubmit: boolean;
   /** Connections to the members of the current epoch, by number. The pipeline and the streams share this array. */
-  readonly #links: ReplicaConnection[] = [];
+  readonly #connections: ReplicaConnection[] = [];
   /** Connections to nodes that are not members, only for streams. */
   readonly #sources: readonly ReplicaConnection[];
-  readonly #linkEvents: ConnectionEvents;
+  readonly #connectionEvents: ConnectionEvents;
   readonly #chain: ChainView;
   readonly #pipeline: Pipeline;
   readonly #sender = new Sender();
@@ -103,13 +103,13 @@ export class Client {
     const secret = key === undefined ? SecretKey.generate() : key instanceof SecretKey ? key : SecretKey.fromSeed(key);
     this.#maySubmit = key !== undefined;
     this.#signer = clientSigner(secret, genesis.chainId);
-    this.#linkEvents = {
-      opened: (link) => this.#opened(link),
-      ended: (link, code) => this.#ended(link, code),
-      refused: (link, code) => this.#emitter.emit('refused', { replica: link.name, code }),
-      suspected: (link, code) => this.#emitter.emit('suspected', { replica: link.name, code }),
-      message: (link, message) => this.#message(link, message),
-      outdated: (link) => this.#outdated(link),
+    this.#connectionEvents = {
+      opened: (connection) => this.#opened(connection),
+      ended: (connection, code) => this.#ended(connection, code),
+      refused: (connection, code) => this.#emitter.emit('refused', { replica: connection.name, code }),
+      suspected: (connection, code) => this.#emitter.emit('suspected', { replica: connection.name, code }),
+      message: (connection, message) => this.#message(connection, message),
+      outdated: (connection) => this.#outdated(connection),
     };
     this.#learner = new EpochLearner({
       chainId: genesis.chainId,
@@ -124,9 +124,9 @@ export class Client {
     this.#chain = new ChainView(epochs);
     const saidOf = (name: string) => epochs.last.members.find((member) => member.name === name)?.address;
     for (const { name, url } of replicas) this.#given.set(name, { url, said: saidOf(name) });
-    this.#relink();
+    this.#reconnect();
     this.#sources = sources.map(({ name, url, publicKey }) =>
-      this.#link(
+      this.#connection(
         { member: null, name, url, publicKey: publicKey === undefined ? undefined : fromHex(publicKey) },
         this.#sourceEvents(),
       ),
@@ -139,9 +139,9 @@ export class Client {
       signer: this.#signer,
       chain: this.#chain,
       trust: new BlockTrust(genesis, crypto, this.#chain, epochs),
-      links: this.#links,
+      connections: this.#connections,
       newSession: (session) => this.#emitter.emit('session', { session }),
-      outdated: (link) => this.#outdated(link),
+      outdated: (connection) => this.#outdated(connection),
     });
     const { retryMs, withholdMs, headIntervalMs } = settings;
     const tickMs = Math.max(2, Math.min(50, Math.floor(Math.min(retryMs, withholdMs, headIntervalMs) / 8)));
@@ -172,13 +172,13 @@ export class Client {
           reject(error);
         },
       };
-      for (const link of [...this.#links, ...this.#sources]) link.start();
+      for (const connection of [...this.#connections, ...this.#sources]) connection.start();
     });
   }
 
   #unreachable(): ClientError {
     const oneHonest = this.#isFollower ? 1 : this.#chain.quorums.oneHonest;
-    const replicas = [...this.#links, ...this.#sources].map(
+    const replicas = [...this.#connections, ...this.#sources].map(
       ({ name, state, lastCode }) => `${name} ${state}${lastCode === null ? '' : ` (${lastCode})`}`,
     );
     return new ClientError('connect-timeout', { needed: oneHonest, replicas });
@@ -243,7 +243,7 @@ export class Client {
 
   /** Sends the bundle until its outcome is no longer `pending`, or f+1 replicas refuse it. Any process may repeat the call. */
   send(prepared: Prepared): Promise<Outcome> {
-    return this.#sender.send(this, prepared, this.#links, this.#settings.retryMs);
+    return this.#sender.send(this, prepared, this.#connections, this.#settings.retryMs);
   }
 
   /** Returns a bundle's outcome at the known head. Without `validity`, searches the whole log and cannot answer `never`. */
@@ -298,12 +298,12 @@ export class Client {
         settings: this.#settings,
         crypto: this.#crypto,
         chain: this.#chain,
-        links: source === undefined ? this.#links : [],
+        connections: source === undefined ? this.#connections : [],
         sources,
         dial: ({ member, name, url, expected }, events) =>
-          this.#link({ member, name, url, publicKey: expected }, events),
-        outdated: (link) => this.#outdated(link),
-        overheard: (link, message) => this.#overhear(link, message),
+          this.#connection({ member, name, url, publicKey: expected }, events),
+        outdated: (connection) => this.#outdated(connection),
+        overheard: (connection, message) => this.#overhear(connection, message),
         certified: () => this.#learnt(),
         ended: (each) => this.#streams.delete(each),
       },
@@ -325,7 +325,7 @@ export class Client {
   }
 
   status(): readonly ReplicaStatus[] {
-    return [...this.#links, ...this.#sources].map(({ status }) => status);
+    return [...this.#connections, ...this.#sources].map(({ status }) => status);
   }
 
   /** Returns the function that removes the listener. A listener must not throw: the error would interrupt the client's own code. */
@@ -343,13 +343,13 @@ export class Client {
     this.#pipeline.close(error);
     for (const stream of [...this.#streams]) stream.fail(error);
     this.#learner.close();
-    for (const link of [...this.#links, ...this.#sources]) link.close();
+    for (const connection of [...this.#connections, ...this.#sources]) connection.close();
     return Promise.resolve();
   }
 
   // ---- members, of this epoch and the next ---------------------------------------------------------------------------
 
-  #link(
+  #connection(
     to: Pick<ConnectionOptions, 'member' | 'name' | 'url' | 'publicKey'>,
     events: ConnectionEvents,
   ): ReplicaConnection {
@@ -364,18 +364,20 @@ export class Client {
   }
 
   /** [EPO-25] Keeps the connections to members that stay. The caller's address is used until a later epoch names another. */
-  #relink(): void {
-    const before = this.#links.splice(0);
+  #reconnect(): void {
+    const before = this.#connections.splice(0);
     for (const member of mainMembers(this.epochs.last)) {
       const { name, address } = member;
       const given = this.#given.get(name);
       const url = addressOf(address, given);
       // In the first epoch, use only the replicas that the caller gave.
       if (url === undefined || (given === undefined && this.epochs.last.epoch === 0)) continue;
-      const kept = before.find((link) => link.url === url && link.name === name && link.enter(member));
-      this.#links.push(kept ?? this.#link({ member, name, url }, this.#linkEvents));
+      const kept = before.find(
+        (connection) => connection.url === url && connection.name === name && connection.enter(member),
+      );
+      this.#connections.push(kept ?? this.#connection({ member, name, url }, this.#connectionEvents));
     }
-    for (const link of before) if (!this.#links.includes(link)) link.close();
+    for (const connection of before) if (!this.#connections.includes(connection)) connection.close();
   }
 
   /** [EPO-18] Switches to the members of the latest epoch, learned from epoch proofs or from the blocks of a stream. */
@@ -384,8 +386,8 @@ export class Client {
     const forked = this.#chain.enter();
     if (forked !== null) this.#knownHeight = this.#chain.height;
     if (forked !== null) this.#emitter.emit('fork', { epoch: forked.epoch, height: forked.height });
-    this.#relink();
-    for (const link of this.#links) link.start();
+    this.#reconnect();
+    for (const connection of this.#connections) connection.start();
     for (const stream of this.#streams) stream.enter();
     this.#pipeline.enter();
     this.#emitter.emit('epoch', { epoch, members: members.map(({ name }) => name) });
@@ -395,19 +397,19 @@ export class Client {
   }
 
   /** Handles a block of an unknown epoch from `link`. If `link` is null, the epoch is known but not entered yet. */
-  #outdated(link: ReplicaConnection | null): void {
-    if (link === null) return this.#learnt();
-    const { name, url, open, expected } = link;
+  #outdated(connection: ReplicaConnection | null): void {
+    if (connection === null) return this.#learnt();
+    const { name, url, open, expected } = connection;
     // [AUTH-10] A known key gets in ahead of strangers, but only a node that has proved the expected key may see it.
     const isProved = this.#maySubmit && open && expected !== undefined;
     this.#learner.ask(name, isProved ? { url, expected, signer: this.#signer } : { url });
   }
 
   /** [WIRE-35] Handles epoch proofs. They arrive before anything that the new members have signed. */
-  #prove(link: ReplicaConnection, links: readonly Bytes[]): void {
-    const refused = learnProofs(this.epochs, links);
-    if (refused?.code === 'certificate-epoch') return this.#outdated(link);
-    if (refused !== null && this.epochs.beyond === null) return link.suspect(refused.code);
+  #prove(connection: ReplicaConnection, connections: readonly Bytes[]): void {
+    const refused = learnProofs(this.epochs, connections);
+    if (refused?.code === 'certificate-epoch') return this.#outdated(connection);
+    if (refused !== null && this.epochs.beyond === null) return connection.suspect(refused.code);
     this.#learnt();
   }
 
@@ -417,59 +419,59 @@ export class Client {
 
   /** Returns the handlers for nodes that are not members. Only the certified part of their heads counts. */
   #sourceEvents(): ConnectionEvents {
-    const message = (link: ReplicaConnection, said: GatewayMessage) => {
-      this.#overhear(link, said);
+    const message = (connection: ReplicaConnection, said: GatewayMessage) => {
+      this.#overhear(connection, said);
       this.#checkReady();
     };
-    return { ...this.#linkEvents, message };
+    return { ...this.#connectionEvents, message };
   }
 
-  #overhear(link: ReplicaConnection, message: GatewayMessage): void {
-    if (message.kind === 'epochs') return this.#prove(link, message.links);
+  #overhear(connection: ReplicaConnection, message: GatewayMessage): void {
+    if (message.kind === 'epochs') return this.#prove(connection, message.proofs);
     if (message.kind !== 'head') return;
-    if (link.member !== null) return this.#hear(link, message);
+    if (connection.member !== null) return this.#hear(connection, message);
     if (message.epoch > this.#chain.epoch) return;
     const code = this.#chain.hearCertificate(message);
-    if (code !== undefined) link.suspect(code);
+    if (code !== undefined) connection.suspect(code);
     else this.#learnt();
   }
 
   // ---- what happens on the connections -------------------------------------------------------------------------------
 
-  #opened(link: ReplicaConnection): void {
-    this.#emitter.emit('connected', { replica: link.name });
+  #opened(connection: ReplicaConnection): void {
+    this.#emitter.emit('connected', { replica: connection.name });
   }
 
-  #ended(link: ReplicaConnection, code: string): void {
-    this.#emitter.emit('disconnected', { replica: link.name, code });
+  #ended(connection: ReplicaConnection, code: string): void {
+    this.#emitter.emit('disconnected', { replica: connection.name, code });
     this.#pipeline.retarget();
   }
 
-  #message(link: ReplicaConnection, message: GatewayMessage): void {
+  #message(connection: ReplicaConnection, message: GatewayMessage): void {
     switch (message.kind) {
       case 'admissions':
-        for (const admission of message.admissions) this.#pipeline.admission(link, admission);
-        for (const admission of message.admissions) this.#sender.admission(link, admission);
+        for (const admission of message.admissions) this.#pipeline.admission(connection, admission);
+        for (const admission of message.admissions) this.#sender.admission(connection, admission);
         return;
       case 'receipts':
-        this.#pipeline.receipts(link, message);
+        this.#pipeline.receipts(connection, message);
         return this.#learnt();
       case 'head':
-        return this.#hear(link, message);
+        return this.#hear(connection, message);
       case 'epochs':
-        return this.#prove(link, message.links);
+        return this.#prove(connection, message.proofs);
       case 'follow-blocks':
       case 'follow-end':
       case 'checkpoint-here':
       case 'state-here':
         // The client never requests these on this connection.
-        return link.suspect('follow-unasked');
+        return connection.suspect('follow-unasked');
     }
   }
 
-  #hear(link: ReplicaConnection, message: Extract<GatewayMessage, { kind: 'head' }>): void {
-    const code = this.#chain.hear(link.id, message);
-    if (code !== undefined) return link.suspect(code);
+  #hear(connection: ReplicaConnection, message: Extract<GatewayMessage, { kind: 'head' }>): void {
+    const code = this.#chain.hear(connection.id, message);
+    if (code !== undefined) return connection.suspect(code);
     this.#learnt();
     this.#pipeline.retarget();
     this.#checkReady();
@@ -477,8 +479,8 @@ export class Client {
 
   #checkReady(): void {
     const { epoch, quorums } = this.#chain;
-    const [links, needed] = this.#isFollower ? [this.#sources, 1] : [this.#links, quorums.oneHonest];
-    if (this.#ready?.readiness.isReached(links, { epoch, needed }) === true) this.#ready.resolve();
+    const [connections, needed] = this.#isFollower ? [this.#sources, 1] : [this.#connections, quorums.oneHonest];
+    if (this.#ready?.readiness.isReached(connections, { epoch, needed }) === true) this.#ready.resolve();
   }
 
   /** The epoch, a head or a view may have changed. */
@@ -504,7 +506,8 @@ export class Client {
     const { headIntervalMs } = this.#settings;
     // A receipt also proves a head. Streams compare the heads of all replicas, to notice one that withholds blocks.
     const isInformed = now - this.#pipeline.receiptAt < 2 * headIntervalMs && this.#streams.size === 0;
-    for (const link of [...this.#links, ...this.#sources]) link.tick(now, headIntervalMs * (isInformed ? 8 : 1));
+    for (const connection of [...this.#connections, ...this.#sources])
+      connection.tick(now, headIntervalMs * (isInformed ? 8 : 1));
     this.#pipeline.tick(now);
     for (const stream of this.#streams) stream.tick(now);
   }

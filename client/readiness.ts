@@ -18,11 +18,11 @@ export class Readiness {
    * in which the first answers prove nothing.
    */
   isReached(
-    links: readonly ReplicaConnection[],
+    connections: readonly ReplicaConnection[],
     { epoch, needed }: { readonly epoch: Epoch; readonly needed: number },
   ): boolean {
-    const heard = links.filter(({ claim }) => claim !== null && claim.epoch <= epoch);
-    const settled = links.filter((link) => heard.includes(link) || link.lastCode !== null);
-    return heard.length >= needed && (settled.length === links.length || performance.now() >= this.#patientUntil);
+    const heard = connections.filter(({ claim }) => claim !== null && claim.epoch <= epoch);
+    const settled = connections.filter((connection) => heard.includes(connection) || connection.lastCode !== null);
+    return heard.length >= needed && (settled.length === connections.length || performance.now() >= this.#patientUntil);
   }
 }

@@ -174,7 +174,7 @@ export interface Ready {
 export interface EpochEnd {
   readonly next: EpochDocument;
   /** The epoch proof: proves `next` to anyone who knows the old epoch. In crash-fault mode engine/crash-proof.ts adds its certificate. */
-  readonly link: Omit<EpochProof, 'certificate'> & Pick<Decided, 'certificate'>;
+  readonly proof: Omit<EpochProof, 'certificate'> & Pick<Decided, 'certificate'>;
   /** The bundles left in the pool, in order. Pass them to the next core. */
   readonly waiting: readonly SignedBundle[];
   /** [REC-14] If set, the quarantine is over in the next epoch. Tell the guard once it has entered that epoch. */

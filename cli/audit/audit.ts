@@ -131,10 +131,10 @@ const longest = (genesis: Genesis, sources: readonly Source[]): EpochChain =>
   );
 
 /** The commit certificates of the last blocks of all epochs that have ended. */
-function endsOf({ links }: EpochChain): Certificate[] {
-  return links.flatMap((bytes) => {
-    const link = decodeEpochProof(bytes);
-    return 'refused' in link ? [] : [link.certificate]; // verified proofs always decode
+function endsOf({ proofs }: EpochChain): Certificate[] {
+  return proofs.flatMap((bytes) => {
+    const proof = decodeEpochProof(bytes);
+    return 'refused' in proof ? [] : [proof.certificate]; // verified proofs always decode
   });
 }
 
@@ -161,7 +161,7 @@ function heldBy(
   sources: readonly Source[],
 ): EvidenceFile & { readonly epochs: EpochChain } {
   if (!('refused' in witness)) return { ...witness, epochs };
-  if (epochs.links.length === 0)
+  if (epochs.proofs.length === 0)
     for (const other of sources) {
       const again = readWitness(bytes, genesis, native, other.epochs);
       if (!('refused' in again)) return { ...again, epochs: other.epochs };

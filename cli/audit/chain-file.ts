@@ -19,8 +19,8 @@ import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 const tag = domainTag('synod-v1:chain');
 const PREFIX_BYTES = 16 + 32;
 /** Each record has a prefix: one byte for its type, and three for its length. */
-const SORTS = { block: 0, link: 1 } as const;
-const RECORD_BYTES_MAX = { block: FRAME_BYTES_MAX, link: EPOCH_PROOF_BYTES_MAX } as const;
+const SORTS = { block: 0, proof: 1 } as const;
+const RECORD_BYTES_MAX = { block: FRAME_BYTES_MAX, proof: EPOCH_PROOF_BYTES_MAX } as const;
 
 /** Does a file with these first bytes claim to be a chain? */
 export const isChainFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
@@ -46,8 +46,8 @@ export class ChainFileWriter {
   }
 
   /** [WIRE-37] Writes an epoch proof. The proofs precede the first block, in order. */
-  async link(link: Bytes): Promise<void> {
-    await this.#record('link', link);
+  async proof(proof: Bytes): Promise<void> {
+    await this.#record('proof', proof);
   }
 
   async append({ headerBytes, bundles, certificate, place }: StreamedBlock): Promise<void> {
@@ -106,7 +106,7 @@ export async function* readChainFile(
   // The epoch is not known yet. The verifier enforces its limits.
   const parameters = storedParameters(genesis.parameters);
   const context = { sha256: native.sha256, parameters };
-  const links = new LeadingProofs(epochs);
+  const proofs = new LeadingProofs(epochs);
   let verifier: ReturnType<OpenVerifier> | undefined;
   let height = 0;
   for await (const record of records(path)) {
@@ -119,9 +119,9 @@ export async function* readChainFile(
         problem: 'the file and the genesis document belong to different chains',
       };
     }
-    if (record.sort === 'link') {
+    if (record.sort === 'proof') {
       if (verifier !== undefined) return yield malformed(`an epoch proof after block ${height}`);
-      const problem = links.take(record.bytes);
+      const problem = proofs.take(record.bytes);
       if (problem !== null) return yield problem;
       continue;
     }
@@ -134,9 +134,11 @@ export async function* readChainFile(
     if (block.bundles === null) return yield malformed(`a block without its body after block ${height}`);
     // An audit also reads forged files that begin with genuine epoch proofs.
     const isNeeded =
-      links.count === 0 || links.count === header.epoch || (links.count > header.epoch && isRecovered(epochs, links));
+      proofs.count === 0 ||
+      proofs.count === header.epoch ||
+      (proofs.count > header.epoch && isRecovered(epochs, proofs));
     if (verifier === undefined && open === verifierFrom && !isNeeded)
-      return yield malformed(`${links.count} epoch proofs before a block of epoch ${header.epoch}`);
+      return yield malformed(`${proofs.count} epoch proofs before a block of epoch ${header.epoch}`);
     verifier ??= open(epochs, header);
     const proven = verifier.feed(block);
     if ('refused' in proven) return yield { ...proven, problem: `${proven.field} at block ${header.height}` };
@@ -167,7 +169,7 @@ type Record =
   | { readonly problem: string };
 
 const sortOf = (number: number): keyof typeof SORTS | undefined =>
-  number === SORTS.block ? 'block' : number === SORTS.link ? 'link' : undefined;
+  number === SORTS.block ? 'block' : number === SORTS.proof ? 'proof' : undefined;
 
 async function* records(path: string): AsyncGenerator<Record> {
   let held: Buffer = Buffer.alloc(0);

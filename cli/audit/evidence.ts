@@ -153,10 +153,10 @@ function checked(from: string, { genesis, epochs }: Omit<Source, 'given'>, files
       note(`${from}: left out a file: ${inside.problem} [${inside.refused}]`);
       continue;
     }
-    const links = new LeadingProofs(epochs);
+    const proofs = new LeadingProofs(epochs);
     for (const record of inside) {
-      if (record.sort === 'link') {
-        const problem = links.take(record.bytes);
+      if (record.sort === 'proof') {
+        const problem = proofs.take(record.bytes);
         if (problem === null) continue;
         note(`${from}: left out a file: ${problem.problem} [${problem.refused}]`);
         break;

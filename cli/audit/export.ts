@@ -6,7 +6,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../../daemon/config.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
-import { linksTo } from '../../inspect/proofs/file-proofs.ts';
+import { proofsTo } from '../../inspect/proofs/file-proofs.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { lackInWords, lacks } from '../../protocol/chain/gaps.ts';
@@ -162,7 +162,7 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
       if (header === undefined) throw new Error('export: a block whose header does not decode');
       if (first === undefined && header.height > to)
         throw notKept(`the oldest block that is kept is ${header.height}, which lies above ${to}`);
-      if (first === undefined) for (const link of linksFor(header, epochs())) await file.link(link);
+      if (first === undefined) for (const proof of proofsFor(header, epochs())) await file.proof(proof);
       await file.append(block);
       first ??= header.height;
       last = header.height;
@@ -192,9 +192,9 @@ function endsWell({ certificate, place }: StreamedBlock, { epoch, height }: Bloc
 }
 
 /** [WIRE-37] Returns the proofs up to the first block's epoch. The blocks prove later epochs, except those that a recovery started. */
-function linksFor({ height, epoch }: BlockHeader, epochs: EpochChain): readonly Bytes[] {
-  const links = linksTo(epochs, asEpoch(Math.max(epoch, epochs.lastRecovered)));
-  if (links !== null) return links;
+function proofsFor({ height, epoch }: BlockHeader, epochs: EpochChain): readonly Bytes[] {
+  const proofs = proofsTo(epochs, asEpoch(Math.max(epoch, epochs.lastRecovered)));
+  if (proofs !== null) return proofs;
   throw new Complaint({
     code: 'epochs-unknown',
     sentence: `block ${height} is of epoch ${epoch}, and epoch proofs are known up to epoch ${epochs.last.epoch} only`,

@@ -71,7 +71,7 @@ class Cursor {
   async begin(): Promise<void> {
     await this.advance();
     // Older versions wrote files that begin in a later epoch without epoch proofs.
-    if (this.problem?.refused !== 'certificate-epoch' || this.epochs.links.length > 0 || this.#known === null) return;
+    if (this.problem?.refused !== 'certificate-epoch' || this.epochs.proofs.length > 0 || this.#known === null) return;
     this.problem = null;
     this.epochs = this.#known();
     this.#blocks = readChainFile(this.file, this.#genesis, this.epochs, testimony);
@@ -140,7 +140,7 @@ export async function readChains(
 function endsOf(sources: readonly Source[]): ReadonlyMap<number, readonly Branch[]> {
   const ends = new Map<number, Branch[]>();
   for (const source of sources)
-    for (let epoch = 0; epoch < source.epochs.links.length; epoch++) {
+    for (let epoch = 0; epoch < source.epochs.proofs.length; epoch++) {
       const end = endOf(source, epoch);
       const height = end?.certificates[0]?.height;
       if (end !== null && height !== undefined) ends.set(height, [...(ends.get(height) ?? []), end]);
@@ -295,9 +295,9 @@ export type MissingBlocks = Extract<Need, { readonly what: 'blocks' }> & { reado
 export function* continuationsIn(sources: readonly Source[], files: readonly ChainSource[]) {
   const ends = new Map<string, Continuation['end'] & Pick<Source, 'epochs'>>();
   for (const { epochs } of sources)
-    for (const bytes of epochs.links) {
-      const link = decodeEpochProof(bytes);
-      if (!('refused' in link)) ends.set(toHex(link.certificate.hash), { ...link, epochs });
+    for (const bytes of epochs.proofs) {
+      const proof = decodeEpochProof(bytes);
+      if (!('refused' in proof)) ends.set(toHex(proof.certificate.hash), { ...proof, epochs });
     }
   for (const { epochs, runs } of files)
     for (const end of runs.ends) ends.set(toHex(native.sha256(end.headerBytes)), { ...end, epochs });
@@ -313,10 +313,10 @@ export function* continuationsIn(sources: readonly Source[], files: readonly Cha
 
 /** Returns an epoch's last block, from the epoch proof. Null if the end is unknown. */
 function endOf({ file, epochs }: Pick<Source, 'file' | 'epochs'>, epoch: number): Branch | null {
-  const bytes = epochs.links[epoch];
-  const link = bytes === undefined ? null : decodeEpochProof(bytes);
-  if (link === null || 'refused' in link) return null; // verified proofs always decode
-  const { certificate, headerBytes } = link;
+  const bytes = epochs.proofs[epoch];
+  const proof = bytes === undefined ? null : decodeEpochProof(bytes);
+  if (proof === null || 'refused' in proof) return null; // verified proofs always decode
+  const { certificate, headerBytes } = proof;
   return { sources: [file], hash: certificate.hash, certificates: [certificate], headers: [headerBytes], epochs };
 }
 

@@ -69,8 +69,8 @@ async function epochsOf(options: EpochOptions): Promise<EpochChain> {
 }
 
 /** [OPS-5] The signers are named as in the epoch that their change ended. */
-function historyOf({ links, documents }: EpochChain) {
-  return links.map((bytes, index) => {
+function historyOf({ proofs, documents }: EpochChain) {
+  return proofs.map((bytes, index) => {
     const proof = decodeEpochProof(bytes);
     assert(!('refused' in proof), 'a verified proof decodes');
     const control = decodeControl(native.sha256, proof.control);

@@ -266,9 +266,9 @@ function endpointsOf({ http, ...options }: SubmitOptions) {
 /** Returns the epoch that this change began, or undefined if the change is still open. Throws if another change has voided it. */
 function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefined {
   for (const next of epochs.documents.slice(control.body.epoch + 1)) {
-    const link = decodeEpochProof(epochs.links[next.epoch - 1]!); // every later epoch has its proof
-    const end = 'refused' in link ? link : decodeControl(native.sha256, link.control);
-    assert(!('refused' in end), 'a link that was checked holds');
+    const proof = decodeEpochProof(epochs.proofs[next.epoch - 1]!); // every later epoch has its proof
+    const end = 'refused' in proof ? proof : decodeControl(native.sha256, proof.control);
+    assert(!('refused' in end), 'a proof that was checked holds');
     if (equalBytes(end.digest, control.digest)) return next;
     if (outOfPlace(next, control, null) === null) continue; // EPO-34
     throw new Complaint({

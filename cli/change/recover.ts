@@ -127,8 +127,8 @@ async function seal(configFile: string, { out }: { readonly out: string }): Prom
   try {
     const document = epochOf(native.sha256, genesis, own.recovered);
     if (!isByzantine(document.protocol)) throw new GuardError('guard-memory-lost', { member: config.member });
-    const links = epochs.links.slice(0, document.epoch);
-    if (links.length < document.epoch)
+    const proofs = epochs.proofs.slice(0, document.epoch);
+    if (proofs.length < document.epoch)
       throw usageError(
         `${config.epochsFile} does not lead to epoch ${document.epoch}`,
         'Copy that file of another member here.',
@@ -136,7 +136,7 @@ async function seal(configFile: string, { out }: { readonly out: string }): Prom
     const lock = await sealOwn(files, document, hadLog);
     const found = await certifiedIn(own, lock?.certificate ?? null, genesis);
     const isSealed = lock !== null;
-    await writeMemory(out, { chainId: toHex(genesis.chainId), member: config.member, links, isSealed, found });
+    await writeMemory(out, { chainId: toHex(genesis.chainId), member: config.member, links: proofs, isSealed, found });
     await writeLine(
       `${config.member}: ${isSealed ? `votes no more in epoch ${document.epoch}` : 'has no memory of its votes'}; blocks up to ${own.log.head} are decided; see ${out}`,
     );
@@ -281,10 +281,10 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
   };
 }
 
-function learn(file: string, links: readonly Uint8Array[], epochs: EpochChain): void {
+function learn(file: string, proofs: readonly Uint8Array[], epochs: EpochChain): void {
   const leading = new LeadingProofs(epochs);
-  for (const link of links) {
-    const problem = leading.take(link);
+  for (const proof of proofs) {
+    const problem = leading.take(proof);
     if (problem !== null) throw notProved(file, problem.refused);
   }
 }
@@ -317,7 +317,7 @@ async function accept(file: string, { config: configFile, genesis: genesisFile }
   const accepting = { ...genesis, recoveries: [...known, control.digest] };
   const epochsFile = files?.config.epochsFile;
   const epochs = loadEpochs(accepting, epochsFile !== undefined && existsSync(epochsFile) ? epochsFile : undefined);
-  const next = epochs.add(linkOf(file, control));
+  const next = epochs.add(proofOf(file, control));
   // The recovery ends an epoch that is unknown here. The peers will prove that epoch, and then the recovery.
   const isLater = 'refused' in next && next.refused === 'certificate-epoch' && next.field === 'header.epoch';
   if ('refused' in next && !isLater) throw notSigned(file, next.refused, next.field);
@@ -332,7 +332,7 @@ async function accept(file: string, { config: configFile, genesis: genesisFile }
   if (configFile !== undefined) await writeLine(`next: synod start ${configFile}`);
 }
 
-function linkOf(file: string, control: Control): Uint8Array {
+function proofOf(file: string, control: Control): Uint8Array {
   const recovery = recoveryIn(control.body);
   const certificate = recovery === null ? null : decodeCertificate(recovery.certificate);
   if (recovery === null || certificate === null || isRefusal(certificate))

@@ -80,7 +80,7 @@ export class Poller {
   /** [CON-3] Returns why the message is refused, or null. Anybody on the path can cause a refusal, so it accuses nobody. */
   #take(message: GatewayMessage, { kind, payload, signature }: Frame): string | null {
     const { epochs, crypto, chainId } = this.#request;
-    if (message.kind === 'epochs') return learnProofs(epochs, message.links)?.code ?? null;
+    if (message.kind === 'epochs') return learnProofs(epochs, message.proofs)?.code ?? null;
     if (message.kind !== 'explain-here') return 'frame-kind';
     if (this.#query === null || !equalBytes(message.nonce, this.#query.nonce)) return 'report-stale';
     const key = this.#key;

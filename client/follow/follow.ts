@@ -32,15 +32,15 @@ export interface FollowWorld {
   readonly crypto: Crypto;
   readonly chain: ChainView;
   /** The client's own connections. Their heads show which replica to ask, and whether the stream is behind. */
-  readonly links: readonly ReplicaConnection[];
+  readonly connections: readonly ReplicaConnection[];
   /** Connections to nodes that are not members, which can also serve streams. */
   readonly sources: readonly ReplicaConnection[];
   /** Reports a block of an epoch that the client does not know, or has not entered yet. */
-  readonly outdated: (link: ReplicaConnection | null) => void;
+  readonly outdated: (connection: ReplicaConnection | null) => void;
   /** Creates a separate connection to the same replica. */
   readonly dial: (to: ReplicaConnection, events: ConnectionEvents) => ReplicaConnection;
   /** `overheard` passes on a message that is not for the stream. `certified` reports a verified certificate. */
-  readonly overheard: (link: ReplicaConnection, message: GatewayMessage) => void;
+  readonly overheard: (connection: ReplicaConnection, message: GatewayMessage) => void;
   readonly certified: () => void;
   readonly ended: (stream: FollowStream) => void;
 }
@@ -62,7 +62,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     [];
   #source: ReplicaConnection | null = null;
   /** The client's own connection to the same replica as #source. */
-  #sourceLink: ReplicaConnection | null = null;
+  #sourceConnection: ReplicaConnection | null = null;
   /** True if the follow request was sent on the source's current connection. */
   #asked = false;
   /** Blocks granted to the source that it has not sent. */
@@ -146,8 +146,9 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#avoided.clear();
     this.#pruned.clear();
     this.#prunedRounds = 0;
-    const member = this.#sourceLink?.member ?? null;
-    const isGone = this.#sourceLink?.state === 'closed' || (member !== null && this.#source?.enter(member) === false);
+    const member = this.#sourceConnection?.member ?? null;
+    const isGone =
+      this.#sourceConnection?.state === 'closed' || (member !== null && this.#source?.enter(member) === false);
     if (isGone) this.#leave('not-a-member', 'keep');
   }
 
@@ -175,23 +176,24 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
   /** Chooses a connected replica that was not tried yet. Prefers trusted ones, then the longest history. */
   #choose(now: number): void {
-    const { links, sources, settings } = this.#world;
-    const ready = [...links, ...sources].filter((link) => link.open);
-    const fresh = ready.filter((link) => !this.#avoided.has(link.id));
+    const { connections, sources, settings } = this.#world;
+    const ready = [...connections, ...sources].filter((connection) => connection.open);
+    const fresh = ready.filter((connection) => !this.#avoided.has(connection.id));
     if (fresh.length === 0) {
       this.#avoided.clear();
       this.#nextAttemptAt = now + Math.min(settings.reconnectMs * 2 ** this.#unplaced, settings.reconnectMsMax);
       if (this.#isRefused(now))
         return this.#finish(new ClientError('read-refused', { replicas: [...this.#refusals.keys()] }));
       // Give up if f+1 replicas have pruned the block, and all others have failed twice.
-      if (this.#pruned.size < (links.length === 0 ? 1 : this.#world.chain.quorums.oneHonest)) return;
+      if (this.#pruned.size < (connections.length === 0 ? 1 : this.#world.chain.quorums.oneHonest)) return;
       this.#prunedRounds += 1;
       if (this.#prunedRounds < 2 && !ready.every(({ id }) => this.#pruned.has(id))) return;
       const lowest = Math.min(...this.#pruned.values());
       this.#finish(new ClientError('pruned', { height: this.#chain.next, lowest }));
       return;
     }
-    const rank = (link: ReplicaConnection) => (this.#oldest ? (link.claim?.lowest ?? 0) : -(link.claim?.height ?? 0));
+    const rank = (connection: ReplicaConnection) =>
+      this.#oldest ? (connection.claim?.lowest ?? 0) : -(connection.claim?.height ?? 0);
     // Backups first: the primary has enough to do.
     const primary = this.#world.chain.primary;
     fresh.sort(
@@ -200,49 +202,51 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
         rank(a) - rank(b) ||
         Number(a.id === primary) - Number(b.id === primary),
     );
-    const link = fresh[0];
-    if (link === undefined) return;
-    if (this.#oldest && link.claim !== null) this.#chain.skipTo(asHeight(Math.max(1, link.claim.lowest)));
-    this.#sourceLink = link;
+    const connection = fresh[0];
+    if (connection === undefined) return;
+    if (this.#oldest && connection.claim !== null) this.#chain.skipTo(asHeight(Math.max(1, connection.claim.lowest)));
+    this.#sourceConnection = connection;
     this.#dialledAt = now;
     this.#behindSince = null;
     this.#prunedAnswers = 0;
-    this.#source = this.#world.dial(link, {
+    this.#source = this.#world.dial(connection, {
       opened: () => this.#ask(),
       ended: (_, code) => this.#leave(code, 'keep'),
       refused: (_, code) => this.#leave(code, 'keep'),
       suspected: (_, code) => this.#leave(code, 'suspect'),
       message: (_, message) => this.#message(message),
-      outdated: () => this.#world.outdated(link),
+      outdated: () => this.#world.outdated(connection),
     });
     this.#source.start();
   }
 
   /** [AUTH-7] True if f+1 replicas refuse this key, and the other nodes have had time to connect. */
   #isRefused(now: number): boolean {
-    const { links, sources, chain, settings } = this.#world;
+    const { connections, sources, chain, settings } = this.#world;
     const refuses = ({ name }: ReplicaConnection) => this.#refusals.has(name);
-    if (links.length > 0 && links.filter(refuses).length < chain.quorums.oneHonest) return false;
-    return [...links, ...sources].every(refuses) || now - Math.min(...this.#refusals.values()) > settings.withholdMs;
+    if (connections.length > 0 && connections.filter(refuses).length < chain.quorums.oneHonest) return false;
+    return (
+      [...connections, ...sources].every(refuses) || now - Math.min(...this.#refusals.values()) > settings.withholdMs
+    );
   }
 
   #leave(code: string, judgement: 'keep' | 'distrust' | 'suspect'): void {
-    const link = this.#sourceLink;
+    const connection = this.#sourceConnection;
     const source = this.#source;
-    if (source === null || link === null) return;
+    if (source === null || connection === null) return;
     this.#source = null;
-    this.#sourceLink = null;
+    this.#sourceConnection = null;
     this.#asked = false;
     this.#credit = 0;
     this.#chain.restart();
-    this.#avoided.add(link.id);
-    if (code !== 'read-refused') this.#refusals.delete(link.name);
-    else if (!this.#refusals.has(link.name)) this.#refusals.set(link.name, performance.now());
+    this.#avoided.add(connection.id);
+    if (code !== 'read-refused') this.#refusals.delete(connection.name);
+    else if (!this.#refusals.has(connection.name)) this.#refusals.set(connection.name, performance.now());
     source.close();
     // [VER-8] Every source would send the same proof.
     if (code === 'rules-unknown') return this.fail(new ClientError(code));
-    if (judgement === 'suspect') link.suspect(code);
-    if (judgement === 'distrust') link.distrust(code);
+    if (judgement === 'suspect') connection.suspect(code);
+    if (judgement === 'distrust') connection.distrust(code);
     if (this.#end === null) this.#choose(performance.now());
   }
 
@@ -285,14 +289,14 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   }
 
   #message(message: GatewayMessage): void {
-    const link = this.#sourceLink;
-    if (link === null || this.#end !== null) return;
+    const connection = this.#sourceConnection;
+    if (connection === null || this.#end !== null) return;
     if (message.kind === 'follow-end') {
-      this.#sourceEnded(link, message);
+      this.#sourceEnded(connection, message);
       return;
     }
     if (message.kind !== 'follow-blocks') {
-      this.#world.overheard(link, message);
+      this.#world.overheard(connection, message);
       return;
     }
     if (!this.#asked) return;
@@ -300,7 +304,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       const taken = this.#chain.take(block);
       if ('refused' in taken) {
         if (taken.refused === 'certificate-epoch' && this.#isOfUnknownEpoch(block)) {
-          this.#world.outdated(link);
+          this.#world.outdated(connection);
           this.#leave('epoch-unknown', 'keep');
           return;
         }
@@ -357,7 +361,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (this.#chain.next > this.#to) this.#finish('done');
   }
 
-  #sourceEnded(link: ReplicaConnection, { code, lowest }: FollowEnd): void {
+  #sourceEnded(connection: ReplicaConnection, { code, lowest }: FollowEnd): void {
     if (!this.#asked) return;
     switch (code) {
       case 'reached':
@@ -380,7 +384,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
           this.#ask();
           return;
         }
-        this.#pruned.set(link.id, lowest);
+        this.#pruned.set(connection.id, lowest);
         this.#leave(code, 'keep');
         return;
     }
@@ -388,8 +392,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
   /** True if a node that was not tried yet offers a block below this height. One node's claim must not make the stream skip that block. */
   #isOffered(below: Height): boolean {
-    const { links, sources } = this.#world;
-    const others = [...links, ...sources].filter((link) => link !== this.#sourceLink && !this.#avoided.has(link.id));
+    const { connections, sources } = this.#world;
+    const others = [...connections, ...sources].filter(
+      (connection) => connection !== this.#sourceConnection && !this.#avoided.has(connection.id),
+    );
     return others.some(({ open, claim }) => open && claim !== null && claim.lowest < below);
   }
 

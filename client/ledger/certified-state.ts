@@ -39,7 +39,7 @@ export interface CertifiedState {
 }
 
 export interface KnownHistory {
-  /** Epoch proofs that the verifier knows, such as `client.epochs.links`. Keys of the epochs that they end certify nothing. */
+  /** Epoch proofs that the verifier knows, such as `client.epochs.proofs`. Keys of the epochs that they end certify nothing. */
   readonly epochs?: readonly Bytes[];
   /** Hashes of the accepted recoveries. */
   readonly recoveries?: readonly Bytes[];
@@ -74,9 +74,9 @@ function chainOf(document: Bytes, { epochs = [], recoveries = [] }: KnownHistory
 }
 
 /** Adds epoch proofs, and returns the code of the first invalid one. */
-function learn(chain: EpochChain, links: readonly Bytes[]): string | null {
-  for (const link of links) {
-    const added = chain.knows(link) ? chain.last : chain.add(link);
+function learn(chain: EpochChain, proofs: readonly Bytes[]): string | null {
+  for (const proof of proofs) {
+    const added = chain.knows(proof) ? chain.last : chain.add(proof);
     if ('refused' in added) return added.refused;
   }
   return null;
@@ -115,7 +115,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
       const answer = await get(answerSchema, node, route, AbortSignal.timeout(timeoutMs));
       if (answer.height < height) throw new Error('the answer is too old');
       const statements = await gather(chain, answer, nodes, timeoutMs);
-      const text = JSON.stringify({ ...answer, statements, epochs: chain.links.map(toHex) });
+      const text = JSON.stringify({ ...answer, statements, epochs: chain.proofs.map(toHex) });
       const state = verifyState(text, genesis, request);
       if ((await check?.(state)) !== false) return text;
       because.push(`${url}: the check failed`);

@@ -72,9 +72,9 @@ export class ChainView {
   /** [EPO-30] Replaces a head of an earlier epoch with the end of the last finished epoch. */
   #headOfEpoch(): Certificate | null {
     const before = this.#head.certificate;
-    const link = decodeEpochProof(this.#epochs.links.at(-1) ?? new Uint8Array(0));
-    if ('refused' in link || before?.epoch === this.epoch) return null; // epoch 0 has no epoch proof
-    const { certificate } = link;
+    const proof = decodeEpochProof(this.#epochs.proofs.at(-1) ?? new Uint8Array(0));
+    if ('refused' in proof || before?.epoch === this.epoch) return null; // epoch 0 has no epoch proof
+    const { certificate } = proof;
     this.#head = { height: certificate.height, hash: certificate.hash, certificate };
     return before !== null && this.#epochs.rulesOut(before) ? before : null;
   }

@@ -42,14 +42,14 @@ export function learnEpochs(request: LearnRequest): Promise<Learnt> {
         // [WIRE-35] An epoch proof needs no signature of its sender.
         if (message.kind !== 'epochs') return talk.end('frame-kind');
         const { epoch } = epochs.last;
-        const refused = learnProofs(epochs, message.links);
+        const refused = learnProofs(epochs, message.proofs);
         // The histories may have forked earlier. The first epoch proof that differs shows that.
-        const isUnclear = isFirst && (message.links.length === 0 || refused?.code === 'certificate-epoch');
+        const isUnclear = isFirst && (message.proofs.length === 0 || refused?.code === 'certificate-epoch');
         isFirst = false;
         if (isUnclear) return ask(1);
         if (refused?.code === 'epoch-fork') fork = refused.epoch;
         if (refused !== null) return talk.end(refused.code);
-        const next = from + message.links.length;
+        const next = from + message.proofs.length;
         if (epochs.last.epoch > epoch) ask(epochs.last.epoch + 1);
         else if (next > from && next <= epoch) ask(next);
         else talk.end(null);
@@ -66,13 +66,13 @@ export interface RefusedProof {
 }
 
 /** Adds the proofs in order, and stops at the first invalid one. Returns that one, or null. Skips known proofs, since every replica sends them. */
-export function learnProofs(epochs: EpochChain, links: readonly Bytes[]): RefusedProof | null {
-  for (const bytes of links) {
+export function learnProofs(epochs: EpochChain, proofs: readonly Bytes[]): RefusedProof | null {
+  for (const bytes of proofs) {
     if (epochs.knows(bytes)) continue;
     const known = epochs.add(bytes);
     if (!('refused' in known)) continue;
-    const link = decodeEpochProof(bytes);
-    const header = 'refused' in link ? undefined : decodeHeader(link.headerBytes);
+    const proof = decodeEpochProof(bytes);
+    const header = 'refused' in proof ? undefined : decodeHeader(proof.headerBytes);
     return { code: known.refused, epoch: header === undefined ? null : asEpoch(header.epoch + 1) };
   }
   return null;

@@ -28,15 +28,15 @@ import type { MessageSocket, SocketEvents } from './socket.ts';
 export type ConnectionState = 'connecting' | 'handshake' | 'open' | 'waiting' | 'closed';
 
 export interface ConnectionEvents {
-  opened(link: ReplicaConnection): void;
+  opened(connection: ReplicaConnection): void;
   /** An open connection has ended. */
-  ended(link: ReplicaConnection, code: string): void;
+  ended(connection: ReplicaConnection, code: string): void;
   /** The connection never opened: the node is not the expected replica, or belongs to another chain. */
-  refused(link: ReplicaConnection, code: string): void;
-  suspected(link: ReplicaConnection, code: string): void;
-  message(link: ReplicaConnection, message: GatewayMessage): void;
+  refused(connection: ReplicaConnection, code: string): void;
+  suspected(connection: ReplicaConnection, code: string): void;
+  message(connection: ReplicaConnection, message: GatewayMessage): void;
   /** The node reports a later epoch, or is not the expected member. It may have new epoch proofs. */
-  outdated(link: ReplicaConnection): void;
+  outdated(connection: ReplicaConnection): void;
 }
 
 export interface ReplicaStatus {
@@ -100,7 +100,7 @@ export class ReplicaConnection {
   #unprovedSince: number | null = null;
   /** Key changes since the connection or the epoch began. */
   #rekeys = 0;
-  #connection = 0;
+  #serial = 0;
   #timer: ReturnType<typeof setTimeout> | undefined;
   /** Attempts since the last successful connection. */
   #attempts = 0;
@@ -150,8 +150,8 @@ export class ReplicaConnection {
     return this.#state;
   }
   /** Rises with each new socket, and is unique in this process. */
-  get connection(): number {
-    return this.#connection;
+  get serial(): number {
+    return this.#serial;
   }
   get open(): boolean {
     return this.#state === 'open' && this.#unprovedSince === null;
@@ -258,11 +258,11 @@ export class ReplicaConnection {
     const { settings, epoch, crypto, signer } = this.#options;
     this.#state = 'connecting';
     connections += 1;
-    const connection = connections;
-    this.#connection = connection;
+    const serial = connections;
+    this.#serial = serial;
     // Ignore the events of an abandoned socket.
     const current = (then: () => void) => {
-      if (this.#connection === connection && this.#state !== 'closed' && this.#state !== 'waiting') then();
+      if (this.#serial === serial && this.#state !== 'closed' && this.#state !== 'waiting') then();
     };
     this.#timer = setTimeout(() => this.#fail('handshake-timeout'), handshakeMsMax);
     const events: SocketEvents = {

@@ -23,7 +23,7 @@ const codes: readonly DoubtCode[] = [
 
 export interface DoubtsWorld {
   readonly chain: ChainView;
-  readonly links: readonly ReplicaConnection[];
+  readonly connections: readonly ReplicaConnection[];
   /** The pause before a replica is asked about a bundle again, if its answer was inconclusive. */
   readonly askAgainMs: () => number;
   /** After this time an unanswered query is abandoned, and another may be sent. */
@@ -33,7 +33,7 @@ export interface DoubtsWorld {
 
 interface Question {
   readonly number: number;
-  readonly connection: number;
+  readonly serial: number;
   readonly bundle: InFlight;
   readonly askedAt: number;
 }
@@ -50,10 +50,10 @@ export class Doubts {
   }
 
   /** Records a replica's claim, made at its own `height`, that the bundle can never be ordered. True if this is the first such claim. */
-  claim(link: ReplicaConnection, bundle: InFlight, { code, height }: Pick<Doubt, 'code' | 'height'>): boolean {
+  claim(connection: ReplicaConnection, bundle: InFlight, { code, height }: Pick<Doubt, 'code' | 'height'>): boolean {
     bundle.doubts ??= new Map();
-    const before = bundle.doubts.get(link.id);
-    if (before === undefined) bundle.doubts.set(link.id, { code, height, askAt: 0, verdict: null });
+    const before = bundle.doubts.get(connection.id);
+    if (before === undefined) bundle.doubts.set(connection.id, { code, height, askAt: 0, verdict: null });
     else if (isOpen(before)) Object.assign(before, { code, height });
     if (this.#doubted.has(bundle)) return false;
     this.#doubted.add(bundle);
@@ -62,48 +62,48 @@ export class Doubts {
 
   /** Called once the certified head has reached valid-until. Every replica that has reached it too knows the outcome. */
   expire(bundle: InFlight): void {
-    for (const link of this.#world.links) {
-      const height = link.claim?.height ?? asHeight(0);
-      if (link.open && height >= bundle.lastHeight && bundle.doubts?.has(link.id) !== true)
-        this.claim(link, bundle, { code: 'expired', height });
+    for (const connection of this.#world.connections) {
+      const height = connection.claim?.height ?? asHeight(0);
+      if (connection.open && height >= bundle.lastHeight && bundle.doubts?.has(connection.id) !== true)
+        this.claim(connection, bundle, { code: 'expired', height });
     }
   }
 
   /** Called every few milliseconds. */
   tick(now: number): void {
     for (const bundle of this.#doubted) {
-      for (const link of this.#world.links) {
-        const doubt = bundle.doubts?.get(link.id);
-        if (doubt !== undefined && isOpen(doubt) && now >= doubt.askAt) this.ask(link, bundle, now);
+      for (const connection of this.#world.connections) {
+        const doubt = bundle.doubts?.get(connection.id);
+        if (doubt !== undefined && isOpen(doubt) && now >= doubt.askAt) this.ask(connection, bundle, now);
       }
     }
   }
 
   /** Asks for the stored receipt, unless another question is open on this connection. */
-  ask(link: ReplicaConnection, bundle: InFlight, now: number): void {
-    const open = this.#questions.get(link.id);
-    const waits = open?.connection === link.connection && now - open.askedAt < this.#world.answerMsMax;
-    if (!link.open || waits) return;
+  ask(connection: ReplicaConnection, bundle: InFlight, now: number): void {
+    const open = this.#questions.get(connection.id);
+    const waits = open?.serial === connection.serial && now - open.askedAt < this.#world.answerMsMax;
+    if (!connection.open || waits) return;
     const number = randomQuestion();
-    this.#questions.set(link.id, { number, connection: link.connection, bundle, askedAt: now });
-    const doubt = bundle.doubts?.get(link.id);
+    this.#questions.set(connection.id, { number, serial: connection.serial, bundle, askedAt: now });
+    const doubt = bundle.doubts?.get(connection.id);
     if (doubt !== undefined) doubt.askAt = now + this.#world.askAgainMs();
-    link.send({ kind: 'query-bundle', question: number, digest: bundle.digest });
+    connection.send({ kind: 'query-bundle', question: number, digest: bundle.digest });
   }
 
   /** Closes the query, because the replica sent a receipt. The caller verifies the receipt. */
-  answered(link: ReplicaConnection, bundle: InFlight): void {
-    if (this.#questions.get(link.id)?.bundle === bundle) this.#questions.delete(link.id);
+  answered(connection: ReplicaConnection, bundle: InFlight): void {
+    if (this.#questions.get(connection.id)?.bundle === bundle) this.#questions.delete(connection.id);
   }
 
   /** Handles a replica's signed answer that it has no receipt. */
-  denied(link: ReplicaConnection, answer: QueryAnswer): void {
-    const open = this.#questions.get(link.id);
+  denied(connection: ReplicaConnection, answer: QueryAnswer): void {
+    const open = this.#questions.get(connection.id);
     // Ignore a replay of an old answer, or of an answer to another client.
     if (open?.number !== answer.question || !equalBytes(open.bundle.digest, answer.digest)) return;
-    this.#questions.delete(link.id);
+    this.#questions.delete(connection.id);
     const { bundle } = open;
-    const doubt = bundle.doubts?.get(link.id);
+    const doubt = bundle.doubts?.get(connection.id);
     if (doubt === undefined || !isOpen(doubt) || !this.#doubted.has(bundle)) return;
     doubt.verdict = verdictOf(bundle, doubt, answer) ?? doubt.verdict;
     const code = this.#shown(bundle);

@@ -34,15 +34,15 @@ export type Outcome = Ordered | { readonly status: 'never' | 'pending' | 'outcom
 export class Sender {
   readonly #listeners = new Set<Sender['admission']>();
 
-  admission(link: ReplicaConnection, admission: BundleAdmission): void {
-    for (const listener of this.#listeners) listener(link, admission);
+  admission(connection: ReplicaConnection, admission: BundleAdmission): void {
+    for (const listener of this.#listeners) listener(connection, admission);
   }
 
   /** [APP-4] Retransmits the bundle to all replicas until the search ends, or f+1 of them refuse the bundle. */
   async send(
     client: Client,
     prepared: Prepared,
-    links: readonly ReplicaConnection[],
+    connections: readonly ReplicaConnection[],
     retryMs: number,
   ): Promise<Outcome> {
     const { digest, validUntil } = prepared;
@@ -52,7 +52,7 @@ export class Sender {
     const answers = new Map<ReplicaConnection, BundleAdmission>();
     const refusal = new AbortController();
     let refusedAt = 0;
-    const listener: Sender['admission'] = (link, admission) => {
+    const listener: Sender['admission'] = (connection, admission) => {
       const { code } = admission;
       if (isForbidden(code) && admission.height < prepared.signedAt) return;
       if (
@@ -60,15 +60,15 @@ export class Sender {
         toHex(admission.digest) !== digest
       )
         return;
-      answers.set(link, admission);
-      const equal = links.flatMap((each) => answers.get(each) ?? []).filter((each) => each.code === code);
+      answers.set(connection, admission);
+      const equal = connections.flatMap((each) => answers.get(each) ?? []).filter((each) => each.code === code);
       if (equal.length < quorumsOf(client.epochs.last).oneHonest) return;
       // An honest replica has reached the lowest of these heights.
       refusedAt = Math.min(...equal.map(({ height }) => height));
       refusal.abort(new ClientError(code, { digest, validUntil }));
     };
     const transmit = () => {
-      for (const link of links) if (link.open) link.sendFrame(frame);
+      for (const connection of connections) if (connection.open) connection.sendFrame(frame);
     };
     this.#listeners.add(listener);
     const timer = setInterval(transmit, retryMs);

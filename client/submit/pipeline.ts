@@ -43,10 +43,10 @@ export interface PipelineWorld {
   readonly chain: ChainView;
   readonly trust: BlockTrust;
   /** All given replicas, in the order of the member list. */
-  readonly links: readonly ReplicaConnection[];
+  readonly connections: readonly ReplicaConnection[];
   readonly newSession: (session: number) => void;
   /** Reports a receipt of an unknown epoch. */
-  readonly outdated: (link: ReplicaConnection) => void;
+  readonly outdated: (connection: ReplicaConnection) => void;
 }
 
 export class Pipeline {
@@ -76,10 +76,10 @@ export class Pipeline {
 
   constructor(world: PipelineWorld) {
     this.#world = world;
-    const { settings, chain, links } = world;
+    const { settings, chain, connections } = world;
     this.#doubts = new Doubts({
       chain,
-      links,
+      connections,
       askAgainMs: () => chain.parameters.viewTimeoutMs,
       answerMsMax: settings.silenceMsMax,
       reject: (bundle, code) => this.#reject(bundle, code),
@@ -142,7 +142,7 @@ export class Pipeline {
     if (this.#closed || targets.length === 0 || this.#pauseTimer !== undefined) return;
     while (
       this.#flight.size < Math.floor(this.#window) &&
-      targets.every((link) => link.unsentBytes <= unsentBytesMax)
+      targets.every((connection) => connection.unsentBytes <= unsentBytesMax)
     ) {
       const batch = this.queue.take(this.#flight.size === 0);
       if (batch === undefined) return;
@@ -165,7 +165,7 @@ export class Pipeline {
       this.#session.used = true;
       if (this.#flight.size === 0) this.#progress(now);
       this.#flight.set(bundle.key, bundle);
-      for (const link of targets) this.#send(link, bundle);
+      for (const connection of targets) this.#send(connection, bundle);
     }
   }
 
@@ -201,31 +201,31 @@ export class Pipeline {
 
   /** Returns the primary. If that is unreachable or suspected, returns f+1 others, the next leaders first. */
   #targets(): ReplicaConnection[] {
-    const { chain, links } = this.#world;
-    const primary = links.find(({ id }) => id === chain.primary);
+    const { chain, connections } = this.#world;
+    const primary = connections.find(({ id }) => id === chain.primary);
     if (primary?.trusted === true) return [primary];
     return this.#others().slice(0, chain.quorums.oneHonest);
   }
 
   /** Returns the open connections to backups, in the order in which they would lead. Suspected ones come last. */
   #others(): ReplicaConnection[] {
-    const { chain, links } = this.#world;
+    const { chain, connections } = this.#world;
     const turn = ({ id }: ReplicaConnection) => (id - chain.primary + chain.quorums.n) % chain.quorums.n;
-    return links
-      .filter((link) => link.open && link.id !== chain.primary)
+    return connections
+      .filter((connection) => connection.open && connection.id !== chain.primary)
       .sort((a, b) => Number(b.trusted) - Number(a.trusted) || turn(a) - turn(b));
   }
 
-  #send(link: ReplicaConnection, bundle: InFlight): void {
-    if (!bundle.sentOn.includes(link.connection)) bundle.sentOn.push(link.connection);
-    link.sendFrame(bundle.frame);
+  #send(connection: ReplicaConnection, bundle: InFlight): void {
+    if (!bundle.sentOn.includes(connection.serial)) bundle.sentOn.push(connection.serial);
+    connection.sendFrame(bundle.frame);
   }
 
   /** Sends each target, in order, the bundles in flight that were not sent on its current connection. */
   #catchUp(targets: readonly ReplicaConnection[]): void {
-    for (const link of targets) {
+    for (const connection of targets) {
       for (const bundle of this.#flight.values())
-        if (!bundle.sentOn.includes(link.connection)) this.#send(link, bundle);
+        if (!bundle.sentOn.includes(connection.serial)) this.#send(connection, bundle);
     }
   }
 
@@ -265,8 +265,8 @@ export class Pipeline {
     this.#witnessAt = now + this.#patienceMs(settings.witnessMs);
     const oldest = this.#flight.values().next().value;
     if (oldest !== undefined && oldest === this.#watched)
-      for (const link of this.#others().slice(0, chain.quorums.oneHonest))
-        if (!oldest.sentOn.includes(link.connection)) this.#send(link, oldest);
+      for (const connection of this.#others().slice(0, chain.quorums.oneHonest))
+        if (!oldest.sentOn.includes(connection.serial)) this.#send(connection, oldest);
     this.#watched = oldest;
   }
 
@@ -281,72 +281,72 @@ export class Pipeline {
     this.#retries += 1;
     this.#retryAt = now + this.#patienceMs(settings.retryMs) * 2 ** Math.min(this.#retries, retryDoublingsMax);
     const others = this.#others();
-    const primary = this.#world.links.filter((link) => link.open && link.id === chain.primary);
+    const primary = this.#world.connections.filter((connection) => connection.open && connection.id === chain.primary);
     const told = [...primary, ...(this.#retries === 1 ? others.slice(0, chain.quorums.oneHonest) : others)];
     let count = 0;
     for (const bundle of this.#flight.values()) {
       const isFull = bundle.mayBeLost || this.#retries % fullRetryEvery === 0;
-      const lacking = told.filter((link) => isFull || !bundle.sentOn.includes(link.connection));
-      if (count === 0) for (const link of lacking) this.#doubts.ask(link, bundle, now);
+      const lacking = told.filter((connection) => isFull || !bundle.sentOn.includes(connection.serial));
+      if (count === 0) for (const connection of lacking) this.#doubts.ask(connection, bundle, now);
       count += 1;
       if (count > retryBundlesMax) return;
-      for (const link of lacking) this.#send(link, bundle);
+      for (const connection of lacking) this.#send(connection, bundle);
     }
   }
 
   // ---- answers of replicas -------------------------------------------------------------------------------------------
 
-  admission(link: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
+  admission(connection: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
     const bundle = this.#flight.get(keyOf(digest));
     if (bundle === undefined) return;
-    if (code === 'busy' || lacksRoom(code)) return this.#pause(link, bundle, true);
+    if (code === 'busy' || lacksRoom(code)) return this.#pause(connection, bundle, true);
     switch (code) {
       case 'pooled':
       case 'known':
         for (const waiter of bundle.batch.waiters) {
-          waiter.accepted?.(link.name);
+          waiter.accepted?.(connection.name);
           waiter.accepted = null;
         }
         return;
       case 'sequence-gap':
         // The replica lacks an earlier bundle, even if it admitted that one. Retransmit all in order, after a pause.
-        for (const earlier of this.#flight.values()) forget(earlier, link.connection);
-        this.#pause(link, bundle, false);
+        for (const earlier of this.#flight.values()) forget(earlier, connection.serial);
+        this.#pause(connection, bundle, false);
         return;
       case 'control-refused':
         // This depends on the replica's epoch and height, so it is not final. Retries end at the bundle's valid-until at the latest.
-        this.#pause(link, bundle, false);
+        this.#pause(connection, bundle, false);
         return;
       case 'valid-until-too-far':
         // The chain's head is certified, so this replica is far behind; others are not.
-        forget(bundle, link.connection);
+        forget(bundle, connection.serial);
         return;
       case 'sequence-taken':
         // Somebody else signs with this key and session. Which of the two is ordered is not decided yet.
-        this.#pause(link, bundle, false);
+        this.#pause(connection, bundle, false);
         return;
       case 'expired':
         // A replica below that height cannot know this.
-        if (height >= bundle.lastHeight) this.#doubt(link, bundle, { code, height });
+        if (height >= bundle.lastHeight) this.#doubt(connection, bundle, { code, height });
         return;
       case 'not-granted':
       case 'grant-refused':
         // [GRANT-9] A replica that is behind may not know the grant yet.
-        if (height < bundle.signedAt) this.#pause(link, bundle, false);
-        else this.#doubt(link, bundle, { code, height });
+        if (height < bundle.signedAt) this.#pause(connection, bundle, false);
+        else this.#doubt(connection, bundle, { code, height });
         return;
       case 'sequence-passed':
       case 'app-refused':
       case 'bundle-invalid':
-        this.#doubt(link, bundle, { code, height });
+        this.#doubt(connection, bundle, { code, height });
         return;
     }
   }
 
-  #pause(link: ReplicaConnection, bundle: InFlight, crowded: boolean): void {
-    forget(bundle, link.connection);
+  #pause(connection: ReplicaConnection, bundle: InFlight, crowded: boolean): void {
+    forget(bundle, connection.serial);
     // Only a current target may slow the client down.
-    if (this.#pauseTimer !== undefined || !this.#targets().includes(link)) return;
+    if (this.#pauseTimer !== undefined || !this.#targets().includes(connection)) return;
     this.#pauseTimer = setTimeout(
       () => {
         this.#pauseTimer = undefined;
@@ -358,16 +358,16 @@ export class Pipeline {
     if (crowded) this.#window = Math.max(1, this.#window / 2);
   }
 
-  receipts(link: ReplicaConnection, { answer, receipts }: Receipts): void {
+  receipts(connection: ReplicaConnection, { answer, receipts }: Receipts): void {
     if (answer !== null && receipts.length === 0) {
-      this.#doubts.denied(link, answer);
+      this.#doubts.denied(connection, answer);
       return;
     }
     for (const receipt of receipts) {
       const bundle = this.#flight.get(keyOf(receipt.digest));
       // Usually another replica's receipt arrived first.
       if (bundle === undefined) continue;
-      this.#doubts.answered(link, bundle);
+      this.#doubts.answered(connection, bundle);
       const { batch, digest, signedAt } = bundle;
       const { transactions } = batch;
       const signed = () => signedTransactions(bundle, this.#wire());
@@ -375,13 +375,13 @@ export class Pipeline {
       if ('refused' in committed) {
         bundle.mayBeLost = true;
         // The signers are not known yet. The client asks again after it has learned their epoch.
-        if (committed.refused === 'certificate-epoch') return this.#world.outdated(link);
+        if (committed.refused === 'certificate-epoch') return this.#world.outdated(connection);
         // [EPO-28] The replica has made the receipt before it knew the end of the epoch. It is asked again, and others too.
         if (committed.refused === 'place-unproven') {
           this.#retrySoon();
           continue;
         }
-        link.suspect(committed.refused);
+        connection.suspect(committed.refused);
         return;
       }
       this.#settle(bundle);
@@ -410,10 +410,10 @@ export class Pipeline {
 
   // ---- final refusals ------------------------------------------------------------------------------------------------
 
-  #doubt(link: ReplicaConnection, bundle: InFlight, claim: Pick<Doubt, 'code' | 'height'>): void {
-    if (!this.#doubts.claim(link, bundle, claim)) return;
+  #doubt(connection: ReplicaConnection, bundle: InFlight, claim: Pick<Doubt, 'code' | 'height'>): void {
+    if (!this.#doubts.claim(connection, bundle, claim)) return;
     // One claim proves nothing. The other replicas either accept the bundle or confirm the claim.
-    for (const other of this.#others()) if (!bundle.sentOn.includes(other.connection)) this.#send(other, bundle);
+    for (const other of this.#others()) if (!bundle.sentOn.includes(other.serial)) this.#send(other, bundle);
   }
 
   #reject(bundle: InFlight, code: DoubtCode): void {
@@ -454,6 +454,6 @@ export class Pipeline {
 
 const lower = (a: Height, b: Height): Height => (a < b ? a : b);
 
-function forget(bundle: InFlight, connection: number): void {
-  bundle.sentOn = bundle.sentOn.filter((other) => other !== connection);
+function forget(bundle: InFlight, serial: number): void {
+  bundle.sentOn = bundle.sentOn.filter((other) => other !== serial);
 }

@@ -37,7 +37,7 @@ export interface GatewayOptions {
   /** Returns the node's report about itself. Default: empty. */
   readonly report?: () => Bytes;
   /** All known epochs. Default: only the first. */
-  readonly epochs?: Pick<EpochChain, 'links' | 'endOf'>;
+  readonly epochs?: Pick<EpochChain, 'proofs' | 'endOf'>;
   /** Keys of the clients that the operator has named, in hex. */
   readonly named?: ReadonlySet<string>;
   /** Default: every key may read. */
@@ -132,7 +132,7 @@ export class Gateway {
           ? limits.waitingBundlesMax
           : Math.max(1, Math.floor(limits.waitingBundlesMax / this.#connections.size)),
       state: async (question) => this.#sealer.seal(await this.#stateAnswer(question)),
-      epochsFrame: (from) => this.#sealer.seal(epochsFrom(from, options.epochs?.links ?? [])),
+      epochsFrame: (from) => this.#sealer.seal(epochsFrom(from, options.epochs?.proofs ?? [])),
       headFrame: () => this.#headFrame(),
       gone: (connection) => {
         this.#connections.delete(connection);
@@ -236,12 +236,12 @@ export class Gateway {
 
 /** [WIRE-35] Returns as many epoch proofs as fit into one answer. The first always fits. */
 function epochsFrom(from: Epoch, known: readonly Bytes[]): Epochs {
-  const links: Bytes[] = [];
+  const proofs: Bytes[] = [];
   let bytes = 0;
-  for (const link of known.slice(from - 1, from - 1 + EPOCH_PROOFS_MAX)) {
-    bytes += link.length;
+  for (const proof of known.slice(from - 1, from - 1 + EPOCH_PROOFS_MAX)) {
+    bytes += proof.length;
     if (bytes > EPOCH_PROOFS_BYTES_MAX) break;
-    links.push(link);
+    proofs.push(proof);
   }
-  return { kind: 'epochs', from, links };
+  return { kind: 'epochs', from, proofs };
 }

@@ -31,7 +31,7 @@ export function appRoutes(app: AppService | undefined, epochs: EpochChain): Rout
     }),
     get('/v1/statements/{height}', [], (app, height, { account }) => {
       const statement = app.statement(height, account);
-      return statement === null ? notKept : json(200, { ...statement, epochs: epochs.links.map(hex) });
+      return statement === null ? notKept : json(200, { ...statement, epochs: epochs.proofs.map(hex) });
     }),
   ];
 }

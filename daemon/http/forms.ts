@@ -69,9 +69,9 @@ export interface BundleSlice {
 const epochsCharsMax = 16 << 20;
 
 /** True if `count` receipts of this epoch fit into one answer. */
-export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain, 'links'>): boolean {
-  const links = epochs.links.slice(0, epoch);
-  return 2 * count * links.reduce((bytes, link) => bytes + link.length, 0) <= epochsCharsMax;
+export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain, 'proofs'>): boolean {
+  const links = epochs.proofs.slice(0, epoch);
+  return 2 * count * links.reduce((bytes, proof) => bytes + proof.length, 0) <= epochsCharsMax;
 }
 
 /** Returns the position of the transactions. Unless `epochs` is null, adds a receipt for each, in the format of `synod verify`. */
@@ -102,7 +102,7 @@ export function transactionReceipts(
   const { epoch } = chain.certificate;
   const trust = epochs.trustUpTo(epoch);
   const last = epochNeeded(chain.certificate);
-  const links = epochs.links.slice(0, last).map(toHex);
+  const links = epochs.proofs.slice(0, last).map(toHex);
   const recoveries = epochs.recoveriesUpTo(last).map(toHex);
   const shared = {
     synod: 'transaction-receipt',

@@ -57,7 +57,7 @@ export const proofRoutes = (genesisDocument: Bytes, epochs: EpochChain): Route[]
   get('public', '/v1/epochs', [], () => ({
     status: 200,
     contentType: 'application/octet-stream',
-    body: encodeEpochsFile(epochs.last.chainId, epochs.links),
+    body: encodeEpochsFile(epochs.last.chainId, epochs.proofs),
   })),
 ];
 

@@ -80,7 +80,7 @@ export class Backfill {
     const { genesis, nodes, key, logger } = this.#parts;
     // A client adds the epochs that it hears of. The node must not learn them from one source (EPO-30).
     const epochs = new EpochChain({ genesis, crypto: native });
-    for (const link of this.#parts.epochs.links) epochs.add(link);
+    for (const proof of this.#parts.epochs.proofs) epochs.add(proof);
     const sources = nodes();
     const options = { connectTimeoutMs: CONNECT_MS_MAX };
     const client = await connect({ genesis, epochs, replicas: [], sources, key: key(), options });

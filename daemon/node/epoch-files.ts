@@ -46,8 +46,8 @@ export async function keepEpochs({ path, genesis, log, document, logger }: Epoch
   const before = chain.last.epoch;
   // The file is written after the log, so it may be several epochs behind.
   while (chain.last.epoch < document.epoch) {
-    const link = await linkOutOf(log, chain.last.epoch, genesis);
-    if (link === null || 'refused' in chain.add(link)) {
+    const proof = await proofOutOf(log, chain.last.epoch, genesis);
+    if (proof === null || 'refused' in chain.add(proof)) {
       logger.warn(
         { epoch: chain.last.epoch, path },
         'the proof of the end of this epoch is missing: no later proofs are served',
@@ -72,10 +72,14 @@ async function checkHistory(log: LogStore, { documents }: EpochChain): Promise<v
 }
 
 /** [EPO-11] Appends one epoch with its proof. */
-export function addEpoch(chain: EpochChain, { next, link: { certificate, ...link } }: EpochEnd, logger: Logger): void {
+export function addEpoch(
+  chain: EpochChain,
+  { next, proof: { certificate, ...proof } }: EpochEnd,
+  logger: Logger,
+): void {
   assert(certificate !== null, 'the caller of a core has put its proof in');
   // If earlier epoch proofs are missing, this one proves nothing. keepEpochs has logged that.
-  if (!chain.append(next, { ...link, certificate }))
+  if (!chain.append(next, { ...proof, certificate }))
     logger.warn({ epoch: next.epoch }, 'this epoch is not added to those that are served');
 }
 
@@ -96,7 +100,7 @@ export async function readEpochs(path: string, genesis: Genesis, logger: Logger)
 }
 
 /** Builds an epoch proof from the epoch's last block, certificate and control transaction. Null if the log lacks them. */
-async function linkOutOf(log: LogStore, epoch: Epoch, genesis: Genesis): Promise<Bytes | null> {
+async function proofOutOf(log: LogStore, epoch: Epoch, genesis: Genesis): Promise<Bytes | null> {
   const height = await lastOf(log, epoch);
   const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 1 << 20 });
   const stored = blocks[0];
@@ -125,4 +129,4 @@ async function lastOf(log: LogStore, epoch: Epoch): Promise<Height> {
 
 /** Durably writes the epochs that are known now. */
 export const writeEpochs = (path: string, chain: EpochChain, { chainId }: Genesis): Promise<void> =>
-  writeWhole(path, encodeEpochsFile(chainId, chain.links));
+  writeWhole(path, encodeEpochsFile(chainId, chain.proofs));

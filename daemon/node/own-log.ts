@@ -79,11 +79,11 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   const { height, hash } = observer;
   if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);
   const blocks = blocksUpTo(end, own, genesis);
-  const link = decodeEpochProof(epochs.links[epoch]!); // `end` came from this proof
-  if (blocks === null || isRefusal(link)) return own;
+  const proof = decodeEpochProof(epochs.proofs[epoch]!); // `end` came from this proof
+  if (blocks === null || isRefusal(proof)) return own;
   for (const block of blocks) {
     const next = epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash });
-    await log.write(observer.take(block, next === null ? null : link.certificate, next));
+    await log.write(observer.take(block, next === null ? null : proof.certificate, next));
   }
   const next = epochs.recoveredAt(epoch, { height, hash });
   if (next !== null) await log.write(observer.recover(next));

@@ -26,14 +26,14 @@ import { FrameQueue } from './queue.ts';
 const WELCOME: Bytes = Uint8Array.of(0xc0);
 
 /** The numbers of both ends in the current epoch. The same end is always lower, because members keep their order (EPO-22). */
-export interface LinkEnds {
+export interface ConnectionEnds {
   readonly self: ReplicaId;
   readonly peer: ReplicaId;
 }
 
 export interface PeerConnectionParts {
   readonly context: Context;
-  readonly ends: LinkEnds;
+  readonly ends: ConnectionEnds;
   /** The peer's name, for the log. */
   readonly name: string;
   readonly lane: Lane;
@@ -83,7 +83,7 @@ interface Attempt {
 
 export class PeerConnection {
   readonly #parts: PeerConnectionParts;
-  #ends: LinkEnds;
+  #ends: ConnectionEnds;
   readonly #context: Context;
   readonly #queue: FrameQueue;
   readonly #backoff: Backoff;
@@ -130,7 +130,7 @@ export class PeerConnection {
    * [EPO-22] [EPO-23] Enters an epoch with new numbers and perhaps new keys, without calling the owner. `isAnew` is true if either key has
    * changed. A lane without a connection then dials at once.
    */
-  enter(ends: LinkEnds, key: Bytes, isAnew: boolean): void {
+  enter(ends: ConnectionEnds, key: Bytes, isAnew: boolean): void {
     const isSameKey = equalBytes(this.#key, key);
     this.#ends = ends;
     this.#key = key;

@@ -17,7 +17,7 @@ import { Context } from './context.ts';
 import type { DialTls } from './dial.ts';
 import type { Log } from './log.ts';
 import { defaultOptions, lanes, type TransportOptions } from './options.ts';
-import { type LinkEnds, PeerConnection } from './peer-connection.ts';
+import { type ConnectionEnds, PeerConnection } from './peer-connection.ts';
 import { Penalty } from './penalties.ts';
 import { markedNonces, Processes } from './processes.ts';
 import { type Arrival, type Listen, SocketServer } from './server.ts';
@@ -56,7 +56,7 @@ interface Peer {
   key: Bytes;
   readonly name: string;
   readonly url: string | undefined;
-  readonly links: Readonly<Record<Lane, PeerConnection>>;
+  readonly connections: Readonly<Record<Lane, PeerConnection>>;
   /** Belongs to the key: a new key starts without a penalty. */
   penalty: Penalty;
   processes: Processes;
@@ -102,12 +102,12 @@ export class Transport implements PeerTransport {
 
   send(to: ReplicaId, frame: Bytes, lane: Lane): void {
     const peer = this.#peers.get(to);
-    if (peer !== undefined) peer.links[lane].send(frame);
+    if (peer !== undefined) peer.connections[lane].send(frame);
   }
 
   /** The same bytes to everyone: encoded once, never copied, masked by zeros. */
   broadcast(frame: Bytes, lane: Lane): void {
-    for (const peer of this.#peers.values()) peer.links[lane].send(frame);
+    for (const peer of this.#peers.values()) peer.connections[lane].send(frame);
   }
 
   punish(id: ReplicaId, code: string, isSigned = true): void {
@@ -115,14 +115,14 @@ export class Transport implements PeerTransport {
     if (peer === undefined) return;
     // [NET-2] Behind a proxy, somebody else may have put the bytes into the connection.
     if (!isSigned && (this.#config.listen.behindProxy === true || (peer.url !== undefined && isProxied(peer.url)))) {
-      for (const lane of lanes) peer.links[lane].cut(closeCode.protocol, code);
+      for (const lane of lanes) peer.connections[lane].cut(closeCode.protocol, code);
       return;
     }
     const forMs = peer.penalty.strike(this.#context.now());
     this.#context.tally.count('synod_transport_punished_total', { peer: peer.name });
     this.#context.log.warn({ peer: peer.name, code: printable(code), forMs }, 'peer punished');
     // Send the code, so that the peer's operator finds it in their log.
-    for (const lane of lanes) peer.links[lane].cut(closeCode.punished, code);
+    for (const lane of lanes) peer.connections[lane].cut(closeCode.punished, code);
   }
 
   duplicates(): Duplicate[] {
@@ -136,7 +136,7 @@ export class Transport implements PeerTransport {
   }
 
   connectedPeers(): readonly ReplicaId[] {
-    return [...this.#peers.values()].filter((peer) => peer.links.vote.isUp).map((peer) => peer.id);
+    return [...this.#peers.values()].filter((peer) => peer.connections.vote.isUp).map((peer) => peer.id);
   }
 
   /**
@@ -153,7 +153,7 @@ export class Transport implements PeerTransport {
     this.#peers.clear();
     const kept = this.#setPeers(epoch, before, isSameKey);
     this.#leavers = before.filter((peer) => !kept.has(peer));
-    for (const { links } of this.#leavers) for (const lane of lanes) links[lane].leave();
+    for (const { connections } of this.#leavers) for (const lane of lanes) connections[lane].leave();
     this.#comers = [...this.#peers.values()].filter((peer) => !kept.has(peer) || late.includes(peer));
     clearTimeout(this.#meeting);
     // A member's address has changed. Connect now, because a quorum may need that member.
@@ -170,13 +170,13 @@ export class Transport implements PeerTransport {
     this.#cutLeavers();
     const comers = this.#comers;
     this.#comers = [];
-    for (const { links } of comers) for (const lane of lanes) links[lane].start();
+    for (const { connections } of comers) for (const lane of lanes) connections[lane].start();
     this.#server?.release();
   }
 
   #cutLeavers(): void {
-    for (const { links } of this.#leavers)
-      for (const lane of lanes) links[lane].close(closeCode.handshake, 'not-a-peer');
+    for (const { connections } of this.#leavers)
+      for (const lane of lanes) connections[lane].close(closeCode.handshake, 'not-a-peer');
     this.#leavers = [];
   }
 
@@ -186,7 +186,7 @@ export class Transport implements PeerTransport {
     clearInterval(this.#sweeper);
     clearTimeout(this.#meeting);
     this.#cutLeavers();
-    for (const peer of this.#peers.values()) for (const lane of lanes) peer.links[lane].close();
+    for (const peer of this.#peers.values()) for (const lane of lanes) peer.connections[lane].close();
     await this.#server?.close();
     this.#context.tally.flush();
   }
@@ -202,7 +202,7 @@ export class Transport implements PeerTransport {
       ...(onClient === undefined ? {} : { onClient }),
     });
     this.#sweeper = setInterval(() => this.#sweep(), this.#context.options.sweepMs);
-    for (const peer of this.#peers.values()) for (const lane of lanes) peer.links[lane].start();
+    for (const peer of this.#peers.values()) for (const lane of lanes) peer.connections[lane].start();
   }
 
   /** Returns those of `before` that stay. */
@@ -225,13 +225,13 @@ export class Transport implements PeerTransport {
       if (!equalBytes(known.key, publicKey)) Object.assign(known, this.#cleanRecord());
       known.id = id;
       known.key = publicKey;
-      for (const lane of lanes) known.links[lane].enter(ends, publicKey, isAnew);
+      for (const lane of lanes) known.connections[lane].enter(ends, publicKey, isAnew);
       kept.add(known);
     }
     return kept;
   }
 
-  #peer(ends: LinkEnds, { name, publicKey: key }: Member, url: string | undefined): Peer {
+  #peer(ends: ConnectionEnds, { name, publicKey: key }: Member, url: string | undefined): Peer {
     const { events, overloaded, tls = {} } = this.#config;
     const common = {
       context: this.#context,
@@ -273,7 +273,7 @@ export class Transport implements PeerTransport {
       up: () => {},
       down: () => vote.probe(),
     });
-    const peer: Peer = { id: ends.peer, key, name, url, links: { vote, bulk }, ...this.#cleanRecord() };
+    const peer: Peer = { id: ends.peer, key, name, url, connections: { vote, bulk }, ...this.#cleanRecord() };
     return peer;
   }
 
@@ -295,21 +295,21 @@ export class Transport implements PeerTransport {
       connection.close(closeCode.handshake, 'not-a-peer');
       return;
     }
-    peer.links[lane].arrived(connection, session);
+    peer.connections[lane].arrived(connection, session);
   }
 
   #sweep(): void {
     const { tally, now } = this.#context;
     const time = now();
     this.#server?.sweep(time);
-    for (const peer of this.#peers.values()) for (const lane of lanes) peer.links[lane].sweep(time);
+    for (const peer of this.#peers.values()) for (const lane of lanes) peer.connections[lane].sweep(time);
     for (const peer of this.#peers.values()) this.#findDuplicates(peer, time);
     tally.gauge('synod_transport_peers_connected', this.connectedPeers().length);
-    for (const { name, links } of this.#peers.values()) {
+    for (const { name, connections } of this.#peers.values()) {
       for (const lane of lanes) {
         const labels = { peer: name, lane };
-        tally.gauge('synod_transport_queue_frames', links[lane].queuedFrames, labels);
-        tally.gauge('synod_transport_queue_bytes', links[lane].queuedBytes, labels);
+        tally.gauge('synod_transport_queue_frames', connections[lane].queuedFrames, labels);
+        tally.gauge('synod_transport_queue_bytes', connections[lane].queuedBytes, labels);
       }
     }
     tally.flush();

@@ -14,8 +14,8 @@ const PREFIX_BYTES = 16 + 32;
 /** Enough for a few thousand epochs of a large network. */
 export const EPOCHS_FILE_BYTES_MAX = 64 << 20;
 
-export function encodeEpochsFile(chainId: Bytes, links: readonly Bytes[]): Bytes {
-  return concat(tag, chainId, ...links.flatMap((link) => [new LayoutWriter(4).u32(link.length).done(), link]));
+export function encodeEpochsFile(chainId: Bytes, proofs: readonly Bytes[]): Bytes {
+  return concat(tag, chainId, ...proofs.flatMap((proof) => [new LayoutWriter(4).u32(proof.length).done(), proof]));
 }
 
 export type EpochsFileProblem = { readonly refused: string; readonly problem: string; readonly beyond?: EpochDocument };

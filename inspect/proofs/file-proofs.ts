@@ -7,8 +7,8 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { EPOCHS_FILE_BYTES_MAX } from './epochs-file.ts';
 
 /** [EPO-11] Returns the epoch proofs from the genesis document to this epoch. Null if they are not known. */
-export const linksTo = (epochs: EpochChain, epoch: Epoch): readonly Bytes[] | null =>
-  epochs.last.epoch < epoch ? null : epochs.links.slice(0, epoch);
+export const proofsTo = (epochs: EpochChain, epoch: Epoch): readonly Bytes[] | null =>
+  epochs.last.epoch < epoch ? null : epochs.proofs.slice(0, epoch);
 
 /** Verifies the epoch proofs of one file in order, from epoch 1 and without a gap. */
 export class LeadingProofs {
@@ -27,12 +27,12 @@ export class LeadingProofs {
   }
 
   /** [WIRE-37] Returns null if the proof is accepted. Otherwise returns its refusal, or `epochs-too-large`. */
-  take(link: Bytes): { readonly refused: string; readonly problem: string } | null {
+  take(proof: Bytes): { readonly refused: string; readonly problem: string } | null {
     const epoch = this.#count + 1;
-    this.#bytes += link.length;
+    this.#bytes += proof.length;
     if (this.#bytes > EPOCHS_FILE_BYTES_MAX)
       return { refused: 'epochs-too-large', problem: `more than ${EPOCHS_FILE_BYTES_MAX} bytes of epoch proofs` };
-    const known = this.#epochs.add(link);
+    const known = this.#epochs.add(proof);
     if ('refused' in known) return { refused: known.refused, problem: `the proof of epoch ${epoch}: ${known.field}` };
     if (known.epoch !== epoch)
       return {

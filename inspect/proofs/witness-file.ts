@@ -27,8 +27,8 @@ const HEAD_BYTES = 1 + 4;
 /** The size limit of one file. */
 export const WITNESS_BYTES_MAX = 256 << 20;
 
-/** Epoch proofs (`link`) come first in a file, because the other records depend on them. */
-const SORTS = { evidence: 1, frame: 2, link: 3 } as const;
+/** Epoch proofs (`proof`) come first in a file, because the other records depend on them. */
+const SORTS = { evidence: 1, frame: 2, proof: 3 } as const;
 
 export interface WitnessRecord {
   readonly sort: keyof typeof SORTS;
@@ -83,7 +83,7 @@ export function decodeWitness(bytes: Bytes, chainId: Hash): readonly WitnessReco
 }
 
 const sortOf = (number: number): WitnessRecord['sort'] | undefined =>
-  (['evidence', 'frame', 'link'] as const).find((sort) => SORTS[sort] === number);
+  (['evidence', 'frame', 'proof'] as const).find((sort) => SORTS[sort] === number);
 
 /** Returns the epoch of a piece or a statement. Null if the record has none or is malformed. */
 export function epochOfRecord(
@@ -91,7 +91,7 @@ export function epochOfRecord(
   parameters: Parameters,
   { sha256 }: Crypto,
 ): Epoch | null {
-  if (sort === 'link') return null;
+  if (sort === 'proof') return null;
   if (sort === 'evidence') {
     const piece = decodeEvidence(bytes);
     return isRefusal(piece) ? null : piece.epoch;
@@ -108,10 +108,10 @@ export function encodeProvenWitness(
   records: readonly WitnessRecord[],
   { epochs, crypto }: { readonly epochs: EpochChain; readonly crypto: Crypto },
 ): Bytes {
-  const others = records.filter(({ sort }) => sort !== 'link');
+  const others = records.filter(({ sort }) => sort !== 'proof');
   const last = Math.max(0, ...others.map((record) => epochOfRecord(record, parameters, crypto) ?? 0));
-  const links = epochs.links.slice(0, last).map((link): WitnessRecord => ({ sort: 'link', bytes: link }));
-  return encodeWitness(chainId, [...links, ...others]);
+  const proofs = epochs.proofs.slice(0, last).map((proof): WitnessRecord => ({ sort: 'proof', bytes: proof }));
+  return encodeWitness(chainId, [...proofs, ...others]);
 }
 
 /**
@@ -128,16 +128,16 @@ export function readWitness(
   if ('refused' in records) return records;
   const pieces: EvidenceFile['pieces'][number][] = [];
   const statements: EvidenceFile['statements'][number][] = [];
-  const links = new LeadingProofs(epochs);
+  const proofs = new LeadingProofs(epochs);
   for (const [index, record] of records.entries()) {
     const refuse = ({ refused, field }: { readonly refused: string; readonly field: string }): WitnessProblem => ({
       refused,
       problem: `record ${index + 1}${field === '' ? '' : `: ${field}`}`,
     });
-    if (record.sort === 'link') {
-      if (index > links.count)
+    if (record.sort === 'proof') {
+      if (index > proofs.count)
         return refuse({ refused: 'witness-file-malformed', field: 'an epoch proof after other records' });
-      const problem = links.take(record.bytes);
+      const problem = proofs.take(record.bytes);
       if (problem !== null) return refuse({ refused: problem.refused, field: problem.problem });
       continue;
     }

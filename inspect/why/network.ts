@@ -67,7 +67,7 @@ export function diagnoseNetwork({
     return { state: 'unreachable', causes, action: actionFor(cause), margin, replicas, differing: [] };
   }
   const all = Array.from({ length: members }, (_, id) => asReplicaId(id));
-  const network = linksOf({ all, quorum, asked, witnesses });
+  const network = connectivityOf({ all, quorum, asked, witnesses });
   const own = ownCauses(witnesses, network);
   // [REC-1] [CHP-2] These come first: more than f quarantines, or a missing working set, stop a network even if a quorum answers.
   const first = own.filter(({ cause }) => firstCodes.includes(cause.code));
@@ -75,8 +75,10 @@ export function diagnoseNetwork({
   const isFull = disks.some(({ cause }) => isDiskStop(cause)); // WHY-11
   const others = own.filter((each) => !first.includes(each) && !disks.includes(each));
   const set = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
-  const links = network.causes.flatMap((cause) => lessAway(cause, set)).map((cause) => ({ cause, by: [] }));
-  const causes = isFull ? [...disks, ...first, ...links, ...others] : [...first, ...links, ...others, ...disks];
+  const connections = network.causes.flatMap((cause) => lessAway(cause, set)).map((cause) => ({ cause, by: [] }));
+  const causes = isFull
+    ? [...disks, ...first, ...connections, ...others]
+    : [...first, ...connections, ...others, ...disks];
   const duplicates = confirmedDuplicates(witnesses, Math.floor((members - 1) / 3));
   causes.splice(network.stopped || isFull || set.length > 0 ? causes.length : 0, 0, ...duplicates);
   const main = witnesses.filter(({ replica }) => network.inQuorum.has(replica));
@@ -149,7 +151,7 @@ interface Connectivity {
   readonly inQuorum: ReadonlySet<ReplicaId>;
 }
 
-function linksOf({
+function connectivityOf({
   all,
   quorum,
   asked,
@@ -250,7 +252,7 @@ function brokenPairs(witnesses: readonly Respondent[]): [ReplicaId, ReplicaId][]
 // ---- what they say of themselves and of each other --------------------------------------------------------------------
 
 /** The analysis of connections reports these better than a single replica can. */
-const linkCodes: readonly CauseCode[] = ['no-quorum', 'member-away'];
+const connectionCodes: readonly CauseCode[] = ['no-quorum', 'member-away'];
 /** Local causes, independent of other replicas. */
 const selfCodes: readonly CauseCode[] = ['draining', 'quarantine', 'disk-slow', 'stalled', 'clock-off'];
 /** A replica with one of these causes cannot vote or propose. */
@@ -261,20 +263,20 @@ const lackingCodes: readonly CauseCode[] = [
   'behind',
 ];
 
-function ownCauses(witnesses: readonly Respondent[], links: Connectivity): { cause: Cause; by: ReplicaId[] }[] {
-  const { stopped, out, inQuorum } = links;
+function ownCauses(witnesses: readonly Respondent[], connections: Connectivity): { cause: Cause; by: ReplicaId[] }[] {
+  const { stopped, out, inQuorum } = connections;
   const isLed = witnesses.some(({ replica, explanation }) => inQuorum.has(replica) && !isBetweenViews(explanation));
   const found = new Map<string, { cause: Cause; by: ReplicaId[] }>();
   for (const witness of witnesses)
     for (const cause of witness.diagnosis.causes) {
-      if (linkCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
+      if (connectionCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
       if (cause.code === 'working-set' && isLed) continue;
-      if (isElection(cause) && isFollowing(cause, witness, witnesses, links)) continue;
+      if (isElection(cause) && isFollowing(cause, witness, witnesses, connections)) continue;
       const isOwn = selfCodes.includes(cause.code) || cause.code === 'application';
       if (!isOwn && (stopped || out.has(witness.replica))) continue;
       const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set'; // these count members that are down or cut off, too
       // [WHY-8] Named only if most of the others say so: one alone may have missed its votes.
-      const isHeard = (id: ReplicaId) => cause.code === 'not-voting' && isVoting(id, witnesses, links);
+      const isHeard = (id: ReplicaId) => cause.code === 'not-voting' && isVoting(id, witnesses, connections);
       const who = isWhole
         ? cause.who
         : cause.who.filter((id) => !out.has(id) && !isHeard(id) && !isExplained(cause, id, witnesses));

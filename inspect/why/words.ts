@@ -324,10 +324,10 @@ function ledWords(cause: Cause, primary: ReplicaId, speech: Speech): string {
 export function peerWords(peer: PeerView, speech: Speech): string {
   const { replica, connected, heardAt, heard, height, view, votes } = peer;
   const share = votes === null || votes.of === 0 ? '' : `, ${votes.heard} of ${votes.of} votes heard`;
-  const link = connected ? share : ', not connected';
-  if (heardAt === null) return `${speech.nameOf(replica)}: nothing was ever heard${link}`;
+  const connection = connected ? share : ', not connected';
+  if (heardAt === null) return `${speech.nameOf(replica)}: nothing was ever heard${connection}`;
   const kind = printable(heard ?? 'a message');
-  return `${speech.nameOf(replica)}: ${kind} ${age(speech.at - heardAt)} ago, at height ${height} in view ${view}${link}`;
+  return `${speech.nameOf(replica)}: ${kind} ${age(speech.at - heardAt)} ago, at height ${height} in view ${view}${connection}`;
 }
 
 const ofView: readonly string[] = ['view-change', 'new-view', 'lead', 'promise', 'vote', 'noted'];

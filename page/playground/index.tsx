@@ -2,7 +2,7 @@
 
 import './playground.css';
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { FRAME_MS, linkName, play, type Run } from '../../sim/play/play.ts';
+import { connectionName, FRAME_MS, play, type Run } from '../../sim/play/play.ts';
 import { sceneOf } from '../../sim/play/scenes.ts';
 import { act, parseScript, SCRIPT_LIMITS, type Script, ScriptError, scriptText } from '../../sim/play/script.ts';
 import { duration } from '../format.ts';
@@ -149,7 +149,7 @@ function Theatre({ run, mode, index, visit, go }: { run: Run; mode: Mode; index:
               setPlays(false);
               setChosen(id === chosen ? null : id);
             }}
-            onLink={(a, b) => make([frame.cut.includes(linkName(a, b)) ? 'repair' : 'cut', a, b])}
+            onLink={(a, b) => make([frame.cut.includes(connectionName(a, b)) ? 'repair' : 'cut', a, b])}
           />
           <div ref={moves} class="row moves">
             {chosen !== null && chosen < frame.members && !hasEnded ? (

@@ -3,7 +3,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { hasLeader, isByzantine } from '../../protocol/base/modes.ts';
 import { describeMessage, valueIn } from '../../protocol/wire/describe.ts';
-import { type Flight, linkName, type PlayFrame, type Run } from '../../sim/play/play.ts';
+import { connectionName, type Flight, type PlayFrame, type Run } from '../../sim/play/play.ts';
 import { hue } from '../format.ts';
 import { useWidth } from '../views/time-axis.tsx';
 import { fingerprint, frameAt, nameOf } from './reading.ts';
@@ -33,12 +33,12 @@ export function Stage({ run, at, chosen, onReplica, onLink }: Props) {
     <div ref={ref} class="stage">
       <svg viewBox={`0 0 ${width} ${HEIGHT}`} aria-label="The replicas and their connections">
         {pairs.map(([a, b]) => {
-          const isCut = frame.cut.includes(linkName(a, b));
+          const isCut = frame.cut.includes(connectionName(a, b));
           const on = (share: number) => along(points[a]!, points[b]!, share);
           const d = `M${on(0)}L${on(1)}`;
           return (
             <g
-              key={linkName(a, b)}
+              key={connectionName(a, b)}
               class={isCut ? 'wire cut' : 'wire'}
               {...button(`${isCut ? 'Repair' : 'Cut'} ${nameOf(a)} to ${nameOf(b)}`, () => onLink(a, b))}
             >

@@ -45,5 +45,5 @@ export function attested(ready: Ready, { self, epoch, sign }: BlockSigner): Read
   const { ended } = ready;
   const own = ended === null ? undefined : proofs.get(ended.next.start.height);
   if (ended === null || own === undefined) return { ...ready, deliver, records };
-  return { ...ready, deliver, records, ended: { ...ended, link: { ...ended.link, certificate: own } } };
+  return { ...ready, deliver, records, ended: { ...ended, proof: { ...ended.proof, certificate: own } } };
 }

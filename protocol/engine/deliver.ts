@@ -72,7 +72,7 @@ export function endEpoch(
   s.out.records.push(...checkpointOf(s.chainState.succeed()));
   s.out.ended = {
     next,
-    link: { headerBytes, certificate, control },
+    proof: { headerBytes, certificate, control },
     waiting: [...s.pool.waiting()],
     ...(endsQuarantine && { endsQuarantine }),
   };

@@ -85,7 +85,7 @@ export class EpochChain {
   /** [REC-23] Hashes of the recoveries that are accepted. */
   readonly #accepted: readonly Hash[];
   readonly #documents: EpochDocument[];
-  readonly #links: Bytes[] = [];
+  readonly #proofs: Bytes[] = [];
   readonly #spans: GrowingSpan[] = [];
   #beyond: EpochDocument | null = null;
 
@@ -109,8 +109,8 @@ export class EpochChain {
   }
 
   /** The encoded epoch proofs, in order. The genesis document is enough to verify them. */
-  get links(): readonly Bytes[] {
-    return this.#links;
+  get proofs(): readonly Bytes[] {
+    return this.#proofs;
   }
 
   /** The documents of all known epochs, from 0 on. */
@@ -170,13 +170,13 @@ export class EpochChain {
 
   /** [EPO-11] Verifies an epoch proof and returns the proved epoch. A proof of a known epoch is still checked, but changes nothing. */
   add(bytes: Bytes): EpochDocument | VerifyRefusal {
-    const link = decodeEpochProof(bytes);
-    if ('refused' in link) return link;
-    const header = decodeHeader(link.headerBytes);
+    const proof = decodeEpochProof(bytes);
+    if ('refused' in proof) return proof;
+    const header = decodeHeader(proof.headerBytes);
     if (header === undefined) return refuseVerify('payload-malformed', 'epoch-link', 'header');
     const epoch = this.#documents[header.epoch];
     if (epoch === undefined) return refuseVerify('certificate-epoch', 'epoch-link', 'header.epoch');
-    const next = this.#verify(epoch, header, link);
+    const next = this.#verify(epoch, header, proof);
     if ('refused' in next) return next;
     const known = this.#documents[next.epoch];
     if (known === undefined) {
@@ -186,7 +186,7 @@ export class EpochChain {
         this.#beyond = next;
         return refuseVerify('rules-unknown', 'epoch-link', 'control.rules');
       }
-      this.#push(next, own(bytes), header, recoveryOf(this.#crypto.sha256, link.control)?.control.digest);
+      this.#push(next, own(bytes), header, recoveryOf(this.#crypto.sha256, proof.control)?.control.digest);
       return next;
     }
     // Two certified ends of one epoch: more than f of its members are faulty.
@@ -196,35 +196,35 @@ export class EpochChain {
 
   /** True if the epoch proof names a block that is already known as an epoch's end. Does not verify the proof. */
   knows(bytes: Bytes): boolean {
-    const link = decodeEpochProof(bytes);
-    if ('refused' in link) return false;
-    const header = decodeHeader(link.headerBytes);
+    const proof = decodeEpochProof(bytes);
+    if ('refused' in proof) return false;
+    const header = decodeHeader(proof.headerBytes);
     const next = header === undefined ? undefined : this.#documents[header.epoch + 1];
-    return next !== undefined && equalBytes(next.start.hash, blockHash(this.#crypto.sha256, link.headerBytes));
+    return next !== undefined && equalBytes(next.start.hash, blockHash(this.#crypto.sha256, proof.headerBytes));
   }
 
   /**
    * Appends an epoch that this process saw decided, so the core has already checked it. Returns false if an earlier epoch is missing, or if
    * a different epoch has this number.
    */
-  append(next: EpochDocument, link: EpochProof): boolean {
+  append(next: EpochDocument, proof: EpochProof): boolean {
     const known = this.#documents[next.epoch];
     if (known !== undefined) return equalBytes(known.hash, next.hash);
     if (next.epoch !== this.last.epoch + 1) return false;
-    this.#push(next, encodeEpochProof(link), decodeHeader(link.headerBytes)!); // a core has decided it
+    this.#push(next, encodeEpochProof(proof), decodeHeader(proof.headerBytes)!); // a core has decided it
     return true;
   }
 
-  #push(next: EpochDocument, link: Bytes, { logRoot }: BlockHeader, recovery?: Hash | undefined): void {
+  #push(next: EpochDocument, proof: Bytes, { logRoot }: BlockHeader, recovery?: Hash | undefined): void {
     this.#documents.push(next);
-    this.#links.push(link);
+    this.#proofs.push(proof);
     this.#spans[next.epoch - 1]!.end = { ...next.start, logRoot, recovery }; // epochs are added without gaps
     this.#spans.push({ start: next.start.height, end: null });
   }
 
-  #verify(epoch: EpochDocument, header: BlockHeader, link: EpochProof): EpochDocument | VerifyRefusal {
+  #verify(epoch: EpochDocument, header: BlockHeader, proof: EpochProof): EpochDocument | VerifyRefusal {
     const { sha256 } = this.#crypto;
-    const { headerBytes, certificate, control } = link;
+    const { headerBytes, certificate, control } = proof;
     const signers = signersOf(epoch, this.#crypto, this.#seen);
     const foreign = verifyMarks(header, headerMarks(signers), 'epoch-link');
     if (foreign !== null) return foreign;

@@ -296,7 +296,7 @@ export function transactionReceipt(
     index: firstTransaction + index,
     proof: path.map(toHex),
     transaction: toBase64(transaction),
-    ...(last === 0 ? {} : { epochs: (context.epochs?.links ?? []).slice(0, last).map(toHex) }),
+    ...(last === 0 ? {} : { epochs: (context.epochs?.proofs ?? []).slice(0, last).map(toHex) }),
     ...(recoveries.length === 0 ? {} : { recoveries: recoveries.map(toHex) }),
     ...(place ? { place: placeForm(place) } : {}),
   };

@@ -166,7 +166,7 @@ export interface Epochs {
   /** The requested epoch, whose proof comes first. */
   readonly from: Epoch;
   /** At most 64 proofs and 256 KiB in total. Empty if the replica knows no later epoch. */
-  readonly links: readonly Bytes[];
+  readonly proofs: readonly Bytes[];
 }
 
 /** The newest stable checkpoint and the header of its block. `proof` is null if there is none yet. */

@@ -101,7 +101,7 @@ export function encodeGatewayPayload(message: ClientMessage | GatewayMessage): B
     case 'app-statement':
       return encodeMsgpack([message.epoch, message.height, message.blockHash, message.hash]);
     case 'epochs':
-      return encodeMsgpack([message.from, message.links]);
+      return encodeMsgpack([message.from, message.proofs]);
     case 'query-checkpoint':
       return encodeMsgpack([]);
     case 'query-state':
@@ -400,7 +400,7 @@ function readEpochs(f: Fields): Epochs {
   return {
     kind: 'epochs',
     from: f.epoch('from', 1),
-    links: f.values('links', { max: EPOCH_PROOFS_MAX }, (item) => own(item.bytes('links', 1, EPOCH_PROOF_BYTES_MAX))),
+    proofs: f.values('links', { max: EPOCH_PROOFS_MAX }, (item) => own(item.bytes('links', 1, EPOCH_PROOF_BYTES_MAX))),
   };
 }
 

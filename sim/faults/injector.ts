@@ -129,7 +129,7 @@ export class Injector {
 
   #end(fault: Fault): void {
     if (!this.#active.delete(fault)) return;
-    if ('unheardMs' in fault && this.#unheard.delete(fault)) this.#setLinks();
+    if ('unheardMs' in fault && this.#unheard.delete(fault)) this.#setConnections();
     this.#cluster.remark(`over:  ${describeFault(fault).trim()}`);
     if (fault.kind === 'crash') {
       const node = this.#down.get(fault);
@@ -167,10 +167,10 @@ export class Injector {
   /** Cuts the replica off until it loses its state, so that no peer sees its last signatures. */
   #silence(fault: ForgettingFault): void {
     this.#unheard.add(fault);
-    this.#setLinks();
+    this.#setConnections();
     this.#cluster.after(fault.unheardMs, () => {
       if (this.#active.has(fault)) this.#forget(fault);
-      if (this.#unheard.delete(fault)) this.#setLinks();
+      if (this.#unheard.delete(fault)) this.#setConnections();
     });
   }
 
@@ -237,7 +237,7 @@ export class Injector {
     if (kind === 'low-disks') return this.#setDisks();
     if (kind === 'slow-disk' || kind === 'disk-stall') return; // asked for at each write
     if (kind === 'clock-drift' || kind === 'clock-jump' || kind === 'wrong-clocks') return this.#setClocks();
-    this.#setLinks();
+    this.#setConnections();
   }
 
   #setDisks(): void {
@@ -257,7 +257,7 @@ export class Injector {
     }
   }
 
-  #setLinks(): void {
+  #setConnections(): void {
     const { nodes, network } = this.#cluster;
     for (const { id: from } of nodes)
       for (const { id: to } of nodes) {

@@ -77,7 +77,7 @@ export interface Run {
   readonly digest: string;
 }
 
-export const linkName = (a: number, b: number): string => `${Math.min(a, b)}-${Math.max(a, b)}`;
+export const connectionName = (a: number, b: number): string => `${Math.min(a, b)}-${Math.max(a, b)}`;
 
 /** @param sink receives each line of the trace */
 export const play = (script: Script, sink: ((line: string) => void) | null = null): Run => new Player(script).run(sink);
@@ -193,7 +193,7 @@ class Player {
         const cut = verb === 'cut';
         cluster.setWeather(id, other, { ...fair, cut });
         cluster.setWeather(other, id, { ...fair, cut });
-        this.#cut[cut ? 'add' : 'delete'](linkName(id, other));
+        this.#cut[cut ? 'add' : 'delete'](connectionName(id, other));
         return cut ? cluster.disconnect(id, other) : cluster.connect(id, other);
       }
       case 'join':

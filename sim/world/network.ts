@@ -50,7 +50,7 @@ export const fair: Weather = {
 };
 
 /** Messages in flight per link. Further messages are lost, as from a full send queue. */
-export const LINK_MESSAGES_MAX = 4096;
+export const CONNECTION_MESSAGES_MAX = 4096;
 
 /** The largest payload that passes a narrow path: a vote or a status does, a header does not. */
 const NARROW_BYTES_MAX = 200;
@@ -84,14 +84,14 @@ export class SimNetwork {
   /** If set, receives each departing message with its delay. */
   watch: ((from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>, ms: number) => void) | null = null;
   readonly #timeline: EventQueue;
-  readonly #links: readonly (readonly SimConnection[])[];
+  readonly #connections: readonly (readonly SimConnection[])[];
   readonly #receiver: Receiver;
 
   constructor({ n, seed, timeline, receiver }: { n: number; seed: number; timeline: EventQueue; receiver: Receiver }) {
     this.#timeline = timeline;
     this.#receiver = receiver;
     const ids = Array.from({ length: n }, (_, id) => id as ReplicaId); // places in the member list
-    this.#links = ids.map((from) =>
+    this.#connections = ids.map((from) =>
       ids.map((to) => ({
         from,
         to,
@@ -107,68 +107,68 @@ export class SimNetwork {
 
   /** Sets a link's faults. If it is no longer clogged, sends the held messages. */
   setWeather(from: number, to: number, weather: Weather): void {
-    const link = this.#links[from]![to]!;
-    link.weather = weather;
-    if (weather.clogged || link.held.length === 0) return;
-    const held = link.held;
-    link.held = [];
-    link.count -= held.length;
-    for (const signed of held) this.#carry(link, signed);
+    const connection = this.#connections[from]![to]!;
+    connection.weather = weather;
+    if (weather.clogged || connection.held.length === 0) return;
+    const held = connection.held;
+    connection.held = [];
+    connection.count -= held.length;
+    for (const signed of held) this.#carry(connection, signed);
   }
 
   /** True if a fault cuts either direction, so that a connection cannot last. */
   isSevered(a: number, b: number): boolean {
-    return this.#links[a]![b]!.weather.cut || this.#links[b]![a]!.weather.cut;
+    return this.#connections[a]![b]!.weather.cut || this.#connections[b]![a]!.weather.cut;
   }
 
   isCut(from: number, to: number): boolean {
-    if (this.#links[from]![to]!.weather.cut) return true;
+    if (this.#connections[from]![to]!.weather.cut) return true;
     return this.partition !== null && !this.partition.some((side) => side.includes(from) && side.includes(to));
   }
 
   /** Sends a message, which the link may lose or duplicate. */
   send(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
-    const link = this.#links[from]![to]!;
-    const { dice, weather } = link;
+    const connection = this.#connections[from]![to]!;
+    const { dice, weather } = connection;
     const { loss, repeat } = this.faults;
     if (weather.narrow && signed.payload.length > NARROW_BYTES_MAX) return;
     if ((loss > 0 && dice.chance(loss)) || (weather.loss > 0 && dice.chance(weather.loss))) return;
-    this.#carry(link, signed);
+    this.#carry(connection, signed);
     if ((repeat > 0 && dice.chance(repeat)) || (weather.repeat > 0 && dice.chance(weather.repeat)))
-      this.#carry(link, signed);
+      this.#carry(connection, signed);
   }
 
   /** Sends without random loss or duplication. For messages that a test injects. */
   carry(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
-    this.#carry(this.#links[from]![to]!, signed);
+    this.#carry(this.#connections[from]![to]!, signed);
   }
 
-  #carry(link: SimConnection, signed: SignedMessage<ReplicaMessage>): void {
+  #carry(connection: SimConnection, signed: SignedMessage<ReplicaMessage>): void {
     this.messages += 1;
-    if (link.count >= LINK_MESSAGES_MAX) {
+    if (connection.count >= CONNECTION_MESSAGES_MAX) {
       this.overflowed += 1;
       return;
     }
-    link.count += 1;
-    const { dice, weather } = link;
+    connection.count += 1;
+    const { dice, weather } = connection;
     if (weather.clogged) {
-      link.held.push(signed);
+      connection.held.push(signed);
       return;
     }
     const [low, high] = this.faults.delayMs;
     let at = this.#timeline.now + dice.between(low, high);
     if (weather.delayMs > 0) at += dice.exponential(weather.delayMs);
     if (this.faults.inOrder === true && !weather.reorder) {
-      at = Math.max(at, link.lastAt);
-      link.lastAt = at;
+      at = Math.max(at, connection.lastAt);
+      connection.lastAt = at;
     }
-    this.watch?.(link.from, link.to, signed, at - this.#timeline.now);
+    this.watch?.(connection.from, connection.to, signed, at - this.#timeline.now);
     const flip = weather.corrupt > 0 && dice.chance(weather.corrupt) ? dice.next() : null;
     this.#timeline.after(at - this.#timeline.now, () => {
-      link.count -= 1;
-      if (this.isCut(link.from, link.to)) return;
-      if (flip === null) this.#receiver.arrive(link.from, link.to, signed);
-      else this.#receiver.arriveBytes(link.from, link.to, oneBitOff(this.#receiver.frameOf(signed), flip));
+      connection.count -= 1;
+      if (this.isCut(connection.from, connection.to)) return;
+      if (flip === null) this.#receiver.arrive(connection.from, connection.to, signed);
+      else this.#receiver.arriveBytes(connection.from, connection.to, oneBitOff(this.#receiver.frameOf(signed), flip));
     });
   }
 }

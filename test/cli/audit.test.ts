@@ -328,7 +328,7 @@ t.test('EVD-5: chains that agree, evidence alone, and invalid files', async (t) 
 /** The blocks of a history from a height on, preceded by these epoch proofs. */
 async function lateChain(path: string, world: EpochWorld, from: number, links: readonly Uint8Array[]): Promise<string> {
   const file = await ChainFileWriter.create(path, world.genesis);
-  for (const link of links) await file.link(link);
+  for (const link of links) await file.proof(link);
   for (const { block, certificate } of world.blocks.slice(from - 1)) await file.append({ ...block, certificate });
   await file.commit();
   return path;
@@ -396,7 +396,7 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of tha
   // A witness file without epoch proofs is verified with those of a chain file.
   const pieces = decodeWitness(readFileSync(path('guilty.witness')), left.genesis.chainId);
   if ('refused' in pieces) return t.fail(pieces.refused);
-  const records = pieces.filter(({ sort }) => sort !== 'link');
+  const records = pieces.filter(({ sort }) => sort !== 'proof');
   writeFileSync(path('old.witness'), encodeWitness(left.genesis.chainId, records));
   t.match(await audit(path('old.witness')), { code: 3, stderr: /\[evidence-epoch\]/ });
   t.match(await audit(path('old.witness'), whole), {

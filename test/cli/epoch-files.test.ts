@@ -376,7 +376,7 @@ t.test('[EPO-11] epoch proofs that the file still lacks are read from the log', 
   for (const known of [0, 1, 2, 3]) {
     writeFileSync(path, encodeEpochsFile(chainId, links.slice(0, known)));
     const chain = await keepEpochs({ path, genesis, log, document, logger });
-    t.same(chain.links, links, `${known} links in the file`);
+    t.same(chain.proofs, links, `${known} links in the file`);
     t.same(readFileSync(path), Buffer.from(encodeEpochsFile(chainId, links)));
   }
   t.strictSame(warnings, []);
@@ -461,14 +461,14 @@ t.test('[EVD-2] [EVD-4] evidence and statements of a later epoch verify if its m
     encodeProvenWitness(world.genesis, [...(decodeWitness(whole, chainId) as [])], { epochs, crypto: native }),
     whole,
   );
-  const link = { sort: 'link', bytes: world.links[0]! } as const;
+  const link = { sort: 'proof', bytes: world.links[0]! } as const;
   const refusedOf = (...all: readonly WitnessRecord[]) => {
     const read = readWitness(encodeWitness(chainId, all), world.genesis, native);
     return 'refused' in read ? read.refused : null;
   };
   t.equal(refusedOf(link, ...records), null);
   t.equal(refusedOf(records[0], link), 'evidence-epoch', 'a link too late');
-  t.equal(refusedOf({ sort: 'link', bytes: frame }, ...records), 'payload-malformed');
+  t.equal(refusedOf({ sort: 'proof', bytes: frame }, ...records), 'payload-malformed');
   t.equal(refusedOf(link, link, ...records), 'certificate-epoch', 'twice');
   const statement = encodeWitness(chainId, [{ sort: 'frame', bytes: frame }]);
   t.match(readWitness(statement, world.genesis, native), { refused: 'sender-unknown' });
@@ -503,10 +503,10 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
   const [link] = world.links;
   const withProofs = async (name: string, links: readonly Uint8Array[], more: readonly Uint8Array[] = []) => {
     const writer = await ChainFileWriter.create(at(name), world.genesis);
-    for (const each of links) await writer.link(each);
+    for (const each of links) await writer.proof(each);
     for (const [index, { block, certificate }] of world.blocks.slice(3).entries()) {
       await writer.append({ headerBytes: block.headerBytes, bundles: block.bundles, certificate });
-      if (index === 0) for (const each of more) await writer.link(each);
+      if (index === 0) for (const each of more) await writer.proof(each);
     }
     await writer.commit();
     const run = await verify(at(name));

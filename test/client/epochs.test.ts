@@ -68,7 +68,7 @@ t.test('[EPO-18] [WIRE-35] any node serves epoch proofs, under any key, in sever
   const epochs = chainOf(world);
   t.strictSame(await learn(node, epochs), { epochs: EPOCH_PROOFS_MAX + 3, code: null, fork: null });
   t.same(epochs.last.hash, world.epoch.hash);
-  t.same(epochs.links, world.links);
+  t.same(epochs.proofs, world.links);
   t.strictSame(node.heard, ['query-epochs', 'query-epochs', 'query-epochs']);
   t.strictSame(await learn(node, epochs), { epochs: 0, code: null, fork: null }, 'nothing new is no harm');
   // This node knows fewer epochs than the client.
@@ -101,20 +101,20 @@ t.test(
     ];
     const node = await nodeOf(t, world);
     for (const [what, given, learnt, code] of answers) {
-      node.answer = ({ from }) => ({ kind: 'epochs', from, links: given });
+      node.answer = ({ from }) => ({ kind: 'epochs', from, proofs: given });
       const epochs = chainOf(world);
       const result = await learn(node, epochs);
       t.equal(result.epochs, learnt, what);
       t.match(result.code, code, what);
-      t.same(epochs.links, links.slice(0, learnt), what);
+      t.same(epochs.proofs, links.slice(0, learnt), what);
     }
     // If a node repeats the same answer, the client stops asking.
-    node.answer = ({ from }) => ({ kind: 'epochs', from, links: [links[0]] });
+    node.answer = ({ from }) => ({ kind: 'epochs', from, proofs: [links[0]] });
     node.heard.length = 0;
     t.strictSame(await learn(node, chainOf(world)), { epochs: 1, code: null, fork: null });
     t.equal(node.heard.length, 2);
     // An oversized answer, and malformed bytes.
-    node.answer = () => encodePayload({ kind: 'epochs', from: asEpoch(1), links: Array(65).fill(links[0]) } as Epochs);
+    node.answer = () => encodePayload({ kind: 'epochs', from: asEpoch(1), proofs: Array(65).fill(links[0]) } as Epochs);
     t.match(await learn(node, chainOf(world)), { epochs: 0, code: 'payload-malformed', fork: null });
     node.answer = () => new Uint8Array(400_000);
     t.match(await learn(node, chainOf(world)), { epochs: 0, code: 'payload-malformed', fork: null });
@@ -137,7 +137,7 @@ t.test('[EPO-11] a client that knows one end of an epoch refuses a second', asyn
   const node = await nodeOf(t, rival);
   const epochs = chainOf(world);
   epochs.add(world.links[0]!);
-  node.answer = ({ from }) => ({ kind: 'epochs', from, links: rival.links });
+  node.answer = ({ from }) => ({ kind: 'epochs', from, proofs: rival.links });
   t.match(await learn(node, epochs), { epochs: 0, code: 'epoch-fork', fork: 1 });
   t.same(epochs.last.hash, world.epoch.hash);
   // The genesis document alone cannot tell the two ends apart (see SECURITY.md).

@@ -54,7 +54,7 @@ for (const recentBlocksMax of [1, 256])
     `[WIRE-39] streams and receipts of an epoch that has ended, ${recentBlocksMax} blocks in memory`,
     async (t) => {
       let end: EndBlock | undefined;
-      const epochs = { links: [], endOf: () => end };
+      const epochs = { proofs: [], endOf: () => end };
       const { replica, client, gateway, url } = await world(t, { epochs, gateway: { recentBlocksMax } });
       const first = bundleOf('first');
       await replica.decide(

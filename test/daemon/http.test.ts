@@ -108,7 +108,7 @@ t.test('HTTP: each submitted transaction gets a verifiable receipt', async (t) =
 });
 
 t.test('A14, WIRE-26: receipts that each prove many epochs share one answer only if it is not too large', async (t) => {
-  const epochs = { links: Array.from({ length: 3 }, () => new Uint8Array(2048)) };
+  const epochs = { proofs: Array.from({ length: 3 }, () => new Uint8Array(2048)) };
   t.ok(receiptsFit(asEpoch(2), 2048, epochs));
   t.notOk(receiptsFit(asEpoch(2), 2049, epochs));
   t.notOk(receiptsFit(asEpoch(3), 2048, epochs));
@@ -361,7 +361,7 @@ t.test('[EPO-15] HTTP: at the end of the epoch, the response tells where to quer
   const control = block.bundles[0]!.transactions[0]!;
   replica.endEpoch({
     next,
-    link: { headerBytes: block.headerBytes, certificate, control },
+    proof: { headerBytes: block.headerBytes, certificate, control },
     waiting: replica.submitted,
   });
   const { status, body } = await answer;

@@ -225,9 +225,9 @@ t.test('CFT-PR-1, EPO-11: the epoch proof gets the proof of the last block', asy
   const [first, last] = [host.decide(), host.decide()];
   for (const block of [first, last]) host.out.deliver.push({ block, certificate: null });
   const next = { ...host.chainState.document, start: { height: last.header.height, hash: last.hash } };
-  host.out.ended = { next, link: { headerBytes: last.headerBytes, certificate: null, control: A }, waiting: [] };
+  host.out.ended = { next, proof: { headerBytes: last.headerBytes, certificate: null, control: A }, waiting: [] };
   const { ended } = attested(host.out.ready(asMillis(0)), { self: asReplicaId(0), epoch, sign: () => signatureOf(0) });
-  t.has(ended?.link, { certificate: { phase: 'decided', height: 2 } });
+  t.has(ended?.proof, { certificate: { phase: 'decided', height: 2 } });
 });
 
 t.test('EPO-28: a block is placed if it is the end, or if a whole leaf below the end names it', async (t) => {

@@ -99,7 +99,7 @@ class Files {
 
   async chain(name: string, blocks: readonly Written[], links: readonly Uint8Array[] = []): Promise<string> {
     const file = await ChainFileWriter.create(this.path(name), this.#world.genesis);
-    for (const link of links) await file.link(link);
+    for (const link of links) await file.proof(link);
     for (const { block, certificate } of blocks) await file.append({ ...block, certificate });
     await file.commit();
     return this.path(name);

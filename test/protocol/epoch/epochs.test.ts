@@ -506,9 +506,9 @@ t.test('[EPO-11] [WIRE-34] from the genesis document alone to the members of any
       chain.last.members.map(({ name }) => name),
       ['a', 'c', 'd', 'e'],
     );
-    t.same(chain.links, links);
+    t.same(chain.proofs, links);
     t.equal(codeOf(chain.add(links[1]!)), 'ok', 'again is no harm');
-    t.equal(chain.links.length, 4);
+    t.equal(chain.proofs.length, 4);
     // Every block, of every epoch.
     for (const { block, certificate } of world.blocks)
       t.equal(
@@ -595,7 +595,7 @@ t.test('[EPO-11] a follower crosses epochs by the blocks, or by epoch proofs if 
   const whole = verifierOf(epochs);
   for (const each of world.blocks)
     t.equal(codeOf(whole.feed(fed(each, true))), 'ok', `block ${each.block.header.height}`);
-  t.same(epochs.links, world.links, 'it has gathered the links on its way');
+  t.same(epochs.proofs, world.links, 'it has gathered the links on its way');
 
   const headers = verifierOf(new EpochChain({ genesis: world.genesis, crypto: native }));
   const results = world.blocks.map((each) => codeOf(headers.feed(fed(each, false))));

@@ -389,7 +389,7 @@ t.test('[EPO-11] a replica appends its own epochs without a gap, and replaces no
   t.ok(append(epoch1, link1));
   t.ok(append(epoch1, link1));
   t.notOk(append({ ...epoch1, hash: other }, link1));
-  t.strictSame(epochs.links.map(toHex), [toHex(link1)]);
+  t.strictSame(epochs.proofs.map(toHex), [toHex(link1)]);
   t.equal(epochs.signersOf(epoch2.epoch), undefined);
 });
 

@@ -163,7 +163,7 @@ t.test('[PBFT-B-1] messages whose size does not depend on the members also fit a
     { kind: 'state-chunk', height, chunk: 0xffff_ffff, ...chunk },
     { kind: 'state-here', height, chunk: 0xffff_ffff, found: chunk },
     { kind: 'admissions', admissions: Array.from({ length: ADMISSIONS_MAX }, () => admission) },
-    { kind: 'epochs', from: epoch, links: [fx.filled(1, EPOCH_PROOFS_BYTES_MAX)] },
+    { kind: 'epochs', from: epoch, proofs: [fx.filled(1, EPOCH_PROOFS_BYTES_MAX)] },
   ];
   for (const message of messages) t.ok(frameOf(message).length <= FRAME_BYTES_MAX, message.kind);
   for (const lane of ['vote', 'bulk'] as const)

@@ -103,7 +103,7 @@ export class EpochNode {
   }
 
   sound({ from }: door.QueryEpochs): door.Epochs {
-    return { kind: 'epochs', from, links: this.world.links.slice(0, this.known).slice(from - 1, from + 63) };
+    return { kind: 'epochs', from, proofs: this.world.links.slice(0, this.known).slice(from - 1, from + 63) };
   }
 }
 
