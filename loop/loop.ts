@@ -18,7 +18,7 @@ export interface LoopParts<Frame> {
   readonly inbox: PeerInbox<Frame>;
   readonly log: Extent;
   /** [CFT-PR-1] In crash-fault mode: the proof of a block is this replica's signature. */
-  readonly witness?: BlockSigner | undefined;
+  readonly blockSigner?: BlockSigner | undefined;
   /** [STALL-5] How far the wall clock is ahead of the clock of the turns, in milliseconds. */
   readonly wallAheadMs: () => number;
   /** [DISK-2] Default: never. */
@@ -106,7 +106,7 @@ export class Loop<Frame> {
 
   /** Runs one turn, and returns the Ready after passing it on. Null if the core needed no step. */
   turn(now: Millis): Ready | null {
-    const { inbox, log, step, witness, deliver, speak } = this.#parts;
+    const { inbox, log, step, blockSigner, deliver, speak } = this.#parts;
     if (this.#hasEnded) return null;
     const inputs = this.#inputs;
     this.#inputs = [];
@@ -124,7 +124,7 @@ export class Loop<Frame> {
     // No frame was wanted, and no timer is due.
     if (inputs.length === 0 && now < this.#wakeAt) return null;
     const asked = step([...this.#ownStalls(now), ...inputs], now);
-    const ready = withProofs(asked, witness);
+    const ready = withProofs(asked, blockSigner);
     this.#wakeAt = ready.wakeAt;
     this.#hasEnded = ready.ended !== null;
     // Deliver first: sending wakes the peers, which would compete for the processor while a client waits.

@@ -1,4 +1,4 @@
-// `synod audit`: names the culprits after a fork or other evidence. Works offline, from exported chains, witness files and the genesis
+// `synod audit`: names the culprits after a fork or other evidence. Works offline, from exported chains, evidence files and the genesis
 // document.
 
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -6,15 +6,15 @@ import { Command } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { loadGenesis } from '../../daemon/config.ts';
-import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import {
+  EVIDENCE_FILE_BYTES_MAX,
   type EvidenceFile,
-  encodeProvenWitness,
-  isWitnessFile,
-  readWitness,
-  WITNESS_BYTES_MAX,
-  type WitnessProblem,
-} from '../../inspect/proofs/witness-file.ts';
+  type EvidenceFileProblem,
+  encodeProvenEvidenceFile,
+  isEvidenceFile,
+  readEvidenceFile,
+} from '../../inspect/proofs/evidence-file.ts';
+import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
@@ -54,14 +54,14 @@ interface Options {
 
 export function auditCommand(): Command {
   return new Command('audit')
-    .description('name the members that broke the protocol, from exported chains and witness files, offline')
-    .argument('<files...>', 'chain files (`export`) and witness files (`evidence --out`) of several replicas')
+    .description('name the members that broke the protocol, from exported chains and evidence files, offline')
+    .argument('<files...>', 'chain files (`export`) and evidence files (`evidence --out`) of several replicas')
     .requiredOption('--genesis <file>', 'the genesis.json of the network, from a source that you trust')
     .option(
       '--epochs <file>',
       'the epochs since the first: for files without epoch proofs, and to show where an epoch ended',
     )
-    .option('--out <file>', 'write the proofs to a new witness file, for `verify`')
+    .option('--out <file>', 'write the proofs to a new evidence file, for `verify`')
     .option('--json', 'for programs')
     .addHelpText(
       'after',
@@ -90,11 +90,11 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
   for (const file of files) {
     const start = firstBytes(file);
     if (isChainFile(start)) chains.push(file);
-    else if (isWitnessFile(start)) witnesses.push(file);
-    else throw notHeld(file, 'audit-file-unknown', 'neither a chain file nor a witness file');
+    else if (isEvidenceFile(start)) witnesses.push(file);
+    else throw notHeld(file, 'audit-file-unknown', 'neither a chain file nor an evidence file');
   }
   const known = options.epochs === undefined ? null : () => loadEpochs(genesis, options.epochs);
-  const opened = witnesses.map((file) => openWitness(file, genesis));
+  const opened = witnesses.map((file) => openEvidenceFile(file, genesis));
   const others: Source[] = [
     ...opened,
     ...(known === null || options.epochs === undefined ? [] : [{ file: options.epochs, epochs: known() }]),
@@ -102,7 +102,7 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
   const read = await readChains(chains, { genesis, known, others });
   if ('refused' in read) throw notHeld(read.file, read.refused, read.problem);
   const sources: Source[] = [...read.epochs, ...others];
-  const held = opened.map((witness) => heldBy(witness, genesis, sources));
+  const held = opened.map((evidence) => heldBy(evidence, genesis, sources));
   const auditing = new Audit({ genesis, crypto: native, epochs: longest(genesis, sources) });
   for (const { epochs } of sources) for (const certificate of endsOf(epochs)) auditing.certificate(certificate, epochs);
   for (const { pieces, statements, epochs } of held) {
@@ -141,35 +141,35 @@ function endsOf({ proofs }: EpochChain): Certificate[] {
 const lowest = (a: Fork | null, b: Fork | null): Fork | null =>
   a === null || (b !== null && b.height < a.height) ? b : a;
 
-interface OpenedWitness extends Source {
+interface OpenedEvidenceFile extends Source {
   readonly bytes: Bytes;
-  readonly witness: EvidenceFile | WitnessProblem;
+  readonly evidence: EvidenceFile | EvidenceFileProblem;
 }
 
 /** Verifies a file against its own epoch proofs. */
-function openWitness(file: string, genesis: Genesis): OpenedWitness {
-  if (statSync(file).size > WITNESS_BYTES_MAX) throw notHeld(file, 'witness-file-malformed', 'larger than any');
+function openEvidenceFile(file: string, genesis: Genesis): OpenedEvidenceFile {
+  if (statSync(file).size > EVIDENCE_FILE_BYTES_MAX) throw notHeld(file, 'witness-file-malformed', 'larger than any');
   const bytes = readFileSync(file);
   const epochs = new EpochChain({ genesis, crypto: native });
-  return { file, bytes, epochs, witness: readWitness(bytes, genesis, native, epochs) };
+  return { file, bytes, epochs, evidence: readEvidenceFile(bytes, genesis, native, epochs) };
 }
 
 /** Older versions wrote files without epoch proofs. Such a file is valid if another source proves its epochs. */
 function heldBy(
-  { file, bytes, epochs, witness }: OpenedWitness,
+  { file, bytes, epochs, evidence }: OpenedEvidenceFile,
   genesis: Genesis,
   sources: readonly Source[],
 ): EvidenceFile & { readonly epochs: EpochChain } {
-  if (!('refused' in witness)) return { ...witness, epochs };
+  if (!('refused' in evidence)) return { ...evidence, epochs };
   if (epochs.proofs.length === 0)
     for (const other of sources) {
-      const again = readWitness(bytes, genesis, native, other.epochs);
+      const again = readEvidenceFile(bytes, genesis, native, other.epochs);
       if (!('refused' in again)) return { ...again, epochs: other.epochs };
     }
-  throw notHeld(file, witness.refused, witness.problem);
+  throw notHeld(file, evidence.refused, evidence.problem);
 }
 
-/** Writes a self-contained witness file. If two histories have different members, uses the history that proves most. */
+/** Writes a self-contained evidence file. If two histories have different members, uses the history that proves most. */
 function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): void {
   const all = culprits.flatMap(({ proofs }) => proofs.map(({ piece }) => piece));
   if (all.length === 0) return note(`${out}: not written, because nothing is proved`);
@@ -185,7 +185,7 @@ function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): 
     );
   const records = pieces.map((bytes) => ({ sort: 'evidence' as const, bytes }));
   const proof = { epochs: epochs ?? new EpochChain({ genesis, crypto: native }), crypto: native };
-  writeFileSync(out, encodeProvenWitness(genesis, records, proof), { flag: 'wx' });
+  writeFileSync(out, encodeProvenEvidenceFile(genesis, records, proof), { flag: 'wx' });
 }
 
 function notHeld(file: string, code: string, detail: string): Complaint {

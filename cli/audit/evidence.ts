@@ -5,17 +5,17 @@ import { Command, Option } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../../daemon/config.ts';
-import { collectWitness } from '../../daemon/replica/evidence-book.ts';
+import { collectEvidenceFile } from '../../daemon/replica/evidence-book.ts';
+import {
+  decodeEvidenceFile,
+  type EvidenceFile,
+  type EvidenceRecord,
+  encodeEvidenceFile,
+  encodeProvenEvidenceFile,
+  readEvidenceFile,
+} from '../../inspect/proofs/evidence-file.ts';
 import { LeadingProofs } from '../../inspect/proofs/file-proofs.ts';
 import { offenceInWords } from '../../inspect/proofs/offences.ts';
-import {
-  decodeWitness,
-  type EvidenceFile,
-  encodeProvenWitness,
-  encodeWitness,
-  readWitness,
-  type WitnessRecord,
-} from '../../inspect/proofs/witness-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
 import { latestEpochs } from '../shared/clients.ts';
@@ -24,7 +24,7 @@ import { Complaint, orComplain, usageError } from '../shared/errors.ts';
 import { addNetworkOptions, findNetwork, type NetworkOptions } from '../shared/network.ts';
 import { duration } from '../shared/options.ts';
 import { note, paletteFor, table, writeLine } from '../shared/output.ts';
-import { fetchWitness } from '../shared/replica-http.ts';
+import { fetchEvidenceFiles } from '../shared/replica-http.ts';
 
 interface Options extends NetworkOptions {
   readonly config?: string;
@@ -43,7 +43,7 @@ export function evidenceCommand(): Command {
         'replica',
       ]),
     )
-    .option('--out <file>', 'write all of it, and the new-views that the replicas keep, to a new witness file')
+    .option('--out <file>', 'write all of it, and the new-views that the replicas keep, to a new evidence file')
     .option('--json', 'for programs')
     .option('--timeout <time>', 'for each answer of a replica', duration, 10_000)
     .addHelpText(
@@ -64,7 +64,7 @@ Examples:
 /** The verified records from one source. */
 interface Given {
   readonly from: string;
-  readonly records: readonly { readonly record: WitnessRecord; readonly witness: EvidenceFile }[];
+  readonly records: readonly { readonly record: EvidenceRecord; readonly evidence: EvidenceFile }[];
 }
 
 interface Found {
@@ -80,7 +80,10 @@ async function evidence(options: Options): Promise<void> {
   const { records, found, views } = gather(given);
   if (options.out !== undefined) {
     if (records.length === 0) note(`${options.out}: not written, because nothing is kept`);
-    else writeFileSync(options.out, encodeProvenWitness(genesis, records, { epochs, crypto: native }), { flag: 'wx' });
+    else
+      writeFileSync(options.out, encodeProvenEvidenceFile(genesis, records, { epochs, crypto: native }), {
+        flag: 'wx',
+      });
   }
   if (options.json === true) {
     const pieces = found.map(({ id, proven: { culprit, conflict }, keptBy }) => ({
@@ -121,7 +124,7 @@ async function ofConfig({ config: file = '', epochs: given }: Options): Promise<
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   const { epochsFile } = config;
   const epochs = loadEpochs(genesis, given ?? (existsSync(epochsFile) ? epochsFile : undefined));
-  const bytes = await collectWitness(config.evidenceDir, genesis, epochs);
+  const bytes = await collectEvidenceFile(config.evidenceDir, genesis, epochs);
   return { genesis, epochs, given: [checked(config.member, { genesis, epochs }, bytes === null ? [] : [bytes])] };
 }
 
@@ -131,7 +134,7 @@ async function ofNetwork(options: Options): Promise<Source> {
   const epochs = await latestEpochs(network);
   const given: Given[] = [];
   for (const { name, http } of replicas) {
-    const files = http === null ? null : await fetchWitness(http, options.timeout);
+    const files = http === null ? null : await fetchEvidenceFiles(http, options.timeout);
     if (http === null) note(`${name}: its HTTP API is not known; run this with --config on its host`);
     else if (files === null) note(`${name}: no answer from ${http}`);
     if (files !== null) given.push(checked(name, { genesis, epochs }, files));
@@ -148,7 +151,7 @@ async function ofNetwork(options: Options): Promise<Source> {
 function checked(from: string, { genesis, epochs }: Omit<Source, 'given'>, files: readonly Bytes[]): Given {
   const records: Given['records'][number][] = [];
   for (const file of files) {
-    const inside = decodeWitness(file, genesis.chainId);
+    const inside = decodeEvidenceFile(file, genesis.chainId);
     if ('refused' in inside) {
       note(`${from}: left out a file: ${inside.problem} [${inside.refused}]`);
       continue;
@@ -161,9 +164,9 @@ function checked(from: string, { genesis, epochs }: Omit<Source, 'given'>, files
         note(`${from}: left out a file: ${problem.problem} [${problem.refused}]`);
         break;
       }
-      const witness = readWitness(encodeWitness(genesis.chainId, [record]), genesis, native, epochs);
-      if ('refused' in witness) note(`${from}: skipped an invalid record: ${witness.problem} [${witness.refused}]`);
-      else records.push({ record, witness });
+      const evidence = readEvidenceFile(encodeEvidenceFile(genesis.chainId, [record]), genesis, native, epochs);
+      if ('refused' in evidence) note(`${from}: skipped an invalid record: ${evidence.problem} [${evidence.refused}]`);
+      else records.push({ record, evidence });
     }
   }
   return { from, records };
@@ -171,16 +174,16 @@ function checked(from: string, { genesis, epochs }: Omit<Source, 'given'>, files
 
 /** Merges the pieces and new-views of all sources, without duplicates. */
 function gather(given: readonly Given[]) {
-  const records = new Map<string, WitnessRecord>();
+  const records = new Map<string, EvidenceRecord>();
   const found = new Map<string, Found>();
   const views = new Set<number>();
   for (const { from, records: theirs } of given)
-    for (const { record, witness } of theirs) {
+    for (const { record, evidence } of theirs) {
       const id = toHex(native.sha256(record.bytes).subarray(0, 16));
       records.set(id, record);
-      for (const { signed } of witness.statements)
+      for (const { signed } of evidence.statements)
         if (signed.message.kind === 'new-view') views.add(signed.message.view);
-      for (const { proven } of witness.pieces) {
+      for (const { proven } of evidence.pieces) {
         const piece = found.get(id) ?? { id, proven, keptBy: [] };
         piece.keptBy.push(from);
         found.set(id, piece);

@@ -3,8 +3,8 @@
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { EvidenceFileProblem } from '../../inspect/proofs/evidence-file.ts';
 import { Runs, Testimony } from '../../inspect/proofs/testimony.ts';
-import type { WitnessProblem } from '../../inspect/proofs/witness-file.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
@@ -55,7 +55,7 @@ class Cursor {
   #blocks: ReturnType<typeof readChainFile>;
   epochs: EpochChain;
   current: ProvenBlock | null = null;
-  problem: WitnessProblem | null = null;
+  problem: EvidenceFileProblem | null = null;
   from = 0;
   to = 0;
   readonly runs = new Runs();
@@ -114,7 +114,7 @@ export interface ChainContext {
 export async function readChains(
   files: readonly string[],
   context: ChainContext,
-): Promise<ReadChains | (WitnessProblem & { readonly file: string })> {
+): Promise<ReadChains | (EvidenceFileProblem & { readonly file: string })> {
   const cursors = files.map((file) => new Cursor(file, context));
   try {
     for (const cursor of cursors) await cursor.begin();

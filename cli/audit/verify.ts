@@ -1,4 +1,4 @@
-// `synod verify`: checks a receipt, chain file or witness file against the genesis document. Works offline, except to complete a receipt.
+// `synod verify`: checks a receipt, chain file or evidence file against the genesis document. Works offline, except to complete a receipt.
 
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { Command } from 'commander';
@@ -6,8 +6,8 @@ import { accepting } from '../../client/connect.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { loadGenesis } from '../../daemon/config.ts';
+import { EVIDENCE_FILE_BYTES_MAX, isEvidenceFile, readEvidenceFile } from '../../inspect/proofs/evidence-file.ts';
 import { offenceInWords } from '../../inspect/proofs/offences.ts';
-import { isWitnessFile, readWitness, WITNESS_BYTES_MAX } from '../../inspect/proofs/witness-file.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch, type Hash, type Member } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -40,7 +40,7 @@ interface Options extends ReaderOptions {
 export function verifyCommand(): Command {
   const command = new Command('verify')
     .description('check a receipt, a chain file or evidence offline; exit code 3 if it is invalid')
-    .argument('<file>', 'a receipt (`submit --receipt`), a chain file (`export`) or a witness file (`evidence`)')
+    .argument('<file>', 'a receipt (`submit --receipt`), a chain file (`export`) or an evidence file (`evidence`)')
     .option('--complete', 'if the epoch of a receipt has ended, first fetch the missing proof from the network')
     .option(
       '--recovery <hash>',
@@ -67,13 +67,13 @@ Examples:
 async function verify(file: string, options: Options): Promise<void> {
   const genesis = accepting(orComplain(loadGenesis(native, genesisPath(options))).genesis, options.recovery);
   const start = firstBytes(file);
-  if (options.complete === true && (isChainFile(start) || isWitnessFile(start)))
+  if (options.complete === true && (isChainFile(start) || isEvidenceFile(start)))
     throw usageError('--complete is for receipts', 'A chain file is written again by `synod export`.');
   const epochs = options.complete === true ? await complete(file, options) : loadEpochs(genesis, options.epochs);
   const facts = isChainFile(start)
     ? await verifyChain(file, genesis, epochs)
-    : isWitnessFile(start)
-      ? verifyWitness(file, genesis, epochs)
+    : isEvidenceFile(start)
+      ? verifyEvidenceFile(file, genesis, epochs)
       : verifyReceiptFile(file, genesis, epochs);
   await writeLine(options.json === true ? JSON.stringify({ valid: true, ...facts.fields }) : facts.text);
 }
@@ -195,11 +195,11 @@ async function verifyChain(file: string, genesis: Genesis, epochs: EpochChain): 
 }
 
 /** [EVD-4] Returns the culprits and their offences, or reports that the file holds only harmless statements. */
-function verifyWitness(file: string, genesis: Genesis, epochs: EpochChain): Facts {
-  if (statSync(file).size > WITNESS_BYTES_MAX) throw notProved(file, 'witness-file-malformed', 'larger than any');
-  const witness = readWitness(readFileSync(file), genesis, native, epochs);
-  if ('refused' in witness) throw notProved(file, witness.refused, witness.problem);
-  const { pieces, statements } = witness;
+function verifyEvidenceFile(file: string, genesis: Genesis, epochs: EpochChain): Facts {
+  if (statSync(file).size > EVIDENCE_FILE_BYTES_MAX) throw notProved(file, 'witness-file-malformed', 'larger than any');
+  const evidence = readEvidenceFile(readFileSync(file), genesis, native, epochs);
+  if ('refused' in evidence) throw notProved(file, evidence.refused, evidence.problem);
+  const { pieces, statements } = evidence;
   const lines = pieces.map(({ proven: { culprit, conflict } }) => `  ${culprit.name} ${offenceInWords(conflict)}`);
   const kinds = [...new Set(statements.map(({ signed }) => signed.message.kind))].join(', ');
   const beside = statements.length === 0 ? [] : [`beside it: ${statements.length} signed statements (${kinds})`];

@@ -15,7 +15,7 @@ import {
 import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
 import { dataPaths, type NodeConfig, recoveriesFile } from '../../daemon/config.ts';
-import { WITNESS_SUFFIX } from '../../daemon/replica/evidence-book.ts';
+import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-book.ts';
 import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import {
@@ -121,7 +121,7 @@ function configOf({ file, passphraseFile, nextKey }: NodeConfig): string {
 function copyEvidence({ evidenceDir }: NodeConfig, to: string): void {
   if (!existsSync(evidenceDir)) return;
   mkdirSync(to, { mode: 0o700 });
-  for (const name of readdirSync(evidenceDir).filter((each) => each.endsWith(WITNESS_SUFFIX))) {
+  for (const name of readdirSync(evidenceDir).filter((each) => each.endsWith(EVIDENCE_SUFFIX))) {
     try {
       // The file's time records when the piece was stored.
       cpSync(join(evidenceDir, name), join(to, name), { preserveTimestamps: true });

@@ -67,8 +67,8 @@ const evidenceSchema = z.object({
   newViews: z.array(z.object({ id: z.string() })),
 });
 
-/** Returns the replica's witness files. Null if the answer is missing, late or malformed. */
-export async function fetchWitness(base: string, timeoutMs: number): Promise<readonly Uint8Array[] | null> {
+/** Returns the replica's evidence files. Null if the answer is missing, late or malformed. */
+export async function fetchEvidenceFiles(base: string, timeoutMs: number): Promise<readonly Uint8Array[] | null> {
   const parsed = evidenceSchema.safeParse(await fetchJson(`${base}/v1/evidence`, timeoutMs));
   if (!parsed.success) return null;
   const files: Uint8Array[] = [];

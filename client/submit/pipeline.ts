@@ -66,7 +66,7 @@ export class Pipeline {
   #pauseTimer: ReturnType<typeof setTimeout> | undefined;
   #pauseMs = pauseMsMin;
   /** The time of the next check of the oldest bundle, and the oldest bundle at the last check. */
-  #witnessAt = 0;
+  #escalateAt = 0;
   #watched: InFlight | undefined;
   /** When the oldest bundles are sent again; each time without progress doubles the wait. */
   #retryAt = Number.POSITIVE_INFINITY;
@@ -256,13 +256,13 @@ export class Pipeline {
     }
     this.#doubts.tick(now);
     if (now >= this.#retryAt) this.#retry(now);
-    else if (now >= this.#witnessAt) this.#witness(now);
+    else if (now >= this.#escalateAt) this.#escalate(now);
   }
 
   /** Sends a bundle to backups, once, if it was also the oldest at the last check. Backups cannot time a bundle that only the primary has. */
-  #witness(now: number): void {
+  #escalate(now: number): void {
     const { settings, chain } = this.#world;
-    this.#witnessAt = now + this.#patienceMs(settings.witnessMs);
+    this.#escalateAt = now + this.#patienceMs(settings.escalateMs);
     const oldest = this.#flight.values().next().value;
     if (oldest !== undefined && oldest === this.#watched)
       for (const connection of this.#others().slice(0, chain.quorums.oneHonest))
@@ -272,7 +272,7 @@ export class Pipeline {
 
   /** Retries after a short pause, since the replica must first decide the end of the epoch. */
   #retrySoon(): void {
-    this.#retryAt = Math.min(this.#retryAt, performance.now() + this.#world.settings.witnessMs * 2 ** this.#retries);
+    this.#retryAt = Math.min(this.#retryAt, performance.now() + this.#world.settings.escalateMs * 2 ** this.#retries);
   }
 
   /** [BUD-8] Sends the oldest bundles to replicas that lack them. A replica that drops a bundle reports that (REQ-3), or loses its connection. */

@@ -139,7 +139,7 @@ export function beginEpochRun(
     logger,
     evidence,
     recorder,
-    witness: isByzantine(own.protocol) ? undefined : { self, epoch, sign: (place) => guard.signDecided(place) },
+    blockSigner: isByzantine(own.protocol) ? undefined : { self, epoch, sign: (place) => guard.signDecided(place) },
     head: headOf(from, first),
   });
   return { own, genesis, self, core, replica };

@@ -1,4 +1,4 @@
-// Stores evidence against other replicas, one witness file for each piece. Each new-view that this replica entered also gets a file, which
+// Stores evidence against other replicas, one evidence file for each piece. Each new-view that this replica entered also gets a file, which
 // an audit needs if the chain forked across a view change. No vote waits for these writes. A disk error is only logged here, because the
 // log's own writes will stop the replica.
 
@@ -7,14 +7,14 @@ import { join } from 'node:path';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Crypto } from '../../crypto/provider.ts';
-import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import {
-  decodeWitness,
-  encodeProvenWitness,
-  encodeWitness,
-  readWitness,
-  WITNESS_BYTES_MAX,
-} from '../../inspect/proofs/witness-file.ts';
+  decodeEvidenceFile,
+  EVIDENCE_FILE_BYTES_MAX,
+  encodeEvidenceFile,
+  encodeProvenEvidenceFile,
+  readEvidenceFile,
+} from '../../inspect/proofs/evidence-file.ts';
+import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import type { Epoch, ReplicaId, View } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
@@ -61,7 +61,7 @@ export interface KeptNewView {
 export interface EvidenceSource {
   readonly pieces: readonly KeptPiece[];
   readonly newViews: readonly KeptNewView[];
-  /** Returns the witness file with this id, or null. */
+  /** Returns the evidence file with this id, or null. */
   read(id: string): Promise<Bytes | null>;
 }
 
@@ -77,7 +77,7 @@ export interface EvidenceOptions {
 }
 
 /** Only completely written files have this suffix. */
-export const WITNESS_SUFFIX = '.witness';
+export const EVIDENCE_SUFFIX = '.witness';
 /** View numbers restart in each epoch. */
 const newViewId = (epoch: number, view: View): string => `new-view-${epoch === 0 ? '' : `${epoch}-`}${view}`;
 
@@ -135,7 +135,7 @@ export class EvidenceBook implements EvidenceSource {
     }
     const fields = { peer, ...proven.conflict };
     if (this.#places.has(nameOf(culprit, proven.conflict))) return logger.debug(fields, 'the same evidence again');
-    const content = encodeWitness(genesis.chainId, [{ sort: 'evidence', bytes: piece }]);
+    const content = encodeEvidenceFile(genesis.chainId, [{ sort: 'evidence', bytes: piece }]);
     const id = toHex(crypto.sha256(piece).subarray(0, 16));
     const { publicKey } = proven.culprit;
     const bytes = content.length;
@@ -157,7 +157,7 @@ export class EvidenceBook implements EvidenceSource {
       if (this.#newViews.has(id)) continue;
       const { sender, payload, signature } = state.newView;
       const frame = encodeFrame({ kind: 'new-view', payload, sender: genesis.members[sender]!.publicKey, signature });
-      const content = encodeWitness(genesis.chainId, [{ sort: 'frame', bytes: frame }]);
+      const content = encodeEvidenceFile(genesis.chainId, [{ sort: 'frame', bytes: frame }]);
       this.#newViews.set(id, { id, epoch, view, bytes: content.length });
       this.#write({ id, content, at: Date.now(), onFailure: () => this.#newViews.delete(id) });
       this.#dropOldNewViews();
@@ -175,9 +175,9 @@ export class EvidenceBook implements EvidenceSource {
   /** [WIRE-37] Adds the epoch proofs, for a reader that has only the genesis document. On disk they are stored once, in the epochs file. */
   #proven(bytes: Bytes): Bytes {
     const { genesis, epochs, crypto } = this.#options;
-    const records = epochs === undefined ? [] : decodeWitness(bytes, genesis.chainId);
+    const records = epochs === undefined ? [] : decodeEvidenceFile(bytes, genesis.chainId);
     if (epochs === undefined || 'refused' in records) return bytes;
-    return encodeProvenWitness(genesis, records, { epochs, crypto });
+    return encodeProvenEvidenceFile(genesis, records, { epochs, crypto });
   }
 
   /** Resolves when everything found until now is on disk. */
@@ -228,7 +228,7 @@ export class EvidenceBook implements EvidenceSource {
   // ---- files ------------------------------------------------------------------------------------------------------
 
   #pathOf(id: string): string {
-    return join(this.#options.directory, `${id}${WITNESS_SUFFIX}`);
+    return join(this.#options.directory, `${id}${EVIDENCE_SUFFIX}`);
   }
 
   #write({ id, content, at, onFailure }: Write): void {
@@ -243,18 +243,18 @@ export class EvidenceBook implements EvidenceSource {
   async #load(): Promise<void> {
     const { directory, genesis, epochs, crypto, logger } = this.#options;
     for (const { id, bytes, at } of await filesIn(directory)) {
-      const witness = readWitness(bytes, genesis, crypto, epochs);
-      const problem = 'refused' in witness ? witness : null;
-      if (problem !== null || 'refused' in witness) {
+      const evidence = readEvidenceFile(bytes, genesis, crypto, epochs);
+      const problem = 'refused' in evidence ? evidence : null;
+      if (problem !== null || 'refused' in evidence) {
         logger.warn({ id, code: problem?.refused, problem: problem?.problem }, 'this evidence file is invalid');
         continue;
       }
-      for (const { proven } of witness.pieces) {
+      for (const { proven } of evidence.pieces) {
         const { culprit, conflict } = proven;
         const { id: number, name, publicKey } = culprit;
         this.#add({ id, culprit: number, name, publicKey, conflict, bytes: bytes.length, keptAt: at });
       }
-      for (const { signed } of witness.statements) {
+      for (const { signed } of evidence.statements) {
         if (signed.message.kind !== 'new-view') continue;
         const { epoch, view } = signed.message;
         if (id === newViewId(epoch, view)) this.#newViews.set(id, { id, epoch, view, bytes: bytes.length });
@@ -280,21 +280,21 @@ interface StoredFile {
   readonly at: number;
 }
 
-/** Returns the witness files of a directory, oldest first. Skips temporary files that a crash has left. */
+/** Returns the evidence files of a directory, oldest first. Skips temporary files that a crash has left. */
 async function filesIn(directory: string): Promise<readonly StoredFile[]> {
   const found: StoredFile[] = [];
   for (const name of await readdir(directory)) {
-    if (!name.endsWith(WITNESS_SUFFIX)) continue;
+    if (!name.endsWith(EVIDENCE_SUFFIX)) continue;
     const path = join(directory, name);
     const { mtimeMs, size } = await stat(path);
-    if (size > WITNESS_BYTES_MAX) continue;
-    found.push({ id: name.slice(0, -WITNESS_SUFFIX.length), bytes: await readFile(path), at: Math.round(mtimeMs) });
+    if (size > EVIDENCE_FILE_BYTES_MAX) continue;
+    found.push({ id: name.slice(0, -EVIDENCE_SUFFIX.length), bytes: await readFile(path), at: Math.round(mtimeMs) });
   }
   return found.sort((a, b) => a.at - b.at || (a.id < b.id ? -1 : 1));
 }
 
-/** Returns all of a replica's evidence as one witness file, or null if there is none. The replica may be running. */
-export async function collectWitness(
+/** Returns all of a replica's evidence as one evidence file, or null if there is none. The replica may be running. */
+export async function collectEvidenceFile(
   directory: string,
   genesis: Genesis,
   epochs: EpochChain = new EpochChain({ genesis, crypto: native }),
@@ -304,8 +304,8 @@ export async function collectWitness(
     throw error;
   });
   const records = files.flatMap(({ bytes }) => {
-    const decoded = decodeWitness(bytes, genesis.chainId);
+    const decoded = decodeEvidenceFile(bytes, genesis.chainId);
     return 'refused' in decoded ? [] : decoded;
   });
-  return records.length === 0 ? null : encodeProvenWitness(genesis, records, { epochs, crypto: native });
+  return records.length === 0 ? null : encodeProvenEvidenceFile(genesis, records, { epochs, crypto: native });
 }

@@ -51,7 +51,7 @@ export interface ReplicaParts {
   /** Null if recording is off. */
   readonly recorder: StepRecorder | null;
   /** [CFT-PR-1] Set in crash-fault mode, in which this replica's signature is the proof of a block. */
-  readonly witness?: BlockSigner | undefined;
+  readonly blockSigner?: BlockSigner | undefined;
   /** The head that was recovered. */
   readonly head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
 }
@@ -90,7 +90,7 @@ export class Replica implements ReplicaPort, PeerEvents {
       back: (inputs) => this.#loop.back(inputs),
       failed: (error) => this.#die(error),
     });
-    const { core, verify, meter, self, log, witness, clock } = parts;
+    const { core, verify, meter, self, log, blockSigner, clock } = parts;
     const faultyMax = quorumsOf(parts.genesis).f;
     const now = () => performance.now();
     this.#shares = core.needs && new PeerShares({ core, self, faultyMax, now, stopwatch });
@@ -107,7 +107,7 @@ export class Replica implements ReplicaPort, PeerEvents {
       self,
       inbox: this.#inbox,
       log,
-      witness,
+      blockSigner,
       isDiskLow: parts.isDiskLow,
       wallAheadMs: () => clock.wallAheadMs(),
       stalls: (lateMs) => this.#stalls(lateMs),

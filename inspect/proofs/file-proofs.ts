@@ -1,4 +1,4 @@
-// Epoch proofs at the start of a chain file or a witness file. With them, a reader needs only the genesis document to verify the file's
+// Epoch proofs at the start of a chain file or an evidence file. With them, a reader needs only the genesis document to verify the file's
 // signatures (docs/reference/wire.md, "Chain files").
 
 import type { Bytes } from '../../crypto/bytes.ts';

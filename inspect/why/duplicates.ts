@@ -31,10 +31,10 @@ export const duplicatesOf = ({ explanation, duplicates = [] }: Report): Duplicat
 
 /** [OPS-2] Returns only the members and addresses that more than `liarsMax` replicas report. */
 export function confirmedDuplicates(
-  witnesses: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis }[],
+  respondents: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis }[],
   liarsMax: number,
 ): { cause: Cause; by: ReplicaId[] }[] {
-  const claims = witnesses.flatMap(({ replica, diagnosis }) =>
+  const claims = respondents.flatMap(({ replica, diagnosis }) =>
     diagnosis.causes.flatMap((cause) => (cause.code === 'duplicate-process' ? [{ ...cause, replica }] : [])),
   );
   const sources = (some: typeof claims) => [...new Set(some.map(({ replica }) => replica))];

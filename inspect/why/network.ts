@@ -55,20 +55,20 @@ export function diagnoseNetwork({
   readonly quorum: number;
   readonly asked: readonly Asked[];
 }): NetworkDiagnosis {
-  const witnesses = witnessesOf(asked);
+  const respondents = respondentsOf(asked);
   const replicas = asked.map(({ replica }) => ({
     replica,
-    diagnosis: witnesses.find((witness) => witness.replica === replica)?.diagnosis ?? null,
+    diagnosis: respondents.find((respondent) => respondent.replica === replica)?.diagnosis ?? null,
   }));
-  if (witnesses.length === 0) {
+  if (respondents.length === 0) {
     const cause: Cause = { code: 'unreachable', who: asked.map(({ replica }) => replica), since: null };
     const margin = marginFor([], { members, quorum, votesCounted: false });
     const causes = [{ cause, by: [] }];
     return { state: 'unreachable', causes, action: actionFor(cause), margin, replicas, differing: [] };
   }
   const all = Array.from({ length: members }, (_, id) => asReplicaId(id));
-  const network = connectivityOf({ all, quorum, asked, witnesses });
-  const own = ownCauses(witnesses, network);
+  const network = connectivityOf({ all, quorum, asked, respondents });
+  const own = ownCauses(respondents, network);
   // [REC-1] [CHP-2] These come first: more than f quarantines, or a missing working set, stop a network even if a quorum answers.
   const first = own.filter(({ cause }) => firstCodes.includes(cause.code));
   const disks = own.filter(({ cause }) => cause.code === 'disk-low');
@@ -79,28 +79,28 @@ export function diagnoseNetwork({
   const causes = isFull
     ? [...disks, ...first, ...connections, ...others]
     : [...first, ...connections, ...others, ...disks];
-  const duplicates = confirmedDuplicates(witnesses, Math.floor((members - 1) / 3));
+  const duplicates = confirmedDuplicates(respondents, Math.floor((members - 1) / 3));
   causes.splice(network.stopped || isFull || set.length > 0 ? causes.length : 0, 0, ...duplicates);
-  const main = witnesses.filter(({ replica }) => network.inQuorum.has(replica));
+  const main = respondents.filter(({ replica }) => network.inQuorum.has(replica));
   return {
     state: network.stopped || isFull || set.length > 0 ? 'stopped' : stateOf(main, quorum),
     causes,
     action: actionOf(causes.map(({ cause }) => cause)),
     margin: marginFor(
-      all.filter((id) => isVoting(id, witnesses, network)),
-      { members, quorum, votesCounted: witnesses.some(({ explanation }) => countsVotes(explanation)) },
+      all.filter((id) => isVoting(id, respondents, network)),
+      { members, quorum, votesCounted: respondents.some(({ explanation }) => countsVotes(explanation)) },
     ),
     replicas,
-    differing: differing(witnesses),
+    differing: differing(respondents),
   };
 }
 
 /** [WHY-8] True if the replica votes, according to itself and most others. False if any replica has evidence against it. */
-function isVoting(id: ReplicaId, witnesses: readonly Respondent[], { out }: Connectivity): boolean {
-  if (out.has(id) || witnesses.some(({ explanation }) => explanation.proven.includes(id))) return false;
+function isVoting(id: ReplicaId, respondents: readonly Respondent[], { out }: Connectivity): boolean {
+  if (out.has(id) || respondents.some(({ explanation }) => explanation.proven.includes(id))) return false;
   const saysSo = ({ diagnosis }: Respondent) => diagnosis.margin.voting.includes(id);
-  const itself = witnesses.find(({ replica }) => replica === id);
-  const others = witnesses.filter(({ replica }) => replica !== id && !out.has(replica));
+  const itself = respondents.find(({ replica }) => replica === id);
+  const others = respondents.filter(({ replica }) => replica !== id && !out.has(replica));
   return (itself === undefined || saysSo(itself)) && 2 * others.filter(saysSo).length >= others.length;
 }
 
@@ -113,7 +113,7 @@ function lessAway(cause: Cause, set: readonly ReplicaId[]): Cause[] {
   return who.length === 0 && cause.who.length > 0 ? [] : [{ ...cause, who }];
 }
 
-function witnessesOf(asked: readonly Asked[]): Respondent[] {
+function respondentsOf(asked: readonly Asked[]): Respondent[] {
   const reports = asked.flatMap(({ replica, report }) => (report === null ? [] : [{ replica, report }]));
   const latest = Math.max(...reports.map(({ report }) => report.explanation.at));
   return reports.map(({ replica, report }) => {
@@ -155,33 +155,33 @@ function connectivityOf({
   all,
   quorum,
   asked,
-  witnesses,
+  respondents,
 }: {
   readonly all: readonly ReplicaId[];
   readonly quorum: number;
   readonly asked: readonly Asked[];
-  readonly witnesses: readonly Respondent[];
+  readonly respondents: readonly Respondent[];
 }): Connectivity {
-  const answered = new Set(witnesses.map(({ replica }) => replica));
-  const isHeard = (id: ReplicaId) => witnesses.some(({ replica, hears }) => replica !== id && hears.has(id));
+  const answered = new Set(respondents.map(({ replica }) => replica));
+  const isHeard = (id: ReplicaId) => respondents.some(({ replica, hears }) => replica !== id && hears.has(id));
   const down = all.filter((id) => !answered.has(id) && !isHeard(id));
   const hidden = all.filter((id) => !answered.has(id) && isHeard(id));
   const up = all.length - down.length;
   const count = { have: up, need: quorum, of: all.length };
   const causes: Cause[] = [];
   const silentEndpoints = hidden.filter((id) => asked.some(({ replica }) => replica === id));
-  const inQuorum = new Set(witnesses.filter(({ hears }) => hears.size >= quorum).map(({ replica }) => replica));
-  const stranded = witnesses.filter(({ replica }) => !inQuorum.has(replica));
+  const inQuorum = new Set(respondents.filter(({ hears }) => hears.size >= quorum).map(({ replica }) => replica));
+  const stranded = respondents.filter(({ replica }) => !inQuorum.has(replica));
   const out = new Set([...down, ...stranded.map(({ replica }) => replica)]);
   const isSplit = inQuorum.size + hidden.length < quorum;
-  const voteless = witnesses.filter(
+  const voteless = respondents.filter(
     ({ replica, diagnosis }) => inQuorum.has(replica) && diagnosis.state === 'quarantine',
   );
   const stopped = up < quorum || inQuorum.size + hidden.length - voteless.length < quorum;
   if (up < quorum) {
-    causes.push({ code: 'no-quorum', who: down, since: silentSince(down, witnesses, quorum - up), ...count });
+    causes.push({ code: 'no-quorum', who: down, since: silentSince(down, respondents, quorum - up), ...count });
   } else if (isSplit) {
-    const groups = groupsOf(witnesses);
+    const groups = groupsOf(respondents);
     const largest = groups[0] ?? [];
     const who = groups.slice(1).flat().sort(byId);
     causes.push({ code: 'split', who: who.length > 0 ? who : largest, groups, since: lostSince(stranded), ...count });
@@ -190,22 +190,22 @@ function connectivityOf({
     causes.push({ code: 'cut-off', who, since: lostSince(stranded), ...count, have: inQuorum.size + hidden.length });
   }
   if (up >= quorum && down.length > 0)
-    causes.push({ code: 'member-away', who: down, since: silentSince(down, witnesses, 1), ...count });
+    causes.push({ code: 'member-away', who: down, since: silentSince(down, respondents, 1), ...count });
   if (silentEndpoints.length > 0) causes.push({ code: 'door-silent', who: silentEndpoints, since: null });
-  const pairs = up < quorum || isSplit ? [] : brokenPairs(witnesses.filter(({ replica }) => inQuorum.has(replica)));
+  const pairs = up < quorum || isSplit ? [] : brokenPairs(respondents.filter(({ replica }) => inQuorum.has(replica)));
   if (pairs.length > 0)
     causes.push({ code: 'link-down', who: [...new Set(pairs.flat())].sort(byId), since: null, pairs });
   return { causes, stopped, out, inQuorum };
 }
 
 /** Returns when the `nth` last of these replicas became silent. Null if it was never heard. */
-function silentSince(who: readonly ReplicaId[], witnesses: readonly Respondent[], nth: number): Millis | null {
-  const times = who.map((id) => lastHeardBy(witnesses, id));
+function silentSince(who: readonly ReplicaId[], respondents: readonly Respondent[], nth: number): Millis | null {
+  const times = who.map((id) => lastHeardBy(respondents, id));
   return times.sort((a, b) => (b ?? 0) - (a ?? 0))[nth - 1] ?? null;
 }
 
-function lastHeardBy(witnesses: readonly Respondent[], id: ReplicaId): Millis | null {
-  const times = witnesses.flatMap(({ explanation }) => {
+function lastHeardBy(respondents: readonly Respondent[], id: ReplicaId): Millis | null {
+  const times = respondents.flatMap(({ explanation }) => {
     const heardAt = explanation.peers.find(({ replica }) => replica === id)?.heardAt ?? null;
     return heardAt === null ? [] : [heardAt];
   });
@@ -213,8 +213,8 @@ function lastHeardBy(witnesses: readonly Respondent[], id: ReplicaId): Millis | 
 }
 
 /** Returns the earliest reported time of losing the quorum. */
-function lostSince(witnesses: readonly Respondent[]): Millis | null {
-  const times = witnesses.flatMap(({ diagnosis }) =>
+function lostSince(respondents: readonly Respondent[]): Millis | null {
+  const times = respondents.flatMap(({ diagnosis }) =>
     diagnosis.causes.flatMap(({ code, since }) => (code === 'no-quorum' && since !== null ? [since] : [])),
   );
   return earliestOf(times);
@@ -223,10 +223,10 @@ function lostSince(witnesses: readonly Respondent[]): Millis | null {
 const hearEachOther = (a: Respondent, b: Respondent): boolean => a.hears.has(b.replica) && b.hears.has(a.replica);
 
 /** Returns the groups of directly or indirectly connected replicas, the largest first. */
-function groupsOf(witnesses: readonly Respondent[]): ReplicaId[][] {
-  const left = new Set(witnesses);
+function groupsOf(respondents: readonly Respondent[]): ReplicaId[][] {
+  const left = new Set(respondents);
   const groups: ReplicaId[][] = [];
-  for (const first of witnesses) {
+  for (const first of respondents) {
     if (!left.delete(first)) continue;
     const group = [first];
     for (const member of group)
@@ -240,9 +240,9 @@ function groupsOf(witnesses: readonly Respondent[]): ReplicaId[][] {
   return groups.sort((a, b) => b.length - a.length);
 }
 
-function brokenPairs(witnesses: readonly Respondent[]): [ReplicaId, ReplicaId][] {
-  return witnesses.flatMap((a, index) =>
-    witnesses
+function brokenPairs(respondents: readonly Respondent[]): [ReplicaId, ReplicaId][] {
+  return respondents.flatMap((a, index) =>
+    respondents
       .slice(index + 1)
       .filter((b) => !hearEachOther(a, b))
       .map((b): [ReplicaId, ReplicaId] => [a.replica, b.replica]),
@@ -263,31 +263,31 @@ const lackingCodes: readonly CauseCode[] = [
   'behind',
 ];
 
-function ownCauses(witnesses: readonly Respondent[], connections: Connectivity): { cause: Cause; by: ReplicaId[] }[] {
+function ownCauses(respondents: readonly Respondent[], connections: Connectivity): { cause: Cause; by: ReplicaId[] }[] {
   const { stopped, out, inQuorum } = connections;
-  const isLed = witnesses.some(({ replica, explanation }) => inQuorum.has(replica) && !isBetweenViews(explanation));
+  const isLed = respondents.some(({ replica, explanation }) => inQuorum.has(replica) && !isBetweenViews(explanation));
   const found = new Map<string, { cause: Cause; by: ReplicaId[] }>();
-  for (const witness of witnesses)
-    for (const cause of witness.diagnosis.causes) {
+  for (const respondent of respondents)
+    for (const cause of respondent.diagnosis.causes) {
       if (connectionCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
       if (cause.code === 'working-set' && isLed) continue;
-      if (isElection(cause) && isFollowing(cause, witness, witnesses, connections)) continue;
+      if (isElection(cause) && isFollowing(cause, respondent, respondents, connections)) continue;
       const isOwn = selfCodes.includes(cause.code) || cause.code === 'application';
-      if (!isOwn && (stopped || out.has(witness.replica))) continue;
+      if (!isOwn && (stopped || out.has(respondent.replica))) continue;
       const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set'; // these count members that are down or cut off, too
       // [WHY-8] Named only if most of the others say so: one alone may have missed its votes.
-      const isHeard = (id: ReplicaId) => cause.code === 'not-voting' && isVoting(id, witnesses, connections);
+      const isHeard = (id: ReplicaId) => cause.code === 'not-voting' && isVoting(id, respondents, connections);
       const who = isWhole
         ? cause.who
-        : cause.who.filter((id) => !out.has(id) && !isHeard(id) && !isExplained(cause, id, witnesses));
+        : cause.who.filter((id) => !out.has(id) && !isHeard(id) && !isExplained(cause, id, respondents));
       if (who.length === 0 && cause.who.length > 0 && !isElection(cause)) continue;
-      if (cause.code === 'view-change' && who.length === 0 && somebodyLacks(witnesses)) continue;
+      if (cause.code === 'view-change' && who.length === 0 && somebodyLacks(respondents)) continue;
       const key = keyOf(cause, who);
       const before = found.get(key);
-      if (before === undefined) found.set(key, { cause: { ...cause, who }, by: [witness.replica] });
+      if (before === undefined) found.set(key, { cause: { ...cause, who }, by: [respondent.replica] });
       else {
         before.cause = { ...before.cause, ...merged(before.cause, { who, since: cause.since }) };
-        before.by.push(witness.replica);
+        before.by.push(respondent.replica);
       }
     }
   return [...found.values()].sort((a, b) => b.by.length - a.by.length);
@@ -303,18 +303,18 @@ const isElection = (cause: Cause): boolean => isRunning(cause) || isStage(cause,
 function isFollowing(
   cause: Cause,
   { replica }: Respondent,
-  witnesses: readonly Respondent[],
+  respondents: readonly Respondent[],
   { causes }: Connectivity,
 ): boolean {
   if (causes.some(({ code, who }) => code === 'link-down' && who.includes(replica))) return true;
-  if (witnesses.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'working-set'))) return true;
+  if (respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'working-set'))) return true;
   const isWaiting = isStage(cause, 'leader') && cause.who.length === 0;
-  return isWaiting && witnesses.some(({ diagnosis }) => diagnosis.causes.some(isRunning));
+  return isWaiting && respondents.some(({ diagnosis }) => diagnosis.causes.some(isRunning));
 }
 
 /** [WHY-4] True if a replica reports that it cannot vote or propose. That explains a view change which no member delays. */
-const somebodyLacks = (witnesses: readonly Respondent[]): boolean =>
-  witnesses.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => lackingCodes.includes(code)));
+const somebodyLacks = (respondents: readonly Respondent[]): boolean =>
+  respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => lackingCodes.includes(code)));
 
 /** Several members with one of these are one cause. */
 const unitedCodes: readonly CauseCode[] = [
@@ -342,8 +342,8 @@ function merged(
 }
 
 /** [WHY-4] True if the blamed replica reports a problem of its own that explains this cause. */
-function isExplained(cause: ReplicaCause, blamed: ReplicaId, witnesses: readonly Respondent[]): boolean {
-  const other = witnesses.find(({ replica }) => replica === blamed);
+function isExplained(cause: ReplicaCause, blamed: ReplicaId, respondents: readonly Respondent[]): boolean {
+  const other = respondents.find(({ replica }) => replica === blamed);
   if (other === undefined) return false;
   const { causes } = other.diagnosis;
   const has = (...codes: readonly CauseCode[]) => causes.some(({ code }) => codes.includes(code));
@@ -352,7 +352,8 @@ function isExplained(cause: ReplicaCause, blamed: ReplicaId, witnesses: readonly
     case 'not-voting':
       return has(...lackingCodes, 'block-missing', 'view-change');
     case 'votes-missing':
-      if (witnesses.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'two-proposals'))) return true;
+      if (respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => code === 'two-proposals')))
+        return true;
       if (has(...lackingCodes, 'block-missing', 'proposal-missing', 'view-change')) return true;
       // A replica cannot commit a block before it is prepared.
       return (
@@ -382,30 +383,31 @@ function stateOf(main: readonly Respondent[], quorum: number): 'idle' | 'orderin
   return states.includes('ordering') ? 'ordering' : 'idle';
 }
 
-function differing(witnesses: readonly Respondent[]): ReplicaId[] {
+function differing(respondents: readonly Respondent[]): ReplicaId[] {
   // Ordering and idle differ by a moment only.
   const kindOf = ({ state }: Diagnosis): ReplicaState => (state === 'idle' ? 'ordering' : state);
   const standing = ({ diagnosis, explanation }: Respondent) => `${kindOf(diagnosis)} ${explanation.view}`;
   const counts = new Map<string, number>();
-  for (const witness of witnesses) counts.set(standing(witness), (counts.get(standing(witness)) ?? 0) + 1);
+  for (const respondent of respondents) counts.set(standing(respondent), (counts.get(standing(respondent)) ?? 0) + 1);
   const usual = [...counts].sort(([, a], [, b]) => b - a)[0]?.[0];
-  const highest = Math.max(...witnesses.map(({ explanation }) => explanation.height));
-  return witnesses
+  const highest = Math.max(...respondents.map(({ explanation }) => explanation.height));
+  return respondents
     .filter(
-      (witness) => standing(witness) !== usual || witness.explanation.height + witness.explanation.window < highest,
+      (respondent) =>
+        standing(respondent) !== usual || respondent.explanation.height + respondent.explanation.window < highest,
     )
     .map(({ replica }) => replica);
 }
 
 /** Returns the Speech for a network. Ages count from the common moment, and use the latest contact that any replica had. */
 export function networkSpeech(asked: readonly Asked[], nameOf: Speech['nameOf']): Speech {
-  const witnesses = witnessesOf(asked);
-  const at = witnesses[0]?.explanation.at;
+  const respondents = respondentsOf(asked);
+  const at = respondents[0]?.explanation.at;
   return {
     nameOf,
     at: at ?? (0 as Millis), // nobody answered: there is no age to tell
     heardAt: (id) =>
-      at !== undefined && witnesses.some(({ replica }) => replica === id) ? at : lastHeardBy(witnesses, id),
+      at !== undefined && respondents.some(({ replica }) => replica === id) ? at : lastHeardBy(respondents, id),
   };
 }
 

@@ -19,9 +19,9 @@ declare const proven: unique symbol;
 export type Proven = Decided & { readonly [proven]: true };
 type ProvenReady = Omit<Ready, 'deliver'> & { readonly deliver: readonly Proven[] };
 
-/** Returns the Ready with proven blocks. PBFT has no witness: its core delivers the commit certificates. */
-export function withProofs(ready: Ready, witness: BlockSigner | undefined): ProvenReady {
-  return (witness === undefined ? ready : attested(ready, witness)) as ProvenReady; // both ways give every block its proof
+/** Returns the Ready with proven blocks. PBFT needs no signer: its core delivers the commit certificates. */
+export function withProofs(ready: Ready, blockSigner: BlockSigner | undefined): ProvenReady {
+  return (blockSigner === undefined ? ready : attested(ready, blockSigner)) as ProvenReady; // both ways give every block its proof
 }
 
 /** Returns the Ready with a proof for every decided block: in the deliveries, in the log records, and in the epoch proof. */

@@ -181,7 +181,9 @@ export class SimReplica {
       self,
       inbox,
       log: disk,
-      witness: isByzantine(protocol) ? undefined : { self, epoch, sign: (place) => world.signDecided(this.id, place) },
+      blockSigner: isByzantine(protocol)
+        ? undefined
+        : { self, epoch, sign: (place) => world.signDecided(this.id, place) },
       wallAheadMs: () => clock.wallAheadMs(),
       isDiskLow: () => this.isDiskLow,
       stalls: () => {

@@ -13,7 +13,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { Transport } from '../../daemon/transport/peers.ts';
 import { encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
-import { decodeWitness, encodeWitness, readWitness } from '../../inspect/proofs/witness-file.ts';
+import { decodeEvidenceFile, encodeEvidenceFile, readEvidenceFile } from '../../inspect/proofs/evidence-file.ts';
 import { signBytes } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
 import { type Certificate, type VotePhase, voteSigningBytes } from '../../protocol/base/certificate.ts';
@@ -99,7 +99,7 @@ class Forger {
     return { sender: asReplicaId(sender), message, payload, signature: this.network.keys[sender]!.sign(bytes) };
   }
 
-  /** A witness file with the new-view that a primary makes of these view-changes. */
+  /** An evidence file with the new-view that a primary makes of these view-changes. */
   newView(name: string, view: number, asking: readonly (readonly [number, Certificate | null])[]): string {
     const viewChanges = asking.map(([id, prepared]) =>
       this.signed<ViewChange>(id, { kind: 'view-change', epoch, view: asView(view), commit: null, prepared }),
@@ -113,7 +113,7 @@ class Forger {
     });
     const sender = this.network.keys[primary]!.publicKey;
     const bytes = encodeFrame({ kind: message.kind, payload, sender, signature });
-    writeFileSync(this.path(name), encodeWitness(this.network.genesis.chainId, [{ sort: 'frame', bytes }]));
+    writeFileSync(this.path(name), encodeEvidenceFile(this.network.genesis.chainId, [{ sort: 'frame', bytes }]));
     return this.path(name);
   }
 
@@ -291,7 +291,7 @@ t.test('EVD-5: chains that agree, evidence alone, and invalid files', async (t) 
     const { payload, signature } = forger.signed(2, vote(hash));
     const sender = forger.network.keys[2]!.publicKey;
     const bytes = encodeFrame({ kind: 'commit', payload, sender, signature });
-    writeFileSync(forger.path(name), encodeWitness(genesis.chainId, [{ sort: 'frame', bytes }]));
+    writeFileSync(forger.path(name), encodeEvidenceFile(genesis.chainId, [{ sort: 'frame', bytes }]));
     return forger.path(name);
   };
   const [one, two] = [statement('one.witness', 1), statement('two.witness', 2)];
@@ -393,11 +393,11 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of tha
     code: 0,
     json: { verdict: 'clean', fork: null },
   });
-  // A witness file without epoch proofs is verified with those of a chain file.
-  const pieces = decodeWitness(readFileSync(path('guilty.witness')), left.genesis.chainId);
+  // An evidence file without epoch proofs is verified with those of a chain file.
+  const pieces = decodeEvidenceFile(readFileSync(path('guilty.witness')), left.genesis.chainId);
   if ('refused' in pieces) return t.fail(pieces.refused);
   const records = pieces.filter(({ sort }) => sort !== 'proof');
-  writeFileSync(path('old.witness'), encodeWitness(left.genesis.chainId, records));
+  writeFileSync(path('old.witness'), encodeEvidenceFile(left.genesis.chainId, records));
   t.match(await audit(path('old.witness')), { code: 3, stderr: /\[evidence-epoch\]/ });
   t.match(await audit(path('old.witness'), whole), {
     code: 5,
@@ -609,7 +609,7 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
   t.match(metrics, /synod_evidence_total\{peer="node-3"\} 1\n/);
   t.match(metrics, /synod_evidence_kept\{peer="node-3"\} 1\n/);
   const file = new Uint8Array(await (await fetch(`${http}/v1/evidence/${piece?.id}`)).arrayBuffer());
-  const witness = readWitness(file, genesis, native);
+  const witness = readEvidenceFile(file, genesis, native);
   t.ok(!('refused' in witness) && witness.pieces[0]?.proven.culprit.name === 'node-3');
   t.match(await fetch(`${http}/v1/evidence/${'0'.repeat(32)}`), { status: 404 });
   t.match(await fetch(`${http}/v1/evidence/..%2fsign-state`), { status: 404 });

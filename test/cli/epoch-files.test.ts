@@ -18,12 +18,12 @@ import { addressesOf } from '../../daemon/node/observer.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import { decodeEpochsFile, encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
 import {
-  decodeWitness,
-  encodeProvenWitness,
-  encodeWitness,
-  readWitness,
-  type WitnessRecord,
-} from '../../inspect/proofs/witness-file.ts';
+  decodeEvidenceFile,
+  type EvidenceRecord,
+  encodeEvidenceFile,
+  encodeProvenEvidenceFile,
+  readEvidenceFile,
+} from '../../inspect/proofs/evidence-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { operatorSigner, signJoin } from '../../keys/operator-key.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
@@ -437,41 +437,44 @@ t.test('[EVD-2] [EVD-4] evidence and statements of a later epoch verify if its m
   const piece = encodeEvidence(evidenceOf({ chainId, members }, signedBy(1, vote(1)), signedBy(1, vote(2))));
   const { payload, signature } = signedBy(1, vote(1));
   const frame = encodeFrame({ kind: 'prepare', payload, sender: members[1]!.publicKey, signature });
-  const file = encodeWitness(chainId, [
+  const file = encodeEvidenceFile(chainId, [
     { sort: 'evidence', bytes: piece },
     { sort: 'frame', bytes: frame },
   ]);
   const epochs = new EpochChain({ genesis: world.genesis, crypto: native });
   for (const link of world.links) epochs.add(link);
-  const held = readWitness(file, world.genesis, native, epochs);
+  const held = readEvidenceFile(file, world.genesis, native, epochs);
   t.notOk('refused' in held);
   if ('refused' in held) return;
   t.match(held.pieces[0]?.proven, { culprit: { name: 'b' }, conflict: { offence: 'two-prepares', epoch: 1 } });
   t.match(held.statements[0]?.signed, { sender: 1, message: { kind: 'prepare', epoch: 1 } });
-  t.match(readWitness(file, world.genesis, native), { refused: 'evidence-epoch' });
+  t.match(readEvidenceFile(file, world.genesis, native), { refused: 'evidence-epoch' });
 
   // If the file includes its epoch proofs, the genesis document is enough.
   const records = [
     { sort: 'evidence', bytes: piece },
     { sort: 'frame', bytes: frame },
   ] as const;
-  const whole = encodeProvenWitness(world.genesis, records, { epochs, crypto: native });
-  t.match(readWitness(whole, world.genesis, native), { pieces: [{ proven: { culprit: { name: 'b' } } }] });
+  const whole = encodeProvenEvidenceFile(world.genesis, records, { epochs, crypto: native });
+  t.match(readEvidenceFile(whole, world.genesis, native), { pieces: [{ proven: { culprit: { name: 'b' } } }] });
   t.same(
-    encodeProvenWitness(world.genesis, [...(decodeWitness(whole, chainId) as [])], { epochs, crypto: native }),
+    encodeProvenEvidenceFile(world.genesis, [...(decodeEvidenceFile(whole, chainId) as [])], {
+      epochs,
+      crypto: native,
+    }),
     whole,
   );
   const link = { sort: 'proof', bytes: world.links[0]! } as const;
-  const refusedOf = (...all: readonly WitnessRecord[]) => {
-    const read = readWitness(encodeWitness(chainId, all), world.genesis, native);
+  const refusedOf = (...all: readonly EvidenceRecord[]) => {
+    const read = readEvidenceFile(encodeEvidenceFile(chainId, all), world.genesis, native);
     return 'refused' in read ? read.refused : null;
   };
   t.equal(refusedOf(link, ...records), null);
   t.equal(refusedOf(records[0], link), 'evidence-epoch', 'a link too late');
   t.equal(refusedOf({ sort: 'proof', bytes: frame }, ...records), 'payload-malformed');
   t.equal(refusedOf(link, link, ...records), 'certificate-epoch', 'twice');
-  const statement = encodeWitness(chainId, [{ sort: 'frame', bytes: frame }]);
-  t.match(readWitness(statement, world.genesis, native), { refused: 'sender-unknown' });
+  const statement = encodeEvidenceFile(chainId, [{ sort: 'frame', bytes: frame }]);
+  t.match(readEvidenceFile(statement, world.genesis, native), { refused: 'sender-unknown' });
 });
 
 t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later epochs offline', async (t) => {

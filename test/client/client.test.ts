@@ -315,7 +315,7 @@ t.test('a silent primary is bypassed', async (t) => {
 
 t.test('PACE-1: the oldest waiting bundle goes to f+1 others once, so that they time the primary', async (t) => {
   const { replicas, connect } = await cluster(t);
-  const client = await connect({ witnessMs: 250 });
+  const client = await connect({ escalateMs: 250 });
   await client.submit(text('quick'));
   replicas[0]!.onSubmit = () => undefined;
   void client.submit(text('slow')).catch(() => undefined);
@@ -363,7 +363,7 @@ t.test('BUD-8: a bundle that the pool reports as dropped is sent again without a
 
 t.test('if every receipt is slow, nothing is sent twice', async (t) => {
   const { replicas, connect } = await cluster(t);
-  const client = await connect({ witnessMs: 20, retryMs: 60 });
+  const client = await connect({ escalateMs: 20, retryMs: 60 });
   // Delay the answers until the client has checked its bundle twice. The network is only busy: no replica withholds anything.
   const { onSubmit } = replicas[0]!;
   replicas[0]!.onSubmit = (...submitted) => void setTimeout(() => onSubmit(...submitted), 150);

@@ -7,9 +7,9 @@ import t from 'tap';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { CurrentReplica } from '../../../daemon/node/current-replica.ts';
-import { collectWitness, EVIDENCE_LIMITS, EvidenceBook } from '../../../daemon/replica/evidence-book.ts';
+import { collectEvidenceFile, EVIDENCE_LIMITS, EvidenceBook } from '../../../daemon/replica/evidence-book.ts';
 import type { Replica } from '../../../daemon/replica/replica.ts';
-import { decodeWitness, encodeWitness, readWitness } from '../../../inspect/proofs/witness-file.ts';
+import { decodeEvidenceFile, encodeEvidenceFile, readEvidenceFile } from '../../../inspect/proofs/evidence-file.ts';
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { encodeMsgpack, type WireValue } from '../../../protocol/base/msgpack.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
@@ -305,20 +305,20 @@ t.test('EVD-1, EVD-2: any change makes a piece of evidence invalid', async (t) =
   for (const [name, changes, code] of fields) t.equal(codeOf(parts(changes)), code, name);
 });
 
-t.test('EVD-4: one invalid part makes a whole witness file invalid', async (t) => {
+t.test('EVD-4: one invalid part makes a whole evidence file invalid', async (t) => {
   const piece = encodeEvidence(pieceOf(cases[0]!.a, cases[0]!.b));
   const message = opening(4, [0, 1, 2], one);
   const frame = encodeFrame(fx.frameOf(message, fx.replicas[0]!));
-  const file = encodeWitness(fx.chainId, [
+  const file = encodeEvidenceFile(fx.chainId, [
     { sort: 'evidence', bytes: piece },
     { sort: 'frame', bytes: frame },
   ]);
-  const witness = fx.must(readWitness(file, genesis, native));
+  const witness = fx.must(readEvidenceFile(file, genesis, native));
   t.equal(witness.pieces[0]!.proven.culprit.id, 0);
   t.equal(witness.statements[0]!.signed.message.kind, 'new-view');
   t.equal(toHex(file.subarray(0, 16)), toHex(fx.text('synod-v1:witness')));
   const refused = (bytes: Bytes) => {
-    const read = readWitness(bytes, genesis, native);
+    const read = readEvidenceFile(bytes, genesis, native);
     return 'refused' in read ? read.refused : '';
   };
   t.equal(refused(file.subarray(0, -1)), 'witness-file-malformed', 'cut');
@@ -329,7 +329,7 @@ t.test('EVD-4: one invalid part makes a whole witness file invalid', async (t) =
   t.equal(refused(Uint8Array.from(file, (byte, i) => (i === 48 ? 4 : byte))), 'witness-file-malformed', 'no such sort');
   t.equal(refused(Uint8Array.from(file, (byte, i) => (i === 20 ? byte ^ 1 : byte))), 'chain-mismatch');
   t.equal(refused(Uint8Array.from(file, (byte, i) => (i === file.length - 1 ? byte ^ 1 : byte))), 'signature-invalid');
-  t.equal(refused(encodeWitness(fx.chainId, [{ sort: 'evidence', bytes: frame }])), 'payload-malformed');
+  t.equal(refused(encodeEvidenceFile(fx.chainId, [{ sort: 'evidence', bytes: frame }])), 'payload-malformed');
 });
 
 // ---- honest replicas notice ---------------------------------------------------------------------------------------------
@@ -644,13 +644,15 @@ t.test(
     const rekeyed = members.map((member) => ({ ...member, publicKey: new Uint8Array(32) }));
     t.strictSame(again.guiltyAmong(rekeyed), [], '[WHY-9] and has this key');
     for (const { id } of again.pieces) {
-      const witness = fx.must(readWitness((await again.read(id))!, cluster.genesis, native));
+      const witness = fx.must(readEvidenceFile((await again.read(id))!, cluster.genesis, native));
       t.equal(witness.pieces[0]!.proven.culprit.name, 'node-0');
     }
     again.found(seen[0]!);
     await again.settle();
     t.equal(again.pieces.length, book.pieces.length, 'known after a restart too');
-    const all = fx.must(readWitness((await collectWitness(directory, cluster.genesis))!, cluster.genesis, native));
+    const all = fx.must(
+      readEvidenceFile((await collectEvidenceFile(directory, cluster.genesis))!, cluster.genesis, native),
+    );
     t.equal(all.pieces.length, book.pieces.length);
   },
 );
@@ -717,11 +719,11 @@ t.test('ACC-2: stored evidence is bounded, and the oldest is kept; damage is rep
   t.strictSame(lines, ['warn this evidence file is invalid']);
   t.equal(book.pieces.length, piecesPerMemberMax);
   t.equal(await book.read('../sign-state'), null, 'only what is kept can be read');
-  t.equal(await collectWitness(join(directory, 'nowhere'), made.genesis), null);
+  t.equal(await collectEvidenceFile(join(directory, 'nowhere'), made.genesis), null);
   mkdirSync(join(directory, 'empty'));
-  t.equal(await collectWitness(join(directory, 'empty'), made.genesis), null);
+  t.equal(await collectEvidenceFile(join(directory, 'empty'), made.genesis), null);
   const records = fx.must(
-    decodeWitness((await collectWitness(directory, made.genesis))!, made.genesis.chainId) as object,
+    decodeEvidenceFile((await collectEvidenceFile(directory, made.genesis))!, made.genesis.chainId) as object,
   );
   t.ok(Object.keys(records).length > piecesPerMemberMax);
 });

@@ -364,7 +364,7 @@ export const quick: ClientOptions = {
   headIntervalMs: 20,
   // Long, so that a slow machine is not taken for a silent replica; the tests of silence set their own.
   retryMs: 60_000,
-  witnessMs: 60_000,
+  escalateMs: 60_000,
   withholdMs: 60_000,
   connectTimeoutMs: 20_000,
 };

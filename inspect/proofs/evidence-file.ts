@@ -1,5 +1,5 @@
-// A witness file holds signed messages for `synod verify` and `synod audit`. It has a 16-byte tag, the chain id, and then records. A record
-// is a type byte, a 4-byte big-endian length, and an epoch proof, a piece of evidence or a frame (docs/reference/wire.md, "Witness files"). A file is
+// An evidence file holds signed messages for `synod verify` and `synod audit`. It has a 16-byte tag, the chain id, and then records. A record
+// is a type byte, a 4-byte big-endian length, and an epoch proof, a piece of evidence or a frame (docs/reference/wire.md, "Evidence files"). A file is
 // small enough to be read whole.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
@@ -25,12 +25,12 @@ const PREFIX_BYTES = 16 + 32;
 const SIGNATURE_BYTES = 64;
 const HEAD_BYTES = 1 + 4;
 /** The size limit of one file. */
-export const WITNESS_BYTES_MAX = 256 << 20;
+export const EVIDENCE_FILE_BYTES_MAX = 256 << 20;
 
 /** Epoch proofs (`proof`) come first in a file, because the other records depend on them. */
 const SORTS = { evidence: 1, frame: 2, proof: 3 } as const;
 
-export interface WitnessRecord {
+export interface EvidenceRecord {
   readonly sort: keyof typeof SORTS;
   readonly bytes: Bytes;
 }
@@ -41,15 +41,15 @@ export interface EvidenceFile {
   readonly statements: readonly { readonly frame: Bytes; readonly signed: Verified<ReplicaMessage> }[];
 }
 
-export interface WitnessProblem {
+export interface EvidenceFileProblem {
   readonly refused: string;
   readonly problem: string;
 }
 
-/** True if these bytes start with the tag of a witness file. */
-export const isWitnessFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
+/** True if these bytes start with the tag of an evidence file. */
+export const isEvidenceFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
 
-export function encodeWitness(chainId: Hash, records: readonly WitnessRecord[]): Bytes {
+export function encodeEvidenceFile(chainId: Hash, records: readonly EvidenceRecord[]): Bytes {
   const parts = records.flatMap(({ sort, bytes }) => [
     new LayoutWriter(HEAD_BYTES).u8(SORTS[sort]).u32(bytes.length).done(),
     bytes,
@@ -58,12 +58,12 @@ export function encodeWitness(chainId: Hash, records: readonly WitnessRecord[]):
 }
 
 /** [EVD-4] Returns the records of a file. Checks only the format and the chain id. */
-export function decodeWitness(bytes: Bytes, chainId: Hash): readonly WitnessRecord[] | WitnessProblem {
-  const malformed = (problem: string): WitnessProblem => ({ refused: 'witness-file-malformed', problem });
-  if (bytes.length < PREFIX_BYTES || !isWitnessFile(bytes)) return malformed('not a witness file');
+export function decodeEvidenceFile(bytes: Bytes, chainId: Hash): readonly EvidenceRecord[] | EvidenceFileProblem {
+  const malformed = (problem: string): EvidenceFileProblem => ({ refused: 'witness-file-malformed', problem });
+  if (bytes.length < PREFIX_BYTES || !isEvidenceFile(bytes)) return malformed('not an evidence file');
   if (!equalBytes(bytes.subarray(16, PREFIX_BYTES), chainId))
     return { refused: 'chain-mismatch', problem: 'the file is of another chain than the genesis document' };
-  const records: WitnessRecord[] = [];
+  const records: EvidenceRecord[] = [];
   for (let at = PREFIX_BYTES; at < bytes.length; ) {
     const left = bytes.length - at - HEAD_BYTES;
     if (left < 0) return malformed(`it ends in the middle of record ${records.length + 1}`);
@@ -82,12 +82,12 @@ export function decodeWitness(bytes: Bytes, chainId: Hash): readonly WitnessReco
   return records.length === 0 ? malformed('nothing is in it') : records;
 }
 
-const sortOf = (number: number): WitnessRecord['sort'] | undefined =>
+const sortOf = (number: number): EvidenceRecord['sort'] | undefined =>
   (['evidence', 'frame', 'proof'] as const).find((sort) => SORTS[sort] === number);
 
 /** Returns the epoch of a piece or a statement. Null if the record has none or is malformed. */
 export function epochOfRecord(
-  { sort, bytes }: WitnessRecord,
+  { sort, bytes }: EvidenceRecord,
   parameters: Parameters,
   { sha256 }: Crypto,
 ): Epoch | null {
@@ -103,34 +103,34 @@ export function epochOfRecord(
 }
 
 /** [WIRE-37] Encodes the records together with the epoch proofs that they need, as far as those are known. */
-export function encodeProvenWitness(
+export function encodeProvenEvidenceFile(
   { chainId, parameters }: Pick<Genesis, 'chainId' | 'parameters'>,
-  records: readonly WitnessRecord[],
+  records: readonly EvidenceRecord[],
   { epochs, crypto }: { readonly epochs: EpochChain; readonly crypto: Crypto },
 ): Bytes {
   const others = records.filter(({ sort }) => sort !== 'proof');
   const last = Math.max(0, ...others.map((record) => epochOfRecord(record, parameters, crypto) ?? 0));
-  const proofs = epochs.proofs.slice(0, last).map((proof): WitnessRecord => ({ sort: 'proof', bytes: proof }));
-  return encodeWitness(chainId, [...proofs, ...others]);
+  const proofs = epochs.proofs.slice(0, last).map((proof): EvidenceRecord => ({ sort: 'proof', bytes: proof }));
+  return encodeEvidenceFile(chainId, [...proofs, ...others]);
 }
 
 /**
  * [EVD-4] Verifies every record. Returns the content, or the problem of the first invalid record.
  * @param epochs the known epochs; those that the file proves are added
  */
-export function readWitness(
+export function readEvidenceFile(
   bytes: Bytes,
   genesis: Genesis,
   crypto: Crypto,
   epochs: EpochChain = new EpochChain({ genesis, crypto }),
-): EvidenceFile | WitnessProblem {
-  const records = decodeWitness(bytes, genesis.chainId);
+): EvidenceFile | EvidenceFileProblem {
+  const records = decodeEvidenceFile(bytes, genesis.chainId);
   if ('refused' in records) return records;
   const pieces: EvidenceFile['pieces'][number][] = [];
   const statements: EvidenceFile['statements'][number][] = [];
   const proofs = new LeadingProofs(epochs);
   for (const [index, record] of records.entries()) {
-    const refuse = ({ refused, field }: { readonly refused: string; readonly field: string }): WitnessProblem => ({
+    const refuse = ({ refused, field }: { readonly refused: string; readonly field: string }): EvidenceFileProblem => ({
       refused,
       problem: `record ${index + 1}${field === '' ? '' : `: ${field}`}`,
     });
@@ -158,7 +158,7 @@ export function readWitness(
 
 /** Returns the context of the statement's epoch. If that is unknown, returns the first epoch's, which refuses the statement. */
 function contextOf(
-  record: WitnessRecord,
+  record: EvidenceRecord,
   { genesis, crypto, epochs }: { readonly genesis: Genesis; readonly crypto: Crypto; readonly epochs: EpochChain },
 ): VerifyContext {
   const epoch = epochOfRecord(record, genesis.parameters, crypto);
