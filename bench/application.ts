@@ -61,7 +61,7 @@ async function measure(seconds: number, withApplication: boolean): Promise<{ rat
       };
       await Promise.all(Array.from({ length: outstanding }, loop));
       // The rate counts executed transfers, not only ordered ones.
-      if (withApplication) await Promise.all(cluster.names.map((name) => executed(cluster.door(name), height, sent)));
+      if (withApplication) await Promise.all(cluster.names.map((name) => executed(cluster.api(name), height, sent)));
       return { rate: (1000 * bundle * latencies.length) / (performance.now() - started), ms: median(latencies) };
     };
     try {

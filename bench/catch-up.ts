@@ -80,7 +80,7 @@ async function fill(cluster: BenchCluster, bytes: number): Promise<number> {
 }
 
 async function decidedBytes(cluster: BenchCluster): Promise<number> {
-  const metrics = await (await fetch(`${cluster.door(cluster.names[0]!)}/metrics`)).text();
+  const metrics = await (await fetch(`${cluster.api(cluster.names[0]!)}/metrics`)).text();
   return Number(/^synod_payload_decided_bytes_total (\d+)/m.exec(metrics)?.[1] ?? 0);
 }
 

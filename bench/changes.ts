@@ -58,7 +58,7 @@ export async function signedChange(
   joining?: { readonly name: string; readonly which: 'replica' | 'next' },
 ): Promise<{ readonly control: Uint8Array; readonly epoch: number }> {
   const { directory, genesis } = cluster;
-  const epochs = await fetchEpochs(cluster.door(cluster.names[1]!), genesis, askMs);
+  const epochs = await fetchEpochs(cluster.api(cluster.names[1]!), genesis, askMs);
   if (epochs === null) throw new Error('bench: no epochs are served');
   const { chainId } = genesis;
   const { epoch, hash, members } = epochs.last;
@@ -82,7 +82,7 @@ export async function signedChange(
 
 /** Resolves when a replica has accepted the transaction. */
 export async function handIn(cluster: BenchCluster, control: Uint8Array): Promise<void> {
-  const answer = await postTransaction(cluster.door(cluster.names[1]!), control, askMs);
+  const answer = await postTransaction(cluster.api(cluster.names[1]!), control, askMs);
   if (answer?.code !== null) throw new Error(`bench: the change was not accepted: ${answer?.code} ${answer?.message}`);
 }
 

@@ -195,11 +195,11 @@ export class BenchCluster {
   }
 
   async status(name: string): Promise<NodeStatus | null> {
-    return await fetchStatus(this.door(name), 2_000);
+    return await fetchStatus(this.api(name), 2_000);
   }
 
   /** Returns the URL of the replica's HTTP API. */
-  door(name: string): string {
+  api(name: string): string {
     const { http } = configSchema.parse(JSON.parse(readFileSync(join(this.directory, name, CONFIG_FILE), 'utf8')));
     return `http://${http.host}:${http.port}`;
   }

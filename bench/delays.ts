@@ -52,8 +52,8 @@ export async function measureDelays(options: {
   try {
     const { primary } = await cluster.lead();
     const elsewhere = mainMembers(cluster.genesis).findLast(({ name }) => name !== primary)!; // of several
-    const leaderMs = await ask(cluster.door(primary), requests);
-    return { protocol, n, delayMs, leaderMs, elsewhereMs: await ask(cluster.door(elsewhere.name), requests) };
+    const leaderMs = await ask(cluster.api(primary), requests);
+    return { protocol, n, delayMs, leaderMs, elsewhereMs: await ask(cluster.api(elsewhere.name), requests) };
   } finally {
     await cluster.stop();
     for (const link of links) link.close();
@@ -73,16 +73,16 @@ async function slowDown(cluster: BenchCluster): Promise<SlowLink[]> {
   return links;
 }
 
-async function ask(door: string, requests: number): Promise<number> {
+async function ask(api: string, requests: number): Promise<number> {
   const times: number[] = [];
   for (let i = -warmupRequests; i < requests; i++) {
     const since = performance.now();
-    const answer = await fetch(`${door}/v1/transactions?receipts=none`, {
+    const answer = await fetch(`${api}/v1/transactions?receipts=none`, {
       method: 'POST',
       headers: { 'content-type': 'application/octet-stream' },
-      body: Buffer.from(`${door} ${i} ${since}`),
+      body: Buffer.from(`${api} ${i} ${since}`),
     });
-    if (!answer.ok) throw new Error(`bench: ${door} answered ${answer.status}: ${await answer.text()}`);
+    if (!answer.ok) throw new Error(`bench: ${api} answered ${answer.status}: ${await answer.text()}`);
     await answer.arrayBuffer();
     if (i >= 0) times.push(performance.now() - since);
     // Let the remaining messages of this decision arrive before the next request.

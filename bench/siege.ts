@@ -141,7 +141,7 @@ export const measureFaultyMember = (
 export const measureCrowd = (seconds: number): Promise<string> =>
   withCluster(async (cluster) => {
     const agent = new Agent({ keepAlive: true });
-    const posting = cluster.names.map((name) => poster(`${cluster.door(name)}/v1/transactions`, agent));
+    const posting = cluster.names.map((name) => poster(`${cluster.api(name)}/v1/transactions`, agent));
     const clients: Client[] = [];
     const warmRateOf = (users: readonly User[]) => rateOf(users, seconds).then(() => rateOf(users, seconds));
     try {

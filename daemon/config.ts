@@ -70,7 +70,7 @@ const configSchema = z.strictObject({
     .strictObject({
       host,
       port,
-      /** Host names that the HTTP API accepts besides `host` (DOOR-1). */
+      /** Host names that the HTTP API accepts besides `host` (HTTP-1). */
       names: z.array(hostName).max(64).default([]),
       keepAliveSeconds: count(1, 3_600).default(120),
       roles: roleSettingsSchema.optional(),

@@ -14,7 +14,7 @@ import {
   type TrustedHead,
   type VerifyCode,
 } from '../../protocol/verify/verify.ts';
-import type * as door from '../../protocol/wire/client-messages.ts';
+import type * as wire from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 
 /**
@@ -90,7 +90,7 @@ export class FollowChain {
   }
 
   /** Returns the blocks up to `to` that this block proves, in order; often none. */
-  take(block: door.StreamedBlock): readonly FollowedBlock[] | { readonly refused: FollowRefusal } {
+  take(block: wire.StreamedBlock): readonly FollowedBlock[] | { readonly refused: FollowRefusal } {
     const { to, headersOnly } = this.#options;
     const verifier = this.#verifier ?? this.#anchor(block);
     if ('refused' in verifier) return verifier;
@@ -114,7 +114,7 @@ export class FollowChain {
     return !this.#began && trusted !== undefined && parent !== undefined && !equalBytes(parent, trusted.hash);
   }
 
-  #anchor({ headerBytes }: door.StreamedBlock): ChainVerifier | { readonly refused: FollowRefusal } {
+  #anchor({ headerBytes }: wire.StreamedBlock): ChainVerifier | { readonly refused: FollowRefusal } {
     const { hash, ...head } = this.#head;
     // Without a previous block the verifier accepts any first height, so check for the requested one.
     const header = decodeHeader(headerBytes);

@@ -103,12 +103,12 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #sessions = 0;
   #polledAt = Number.NEGATIVE_INFINITY;
 
-  constructor(socket: ClientSocket, door: GatewayParts) {
+  constructor(socket: ClientSocket, gateway: GatewayParts) {
     this.#socket = socket;
-    this.#gateway = door;
-    this.account = door.budget.ofClient(socket.host, socket.clientKey);
-    this.#holder = door.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
-    this.#outbox = new AnswerQueue({ sealer: door.sealer, send: (frame) => this.send(frame) });
+    this.#gateway = gateway;
+    this.account = gateway.budget.ofClient(socket.host, socket.clientKey);
+    this.#holder = gateway.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
+    this.#outbox = new AnswerQueue({ sealer: gateway.sealer, send: (frame) => this.send(frame) });
   }
 
   // ---- from the transport ----

@@ -16,7 +16,7 @@ export class HostNames {
   }
 
   /**
-   * [DOOR-1] [DOOR-2] Returns why these headers are refused, or null. A program that sends neither header is not a browser. An IP address
+   * [HTTP-1] [HTTP-2] Returns why these headers are refused, or null. A program that sends neither header is not a browser. An IP address
    * needs no check, because a page can rebind only a name to this host.
    */
   refuse({ host = '', origin }: IncomingHttpHeaders): Problem | null {

@@ -49,7 +49,7 @@ export interface HttpListen {
   readonly host: string;
   /** 0: any free one, see HttpApi.port. */
   readonly port: number;
-  /** Other host names of this node (DOOR-1). */
+  /** Other host names of this node (HTTP-1). */
   readonly names?: readonly string[];
   /** How long a connection may wait for its next request. */
   readonly keepAliveSeconds?: number;
@@ -100,24 +100,24 @@ export class HttpApi {
   readonly #idle = new Set<Duplex>();
   /** Requests being answered, by address. */
   readonly #requests: PoolShares;
-  /** [DOOR-5] The memory of unsent answers. Strangers may reach the first three, which must not take the room of the chain's users. */
+  /** [HTTP-5] The memory of unsent answers. Strangers may reach the first three, which must not take the room of the chain's users. */
   readonly #answersBytes = { public: 0, probe: 0, metrics: 0, chain: 0 };
   #draining = false;
   #closing: Promise<void> | null = null;
 
   /** Resolves when the server listens. Rejects if it cannot bind the address. */
   static async listen(options: HttpApiOptions): Promise<HttpApi> {
-    const door = new HttpApi(options);
+    const api = new HttpApi(options);
     try {
-      for (const [{ host, port }, server] of door.#servers) {
+      for (const [{ host, port }, server] of api.#servers) {
         await once(server.listen(port, host), 'listening');
         server.on('error', (error) => options.onError?.(error, 'listener'));
       }
     } catch (error) {
-      await door.close();
+      await api.close();
       throw error;
     }
-    return door;
+    return api;
   }
 
   private constructor(options: HttpApiOptions) {
@@ -229,7 +229,7 @@ export class HttpApi {
     };
     const open = new Set<() => void>();
     this.#connections.set(socket, open);
-    // [DOOR-3] Close an idle connection to make room.
+    // [HTTP-3] Close an idle connection to make room.
     const [longest] = this.#idle;
     if (this.#isFull && longest !== undefined) {
       left(longest);
@@ -244,7 +244,7 @@ export class HttpApi {
     });
   }
 
-  /** [DOOR-4] Returns a promise for the end of this response or of its connection. Null if the connection takes no more requests. */
+  /** [HTTP-4] Returns a promise for the end of this response or of its connection. Null if the connection takes no more requests. */
   #track(socket: Socket, response: ServerResponse): Promise<void> | null {
     const open = this.#connections.get(socket);
     if (open === undefined || open.size >= this.#limits.pipelinedMax) return null;
@@ -314,7 +314,7 @@ export class HttpApi {
     const bearer = admit();
     if (isFault(bearer)) return bearer;
     const payer = bearer === null ? rest : this.#payerOf(bearer.clientKey);
-    // [DOOR-3] Probes are answered whatever else is going on.
+    // [HTTP-3] Probes are answered whatever else is going on.
     const isProbe = route.role === 'probe' || route.role === 'metrics';
     if ((this.#isFull || !this.#requests.hasRoom(payer.address)) && !isProbe)
       return problem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
@@ -322,7 +322,7 @@ export class HttpApi {
     if (isFault(query)) return query;
     const exchange = { ...rest, ...payer, query, bearer, isRevoked: () => isFault(admit()) };
     if (route.role === 'probe') return await route.answer(exchange);
-    // [DOOR-5] A scrape is expensive. Its own account keeps it from waiting for the other debts of its address.
+    // [HTTP-5] A scrape is expensive. Its own account keeps it from waiting for the other debts of its address.
     if (route.role === 'metrics')
       return await this.#read(route, {
         ...exchange,

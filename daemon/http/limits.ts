@@ -23,7 +23,7 @@ export interface HttpLimits {
   readonly checkMs: number;
   /** Memory of all bodies that are being received. */
   readonly bodiesBytesMax: number;
-  /** Memory of the answers that are being sent, for each group of routes (DOOR-5). */
+  /** Memory of the answers that are being sent, for each group of routes (HTTP-5). */
   readonly answersBytesMax: number;
   /** How long open requests may take when the API closes. */
   readonly closeMsMax: number;

@@ -122,7 +122,7 @@ tap.test('init: a local network', async (t) => {
     t.strictSame(readFileSync(join(net, name, 'genesis.json')), readFileSync(join(net, 'genesis.json')));
     ports.add(config.listen.port).add(config.http?.port ?? 0);
   }
-  t.equal(ports.size, 8, 'every door has a port of its own');
+  t.equal(ports.size, 8, 'every api has a port of its own');
   const before = readFileSync(join(net, 'genesis.json'), 'utf8');
   complains(t, await synod(['init', net, '--unsealed']), 'directory-not-empty', 2, /new directory/);
   t.equal(readFileSync(join(net, 'genesis.json'), 'utf8'), before, 'nothing is overwritten');

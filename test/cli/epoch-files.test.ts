@@ -72,7 +72,7 @@ function synod(...args: readonly string[]) {
 const abc = ['a', 'b', 'c'];
 
 /** A stub of the epoch routes of the HTTP API, without a replica. */
-async function fakeDoor(t: Test, answers: { epochs: () => Uint8Array; posted?: () => void }): Promise<string> {
+async function fakeApi(t: Test, answers: { epochs: () => Uint8Array; posted?: () => void }): Promise<string> {
   const server = createServer(({ url, method }, response) => {
     if (method === 'POST') answers.posted?.();
     else if (url !== '/v1/epochs') response.statusCode = 404;
@@ -273,7 +273,7 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
   const { chainId } = world.genesis;
   writeFileSync(at('genesis.json'), world.document);
   /** Answers like a replica that advances by this much with each request. */
-  const door = async (name: string, from: number, step: number, chain: Uint8Array = chainId) => {
+  const api = async (name: string, from: number, step: number, chain: Uint8Array = chainId) => {
     const named = { replica: 0, name };
     let height = from - step;
     const server = createServer(({ url }, response) => {
@@ -294,14 +294,14 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
     return ['--http', `http://127.0.0.1:${address.port}/`];
   };
   const add = ['member', 'add', 'e', '--key', toHex(replicaKey('e').publicKey), '--genesis', at('genesis.json')];
-  const members = [...(await door('a', 9_000, 10)), ...(await door('b', 8_990, 10))];
+  const members = [...(await api('a', 9_000, 10)), ...(await api('b', 8_990, 10))];
   const [comes, stays, other] = [
-    await door('e', 1_000, 500),
-    await door('e', 1_000, 10),
-    await door('e', 1_000, 10, new Uint8Array(32)),
+    await api('e', 1_000, 500),
+    await api('e', 1_000, 10),
+    await api('e', 1_000, 10, new Uint8Array(32)),
   ];
-  const plan = async (...doors: readonly string[]) => {
-    const run = await synod(...add, ...doors, '--plan', '--json');
+  const plan = async (...apis: readonly string[]) => {
+    const run = await synod(...add, ...apis, '--plan', '--json');
     t.equal(run.code, 3, 'nobody has signed it');
     return { ...JSON.parse(run.stdout), stderr: run.stderr };
   };
@@ -670,14 +670,14 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
     synod('control', 'submit', at(name), '--genesis', at('genesis.json'), '--http', http);
 
   // The epoch ends before the change arrives, or while the change waits.
-  const over = await fakeDoor(t, { epochs: () => encodeEpochsFile(chainId, world.links) });
+  const over = await fakeApi(t, { epochs: () => encodeEpochsFile(chainId, world.links) });
   let isTaken = false;
   const posted = () => {
     isTaken = true;
   };
-  const waiting = await fakeDoor(t, { epochs: () => encodeEpochsFile(chainId, isTaken ? world.links : []), posted });
-  for (const door of [over, waiting]) {
-    const lost = await submit(ours, door);
+  const waiting = await fakeApi(t, { epochs: () => encodeEpochsFile(chainId, isTaken ? world.links : []), posted });
+  for (const api of [over, waiting]) {
+    const lost = await submit(ours, api);
     t.match(lost, { code: 1, stdout: '' });
     t.match(lost.stderr, /another change ended epoch 0, at height 3: parameter window = 5 \[control-overtaken\]\n/);
     t.match(lost.stderr, /create it again for epoch 1, /);
@@ -696,7 +696,7 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
   // An end without a proof does not count: the change may still be decided.
   const [link] = world.links;
   const bent = Uint8Array.from(link!, (byte, i) => (i === link!.length - 100 ? byte ^ 1 : byte));
-  const liar = await fakeDoor(t, { epochs: () => encodeEpochsFile(chainId, [bent]) });
+  const liar = await fakeApi(t, { epochs: () => encodeEpochsFile(chainId, [bent]) });
   const run = await synod(
     'control',
     'submit',
@@ -727,8 +727,8 @@ t.test('a plan is for the last epoch that any HTTP API of the network can prove'
   writeFileSync(at('net/genesis.json'), world.document);
   writeFileSync(at('net.epochs'), known);
   for (const [member, bytes] of Object.entries(told)) {
-    const door = new URL(await fakeDoor(t, { epochs: () => (isSilent ? new Uint8Array(0) : bytes) }));
-    const http = { host: door.hostname, port: Number(door.port) };
+    const api = new URL(await fakeApi(t, { epochs: () => (isSilent ? new Uint8Array(0) : bytes) }));
+    const http = { host: api.hostname, port: Number(api.port) };
     const listen = { host: '127.0.0.1', port: 1 };
     const config = { genesis: 'g', member, key: 'k', dataDir: 'd', listen, peers: {}, http };
     writeFileSync(at(`net/${member}/config.json`), JSON.stringify(config));

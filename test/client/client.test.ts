@@ -10,7 +10,7 @@ import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHash, asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
-import type * as door from '../../protocol/wire/client-messages.ts';
+import type * as api from '../../protocol/wire/client-messages.ts';
 import {
   cluster,
   codeOf,
@@ -240,11 +240,11 @@ t.test('if the pool is full, the client waits and keeps the order of its bundles
     const { log, replicas, connect } = await cluster(t);
     const client = await connect({ bundleTransactionsMax: 1 });
     let refusals = 0;
-    replicas[0]!.onSubmit = (door, bundle) => {
+    replicas[0]!.onSubmit = (api, bundle) => {
       if (bundle.sequence === 2 && refusals < 3) {
         refusals += 1;
-        door.admission(bundle, code);
-      } else replicas[0]!.admit(door, bundle);
+        api.admission(bundle, code);
+      } else replicas[0]!.admit(api, bundle);
     };
     const names = ['a', 'b', 'c', 'd', 'e'];
     await Promise.all(names.map((name) => client.submit(text(name))));
@@ -295,7 +295,7 @@ t.test('if the connection to the primary breaks, the bundles in flight go to the
   t.same(mine(log), ['a', 'b', 'c']);
   t.equal(replicas[3]!.submitted.length, 0, 'f+1 others are enough');
   log.view = 1;
-  for (const replica of replicas) for (const door of replica.doors) door.send(replica.head());
+  for (const replica of replicas) for (const api of replica.apis) api.send(replica.head());
   await until(() => events.includes('view 1'));
   t.equal(client.head().primary, replicas[1]!.name);
   const before = replicas[2]!.submitted.length;
@@ -330,10 +330,10 @@ t.test('BUD-8: a retry spares the replicas that hold the bundle, and still repai
   const client = await connect({ retryMs: 60 });
   await until(() => replicas.every(({ heard }) => heard.length > 0));
   for (const replica of replicas)
-    replica.onSubmit = (door, bundle) => {
+    replica.onSubmit = (api, bundle) => {
       // The last replica receives the bundle at the second and third retries. Until then every pool loses the bundle.
-      if (replica.id === 3 && replica.submitted.length === 2) replica.admit(door, bundle);
-      else door.admission(bundle, 'pooled');
+      if (replica.id === 3 && replica.submitted.length === 2) replica.admit(api, bundle);
+      else api.admission(bundle, 'pooled');
     };
   await client.submit(text('a'));
   await until(() => replicas.every(({ submitted }) => submitted.length >= 2));
@@ -350,9 +350,9 @@ t.test('BUD-8: a bundle that the pool reports as dropped is sent again without a
   const client = await connect();
   const primary = replicas[0]!;
   await until(() => primary.heard.length > 0);
-  primary.onSubmit = (door, bundle) => {
-    if (primary.submitted.length > 1) return primary.admit(door, bundle);
-    for (const code of ['pooled', 'sequence-gap'] as const) door.admission(bundle, code);
+  primary.onSubmit = (api, bundle) => {
+    if (primary.submitted.length > 1) return primary.admit(api, bundle);
+    for (const code of ['pooled', 'sequence-gap'] as const) api.admission(bundle, code);
   };
   await client.submit(text('a'));
   t.same(
@@ -380,7 +380,7 @@ t.test('one replica cannot change the view that the client assumes', async (t) =
   const { log, replicas, connect } = await cluster(t);
   const client = await connect();
   const honest = replicas[2]!.head();
-  replicas[2]!.onHead = (door) => door.send({ ...honest, view: asView(6), primary: asReplicaId(2) });
+  replicas[2]!.onHead = (api) => api.send({ ...honest, view: asView(6), primary: asReplicaId(2) });
   await until(() => client.status()[2]?.claimedView === 6);
   t.equal(client.head().view, 0);
   await client.submit(text('a'));
@@ -388,7 +388,7 @@ t.test('one replica cannot change the view that the client assumes', async (t) =
   t.equal(mine(log).length, 1);
 });
 
-const liars: Readonly<Record<string, (honest: door.WireReceipt, log: Log) => door.WireReceipt>> = {
+const liars: Readonly<Record<string, (honest: api.WireReceipt, log: Log) => api.WireReceipt>> = {
   'a certificate of 2f': (honest) => ({ ...honest, certificate: only(honest.certificate, 2) }),
   'a certificate of strangers': (honest) => ({
     ...honest,
@@ -457,16 +457,16 @@ t.test('a forged head has no effect', async (t) => {
   log.grow(2);
   const client = await connect();
   const forged = block([foreignBundle(1000)], { height: 1000 });
-  const head = (signed: Certificate): door.Head => ({
+  const head = (signed: Certificate): api.Head => ({
     ...replicas[2]!.head(),
     height: asHeight(1000),
     certificate: signed,
   });
-  replicas[2]!.onHead = (door) => door.send(head(only(certificate(forged), 2)));
+  replicas[2]!.onHead = (api) => api.send(head(only(certificate(forged), 2)));
   await until(() => events.includes(`suspected ${replicas[2]!.name} head-certificate`));
   t.equal(client.head().height, 2);
   t.ok(client.status()[2]?.suspected);
-  replicas[3]!.onHead = (door) => door.send({ ...replicas[3]!.head(), primary: asReplicaId(3) });
+  replicas[3]!.onHead = (api) => api.send({ ...replicas[3]!.head(), primary: asReplicaId(3) });
   await until(() => events.includes(`suspected ${replicas[3]!.name} head-primary`));
   t.equal((await client.submit(text('a'))).height, 3);
 });
@@ -475,9 +475,9 @@ t.test('a refusal by one replica is not final: expired, passed, invalid', async 
   for (const code of ['expired', 'sequence-passed', 'bundle-invalid'] as const) {
     const { log, replicas, connect } = await cluster(t);
     const client = await connect();
-    replicas[0]!.onSubmit = (door, bundle) =>
-      door.admissions({ digest: bundle.digest, code, height: asHeight(1_000_000) });
-    replicas[0]!.onQuery = (door, query) => replicas[0]!.deny(door, query, { height: asHeight(1_000_000) });
+    replicas[0]!.onSubmit = (api, bundle) =>
+      api.admissions({ digest: bundle.digest, code, height: asHeight(1_000_000) });
+    replicas[0]!.onQuery = (api, query) => replicas[0]!.deny(api, query, { height: asHeight(1_000_000) });
     t.ok((await client.submit(text('a'))).verify(), code);
     t.same(mine(log), ['a']);
     await client.close();
@@ -489,9 +489,9 @@ t.test('a refusal by f+1 replicas is final', async (t) => {
   const client = await connect({ bundleTransactionsMax: 1 });
   const session = client.session;
   for (const replica of replicas) {
-    replica.onSubmit = (door, bundle) => {
-      if (bundle.session !== session) replica.admit(door, bundle);
-      else if (bundle.sequence === 1) door.admission(bundle, 'bundle-invalid');
+    replica.onSubmit = (api, bundle) => {
+      if (bundle.session !== session) replica.admit(api, bundle);
+      else if (bundle.sequence === 1) api.admission(bundle, 'bundle-invalid');
     };
   }
   const lost = ['a', 'b', 'c'].map((name) => codeOf(client.submit(text(name))));
@@ -506,8 +506,8 @@ t.test('an expired bundle is rejected only when its expiry is certain', async (t
   const client = await connect({ validBlocks: 3, bundleTransactionsMax: 1 });
   const session = client.session;
   for (const replica of replicas) {
-    replica.onSubmit = (door, bundle) => {
-      if (bundle.session !== session) replica.admit(door, bundle);
+    replica.onSubmit = (api, bundle) => {
+      if (bundle.session !== session) replica.admit(api, bundle);
     };
   }
   const codes = Promise.all(['a', 'b'].map((name) => codeOf(client.submit(text(name)))));
@@ -520,12 +520,11 @@ t.test('an expired bundle is rejected only when its expiry is certain', async (t
 });
 
 /** Genuine answers that an attacker on the path could replay instead of the current ones. */
-const replays: Readonly<Record<string, (query: door.QueryBundle, now: door.QueryAnswer) => Partial<door.QueryAnswer>>> =
-  {
-    'to the question of another day': ({ question }) => ({ question: Math.max(1, question - 1) }),
-    'about another bundle': () => ({ digest: asHash(filled(1)) }),
-    'of a replica that was not there yet': (_, { height }) => ({ height: asHeight(height - 1) }),
-  };
+const replays: Readonly<Record<string, (query: api.QueryBundle, now: api.QueryAnswer) => Partial<api.QueryAnswer>>> = {
+  'to the question of another day': ({ question }) => ({ question: Math.max(1, question - 1) }),
+  'about another bundle': () => ({ digest: asHash(filled(1)) }),
+  'of a replica that was not there yet': (_, { height }) => ({ height: asHeight(height - 1) }),
+};
 
 t.test('WIRE-28: old, foreign and early denials refuse nothing, and the receipt may still come', async (t) => {
   for (const [what, changes] of Object.entries(replays)) {
@@ -534,15 +533,15 @@ t.test('WIRE-28: old, foreign and early denials refuse nothing, and the receipt 
     const asked = new Set<Replica>();
     for (const replica of replicas) {
       replica.answers = false;
-      replica.onSubmit = (door, bundle) => {
+      replica.onSubmit = (api, bundle) => {
         log.admit(bundle);
         for (const code of ['expired', 'sequence-passed'] as const)
-          door.admissions({ digest: bundle.digest, code, height: asHeight(3) });
+          api.admissions({ digest: bundle.digest, code, height: asHeight(3) });
       };
-      replica.onQuery = (door, query) => {
+      replica.onQuery = (api, query) => {
         asked.add(replica);
         const now = { ...replica.answerTo(query), height: asHeight(3) };
-        for (let i = 0; i < 2; i++) replica.deny(door, query, { ...now, ...changes(query, now) });
+        for (let i = 0; i < 2; i++) replica.deny(api, query, { ...now, ...changes(query, now) });
       };
     }
     const submitted = client.submit(text('a'));
@@ -551,9 +550,9 @@ t.test('WIRE-28: old, foreign and early denials refuse nothing, and the receipt 
     await until(() => client.head().height === 3);
     t.equal(client.pending.bundles, 1, `${what}: still open`);
     replicas[2]!.answers = true;
-    for (const door of replicas[2]!.doors) {
-      door.waiting.add(toHex(replicas[0]!.submitted[0]!.digest));
-      replicas[2]!.tell(door);
+    for (const api of replicas[2]!.apis) {
+      api.waiting.add(toHex(replicas[0]!.submitted[0]!.digest));
+      replicas[2]!.tell(api);
     }
     t.ok((await submitted).verify(), what);
     await client.close();
@@ -567,10 +566,10 @@ t.test('the answer of a lagging replica about an earlier session of this number 
   await until(() => client.head().height === 5);
   const asked: string[] = [];
   for (const replica of replicas) {
-    replica.onSubmit = (door, { digest }) => door.admissions({ digest, code: 'sequence-passed', height: asHeight(4) });
-    replica.onQuery = (door, query) => {
+    replica.onSubmit = (api, { digest }) => api.admissions({ digest, code: 'sequence-passed', height: asHeight(4) });
+    replica.onQuery = (api, query) => {
       asked.push(replica.name);
-      replica.deny(door, query);
+      replica.deny(api, query);
     };
   }
   const code = codeOf(client.submit(text('a')));
@@ -585,7 +584,7 @@ t.test('a replica that has pruned the blocks cannot deny that a bundle was order
   const client = await connect({ validBlocks: 3 });
   for (const replica of replicas) {
     replica.onSubmit = () => undefined;
-    replica.onQuery = (door, query) => replica.deny(door, query, { lowest: asHeight(replica.id === 0 ? 1 : 3) });
+    replica.onQuery = (api, query) => replica.deny(api, query, { lowest: asHeight(replica.id === 0 ? 1 : 3) });
   }
   const code = codeOf(client.submit(text('a')));
   await until(() => replicas[0]!.submitted.length === 1);
@@ -597,7 +596,7 @@ t.test('a withheld receipt is fetched from other replicas', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ retryMs: 60 });
   replicas[0]!.answers = false;
-  replicas[0]!.onQuery = (door, query) => replicas[0]!.deny(door, query);
+  replicas[0]!.onQuery = (api, query) => replicas[0]!.deny(api, query);
   const receipt = await client.submit(text('once'));
   t.ok(receipt.verify());
   t.same(mine(log), ['once']);
@@ -619,11 +618,11 @@ t.test('a retry after the answer was lost gets the stored reply', async (t) => {
 t.test('garbage closes its connection, and has no other effect', async (t) => {
   const { replicas, events, connect } = await cluster(t);
   const client = await connect();
-  for (const door of replicas[1]!.doors) door.socket.send(Uint8Array.of(1, 2, 3));
+  for (const api of replicas[1]!.apis) api.socket.send(Uint8Array.of(1, 2, 3));
   await until(() => events.some((event) => event.startsWith(`disconnected ${replicas[1]!.name} frame-malformed`)));
-  for (const door of replicas[2]!.doors) door.socket.send('text');
+  for (const api of replicas[2]!.apis) api.socket.send('text');
   await until(() => events.some((event) => event.startsWith(`disconnected ${replicas[2]!.name}`)));
-  for (const door of replicas[3]!.doors) door.send({ kind: 'follow-end', code: 'reached', lowest: asHeight(1) });
+  for (const api of replicas[3]!.apis) api.send({ kind: 'follow-end', code: 'reached', lowest: asHeight(1) });
   await until(() => events.includes(`suspected ${replicas[3]!.name} follow-unasked`));
   t.ok((await client.submit(text('a'))).verify());
   await until(() => client.status().every(({ state }) => state === 'open'));
@@ -647,7 +646,7 @@ t.test('close() with work in progress', async (t) => {
   t.equal(await next, 'closed');
   t.equal(await codeOf(client.submit(text('e'))), 'closed');
   t.throws(() => client.follow({ from: 1 }), { code: 'closed' });
-  await until(() => replicas.every(({ doors }) => doors.size === 0));
+  await until(() => replicas.every(({ apis }) => apis.size === 0));
 });
 
 // ---- following --------------------------------------------------------------------------------------------------------
@@ -700,7 +699,7 @@ t.test('a consumer that stops is not sent more than it granted', async (t) => {
   const client = await connect({ followBlocksMax: 16 });
   const stream = client.follow({ from: 1, to: 100 });
   const sent = () =>
-    replicas.flatMap(({ doors }) => [...doors].map(({ follow }) => follow?.sent ?? 0)).reduce((a, b) => a + b, 0);
+    replicas.flatMap(({ apis }) => [...apis].map(({ follow }) => follow?.sent ?? 0)).reduce((a, b) => a + b, 0);
   await until(() => sent() === 16);
   const asked = replicas.map(({ heard }) => heard.length);
   // The client keeps asking for heads, also on the stream's connection, but receives no more blocks.
@@ -722,14 +721,13 @@ t.test('if its connection breaks, a stream resumes at the next height', async (t
   for await (const { header } of client.follow({ from: 1, to: 40 })) {
     seen.push(header.height);
     if (header.height % 10 === 5)
-      for (const replica of replicas)
-        for (const door of replica.doors) if (door.follow !== null) door.socket.terminate();
+      for (const replica of replicas) for (const api of replica.apis) if (api.follow !== null) api.socket.terminate();
   }
   t.same(seen, range(1, 40));
 });
 
 const source = (replicas: readonly Replica[]) =>
-  replicas.find(({ doors }) => [...doors].some(({ follow }) => follow !== null));
+  replicas.find(({ apis }) => [...apis].some(({ follow }) => follow !== null));
 
 t.test('a replica that withholds is noticed from the heads of the others, and replaced', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
@@ -788,7 +786,7 @@ t.test('a replica that falls silent in a stream is replaced, without a gap or a 
   t.same(heights(await take(stream, 4)), range(21, 24), 'noticed at the head as well, where nothing is withheld');
 });
 
-const streamLies: Readonly<Record<string, (honest: door.StreamedBlock, made: Block) => door.StreamedBlock>> = {
+const streamLies: Readonly<Record<string, (honest: api.StreamedBlock, made: Block) => api.StreamedBlock>> = {
   'a body changed': (honest) => ({
     ...honest,
     bundles: honest.bundles!.map(({ signature }) => ({ payload: foreignBundle(9).payload, signature })),
@@ -855,7 +853,7 @@ t.test('one replica cannot move the start of a stream past the blocks that other
   for (const replica of replicas) replica.lowest = 3;
   const liar = replicas[1]!;
   liar.lowest = 11;
-  liar.onHead = (door) => door.send({ ...liar.head(), lowest: asHeight(1) });
+  liar.onHead = (api) => api.send({ ...liar.head(), lowest: asHeight(1) });
   const client = await connect();
   await until(() => client.status().every(({ claimedHeight }) => claimedHeight === 12));
   t.same(heights(await take(client.follow({ from: 'oldest', to: 12 }))), range(3, 12));
@@ -867,7 +865,7 @@ t.test('[APP-4] an outbox fails after f+1 refusals, and never signs the refused 
   const outbox = new Outbox(await connect({ retryMs: 20 }), new FileStorage(`${testdir(t)}/outbox`));
   for (const replica of replicas) replica.onSubmit = () => {};
   const liar = replicas[0]!;
-  liar.onSubmit = (door, bundle) => door.admission(bundle, 'app-refused');
+  liar.onSubmit = (api, bundle) => api.admission(bundle, 'app-refused');
   const first = outbox.submit('a', text('a'));
   await until(() => liar.submitted.length > 4);
   log.order([liar.submitted[0]!]);

@@ -19,10 +19,10 @@ import { encodeBundlePayload, encodeFrame, type Message } from '../../protocol/w
 import { adding, controlFor, type Draft, EpochWorld } from '../support/core/epoch-world.ts';
 import { fc } from '../support/property.ts';
 import {
+  apiKey,
   bundleOf,
   checkStream,
   context,
-  doorKey,
   Gate,
   type GatewayClient,
   same,
@@ -361,7 +361,7 @@ t.test('frames that an honest client never sends (A12, A26) get a code, and caus
   forger.submit(bad);
   t.equal(await forger.closed(), 'bundle-signature', 'an invalid signature costs the connection');
   const thief = await client();
-  thief.submit({ ...good, client: doorKey.publicKey });
+  thief.submit({ ...good, client: apiKey.publicKey });
   t.equal(await thief.closed(), 'bundle-sender', "the frame names the bundle's client");
   t.same([forger.messages, thief.messages], [[], []], 'no signed word against the digest of another');
 
@@ -396,7 +396,7 @@ t.test('frames that an honest client never sends (A12, A26) get a code, and caus
       encodeFrame(fixture.frameOf({ kind: 'fetch-checkpoint' }, fixture.client)),
       'kind-not-for-replicas',
     ],
-    ['a message of the door', encodeFrame({ ...signed, kind: 'head' }), 'kind-not-for-replicas'],
+    ['a message of the API', encodeFrame({ ...signed, kind: 'head' }), 'kind-not-for-replicas'],
     ['a handshake', encodeFrame({ ...signed, kind: 'hello' }), 'kind-not-for-replicas'],
     ['a follow of another key', encodeFrame(fixture.frameOf(follow, keyOf(filled(0x52)))), 'sender-not-the-client'],
     ['a bad signature', encodeFrame({ ...signed, signature: filled(1, 64) }), 'frame-signature'],

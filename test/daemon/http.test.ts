@@ -493,7 +493,7 @@ t.test('HTTP: /readyz reports why the node is not ready, and /v1/status reports 
   const { body } = await ask(`${url}/v1/status`);
   t.match(body, {
     node: { name: 'replica-1', version: '0.1.0' },
-    chain: { name: 'doors', chainId: toHex(chainId), protocol: 'pbft' },
+    chain: { name: 'apis', chainId: toHex(chainId), protocol: 'pbft' },
     ready: true,
     primary: { name: 'replica-0' },
     waits: [{ missing: [{ name: 'replica-2' }], words: /1 of 3/ }],
@@ -571,7 +571,7 @@ t.test('HTTP: hostile bodies get a code, and nothing is submitted (A26)', async 
   t.strictSame(errors, []);
 });
 
-t.test('[DOOR-1] [DOOR-2] HTTP: a page of another site is refused, under any host name (A41)', async (t) => {
+t.test('[HTTP-1] [HTTP-2] HTTP: a page of another site is refused, under any host name (A41)', async (t) => {
   const { http, replica } = await world(t, { listen: { names: ['node-0', 'synod.example'] } });
   const say = async (headers: string, method = 'GET /v1/status') => {
     const answer = await rawHttp(http.port, `${method} HTTP/1.1\r\n${headers}connection: close\r\n\r\n`);
@@ -608,7 +608,7 @@ t.test('[DOOR-1] [DOOR-2] HTTP: a page of another site is refused, under any hos
   t.equal((await fetch(`http://${own}/v1/status`, { signal: AbortSignal.timeout(deadlineMs) })).status, 200);
 });
 
-t.test('[DOOR-3] HTTP: probes find room when every connection is taken, idle ones make room', async (t) => {
+t.test('[HTTP-3] HTTP: probes find room when every connection is taken, idle ones make room', async (t) => {
   const { http, replica } = await world(t, { http: { connectionsMax: 4, probeConnectionsMax: 2 } });
   const ended: Promise<string>[] = [];
   const idle = (count: number) => {
@@ -766,7 +766,7 @@ t.test('HTTP: without its own key the API is read-only; unread answers are bound
 const getting = (...paths: string[]) => paths.map((path) => `GET ${path} HTTP/1.1\r\nhost: localhost\r\n\r\n`).join('');
 
 t.test(
-  '[DOOR-4] [DOOR-5] HTTP: a pipelined public answer holds only public memory, until its connection closes',
+  '[HTTP-4] [HTTP-5] HTTP: a pipelined public answer holds only public memory, until its connection closes',
   async (t) => {
     const answersBytesMax = Buffer.byteLength(`${JSON.stringify(openapi)}\n`);
     const { url, http, metrics } = await world(t, { http: { answersBytesMax } });
@@ -784,7 +784,7 @@ t.test(
 );
 
 t.test(
-  '[DOOR-4] [DOOR-5] HTTP: scrapes are bounded for each connection, and wait only for their own debt',
+  '[HTTP-4] [HTTP-5] HTTP: scrapes are bounded for each connection, and wait only for their own debt',
   async (t) => {
     let now = 0;
     const { url, http, gateway, metrics, replica } = await world(t, { http: { pipelinedMax: 2 }, now: () => now });

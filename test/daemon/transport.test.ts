@@ -493,35 +493,35 @@ function tests(): void {
     const client0 = { ...defaultOptions.client, socketBytesMax: 4 << 20 };
     const node = await Node.open(zero, [], { options: { client: client0 } });
     const stranger = await client(node);
-    const door = node.clients[0]!;
-    t.ok(equalBytes(door.socket.clientKey, keyOf('client').publicKey));
+    const api = node.clients[0]!;
+    t.ok(equalBytes(api.socket.clientKey, keyOf('client').publicKey));
     for (let i = 0; i < 100; i++) stranger.send(frame(i));
-    await node.until('frames', () => door.frames.length === 100);
+    await node.until('frames', () => api.frames.length === 100);
     t.same(
-      door.frames.map(numberOf),
+      api.frames.map(numberOf),
       Array.from({ length: 100 }, (_, i) => i),
     );
-    door.socket.send(frame(7));
+    api.socket.send(frame(7));
     t.equal(numberOf((await stranger.receive())!), 7);
 
     // A paused socket is not read: only frames that were already read arrive.
-    door.socket.pause();
+    api.socket.pause();
     for (let i = 0; i < 200; i++) stranger.send(new Uint8Array(100_000));
     await node.until('nothing more', () => true);
-    t.ok(door.frames.length < 150);
-    door.socket.resume();
-    await node.until('the rest', () => door.frames.length === 300);
+    t.ok(api.frames.length < 150);
+    api.socket.resume();
+    await node.until('the rest', () => api.frames.length === 300);
 
     // A stalled reader uses memory up to the bound, and then loses its connection.
     stranger.ws.pause();
     let sent = 0;
-    while (!door.closed && sent < 1000) {
-      door.socket.send(new Uint8Array(64 << 10));
+    while (!api.closed && sent < 1000) {
+      api.socket.send(new Uint8Array(64 << 10));
       sent += 1;
       if (sent % 16 === 0) await new Promise((resolve) => setImmediate(resolve));
     }
-    await node.until('ended', () => door.closed);
-    t.ok(door.socket.bufferedBytes <= (4 << 20) + (1 << 20));
+    await node.until('ended', () => api.closed);
+    t.ok(api.socket.bufferedBytes <= (4 << 20) + (1 << 20));
     stranger.ws.terminate();
 
     const polite = await client(node, 'polite');
@@ -533,13 +533,13 @@ function tests(): void {
   t.test('a client that reads no answers is disconnected, even while its own socket is paused (A25)', async (t) => {
     const node = await Node.open(zero, [], { options: { client: { ...defaultOptions.client, silenceMsMax: 300 } } });
     const stranger = await client(node);
-    const door = node.clients[0]!;
-    door.socket.pause();
+    const api = node.clients[0]!;
+    api.socket.pause();
     stranger.ws.pause();
     // More than the kernel buffers, less than the bound.
-    for (let i = 0; i < 128; i++) door.socket.send(new Uint8Array(64 << 10));
-    await node.until('ended', () => door.closed);
-    t.ok(door.closed);
+    for (let i = 0; i < 128; i++) api.socket.send(new Uint8Array(64 << 10));
+    await node.until('ended', () => api.closed);
+    t.ok(api.closed);
     stranger.ws.terminate();
     await node.close();
   });

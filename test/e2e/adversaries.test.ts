@@ -350,7 +350,7 @@ attack('connections', 'A25 A27 hostile strangers: half frames, floods, stalled r
       Reflect.get(mute!, '_socket')?.pause();
       garbage!.send(native.sha256(Uint8Array.of(1)));
       foreign!.send(Uint8Array.of(1, 128, 0, 0));
-      await more('with strangers at the door', 60);
+      await more('with strangers at the API', 60);
       for (const ws of [half, flood, garbage, foreign]) await ended(ws!);
       await t.rejects(connectToAnotherChain(stage), 'whoever proves himself on another chain is sent away');
       t.pass('each of them was sent away');

@@ -61,7 +61,7 @@ t.test('[BLK-4] [WHY-7] clocks that were an hour ahead are corrected, then a rol
     const { stdout } = await net.synod('why', '--network', 'net');
     return /the chain is \d+ min ahead of the clocks, and goes on/.test(stdout) && !/clock-off/.test(stdout);
   });
-  const metrics = await (await fetch(`${net.door('node-0')}/metrics`)).text();
+  const metrics = await (await fetch(`${net.api('node-0')}/metrics`)).text();
   t.match(metrics, /^synod_chain_ahead_seconds 3\d\d\d/m);
   t.match(metrics, /^synod_clock_offset_seconds -?[01](\.|$)/m);
 });

@@ -40,8 +40,8 @@ t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is 
   const signal = (name: string, which: NodeJS.Signals) => net.nodes.get(name)?.child.kill(which);
 
   t.match((await shows(/^healthy/)).changes, [{ from: 'file', signed: ['node-1'], need: 3 }]);
-  const { bundle } = (await described(`${net.door('node-1')}/v1/transactions?timeout=60000`, Buffer.from('x'))).body;
-  for (const base of [url, net.door('node-1')]) {
+  const { bundle } = (await described(`${net.api('node-1')}/v1/transactions?timeout=60000`, Buffer.from('x'))).body;
+  for (const base of [url, net.api('node-1')]) {
     for (const type of ['block', 'commit'])
       await net.eventually(type, async () => (await read(base)).entries.some((entry) => entry.type === type));
     t.match(await (await fetch(base)).text(), /<script/);

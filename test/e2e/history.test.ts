@@ -17,7 +17,7 @@ t.setTimeout(0);
 t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { synod, ok, start, stop, config, door, status, eventually } = net;
+  const { synod, ok, start, stop, config, api, status, eventually } = net;
   const configure = (name: string, more: object) => {
     const http = { ...config(name).http, roles: { read: { access: 'open' }, submit: { access: 'open' } } };
     writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), http, ...more }));
@@ -68,8 +68,8 @@ t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', asyn
   await eventually('the checkpoint is stored', async () => ((await gaps())?.length ?? 0) > 0);
   const [gap] = (await gaps())!;
   t.equal((await status('node-3'))?.lowest, 1);
-  t.equal((await fetch(`${door('node-3')}/v1/blocks/2`)).status, 200);
-  t.match(await (await fetch(`${door('node-3')}/v1/blocks/${gap!.from}`)).text(), /block-pruned/);
+  t.equal((await fetch(`${api('node-3')}/v1/blocks/2`)).status, 200);
+  t.match(await (await fetch(`${api('node-3')}/v1/blocks/${gap!.from}`)).text(), /block-pruned/);
   t.match((await ok('status', '--network', 'net')).stdout, `node-3: blocks ${gap!.from} to `);
   t.match(await exported('--network', 'net', '--from', '1', '--to', '3'), { code: 0, stdout: /blocks 1 to 3/ });
   t.match(await exported('--network', 'net', '--from', '1'), { stderr: /\[pruned\]/ });

@@ -63,7 +63,7 @@ async function scrapeUntil(...patterns: RegExp[]): Promise<Scrapes> {
   await net.eventually(patterns.join(), async () => {
     texts = await Promise.all(
       names.map((name) =>
-        fetch(`${net.door(name)}/metrics`).then(
+        fetch(`${net.api(name)}/metrics`).then(
           (response) => response.text(),
           () => '',
         ),
@@ -170,11 +170,11 @@ t.test('[OPS-1] a backup is started beside its original, and then the quorum is 
     scrapeUntil(duplicate, duplicate),
     net.nodes.get('copy')!.ended.then(({ stderr }) => Promise.reject(new Error(stderr))),
   ]);
-  const { stdout } = await net.synod('why', '--timeout', '60s', ...names.flatMap((name) => ['--http', net.door(name)]));
+  const { stdout } = await net.synod('why', '--timeout', '60s', ...names.flatMap((name) => ['--http', net.api(name)]));
   t.match(stdout, /two processes use the key of node-4, at 127.0.0.1.*\[duplicate-process\]/);
   await kill('copy');
   await kill('node-4');
-  await postTransaction(net.door('node-1'), Uint8Array.of(1), 30_000);
+  await postTransaction(net.api('node-1'), Uint8Array.of(1), 30_000);
   const away = /synod_peer_up\{peer="node-4"\} 0/;
   states.stopped = await scrapeUntil(away, away);
   t.match(await doctor(), { running: false, ports: /^ok: free/, peers: /^warn: 2 of 3.*node-3/ });

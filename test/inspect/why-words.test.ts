@@ -912,7 +912,7 @@ t.teardown(() => {
 });
 
 /** Starts an HTTP server that replies to every request with `answer()`. */
-async function door(answer: () => string | null): Promise<string> {
+async function api(answer: () => string | null): Promise<string> {
   const server = createServer((_, response) => {
     const body = answer();
     if (body !== null) response.end(body);
@@ -929,22 +929,22 @@ const whyOf = (id: number, change: Partial<Explanation> = {}, chain = fx.chainId
 };
 
 t.test('[WHY-10] synod why: one healthy line, for one and for all; exit code 0', async (t) => {
-  const doors = await Promise.all([0, 1, 2, 3].map((id) => door(() => whyOf(id))));
-  const one = await synod(['why', '--timeout', '60s', '--http', doors[1]!]);
+  const apis = await Promise.all([0, 1, 2, 3].map((id) => api(() => whyOf(id))));
+  const one = await synod(['why', '--timeout', '60s', '--http', apis[1]!]);
   t.strictSame(one, {
     code: 0,
     stdout: 'replica-1: healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0\n',
     stderr: '',
   });
-  const all = await synod(['why', '--timeout', '60s', ...doors.flatMap((url) => ['--http', url])]);
+  const all = await synod(['why', '--timeout', '60s', ...apis.flatMap((url) => ['--http', url])]);
   t.strictSame(all, {
     code: 0,
     stdout: 'healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0\n',
     stderr: '',
   });
-  const json = await synod(['why', '--json', '--timeout', '60s', ...doors.flatMap((url) => ['--http', url])]);
-  const some = await synod(['why', '--timeout', '60s', '--http', doors[0]!, '--http', 'http://127.0.0.1:1']);
-  t.equal(some.code, 1, 'a door that is silent is no good news');
+  const json = await synod(['why', '--json', '--timeout', '60s', ...apis.flatMap((url) => ['--http', url])]);
+  const some = await synod(['why', '--timeout', '60s', '--http', apis[0]!, '--http', 'http://127.0.0.1:1']);
+  t.equal(some.code, 1, 'an API that is silent is no good news');
   t.match(some.stdout, /^1 endpoint of 2 cannot be reached; the others: healthy: 4 of 4 vote.*\n {2}http:\/\/127/);
   const margin = { voting: ['replica-0', 'replica-1', 'replica-2', 'replica-3'], members: 4, mayFail: 1 };
   const words = 'healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0';
@@ -962,7 +962,7 @@ t.test('[FND-6] synod why after a removal, which gives the members other numbers
   const answers = ['', ...[0, 1, 2, 3].map(shifted)];
   for (const id of answers.keys()) {
     const file = `${cwd}/net/node-${id}/config.json`;
-    const http = { host: '127.0.0.1', port: Number(new URL(await door(() => answers[id]!)).port) };
+    const http = { host: '127.0.0.1', port: Number(new URL(await api(() => answers[id]!)).port) };
     writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), http }));
   }
   const why = () => synod(['why', '--timeout', '60s', '--network', 'net'], { cwd });
@@ -989,7 +989,7 @@ t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and
     ['too-large', () => 'x'.repeat(9 << 20)],
   ];
   for (const [code, answer] of cases) {
-    const args = ['--timeout', code === 'timeout' ? '700ms' : '60s', '--http', await door(answer)];
+    const args = ['--timeout', code === 'timeout' ? '700ms' : '60s', '--http', await api(answer)];
     const [{ code: exit, stdout }, explained] = await Promise.all([
       synod(['why', ...args]),
       synod(['explain', '1', ...args]),
@@ -999,20 +999,20 @@ t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and
     t.equal(explained.code, 4);
     t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` asks the same endpoints\.\n$/);
   }
-  const named = await door(() => whyOf(0).replaceAll('"replica-0"', JSON.stringify(evil)));
+  const named = await api(() => whyOf(0).replaceAll('"replica-0"', JSON.stringify(evil)));
   const { stdout } = await synod(['why', '--timeout', '60s', '--http', named]);
   t.match(stdout, /^[ -~]+\n$/, 'one line, whatever it is called');
   const words = JSON.stringify({ replica: { name: evil }, stage: 'unknown', words: `${evil}${'y'.repeat(60_000)}` });
-  const told = await synod(['explain', '1', '--timeout', '60s', '--http', await door(() => words)]);
+  const told = await synod(['explain', '1', '--timeout', '60s', '--http', await api(() => words)]);
   t.match(told, { code: 0, stdout: /^\?\[2Jgotcha\?y{1000,5000}\n$/ });
   const other = await synod([
     'why',
     '--timeout',
     '60s',
     '--http',
-    await door(() => whyOf(0)),
+    await api(() => whyOf(0)),
     '--http',
-    await door(() => whyOf(1, {}, fx.hashOf(1))),
+    await api(() => whyOf(1, {}, fx.hashOf(1))),
   ]);
   t.match(other, { code: 1, stdout: /\[other-chain\]/ });
 });

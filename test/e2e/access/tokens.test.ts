@@ -53,7 +53,7 @@ for (const name of running) {
   net.start(name, '--app', modulePath('test/support/counter-app.ts'));
 }
 
-const base = net.door('node-0');
+const base = net.api('node-0');
 const bearing = (token: string) => ({ authorization: `Bearer ${token}` });
 const tokenAt = async (node: string, name: string, ...roles: AccessRole[]) =>
   (await new Tokens(at(node, 'data')).create(name, roles)).token;
@@ -74,7 +74,7 @@ const until = (name: string, condition: () => Promise<boolean>) =>
     return condition().catch(() => false);
   });
 const says = (name: string, words: RegExp) => until(name, async () => words.test(outputOf(name)));
-for (const name of running) await until(name, async () => (await codeOf(`${net.door(name)}/readyz`)) === 'ok');
+for (const name of running) await until(name, async () => (await codeOf(`${net.api(name)}/readyz`)) === 'ok');
 
 const stranger = await connect({ genesis, replicas, key: SecretKey.generate() });
 t.teardown(() => stranger.close());
@@ -85,7 +85,7 @@ function grant(client: Bytes, share = 1) {
 }
 await grant(issuer.publicKey);
 const urls = await Promise.all(
-  running.map(async (name) => ({ url: net.door(name), token: await tokenAt(name, 'ops', 'read', 'submit') })),
+  running.map(async (name) => ({ url: net.api(name), token: await tokenAt(name, 'ops', 'read', 'submit') })),
 );
 const ops = urls[0]!.token;
 const blockAt = async (height: number) =>
@@ -241,7 +241,7 @@ t.test('[AUTH-6] applications, observers, the console and a member that is behin
   await net.observer('watch', { peers: net.config('node-3').peers });
   await says('watch', /read-refused/);
   await grant((await keyAt('watch', 'replica.key')).publicKey);
-  const [block, token] = [`${net.door('watch')}/v1/blocks/1`, await tokenAt('watch', 'ops', 'read')];
+  const [block, token] = [`${net.api('watch')}/v1/blocks/1`, await tokenAt('watch', 'ops', 'read')];
   await until('watch', async () => (await codeOf(block, token)) === 'ok');
   t.equal(await codeOf(block), 'token-missing');
   await net.stop('watch');

@@ -16,7 +16,7 @@ import { testdir } from '../../support/testdir.ts';
 t.setTimeout(0);
 t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its members while it orders', async (t) => {
   const dir = testdir(t);
-  const { synod, ok, start, config, door, eventually, inEpoch, nodes, status, stop } = new EpochNet(t, dir);
+  const { synod, ok, start, config, api, eventually, inEpoch, nodes, status, stop } = new EpochNet(t, dir);
   const genesis = ['--genesis', 'net/genesis.json'];
   await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');
   let receipts = 0;
@@ -28,14 +28,14 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   };
   /** Builds a change from the epochs that this replica can prove, signs it as these operators, and submits it. */
   const change = async (name: string, by: readonly string[], args: readonly string[], joining?: readonly string[]) => {
-    const epochs = await fetch(`${door(name)}/v1/epochs`);
+    const epochs = await fetch(`${api(name)}/v1/epochs`);
     writeFileSync(join(dir, 'net.epochs'), new Uint8Array(await epochs.arrayBuffer()));
     const known = [...genesis, '--epochs', 'net.epochs', '--height', '2'];
     const file = `change-${Math.random()}.json`;
     await ok(...args, ...known, '--out', file);
     for (const key of by) await ok('control', 'sign', file, '--key', key, ...known);
     if (joining !== undefined) await ok('member', 'promote', file, ...joining);
-    const submitted = await ok('control', 'submit', file, ...genesis, '--http', door(name));
+    const submitted = await ok('control', 'submit', file, ...genesis, '--http', api(name));
     t.match(submitted.stdout, /^epoch \d+ began at height \d+: /);
   };
   const operators = [0, 1, 2, 3].map((i) => `net/operators/node-${i}.key`);
@@ -57,7 +57,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   client.on('disconnected', ({ replica }) => lost.push(replica));
   // Replicas that dialled each other at the same time have closed one of their two connections.
   const disconnects = async (names = four) => {
-    const metrics = names.map(async (name) => await (await fetch(`${door(name)}/metrics`)).text());
+    const metrics = names.map(async (name) => await (await fetch(`${api(name)}/metrics`)).text());
     return (await Promise.all(metrics)).map((text) => text.match(/^synod_transport_disconnects_total.*$/gm));
   };
   const before = await disconnects();
@@ -66,7 +66,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   await order('under other limits');
   t.ok((await client.submit(Buffer.from('over a connection of the epoch before'))).height > 1);
   t.equal(client.epochs.last.epoch, 1);
-  t.strictSame(lost, [], '[EPO-22] the doors have stayed open');
+  t.strictSame(lost, [], '[EPO-22] the APIs have stayed open');
   t.strictSame(await disconnects(), before, 'and so have the links between them');
 
   // This replica misses two changes.
@@ -91,7 +91,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   t.strictSame(
     lost.filter((name) => name !== 'node-3'),
     [],
-    '[EPO-23] the doors have stayed open for the replica with another key',
+    '[EPO-23] the APIs have stayed open for the replica with another key',
   );
   t.strictSame(await between(), awake, 'and the links between them');
   // The replica is killed as soon as it logs that the switch has begun.

@@ -17,7 +17,7 @@ t.setTimeout(0);
 t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know its end', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { ok, start, config, door, inEpoch, isClose } = net;
+  const { ok, start, config, api, inEpoch, isClose } = net;
   await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
   for (const name of names) start(name);
@@ -48,7 +48,7 @@ t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know 
 
   await net.known('node-0'); // writes net.epochs
   for (const name of ['node-1', 'node-4']) {
-    const get = async (path: string) => JSON.parse(await (await fetch(`${door(name)}${path}`)).text());
+    const get = async (path: string) => JSON.parse(await (await fetch(`${api(name)}${path}`)).text());
     for (const height of [2, end.height - 1]) {
       const { bundles } = await get(`/v1/blocks/${height}`);
       const { receipts } = await get(`/v1/bundles/${bundles[0].digest}`);

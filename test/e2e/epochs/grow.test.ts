@@ -18,7 +18,7 @@ t.setTimeout(0);
 t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, under load', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { ok, start, stop, config, door, inEpoch, nodes, status, eventually } = net;
+  const { ok, start, stop, config, api, inEpoch, nodes, status, eventually } = net;
   const originals = [0, 1, 2, 3].map((i) => `node-${i}`);
   await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');
   for (const name of originals) start(name);
@@ -43,7 +43,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
     return eventually(`${count} more are ordered`, async () => load.receipts.size >= from + count, 60_000);
   };
 
-  const primaryOf = async (by: string) => (await fetchStatus(door(by), 2_000))?.primary.name;
+  const primaryOf = async (by: string) => (await fetchStatus(api(by), 2_000))?.primary.name;
   /** Signs with as few operators as needed, preferring those of the newest members. */
   const change = async (by: string, args: readonly string[], joining?: readonly string[]) => {
     const { quorum } = byzantineQuorums(members.length);
@@ -130,7 +130,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   for await (const { header, bundles } of late.follow({ from: limited + 1, to: load.height }))
     if ((bundles?.length ?? 0) > 2) t.fail(`a block of ${bundles?.length} bundles, at ${header.height}`);
   await eventually('one head', async () => {
-    const all = await Promise.all(members.map((name) => fetchStatus(door(name), 2_000)));
+    const all = await Promise.all(members.map((name) => fetchStatus(api(name), 2_000)));
     const heads = new Set(all.map((each) => `${each?.height} ${each?.hash}`));
     return heads.size === 1 && all.every((each) => each !== null && each.height >= load.height);
   });

@@ -15,7 +15,7 @@ const operatorOf = (i: number) => `net/operators/node-${i}.key`;
 t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new one, and by the others', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { synod, ok, start, stop, config, door, status, inEpoch, nodes, change, submit, known, isClose } = net;
+  const { synod, ok, start, stop, config, api, status, inEpoch, nodes, change, submit, known, isClose } = net;
   const configure = (name: string, more: object) =>
     writeFileSync(join(dir, 'net', name, 'config.json'), JSON.stringify({ ...config(name), ...more }));
   let orders = 0;
@@ -47,7 +47,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   // The replica's own operator signs alone, which is refused in the first blocks of an epoch.
   const own = ['--key', 'net/node-2/new.key'];
   const alone = await change('node-2', [operatorOf(2)], ['member', 'rotate', 'node-2', ...own], [...own, '--at', '1']);
-  const soon = await synod('control', 'submit', alone, ...GENESIS, '--http', door('node-2'));
+  const soon = await synod('control', 'submit', alone, ...GENESIS, '--http', api('node-2'));
   t.equal(soon.code, 1, 'too soon');
   t.match(soon.stderr, /control-refused/);
   while ((await status('node-2'))!.height < 8) await order();
@@ -103,7 +103,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   await order();
   await isClose('node-4', 'node-0');
   const ask = async (path: string) => {
-    const response = await fetch(`${door('node-4')}${path}`);
+    const response = await fetch(`${api('node-4')}${path}`);
     return { status: response.status, json: JSON.parse(await response.text()) };
   };
   const { height } = (await status('node-4'))!;
@@ -134,5 +134,5 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   t.match(explained, { status: 200, json: { stage: 'decided' } });
   const readPoint = await ask('/v1/read-point');
   t.match(readPoint, { status: 501, json: { error: { code: 'reads-unsupported' } } });
-  t.equal((await fetch(`${door('node-4')}/readyz`)).status, 200);
+  t.equal((await fetch(`${api('node-4')}/readyz`)).status, 200);
 });

@@ -18,7 +18,7 @@ const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
 t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, under load', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { synod, ok, start, config, door, inEpoch, nodes, eventually, submit } = net;
+  const { synod, ok, start, config, api, inEpoch, nodes, eventually, submit } = net;
   await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');
   for (const name of names) start(name);
   await inEpoch(0, names);
@@ -40,7 +40,7 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   const readPoints = async (members: readonly string[]) => {
     const told = load.height;
     for (const name of members) {
-      const response = await fetch(`${door(name)}/v1/read-point`);
+      const response = await fetch(`${api(name)}/v1/read-point`);
       const { height } = (await response.json()) as { height?: number };
       t.ok(
         response.ok && height !== undefined && height >= told,
@@ -86,7 +86,7 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   await inEpoch(3, names);
   await more(50);
   await load.end();
-  t.equal((await fetch(`${door('node-0')}/v1/read-point`)).status, 501, 'in pbft there are none');
+  t.equal((await fetch(`${api('node-0')}/v1/read-point`)).status, 501, 'in pbft there are none');
 
   t.same(await load.wrongs(client), [], 'nothing is lost, nothing is doubled');
 
@@ -104,12 +104,12 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
     const { stdout } = await ok('verify', 'one.receipt', ...GENESIS, '--json');
     const trust = epoch === 0 ? 'byzantine' : 'crash-fault';
     t.match(JSON.parse(stdout), { valid: true, epoch, trust });
-    const ask = async (path: string) => JSON.parse(await (await fetch(`${door('node-0')}${path}`)).text());
+    const ask = async (path: string) => JSON.parse(await (await fetch(`${api('node-0')}${path}`)).text());
     const { bundles } = await ask(`/v1/blocks/${receipt.height}`);
     const { receipts } = await ask(`/v1/bundles/${bundles[0].digest}`);
     writeFileSync(join(dir, 'http.receipt'), JSON.stringify(receipts[0]));
-    const ofDoor = await ok('verify', 'http.receipt', ...GENESIS, '--json');
-    t.match(JSON.parse(ofDoor.stdout), { valid: true, epoch, trust }, 'WIRE-26: and one of the HTTP API');
+    const ofApi = await ok('verify', 'http.receipt', ...GENESIS, '--json');
+    t.match(JSON.parse(ofApi.stdout), { valid: true, epoch, trust }, 'WIRE-26: and one of the HTTP API');
   }
   await ok('export', '--network', 'net', '--out', 'net.chain');
   const verified = await ok('verify', 'net.chain', ...GENESIS, '--json');

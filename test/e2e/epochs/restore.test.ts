@@ -16,7 +16,7 @@ const sealed = ['--passphrase-file', 'passphrase'];
 t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members start as they are told', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { ok, start, stop, config, door, status, inEpoch, nodes, change, submit, eventually } = net;
+  const { ok, start, stop, config, api, status, inEpoch, nodes, change, submit, eventually } = net;
   writeFileSync(join(dir, 'passphrase'), `${PASSPHRASE}\n`);
   const configure = (name: string, more: object) =>
     writeFileSync(join(dir, 'net', name, 'config.json'), JSON.stringify({ ...config(name), ...more }));
@@ -29,7 +29,7 @@ t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members
   const order = async () => {
     const headers = { 'content-type': 'application/octet-stream' };
     const post = { method: 'POST', headers, body: `order ${++orders}` };
-    const answer = await fetch(`${door('node-0')}/v1/transactions?timeout=60000`, post);
+    const answer = await fetch(`${api('node-0')}/v1/transactions?timeout=60000`, post);
     t.equal(answer.status, 200, 'ordered');
   };
   const newKey = (file: string) => ok('keys', 'generate', file, ...sealed, '--sign-state', 'net/genesis.json');

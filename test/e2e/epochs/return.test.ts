@@ -17,7 +17,7 @@ t.setTimeout(0);
 t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a long absence', async (t) => {
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
-  const { synod, ok, start, stop, config, door, status, eventually, inEpoch, change, submit, isClose } = net;
+  const { synod, ok, start, stop, config, api, status, eventually, inEpoch, change, submit, isClose } = net;
   const operators = [0, 1, 2].map((i) => `net/operators/node-${i}.key`);
   await ok(
     'init',
@@ -100,12 +100,8 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   t.equal(fifth.ready, true);
   const { height } = await late.submit(Buffer.from('served'));
   await eventually('it follows', async () => (await status('node-4'))!.height >= height);
-  t.equal((await fetch(`${door('node-4')}/v1/blocks/${height}`)).status, 200);
-  t.equal(
-    (await fetch(`${door('node-4')}/v1/transactions`, { method: 'POST', body: '{}' })).ok,
-    false,
-    'it takes none',
-  );
+  t.equal((await fetch(`${api('node-4')}/v1/blocks/${height}`)).status, 200);
+  t.equal((await fetch(`${api('node-4')}/v1/transactions`, { method: 'POST', body: '{}' })).ok, false, 'it takes none');
 
   // A sixth node follows only the fifth, and a client follows the sixth.
   const sixthUrl = await net.observer('node-5', { peers: {}, sources: { 'node-4': fifthUrl }, retainBlocks: 1_024 });

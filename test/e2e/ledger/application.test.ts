@@ -96,12 +96,12 @@ t.test('a network with an application', async (t) => {
   t.teardown(() => client.close());
   const submit = async (text: string) => (await client.submit(Buffer.from(text))).height;
   const get = async (name: string, path: string, init = {}) =>
-    JSON.parse(await (await fetch(`${net.door(name)}/v1/${path}`, init)).text());
+    JSON.parse(await (await fetch(`${net.api(name)}/v1/${path}`, init)).text());
   const post = (name: string, body: string) =>
     get(name, 'transactions', { method: 'POST', body, headers: { 'content-type': 'application/octet-stream' } });
   const inStage = (name: string, stage?: string) =>
     net.eventually(`${name}: ${stage}`, async () => (await get(name, 'why')).app?.stage === stage);
-  const urls = names.map(net.door).reverse();
+  const urls = names.map(net.api).reverse();
 
   await t.rejects(submit('bad'), { code: 'app-refused' }, 'APP-4');
   await t.rejects(client.send(client.prepare(Buffer.from('bad'))), { code: 'app-refused' });

@@ -22,7 +22,7 @@ t.test('the console of a network', async (t) => {
   const browser = await launchBrowser();
   t.teardown(() => browser.close());
   await net.inEpoch(0, names);
-  const url = net.door('node-0');
+  const url = net.api('node-0');
   const signal = (name: string, what: NodeJS.Signals) => net.nodes.get(name)!.child.kill(what);
   const submit = async (body: string, query = 'timeout=60000') => {
     const headers = { 'content-type': 'application/octet-stream' };

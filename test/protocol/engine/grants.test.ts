@@ -27,7 +27,7 @@ import { keyPair } from '../../../sim/world/signatures.ts';
 import { controlFor, EpochWorld, replicaKey, sha256, start } from '../../support/core/epoch-world.ts';
 import { codes, other, proposal, Solo, small, T, text } from '../../support/core/solo.ts';
 import { wipe } from '../../support/readmission.ts';
-import { bundleOf, doorKey, world } from '../../support/sockets/gateway-world.ts';
+import { apiKey, bundleOf, world } from '../../support/sockets/gateway-world.ts';
 
 t.setTimeout(300_000);
 
@@ -260,7 +260,7 @@ t.test('GRANT-9: both APIs refuse strangers, ended grants and forged grants', as
       body,
     });
   const answers = async (share: number, end: number) => {
-    replica.lists = [connection.key, doorKey].reduce(
+    replica.lists = [connection.key, apiKey].reduce(
       (lists, { publicKey }) => withChange(lists, { ...usual, client: publicKey, share, end }, 0),
       grantsAtStart(replica.document),
     );
@@ -270,7 +270,7 @@ t.test('GRANT-9: both APIs refuse strangers, ended grants and forged grants', as
       (await connection.admission()).code,
       status,
       headers.has('retry-after'),
-      gateway.budget.hasOwnShare(doorKey.publicKey),
+      gateway.budget.hasOwnShare(apiKey.publicKey),
     ];
   };
   t.same(await answers(0, NO_END), ['not-granted', 403, false, false]);

@@ -1309,13 +1309,13 @@ t.test('docs/reference/wire.md matches the code', async (t) => {
   // The reasons with which a replica closes connections.
   const closing =
     /(?:#end|close|terminate|refuse)\((?:closeCode\.\w+, |live, )?'([a-z-]+)'\)|\? '([a-z-]+)' : '([a-z-]+)'\)/g;
-  const doors = [
+  const apis = [
     'gateway/client-connection',
     'gateway/gateway',
     ...['client', 'connection', 'peer-connection', 'peers', 'server'].map((name) => `transport/${name}`),
   ];
   const reasons = new Set<string>();
-  for (const file of doors)
+  for (const file of apis)
     for (const found of read(`daemon/${file}.ts`).matchAll(closing))
       for (const code of found.slice(1)) if (code !== undefined) reasons.add(code);
   for (const code of reasons) t.ok(page.includes(`\`${code}\``), `reason ${code} is documented`);

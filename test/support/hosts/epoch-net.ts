@@ -73,12 +73,12 @@ export class EpochNet {
   config = (name: string) =>
     configSchema.parse(JSON.parse(readFileSync(join(this.dir, 'net', name, 'config.json'), 'utf8')));
 
-  door = (name: string): string => `http://${this.config(name).http.host}:${this.config(name).http.port}`;
+  api = (name: string): string => `http://${this.config(name).http.host}:${this.config(name).http.port}`;
 
   /** Null: no answer. */
   status = async (name: string): Promise<z.infer<typeof statusSchema> | null> => {
     try {
-      const response = await fetch(`${this.door(name)}/v1/status`, { signal: AbortSignal.timeout(2_000) });
+      const response = await fetch(`${this.api(name)}/v1/status`, { signal: AbortSignal.timeout(2_000) });
       return statusSchema.parse(await response.json());
     } catch {
       return null;
@@ -133,14 +133,14 @@ export class EpochNet {
 
   /** Returns the options that give an offline command the epochs that this replica knows. */
   known = async (by: string): Promise<string[]> => {
-    const epochs = await fetch(`${this.door(by)}/v1/epochs`);
+    const epochs = await fetch(`${this.api(by)}/v1/epochs`);
     writeFileSync(join(this.dir, 'net.epochs'), new Uint8Array(await epochs.arrayBuffer()));
     return [...GENESIS, '--epochs', 'net.epochs', '--height', '2'];
   };
 
   /** Submits the change to this replica. Resolves when the next epoch has begun there. */
   submit = (by: string, file: string): Promise<Run> =>
-    this.ok('control', 'submit', file, ...GENESIS, '--http', this.door(by));
+    this.ok('control', 'submit', file, ...GENESIS, '--http', this.api(by));
 
   /** Starts an observer with its own key. Returns its address. */
   observer = async (name: string, more: object): Promise<string> => {

@@ -11,7 +11,7 @@ import type { SimulationKey } from '../../../keys/simulation-key.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { EpochInclusion } from '../../../protocol/chain/block.ts';
 import { signingBytes } from '../../../protocol/verify/verify.ts';
-import type * as door from '../../../protocol/wire/client-messages.ts';
+import type * as api from '../../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
 import { Handshake, type HandshakeMessage, type RemoteEnd } from '../../../protocol/wire/handshake.ts';
 import { ConnectionKeys } from '../../../protocol/wire/rekey.ts';
@@ -24,16 +24,16 @@ export class EpochNode {
   /** The last epoch that the node serves; null: the whole history. */
   epoch: number | null = null;
   /** Replaces the answer to `query-epochs`. Null sends no answer. */
-  answer: ((query: door.QueryEpochs) => door.Epochs | Bytes | null) | undefined;
+  answer: ((query: api.QueryEpochs) => api.Epochs | Bytes | null) | undefined;
   /** [EPO-28] False: as a node that does not know yet that an epoch has ended. */
   places = true;
   /** Replaces a chunk of the state. */
-  changesChunk: (answer: door.StateHere) => door.StateHere | null = (same) => same;
+  changesChunk: (answer: api.StateHere) => api.StateHere | null = (same) => same;
   readonly heard: string[] = [];
   readonly submitted: Bytes[] = [];
   #server: WebSocketServer | null = null;
   #port = 0;
-  readonly #doors = new Set<Door>();
+  readonly #apis = new Set<Api>();
 
   constructor(world: EpochWorld, key: SimulationKey) {
     this.world = world;
@@ -51,9 +51,9 @@ export class EpochNode {
   async start(): Promise<this> {
     const server = tlsWebSocketServer(this.#port);
     server.on('connection', (socket, request) => {
-      const door = new Door(socket, this, bindingOf(request.socket));
-      this.#doors.add(door);
-      socket.on('close', () => this.#doors.delete(door));
+      const api = new Api(socket, this, bindingOf(request.socket));
+      this.#apis.add(api);
+      socket.on('close', () => this.#apis.delete(api));
     });
     await once(server, 'listening');
     this.#port = (server.address() as AddressInfo).port;
@@ -64,25 +64,25 @@ export class EpochNode {
   /** [EPO-23] Proves another key on the open connections. By default, then sends the epoch proofs that name the key's owner. */
   prove(key: SimulationKey, tells: 'links' | 'nothing' = 'links'): void {
     this.key = key;
-    for (const each of this.#doors) each.prove(tells === 'links');
+    for (const each of this.#apis) each.prove(tells === 'links');
   }
 
   /** Sends an invalid proof of a key. */
   forge(key: SimulationKey): void {
     this.key = key;
     const transcript = asHash(new Uint8Array(32));
-    for (const each of this.#doors) each.send({ kind: 'rekey', epoch: asEpoch(1), transcript });
+    for (const each of this.#apis) each.send({ kind: 'rekey', epoch: asEpoch(1), transcript });
   }
 
   /** [WIRE-35] As at the start of an epoch. */
   tellLinks(): void {
-    for (const each of this.#doors) each.tellLinks();
+    for (const each of this.#apis) each.tellLinks();
   }
 
   /** Drops all connections, as at the end of an epoch. */
   dropAll(): void {
     for (const socket of this.#server?.clients ?? []) socket.terminate();
-    this.#doors.clear();
+    this.#apis.clear();
   }
 
   async stop(): Promise<void> {
@@ -95,19 +95,19 @@ export class EpochNode {
 
   /** Call this after a block is decided. */
   pump(): void {
-    for (const each of this.#doors) each.pump();
+    for (const each of this.#apis) each.pump();
   }
 
   placeAt(height: number): EpochInclusion | null {
     return this.places ? this.world.placeAt(height, this.known) : null;
   }
 
-  sound({ from }: door.QueryEpochs): door.Epochs {
+  sound({ from }: api.QueryEpochs): api.Epochs {
     return { kind: 'epochs', from, proofs: this.world.links.slice(0, this.known).slice(from - 1, from + 63) };
   }
 }
 
-class Door {
+class Api {
   readonly #socket: WebSocket;
   readonly #node: EpochNode;
   readonly #handshake: Handshake;
@@ -172,10 +172,10 @@ class Door {
     const message = decodeMessage(frame, { sha256, parameters: world.epoch.parameters });
     if (isRefusal(message)) throw new Error(`a bad message: ${message.refused}`);
     this.#node.heard.push(message.kind);
-    this.#hear(message as door.ClientMessage);
+    this.#hear(message as api.ClientMessage);
   }
 
-  #hear(message: door.ClientMessage): void {
+  #hear(message: api.ClientMessage): void {
     const { world, answer } = this.#node;
     switch (message.kind) {
       case 'query-epochs': {
@@ -219,12 +219,12 @@ class Door {
     }
   }
 
-  #deny({ question, digest }: door.QueryBundle): void {
+  #deny({ question, digest }: api.QueryBundle): void {
     const { height } = this.#head();
     this.send({ kind: 'receipts', answer: { question, digest, lowest: asHeight(1), height }, receipts: [] });
   }
 
-  #head(): door.Head {
+  #head(): api.Head {
     const { world, known } = this.#node;
     const tip = world.blocks.findLast(({ epoch }) => epoch.epoch <= known);
     return {
@@ -276,12 +276,12 @@ class Door {
     }
   }
 
-  send(message: door.GatewayMessage | HandshakeMessage): void {
+  send(message: api.GatewayMessage | HandshakeMessage): void {
     this.#sendPayload(message.kind, encodePayload(message), message);
   }
 
   #sendPayload(
-    kind: door.GatewayMessage['kind'] | HandshakeMessage['kind'],
+    kind: api.GatewayMessage['kind'] | HandshakeMessage['kind'],
     payload: Bytes,
     message: object = { kind },
   ): void {

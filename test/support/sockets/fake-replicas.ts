@@ -13,7 +13,7 @@ import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import { genesisBlock } from '../../../protocol/engine/chain-state.ts';
 import { signingBytes } from '../../../protocol/verify/verify.ts';
-import type * as door from '../../../protocol/wire/client-messages.ts';
+import type * as api from '../../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodeMessage, encodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
 import { Handshake, type HandshakeMessage } from '../../../protocol/wire/handshake.ts';
 import {
@@ -68,7 +68,7 @@ export class Log {
     return this.blocks.length;
   }
 
-  admit(bundle: SignedBundle): door.BundleAdmission['code'] {
+  admit(bundle: SignedBundle): api.BundleAdmission['code'] {
     if (this.places.has(toHex(bundle.digest))) return 'known';
     if (this.pool.some(({ digest }) => equalBytes(digest, bundle.digest))) return 'known';
     const session = `${toHex(bundle.client)}.${bundle.session}`;
@@ -97,7 +97,7 @@ export class Log {
     for (let i = 0; i < count; i++) this.order([foreignBundle(this.height + 1)]);
   }
 
-  receiptOf(digest: Bytes): door.WireReceipt | undefined {
+  receiptOf(digest: Bytes): api.WireReceipt | undefined {
     const place = this.places.get(toHex(digest));
     return place && receipt(place.block, place.index);
   }
@@ -108,7 +108,7 @@ export const foreignBundle = (sequence: number) =>
   bundle(sequence, [text(`foreign ${sequence}.0`), text(`foreign ${sequence}.1`)], foreignKey);
 
 /** One client connection of a replica. */
-class Door {
+class Api {
   readonly socket: WebSocket;
   readonly replica: Replica;
   readonly handshake: Handshake;
@@ -151,18 +151,18 @@ class Door {
       for (const message of step.send) this.send(message);
       if (step.peer !== null) {
         this.authenticated = true;
-        this.replica.doors.add(this);
-        this.socket.on('close', () => this.replica.doors.delete(this));
+        this.replica.apis.add(this);
+        this.socket.on('close', () => this.replica.apis.delete(this));
       }
       return;
     }
     const message = must(decodeMessage(frame, { sha256, parameters: genesis.parameters }));
     const bytes = message.kind === 'submit' ? null : signingBytes(chainId, message as never, frame.payload);
     if (bytes !== null && !native.verify(frame.sender, bytes, frame.signature)) throw new Error('an unsigned request');
-    this.replica.hear(this, message as door.ClientMessage);
+    this.replica.hear(this, message as api.ClientMessage);
   }
 
-  send(message: door.GatewayMessage | HandshakeMessage): void {
+  send(message: api.GatewayMessage | HandshakeMessage): void {
     if (this.silent) return;
     const payload = encodePayload(message);
     const { key } = this.replica;
@@ -170,11 +170,11 @@ class Door {
     this.socket.send(encodeFrame({ kind: message.kind, payload, sender: key.publicKey, signature }));
   }
 
-  admissions(...admissions: readonly door.BundleAdmission[]): void {
+  admissions(...admissions: readonly api.BundleAdmission[]): void {
     this.send({ kind: 'admissions', admissions });
   }
 
-  admission(bundle: SignedBundle, code: door.BundleAdmission['code']): void {
+  admission(bundle: SignedBundle, code: api.BundleAdmission['code']): void {
     this.admissions({ digest: bundle.digest, code, height: asHeight(this.replica.log.height) });
   }
 
@@ -188,7 +188,7 @@ class Door {
       if (beyond && proved) break;
       if (!beyond && stream.credit === 0) return;
       const made = log.blocks[stream.next - 1]!;
-      const whole: door.StreamedBlock = {
+      const whole: api.StreamedBlock = {
         headerBytes: made.headerBytes,
         bundles:
           stream.headersOnly || beyond ? null : made.bundles.map(({ payload, signature }) => ({ payload, signature })),
@@ -216,8 +216,8 @@ export class Replica {
   readonly log: Log;
   readonly key: TestKey;
   readonly rogue: boolean;
-  readonly doors = new Set<Door>();
-  readonly heard: door.ClientMessage[] = [];
+  readonly apis = new Set<Api>();
+  readonly heard: api.ClientMessage[] = [];
   readonly submitted: SignedBundle[] = [];
   #server: WebSocketServer | null = null;
   #port = 0;
@@ -228,17 +228,17 @@ export class Replica {
   fellSilent = 0;
   /** If false, the replica does not answer handshakes. */
   greets = true;
-  changesBlock: (block: door.StreamedBlock, made: Block) => door.StreamedBlock = (same) => same;
-  changesReceipt: (receipt: door.WireReceipt, bundle: SignedBundle | undefined) => door.WireReceipt = (same) => same;
+  changesBlock: (block: api.StreamedBlock, made: Block) => api.StreamedBlock = (same) => same;
+  changesReceipt: (receipt: api.WireReceipt, bundle: SignedBundle | undefined) => api.WireReceipt = (same) => same;
   /** If false, the replica withholds the receipts of decided bundles. */
   answers = true;
-  onSubmit: (door: Door, bundle: SignedBundle) => void = (door, bundle) => this.admit(door, bundle);
-  onHead: (door: Door) => void = (door) => door.send(this.head());
-  onQuery: (door: Door, query: door.QueryBundle) => void = (door, query) => {
+  onSubmit: (api: Api, bundle: SignedBundle) => void = (api, bundle) => this.admit(api, bundle);
+  onHead: (api: Api) => void = (api) => api.send(this.head());
+  onQuery: (api: Api, query: api.QueryBundle) => void = (api, query) => {
     const found = this.log.receiptOf(query.digest);
-    if (found === undefined) return this.deny(door, query);
+    if (found === undefined) return this.deny(api, query);
     const receipts = [this.changesReceipt(found, undefined)];
-    door.send({ kind: 'receipts', answer: this.answerTo(query), receipts });
+    api.send({ kind: 'receipts', answer: this.answerTo(query), receipts });
   };
 
   constructor(id: number, log: Log, key: TestKey = replicaKeys[id]!) {
@@ -258,7 +258,7 @@ export class Replica {
 
   async start(): Promise<void> {
     const server = tlsWebSocketServer(this.#port);
-    server.on('connection', (socket, request) => new Door(socket, this, bindingOf(request.socket)));
+    server.on('connection', (socket, request) => new Api(socket, this, bindingOf(request.socket)));
     await once(server, 'listening');
     this.#port = (server.address() as AddressInfo).port;
     this.#server = server;
@@ -276,7 +276,7 @@ export class Replica {
     await new Promise<void>((resolve) => server.close(() => resolve()));
   }
 
-  head(): door.Head {
+  head(): api.Head {
     const { log } = this;
     const tip = log.blocks.at(-1);
     return {
@@ -291,61 +291,61 @@ export class Replica {
     };
   }
 
-  answerTo({ question, digest }: door.QueryBundle): door.QueryAnswer {
+  answerTo({ question, digest }: api.QueryBundle): api.QueryAnswer {
     return { question, digest, lowest: asHeight(this.lowest), height: asHeight(this.log.height) };
   }
 
-  deny(door: Door, query: door.QueryBundle, changes: Partial<door.QueryAnswer> = {}): void {
-    door.send({ kind: 'receipts', answer: { ...this.answerTo(query), ...changes }, receipts: [] });
+  deny(api: Api, query: api.QueryBundle, changes: Partial<api.QueryAnswer> = {}): void {
+    api.send({ kind: 'receipts', answer: { ...this.answerTo(query), ...changes }, receipts: [] });
   }
 
-  hear(door: Door, message: door.ClientMessage): void {
+  hear(api: Api, message: api.ClientMessage): void {
     this.heard.push(message);
     switch (message.kind) {
       case 'submit':
         this.submitted.push(message.bundle);
-        return this.onSubmit(door, message.bundle);
+        return this.onSubmit(api, message.bundle);
       case 'query-head':
-        return this.onHead(door);
+        return this.onHead(api);
       case 'query-bundle':
-        return this.onQuery(door, message);
+        return this.onQuery(api, message);
       case 'follow': {
         const { from, to, headersOnly, credit } = message;
-        if (from < this.lowest) return door.send({ kind: 'follow-end', code: 'pruned', lowest: asHeight(this.lowest) });
-        door.follow = { next: from, to, headersOnly, credit, sent: 0 };
-        return door.pump();
+        if (from < this.lowest) return api.send({ kind: 'follow-end', code: 'pruned', lowest: asHeight(this.lowest) });
+        api.follow = { next: from, to, headersOnly, credit, sent: 0 };
+        return api.pump();
       }
       case 'credit':
-        if (door.follow !== null) door.follow.credit += message.blocks;
-        return door.pump();
+        if (api.follow !== null) api.follow.credit += message.blocks;
+        return api.pump();
     }
   }
 
-  admit(door: Door, bundle: SignedBundle): void {
+  admit(api: Api, bundle: SignedBundle): void {
     const code = this.log.admit(bundle);
-    door.admission(bundle, code);
+    api.admission(bundle, code);
     if (code !== 'pooled' && code !== 'known') return;
-    door.waiting.add(toHex(bundle.digest));
-    this.tell(door);
+    api.waiting.add(toHex(bundle.digest));
+    this.tell(api);
   }
 
-  tell(door: Door): void {
+  tell(api: Api): void {
     if (!this.answers) return;
-    const ready: door.WireReceipt[] = [];
-    for (const digest of door.waiting) {
+    const ready: api.WireReceipt[] = [];
+    for (const digest of api.waiting) {
       const place = this.log.places.get(digest);
       if (place === undefined) continue;
-      door.waiting.delete(digest);
+      api.waiting.delete(digest);
       const bundle = place.block.bundles[place.index]!;
       ready.push(this.changesReceipt(receipt(place.block, place.index), bundle));
     }
-    if (ready.length > 0) door.send({ kind: 'receipts', answer: null, receipts: ready });
+    if (ready.length > 0) api.send({ kind: 'receipts', answer: null, receipts: ready });
   }
 
   decided(): void {
-    for (const door of this.doors) {
-      this.tell(door);
-      door.pump();
+    for (const api of this.apis) {
+      this.tell(api);
+      api.pump();
     }
   }
 }

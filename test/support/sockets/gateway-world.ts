@@ -60,14 +60,14 @@ type TestKey = fixture.TestKey;
 export const deadlineMs = 30_000;
 const genesis: Genesis = {
   chainId,
-  name: 'doors',
+  name: 'apis',
   protocol: 'pbft',
   createdAt: asMillis(0),
   members,
   parameters,
 };
-export const genesisDocument = text('{"synod":1,"name":"doors"}\n');
-export const doorKey = keyOf(filled(0x77));
+export const genesisDocument = text('{"synod":1,"name":"apis"}\n');
+export const apiKey = keyOf(filled(0x77));
 export const context = { genesis, crypto: native };
 
 /** Resolves with the first defined result of `look`. Checks on each `wake`, and periodically. */
@@ -376,7 +376,7 @@ export class GatewayClient {
   #took(frame: Frame): void {
     const { kind, payload, sender, signature } = frame;
     const message = decodeMessage(frame, wire);
-    if ('refused' in message || !isGatewayKind(kind)) throw new Error(`the door sent ${JSON.stringify(message)}`);
+    if ('refused' in message || !isGatewayKind(kind)) throw new Error(`the API sent ${JSON.stringify(message)}`);
     if (!equalBytes(sender, replicas[1]!.publicKey)) throw new Error('another sender');
     const said = message as GatewayMessage; // the kind was checked
     // [WIRE-18]
@@ -420,8 +420,8 @@ interface WorldOptions {
 }
 
 const httpSigner: ClientSigner = {
-  publicKey: doorKey.publicKey,
-  signBundle: (digest) => doorKey.sign(bundleSigningBytes(chainId, digest)),
+  publicKey: apiKey.publicKey,
+  signBundle: (digest) => apiKey.sign(bundleSigningBytes(chainId, digest)),
   signStatement: () => filled(0, 64),
 };
 
