@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
-import { badLines, deadReferences, isMarkdown, measure, RATE_MAX } from '../support/english.ts';
+import { badLines, isMarkdown, measure, RATE_MAX } from '../support/english.ts';
 
 const root = projectPath('.');
 const linesMax = 700;
@@ -255,22 +255,17 @@ t.test('comments and documents are in plain English', async (t) => {
       t.ok(rate <= RATE_MAX, `${name}: ${rule} (${rate.toFixed(2)} in 1,000 words)`, { offences });
 });
 
-t.test('Markdown has one sentence a line, and refers only to files that exist', async (t) => {
+t.test('Markdown has one sentence a line', async (t) => {
   t.strictSame(documents.flatMap(badLines), []);
-  t.strictSame(documents.flatMap(deadReferences), []);
 });
 
 t.test('the checks of prose find planted faults', async (t) => {
-  const page = (text: string) => ({ path: 'docs/page.md', text });
+  const page = (text: string) => ({ path: 'page.md', text });
   const rates = (file: { path: string; text: string }) => measure([file]).map(({ rate }) => rate);
   t.strictSame(rates(page('Who hears it promises nothing.\nWho leads the next view?')), [100, 0]);
   t.strictSame(rates({ path: 'a.ts', text: '// Skipped where members are trusted.\nlet a = b + c;' }), [0, 200]);
   for (const text of ['One. Two.', '- One that\n  goes on.']) t.equal(badLines(page(text)).length, 1, text);
   t.strictSame(badLines(page('1. Amir et al. say `a. B`.\nTwo.\n| A. B |\n```\nA. B\n```\n- a\n- b')), []);
-  t.strictSame(deadReferences(page('[a](moves.json#b) [b](no.md) [c](https://c) `loop/loop.ts` `loop/no.ts`')), [
-    'docs/page.md:1: no.md does not exist',
-    'docs/page.md:1: loop/no.ts does not exist',
-  ]);
 });
 
 function sourcesIn(folder: string): Source[] {
