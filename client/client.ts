@@ -189,7 +189,7 @@ export class Client {
     return this.#signer.publicKey;
   }
 
-  /** The present session (docs/reference/sdk.md, "Order"). */
+  /** The present session (docs/reference/sdk.md, "Submitting"). */
   get session(): number {
     return this.#pipeline.session;
   }
@@ -211,7 +211,7 @@ export class Client {
 
   /**
    * Submits a transaction, to be ordered after all earlier ones of this client. Resolves when its position is proved. Rejects with a
-   * ClientError (docs/reference/sdk.md, "Errors"). The bytes must not change before the promise settles.
+   * ClientError (docs/reference/errors.md, "SDK"). The bytes must not change before the promise settles.
    */
   submit(transaction: Bytes, options?: { readonly wait?: 'committed' }): Promise<Receipt>;
   submit(transaction: Bytes, options: { readonly wait: 'accepted' }): Promise<Accepted<Receipt>>;

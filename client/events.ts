@@ -19,7 +19,7 @@ export interface ClientEvents {
   epoch: { readonly epoch: Epoch; readonly members: readonly string[] };
   /** A head that this client accepted is not in the chain that ended its epoch: keys of that epoch have signed two histories. */
   fork: { readonly epoch: Epoch; readonly height: Height };
-  /** Bundles are signed under a new session, since the one before ended by a final refusal (docs/reference/sdk.md, "Order"). */
+  /** Bundles are signed under a new session, since the one before ended by a final refusal (docs/reference/sdk.md, "Submitting"). */
   session: { readonly session: number };
 }
 

@@ -280,7 +280,7 @@ function warningsOf(epoch: EpochDocument, successor: Successor, f: number, live:
       `${silent} of the next members do not answer now: ${Math.max(0, nextF - silent)} more may fail afterwards`,
     );
   const { need, operators } = signaturesNeeded(successor);
-  // ADR 10, "Who signs what".
+  // ADR 10, "Signatures".
   if (need <= nextF)
     warnings.push(
       `${need} of the operators can change everything, and ${nextF} of the members may be faulty: with fewer than ${nextF + 1} signatures the faulty members can take the network over`,
