@@ -1,7 +1,7 @@
 // Reads and writes the MessagePack subset directly, for the hot paths: the frame, the bundle, the body of a block.
 // Accepts exactly what the scan of base/msgpack.ts accepts (WIRE-6; a property test compares the two).
 //
-// Before changing this file, read the measurements in ADR 3 (Node 20.20, 2 cores).
+// It is up to four times faster than the library on these paths (ADR 3), so measure before you change it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';

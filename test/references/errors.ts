@@ -63,7 +63,7 @@ const unproved = [
   [['certificate-epoch', 'evidence-epoch'], 'of an unknown epoch; give `--epochs`'],
   [['recovery-unknown'], 'ask the operators for the hash of their recovery, and give it with `--recovery`'],
   [['chain-mismatch', 'chain-file-other-chain', 'epochs-file-other-chain'], 'of another network'],
-  [['audit-file-unknown'], 'neither a chain file nor a witness file'],
+  [['audit-file-unknown'], 'neither a chain file nor an evidence file'],
   [['receipt-*', 'certificate-*', 'chain-*', 'evidence-*', 'checkpoint-*', 'epoch-*'], 'a proof fails'],
   [['signature-*', 'sender-*', 'bundle-*', 'view-change-*', 'new-view-*'], 'a signed message fails'],
   [['frame-*', 'payload-*', 'field-*', 'block-*', 'kind-*', 'witness-file-*', 'epochs-*'], 'malformed'],
