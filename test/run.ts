@@ -1,67 +1,72 @@
 // The test command: builds, checks style and purity, then runs each test file in its own process, two at a time.
-// The last line is `N passed, N failed`. N counts assertions and checks. A file that crashes, times out or asserts nothing is one failure.
+// The last line is `N passed, N failed`, where N counts assertions and checks. The line before it counts the tests.
+// A file that crashes, times out or asserts nothing is one failure.
 // tap's own runner is not used: it costs 1 to 2 seconds a file.
 
 import { spawn, spawnSync } from 'node:child_process';
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Parser, type Result } from 'tap-parser';
 import { PORTS } from '../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../daemon/own-files.ts';
-import { readMarks, type TestFile } from './support/suite.ts';
+import { select, type TestFile, testFiles } from './support/suite.ts';
 
 const usage = `Usage: npm test -- [options] [filter ...]
 
-Runs the checks and the short test files. With filters, runs every file whose name contains one, short or long.
+Runs the checks and the short test files. With filters, runs what they name, short or long.
+A filter is a file or a folder below test/, such as "keys", or else a part of a name.
 
   --rest             run the long files, and the second Node, instead (npm run test:all)
-  --second-node N    the version of Node that --rest gets through npx: 22 or later, or "none" (default: 24, or 22 under 24)
+  --second-node N    the version of Node that --rest gets through npx, or "none" (default: 20, or 24 under 20)
   --list             print what would run, and end
   --no-checks        leave out style and purity
   --jobs N           files at the same time (default: 2, or 1 on a machine with one core)
-  --timeout SECONDS  for one file (default: 900; a file that runs alone gets three times that)
+  --timeout SECONDS  for one file (default: 900; a file in the background gets six times that)
 `;
 
 const root = projectPath('.');
 const outputBytesMax = 16 << 20;
 const failuresShownMax = 20;
-const aloneTimeoutFactor = 3;
+const backgroundTimeoutFactor = 6;
 
 interface Job {
   readonly name: string;
   readonly command: readonly string[];
   /** True if the output is TAP. Otherwise the exit code counts as one check. */
   readonly tap: boolean;
-  /** Runs after all other jobs, because it uses every core and would slow down tests that have real timers. */
-  readonly alone?: boolean;
+  /** Runs beside the other jobs at the lowest priority, so that it does not delay tests with real timers. */
+  readonly background?: boolean;
 }
 
 interface Outcome {
+  /** The calls of `t.test` at the top level of the file. */
+  readonly tests: number;
   readonly passed: number;
   /** Title and details, to print. */
   readonly failures: readonly string[];
   readonly skipped: number;
   /** Notes that the tests print, such as measurements. */
   readonly remarks: readonly string[];
+  readonly processorSeconds: number;
 }
 
 const settings = readSettings();
 /** Process groups, to end with this process. */
-const running = new Set<number | undefined>();
+const running = new Set<number>();
+/** True while the jobs in the background must yield to others. */
+let isYielding = false;
 
 async function main(): Promise<number> {
   const all = testFiles();
   const { filters, rest } = settings;
-  const named =
-    filters.length === 0 ? all : all.filter(({ name }) => filters.some((filter) => isMeant(name, filter, all)));
+  const unknown = filters.find((filter) => select(all, filter).length === 0);
+  if (unknown !== undefined) return giveUp(`No file below test/ matches "${unknown}".`);
+  const named = filters.length === 0 ? all : all.filter((file) => filters.some((f) => select(all, f).includes(file)));
   const files = filters.length > 0 && !rest ? named : named.filter(({ long }) => long === rest);
   const again = rest && settings.secondNode !== 'none' ? named.filter(({ everyNode }) => everyNode) : [];
-  if (files.length + again.length === 0) {
-    console.log('No test file matches. The names are those of test/*.test.ts.\n0 passed, 1 failed');
-    return 1;
-  }
+  if (files.length + again.length === 0) return giveUp('These files are all short. Run them with `npm test`.');
   if (settings.list) {
     for (const name of [...files.map(({ name }) => name), ...again.map(secondName)]) console.log(name);
     return 0;
@@ -69,40 +74,61 @@ async function main(): Promise<number> {
   const exitCode = build();
   if (exitCode !== undefined) return exitCode;
   const second = underSecondNode(again);
-  const planned = [...(settings.checks ? checks() : []), ...files.map(testJob), ...second];
-  const jobs = planned.filter(({ alone }) => !alone);
-  const last = planned.filter(({ alone }) => alone);
-  const totals = { passed: 0, failed: 0, skipped: 0 };
-  const report: string[] = [];
-  const width = Math.max(...planned.map((job) => job.name.length), 0);
+  if (second === null) return giveUp(`npx could not get Node ${settings.secondNode}. Try --second-node none.`);
+  const first = files.map((file) =>
+    testJob(file, process.execPath, Boolean(Reflect.get(process.features, 'typescript'))),
+  );
+  const outcomes = await runAll([...(settings.checks ? checks() : []), ...first, ...second]);
+
+  const report = [...outcomes].flatMap(([{ name }, { failures }]) => failures.map((each) => `--- ${name}: ${each}`));
+  if (report.length > 0) console.log(`\n${report.slice(0, failuresShownMax).join('\n\n')}`);
+  if (report.length > failuresShownMax) console.log(`\n... and ${report.length - failuresShownMax} more failures`);
+  if (filters.length === 0 && !rest)
+    console.log(`\nLeft out: ${all.length - files.length} long files and a second Node. Run \`npm run test:all\`.`);
+  const sum = (key: 'tests' | 'passed' | 'processorSeconds', jobs = [...outcomes.keys()]) =>
+    Math.round(jobs.reduce((total, job) => total + (outcomes.get(job)?.[key] ?? 0), 0));
+  console.log(`\n${Math.round(process.uptime())} s${processorTime(sum('processorSeconds'))}`);
+  const repeats = second.length > 0 ? `, and ${sum('tests', second)} under Node ${settings.secondNode}` : '';
+  console.log(`${sum('tests', first)} tests in ${first.length} files${repeats}. Their assertions:`);
+  console.log(`${sum('passed')} passed, ${report.length} failed`);
+  return report.length > 0 || sum('passed') === 0 ? 1 : 0;
+}
+
+function giveUp(reason: string): number {
+  console.log(`${reason}\n0 passed, 1 failed`);
+  return 1;
+}
+
+/** Runs the jobs, and prints a line for each as it ends. */
+async function runAll(jobs: readonly Job[]): Promise<Map<Job, Outcome>> {
+  const outcomes = new Map<Job, Outcome>();
+  const width = Math.max(...jobs.map(({ name }) => name.length));
   const run = async (job: Job, ports: string) => {
     const startedAt = performance.now();
     const outcome = await runJob(job, ports);
-    const seconds = ((performance.now() - startedAt) / 1000).toFixed(1).padStart(6);
-    totals.passed += outcome.passed;
-    totals.failed += outcome.failures.length;
-    totals.skipped += outcome.skipped;
-    const count = `${outcome.passed} passed`.padStart(13);
-    const bad = outcome.failures.length > 0 ? `, ${outcome.failures.length} FAILED` : '';
-    const skips = outcome.skipped > 0 ? `, ${outcome.skipped} skipped` : '';
-    console.log(`${job.name.padEnd(width)}${count}${seconds} s${bad}${skips}`);
-    if (last.includes(job)) for (const remark of outcome.remarks) console.log(`  ${remark}`);
-    for (const failure of outcome.failures.slice(0, 3)) console.log(`  ${failure.split('\n', 1)[0]}`);
-    for (const failure of outcome.failures) report.push(`--- ${job.name}: ${failure}`);
+    outcomes.set(job, outcome);
+    const { tests, passed, failures, skipped, remarks, processorSeconds } = outcome;
+    const counts = `${job.tap ? `${tests} tests` : ''}`.padStart(10) + `${passed} passed`.padStart(13);
+    const seconds = ((performance.now() - startedAt) / 1000).toFixed(1).padStart(7);
+    const bad = failures.length > 0 ? `, ${failures.length} FAILED` : '';
+    const skips = skipped > 0 ? `, ${skipped} skipped` : '';
+    console.log(`${job.name.padEnd(width)}${counts}${seconds} s${processorTime(processorSeconds)}${bad}${skips}`);
+    if (job.background) for (const remark of remarks) console.log(`  ${remark}`);
+    for (const failure of failures.slice(0, 3)) console.log(`  ${failure.split('\n', 1)[0]}`);
   };
-  await inParallel(jobs, settings.jobs, run);
-  await inParallel(last, 1, run);
-  if (report.length > 0) console.log(`\n${report.slice(0, failuresShownMax).join('\n\n')}\n`);
-  if (report.length > failuresShownMax) console.log(`... and ${report.length - failuresShownMax} more failures\n`);
-  if (second.length < again.length) console.log(`Left out: Node ${settings.secondNode}, which npx could not get.`);
-  if (filters.length === 0 && !rest) {
-    const long = all.filter(({ long }) => long).map(({ name }) => name);
-    console.log(`\nLeft out: a second version of Node, and ${long.length} long files: ${long.sort().join(', ')}.`);
-    console.log('Run them with `npm run test:all`, or one of them with `npm test -- NAME`.\n');
-  }
-  console.log(`${totals.passed} passed, ${totals.failed} failed`);
-  return totals.failed > 0 || totals.passed === 0 ? 1 : 0;
+  const [front, back] = [jobs.filter(({ background }) => !background), jobs.filter(({ background }) => background)];
+  // The build is no job.
+  childrenSecondsSinceLastCall();
+  isYielding = front.length > 0;
+  const endYielding = () => {
+    isYielding = false;
+    for (const group of running) setNiceness(group, 0);
+  };
+  await Promise.all([inParallel(front, run).then(endYielding), inParallel(back, run)]);
+  return outcomes;
 }
+
+const processorTime = (seconds: number) => (seconds > 0 ? `, ${seconds.toFixed(1)} s of processor time` : '');
 
 /** Brings dist/ up to date, which also checks the types. Returns an exit code if this process must not go on. */
 function build(): number | undefined {
@@ -110,26 +136,9 @@ function build(): number | undefined {
   const ownCode = () =>
     ['test/run.ts', 'test/support/suite.ts'].map((path) => readFileSync(modulePath(path), 'utf8')).join();
   const before = ownCode();
-  if (node([projectPath('setup.mjs'), '--build-only']) !== 0) {
-    console.log('0 passed, 1 failed');
-    return 1;
-  }
+  if (node([projectPath('setup.mjs'), '--build-only']) !== 0) return giveUp('The build failed.');
   // If the runner itself was stale, the new runner takes over.
   return ownCode() === before ? undefined : node(process.argv.slice(1));
-}
-
-/** Returns all test files, the longest first, so that no core waits for a long file at the end. */
-function testFiles(): TestFile[] {
-  return readdirSync(projectPath('test'), { recursive: true, encoding: 'utf8' })
-    .filter((file) => file.endsWith('.test.ts'))
-    .sort()
-    .map((file) => readMarks(file.slice(0, -'.test.ts'.length), readFileSync(projectPath(`test/${file}`), 'utf8')))
-    .sort((a, b) => b.seconds - a.seconds);
-}
-
-/** `cli` is cli.test.ts, and not client.test.ts as well. */
-function isMeant(name: string, filter: string, all: readonly TestFile[]): boolean {
-  return all.some((file) => file.name === filter) ? name === filter : name.includes(filter);
 }
 
 function checks(): Job[] {
@@ -146,34 +155,31 @@ function checks(): Job[] {
   ];
 }
 
-function testJob({ name, alone }: TestFile): Job {
-  return {
-    name,
-    alone,
-    command: [process.execPath, '--enable-source-maps', projectPath(`dist/test/${name}.test.js`)],
-    tap: true,
-  };
+function testJob({ name, background, noBuild }: TestFile, node: string, runsTypeScript: boolean): Job {
+  const built = ['--enable-source-maps', projectPath(`dist/test/${name}.test.js`)];
+  const args = noBuild && runsTypeScript ? [projectPath(`test/${name}.test.ts`)] : built;
+  return { name, background: background && settings.rest, command: [node, ...args], tap: true };
 }
 
 const secondName = ({ name }: TestFile) => `${name} (Node ${settings.secondNode})`;
 
-/** Returns no jobs if npx cannot get that Node. The jobs run the sources, which also proves that tests need no build. */
-function underSecondNode(files: readonly TestFile[]): Job[] {
+/** Returns null if npx cannot get that Node. */
+function underSecondNode(files: readonly TestFile[]): Job[] | null {
   if (files.length === 0) return [];
-  const { status, stdout } = spawnSync('npx', ['-y', `node@${settings.secondNode}`, '-p', 'process.execPath'], {
+  const question = "[process.execPath, Boolean(process.features.typescript)].join('\\n')";
+  const { status, stdout } = spawnSync('npx', ['-y', `node@${settings.secondNode}`, '-p', question], {
     encoding: 'utf8',
-    timeout: 120_000,
+    stdio: ['ignore', 'pipe', 'inherit'],
+    timeout: 300_000,
   });
-  if (status !== 0) return [];
-  return files.map((file) => ({
-    ...testJob(file),
-    name: secondName(file),
-    command: [stdout.trim(), projectPath(`test/${file.name}.test.ts`)],
-  }));
+  if (status !== 0) return null;
+  const [node = '', runsTypeScript] = stdout.split('\n');
+  return files.map((file) => ({ ...testJob(file, node, runsTypeScript === 'true'), name: secondName(file) }));
 }
 
 async function runJob(job: Job, ports: string): Promise<Outcome> {
   const failures: string[] = [];
+  let tests = 0;
   let passed = 0;
   let skipped = 0;
   const parser = new Parser();
@@ -187,11 +193,12 @@ async function runJob(job: Job, ports: string): Promise<Outcome> {
       skipped += 1;
     });
   const remarks: string[] = [];
-  parser.on('child', (child: Parser) =>
+  parser.on('child', (child: Parser) => {
+    tests += 1;
     child.on('comment', (line: string) => {
       if (!/^# (Subtest|time=)/.test(line)) remarks.push(line.slice(2).trimEnd());
-    }),
-  );
+    });
+  });
   const ended = await execute(job, ports, (chunk) => {
     if (job.tap) parser.write(chunk);
   });
@@ -208,7 +215,7 @@ async function runJob(job: Job, ports: string): Promise<Outcome> {
   else if (failures.length === 0 && (ended.code !== 0 || parser.results?.ok !== true))
     failures.push(`ended with exit code ${ended.code} ${planProblem(parser)}\n${tail}`.trim());
   else if (failures.length === 0 && passed === 0) failures.push(`asserted nothing\n${tail}`.trim());
-  return { passed, failures, skipped, remarks };
+  return { tests, passed, failures, skipped, remarks, processorSeconds: ended.processorSeconds };
 }
 
 function planProblem(parser: Parser): string {
@@ -222,13 +229,15 @@ interface Ended {
   readonly problem?: string;
   readonly stdout: string;
   readonly stderr: string;
+  /** Of the process and of the children that it waited for. Zero if the system does not tell. */
+  readonly processorSeconds: number;
 }
 
 /** Runs in a process group of its own, so that whatever a hanging test has started ends with it. */
-function execute({ command, alone }: Job, ports: string, onOutput: (chunk: Buffer) => void): Promise<Ended> {
+function execute(job: Job, ports: string, onOutput: (chunk: Buffer) => void): Promise<Ended> {
   return new Promise((resolve) => {
-    const [file = '', ...args] = command;
-    const seconds = settings.timeoutSeconds * (alone ? aloneTimeoutFactor : 1);
+    const [file = '', ...args] = job.command;
+    const seconds = settings.timeoutSeconds * (job.background ? backgroundTimeoutFactor : 1);
     const env = {
       // From Node 22 on, the processes of all tests share their compiled code.
       NODE_COMPILE_CACHE: projectPath('dist/.compile-cache'),
@@ -240,8 +249,11 @@ function execute({ command, alone }: Job, ports: string, onOutput: (chunk: Buffe
       FORCE_COLOR: '0',
     };
     const child = spawn(file, args, { cwd: root, env, stdio: ['ignore', 'pipe', 'pipe'], detached: true });
-    running.add(child.pid);
-    const out = { stdout: '', stderr: '' };
+    if (child.pid !== undefined) {
+      running.add(child.pid);
+      if (job.background && isYielding) setNiceness(child.pid, 19);
+    }
+    const out = { stdout: '', stderr: '', processorSeconds: 0 };
     let problem: string | undefined;
     const stop = (why: string) => {
       problem ??= why;
@@ -259,10 +271,13 @@ function execute({ command, alone }: Job, ports: string, onOutput: (chunk: Buffe
       problem ??= `could not be started: ${error.message}`;
     });
     // Act on `exit`, not on `close`: processes that the test left behind may hold the pipe open, and must not outlive the test.
-    child.on('exit', () => killGroup(child.pid));
+    child.on('exit', () => {
+      out.processorSeconds = childrenSecondsSinceLastCall();
+      killGroup(child.pid);
+    });
     child.on('close', (code, signal) => {
       clearTimeout(timer);
-      running.delete(child.pid);
+      if (child.pid !== undefined) running.delete(child.pid);
       if (signal !== null) problem ??= `ended by ${signal}`;
       resolve({ code, ...out, ...(problem === undefined ? {} : { problem }) });
     });
@@ -285,12 +300,34 @@ function killGroup(pid: number | undefined): void {
   }
 }
 
+/** Sets the priority of a process group, as far as the system allows: 19 is the lowest, and 0 is normal. */
+function setNiceness(group: number, niceness: number): void {
+  spawnSync('renice', [String(niceness), '-g', String(group)]);
+  try {
+    // Linux may share the processor among sessions first, and each job is a session.
+    writeFileSync(`/proc/${group}/autogroup`, String(niceness));
+  } catch {
+    // This system has no such file, or the group has ended.
+  }
+}
+
+let childrenTicks = 0;
+
+/** Returns the processor time of the children that have ended since the last call. Only Linux tells it. */
+function childrenSecondsSinceLastCall(): number {
+  if (!existsSync('/proc/self/stat')) return 0;
+  // proc(5): cutime and cstime, in hundredths of a second, are fields 14 and 15 after the name.
+  const fields = readFileSync('/proc/self/stat', 'utf8')
+    .replace(/^.*\) /, '')
+    .split(' ');
+  const before = childrenTicks;
+  childrenTicks = Number(fields[13]) + Number(fields[14]);
+  return (childrenTicks - before) / 100;
+}
+
 /** Jobs that run at the same time get different ranges of ports. */
-async function inParallel(
-  jobs: readonly Job[],
-  width: number,
-  run: (job: Job, ports: string) => Promise<void>,
-): Promise<void> {
+async function inParallel(jobs: readonly Job[], run: (job: Job, ports: string) => Promise<void>): Promise<void> {
+  const width = settings.jobs;
   const queue = [...jobs];
   const border = (lane: number) => PORTS[0] + Math.floor((lane * (PORTS[1] - PORTS[0])) / width);
   const worker = async (_: unknown, lane: number) => {
@@ -333,7 +370,7 @@ function readSettings() {
         list: { type: 'boolean', default: false },
         checks: { type: 'boolean', default: true },
         rest: { type: 'boolean', default: false },
-        'second-node': { type: 'string', default: process.version.startsWith('v24.') ? '22' : '24' },
+        'second-node': { type: 'string', default: process.version.startsWith('v20.') ? '24' : '20' },
         jobs: { type: 'string', default: String(Math.min(2, availableParallelism())) },
         timeout: { type: 'string', default: '900' },
         help: { type: 'boolean', default: false },

@@ -1,5 +1,5 @@
 // The parts that ledgers share, and the rules of the two examples.
-// Suite: short, every Node.
+// Suite: no build.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';

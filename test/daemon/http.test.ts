@@ -1,5 +1,5 @@
 // Tests the HTTP API (daemon/http/) over real sockets, with a replica that the test controls. Rows A14, A25 and A26 of docs/explain/adversary.md.
-// Suite: short, every Node.
+// Suite: no build.
 
 import { once } from 'node:events';
 import { request } from 'node:http';

@@ -1,6 +1,6 @@
 // Tests keys/ against the rules KEY-n and GRD-n of docs/reference/spec.md. Searches for forbidden signatures with a model, with torn and corrupt
 // files, and with real processes that are killed.
-// Suite: short, every Node, 30 s.
+// Suite: no build, 20 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, readdirSync, readlinkSync } from 'node:fs';

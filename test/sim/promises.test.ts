@@ -1,5 +1,5 @@
 // The promises that the simulator tries after every run, and the faults around the core. Each catches a planted bug.
-// Suite: long, 50 s.
+// Suite: long, background, 40 s.
 
 import t from 'tap';
 import { native } from '../../crypto/native.ts';

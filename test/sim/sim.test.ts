@@ -1,5 +1,5 @@
 // Tests the simulator itself: determinism, that the checks catch bugs, the shrinking of failures, and the command line.
-// Suite: long, 160 s.
+// Suite: long, background, 160 s.
 
 import { spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // storage/convert.ts and `synod convert-log`, on real files. Only Node 20 loads both engines; under a later Node the refusal is tested.
-// Suite: short, every Node.
+// Suite: no build.
 
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // Tests proofs of a block's place in an ended epoch, built from a mostly pruned tree, and the log that stores the data for them.
-// Suite: long, 15 s.
+// Suite: long, every Node, 15 s.
 
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,6 +1,6 @@
 // Tests storage/. Runs the compliance suite on RocksDB and LevelDB. Injects disk failures, in memory and with real files and
 // killed processes. Compares random histories with crashes against a model. If Node cannot load RocksDB, its tests are skipped.
-// Suite: long, every Node, 60 s.
+// Suite: long, every Node, no build, 45 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

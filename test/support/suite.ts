@@ -1,26 +1,55 @@
 // Reads when a test file runs, from its name and from the `Suite:` line of its header. CONTRIBUTING.md lists the marks.
 
+import { readdirSync, readFileSync } from 'node:fs';
+import { projectPath } from '../../daemon/own-files.ts';
+
 export interface TestFile {
+  /** The path below test/, without `.test.ts`. */
   readonly name: string;
   /** True if the file belongs to `npm run test:all`, false if it belongs to `npm test`. */
   readonly long: boolean;
-  readonly alone: boolean;
+  /** True if the file only computes. Such a file can use the processor time that the others leave. */
+  readonly background: boolean;
+  /** True if the file also runs under the second Node. */
   readonly everyNode: boolean;
+  /** True if the file runs from its source when Node can do that. This proves that tests need no build. */
+  readonly noBuild: boolean;
   /** A rough duration, used only to start the longest files first. */
   readonly seconds: number;
+}
+
+/** The product's code in these folders has no sockets, disks or processes, so the version of Node matters little. */
+const pureFolders = /^(inspect|loop|page|protocol|sim)\//;
+
+/** Returns all test files, the longest first, so that no core waits for a long file at the end. */
+export function testFiles(): TestFile[] {
+  return readdirSync(projectPath('test'), { recursive: true, encoding: 'utf8' })
+    .filter((file) => file.endsWith('.test.ts'))
+    .sort()
+    .map((file) => readMarks(file.slice(0, -'.test.ts'.length), readFileSync(projectPath(`test/${file}`), 'utf8')))
+    .sort((a, b) => b.seconds - a.seconds);
 }
 
 /** @throws if the header has an unknown mark */
 export function readMarks(name: string, source: string): TestFile {
   const marks = /^\/\/ Suite: (.*?)\.?$/m.exec(source)?.[1]?.split(', ') ?? [];
-  const unknown = marks.find((mark) => !/^(short|long|alone|every Node|\d+ s)$/.test(mark));
+  const unknown = marks.find((mark) => !/^(short|long|background|every Node|no build|\d+ s)$/.test(mark));
   if (unknown !== undefined)
     throw new Error(`test/${name}.test.ts: unknown mark "${unknown}". CONTRIBUTING.md lists the marks.`);
+  const long = marks.includes('long') || (name.startsWith('e2e/') && !marks.includes('short'));
   return {
     name,
-    long: marks.includes('long') || (name.startsWith('e2e/') && !marks.includes('short')),
-    alone: marks.includes('alone'),
-    everyNode: marks.includes('every Node'),
+    long,
+    background: marks.includes('background'),
+    everyNode: marks.includes('every Node') || !(long || pureFolders.test(name)),
+    noBuild: marks.includes('no build'),
     seconds: Number.parseInt(marks.find((mark) => mark.endsWith(' s')) ?? '0', 10),
   };
+}
+
+/** Returns the file or the folder that the filter names. If there is none, returns the files whose names contain it. */
+export function select(files: readonly TestFile[], filter: string): TestFile[] {
+  const path = filter.replace(/^(\.\/)?test\/|\.test\.ts$|\/$/g, '');
+  const named = files.filter(({ name }) => name === path || name.startsWith(`${path}/`));
+  return named.length > 0 ? named : files.filter(({ name }) => name.includes(path));
 }

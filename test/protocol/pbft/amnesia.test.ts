@@ -2,7 +2,7 @@
 // replica follows without voting, ends its quarantine by itself, and never signs conflicting messages across restarts.
 //
 // SEED=n one seed instead of the fixed ones; SEEDS=n that many.
-// Suite: long, 50 s.
+// Suite: long, background, 25 s.
 
 import t from 'tap';
 import { decodeSignState, encodeSignState, firstState } from '../../../keys/guard/sign-state.ts';

@@ -1,6 +1,6 @@
 // Tests slow and unfair primaries and a replica's own stalls (docs/explain/adversary.md, A4, A5 and A32), each against its bound, on clusters in
 // virtual time. Also tests the edge cases of pace.ts and engine/stalls.ts. Reasons: docs/explain/adr/0008-slow-primary.md.
-// Suite: long, 60 s.
+// Suite: long, background, 50 s.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
