@@ -81,7 +81,7 @@ const steps = [...read(release, 'Dockerfile').matchAll(/^([A-Z]+) (.*)$/gm)];
 const step = (name: string) => steps.find((each) => each[1] === name)![2]!;
 const words = (name: string): string[] => JSON.parse(step(name).replace(/^[^[]*/, ''));
 const enter = (...args: string[]) =>
-  run('sh', [projectPath('test/support/enter-root.sh'), root, ...args], {
+  run('sh', [projectPath('test/support/hosts/enter-root.sh'), root, ...args], {
     env: { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' },
   });
 const contained = (...command: string[]) =>
