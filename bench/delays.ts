@@ -51,7 +51,7 @@ export async function measureDelays(options: {
   });
   try {
     const { primary } = await cluster.lead();
-    const elsewhere = mainMembers(cluster.genesis).findLast(({ name }) => name !== primary)!; // of several
+    const elsewhere = mainMembers(cluster.genesis.initial).findLast(({ name }) => name !== primary)!; // of several
     const leaderMs = await ask(cluster.api(primary), requests);
     return { protocol, n, delayMs, leaderMs, elsewhereMs: await ask(cluster.api(elsewhere.name), requests) };
   } finally {

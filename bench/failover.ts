@@ -55,7 +55,7 @@ export async function measureFailover(options: {
       await cluster.ready();
     }
     const gaps = rounds.map(({ gapMs }) => gapMs);
-    const { viewTimeoutMs } = cluster.genesis.parameters;
+    const { viewTimeoutMs } = cluster.genesis.initial.parameters;
     return {
       n,
       transactionsPerSecond,

@@ -68,7 +68,7 @@ class Member {
     const signature = signer.signBundle(asHash(native.sha256(payload)));
     const decoded = decodeBundle(
       { payload, signature },
-      { sha256: native.sha256, parameters: this.genesis.parameters },
+      { sha256: native.sha256, parameters: this.genesis.initial.parameters },
     );
     if (isRefusal(decoded)) throw new Error(decoded.refused);
     return decoded;
@@ -84,7 +84,7 @@ class Member {
   /** Returns a full block at this height. It extends nothing. */
   block(height: number) {
     const { genesis, task } = this;
-    const proposer = genesis.members.find(({ name }) => name === task.name)!.id;
+    const proposer = genesis.initial.members.find(({ name }) => name === task.name)!.id;
     const bundles = many(1_000, (i) => this.bundle(i, { validUntil: asHeight(1_000) }));
     const chainState = new ChainState({ sha256: native.sha256, genesis });
     const { block } = chainState.build([], { bundles, time: asWallTime(Date.now()), proposer })!; // the bundles are in order
@@ -95,7 +95,7 @@ class Member {
 
   /** A later view in which this member, the last one, is the primary. */
   get ownView() {
-    return asView(1_000 * this.genesis.members.length - 1);
+    return asView(1_000 * this.genesis.initial.members.length - 1);
   }
 
   status(height: number): ReplicaMessage {
@@ -127,7 +127,7 @@ const attacks = {
   fetches: (m) => many(m.task.height, (i) => ({ kind: 'fetch-blocks', from: asHeight(i + 1), to: asHeight(i + 256) })),
   'state-fetches': (m) =>
     many(512, (chunk) => {
-      const height = asHeight(m.task.height - (m.task.height % m.genesis.parameters.checkpointInterval));
+      const height = asHeight(m.task.height - (m.task.height % m.genesis.initial.parameters.checkpointInterval));
       return chunk % 2 === 0 ? { kind: 'fetch-checkpoint' } : { kind: 'fetch-state', height, chunk };
     }),
   answers: (m) => [{ kind: 'block-data', block: m.block(1) }],
@@ -141,7 +141,8 @@ export const MEMBER_ATTACKS = Object.keys(attacks) as MemberAttack[]; // the key
 /** Resolves when the attack has begun. The attack ends with the process. */
 export async function attackAsMember(task: MemberTask): Promise<void> {
   const { genesis, replicas } = findNetwork({ network: task.directory });
-  const { chainId, members } = genesis;
+  const { chainId } = genesis;
+  const { members } = genesis.initial;
   const { secret } = await loadKey({ path: join(task.directory, task.name, 'replica.key') });
   const sender = secret.publicKey;
   const list: (ReplicaMessage | Bytes)[] = attacks[task.attack](new Member(task, genesis));

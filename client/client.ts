@@ -8,7 +8,7 @@ import type { Certificate } from '../protocol/base/certificate.ts';
 import type { Hash, Height, View } from '../protocol/base/types.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { addressOf, type GivenAddress } from '../protocol/epoch/address.ts';
-import { type EpochChain, genesisOf, mainMembers, type TransactionReceipt } from '../protocol/verify/verify.ts';
+import { type EpochChain, mainMembers, type TransactionReceipt } from '../protocol/verify/verify.ts';
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
 import type { ReplicaAddress, SourceAddress } from './connect.ts';
 import { ClientError } from './errors.ts';
@@ -65,9 +65,10 @@ export interface ClientParts {
 
 /** Made by `connect`. */
 export class Client {
+  /** Identifies the chain. The members and parameters in force are in `epochs.last`. */
+  readonly genesis: Genesis;
   /** The epochs that this client knows, each with its proof. It adds those that it learns. */
   readonly epochs: EpochChain;
-  readonly #first: Genesis;
   /** The addresses that the caller gave, by name. */
   readonly #given = new Map<string, GivenAddress>();
   readonly #learner: EpochLearner;
@@ -96,7 +97,7 @@ export class Client {
   #knownView: View;
 
   constructor({ genesis, epochs, settings, crypto, key, replicas, sources }: ClientParts) {
-    this.#first = genesis;
+    this.genesis = genesis;
     this.epochs = epochs;
     this.#settings = settings;
     this.#crypto = crypto;
@@ -146,11 +147,6 @@ export class Client {
     const { retryMs, withholdMs, headIntervalMs } = settings;
     const tickMs = Math.max(2, Math.min(50, Math.floor(Math.min(retryMs, withholdMs, headIntervalMs) / 8)));
     this.#ticker = setInterval(() => this.#tick(), tickMs);
-  }
-
-  /** The genesis, with the members and parameters of the current epoch. */
-  get genesis(): Genesis {
-    return genesisOf(this.#first, this.epochs.last);
   }
 
   /** Called once, by `connect`. */
@@ -293,7 +289,7 @@ export class Client {
     if (this.#streams.size >= streamsMax) throw new ClientError('option-invalid', { option: 'follow', streamsMax });
     const stream = new FollowStream(
       {
-        genesis: this.#first,
+        genesis: this.genesis,
         epochs: this.epochs,
         settings: this.#settings,
         crypto: this.#crypto,

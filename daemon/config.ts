@@ -262,7 +262,7 @@ export function loadGenesis(crypto: Crypto, file: string): LoadedGenesis | Confi
   const genesis = parseGenesis(crypto, read.bytes, read.text);
   if ('refused' in genesis) return { ...genesis, file: where };
   // [FND-7] A document without this field may be that of a running network of version 0.1.0.
-  const problem = 'rules' in genesis ? foundingProblem(genesis) : null;
+  const problem = 'rules' in genesis.initial ? foundingProblem(genesis) : null;
   if (problem !== null) return { ...problem, file: where };
   const recoveries = readRecoveries(recoveriesFile(where));
   if ('refused' in recoveries) return recoveries;
@@ -277,7 +277,7 @@ export function checkAgainstGenesis(config: NodeConfig, genesis: Genesis): Confi
     field,
     problem,
   });
-  const names = genesis.members.map((member) => member.name);
+  const names = genesis.initial.members.map((member) => member.name);
   if (!names.includes(config.member))
     return refuse('member', `${config.member} is no member of ${config.genesis}; the members are ${names.join(', ')}`);
   for (const name of config.peers.keys())

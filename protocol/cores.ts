@@ -30,7 +30,7 @@ export function restoreCore(options: CoreOptions, snapshot: Bytes): Core | Snaps
   return Pbft.restore(options, snapshot);
 }
 
-const protocolOf = ({ genesis, document }: CoreOptions) => (document ?? genesis).protocol;
+const protocolOf = ({ genesis, document }: CoreOptions) => (document ?? genesis.initial).protocol;
 
 const NOTHING: CoreRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
 

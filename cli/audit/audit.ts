@@ -78,9 +78,9 @@ Examples:
 
 async function audit(files: readonly string[], options: Options): Promise<void> {
   const { genesis } = orComplain(loadGenesis(native, options.genesis));
-  if (!isByzantine(genesis.protocol))
+  if (!isByzantine(genesis.initial.protocol))
     throw usageError(
-      `${options.genesis}: the members of a ${genesis.protocol} chain are trusted`,
+      `${options.genesis}: the members of a ${genesis.initial.protocol} chain are trusted`,
       'There are no signed votes to check: audit is for pbft chains.',
     );
   if (options.out !== undefined && existsSync(options.out))

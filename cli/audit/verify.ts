@@ -159,7 +159,7 @@ async function verifyChain(file: string, genesis: Genesis, epochs: EpochChain): 
     if (block.certificate === null) continue;
     certificates += 1;
     last = block.header.epoch;
-    const members = epochs.at(last)?.members ?? genesis.members;
+    const members = epochs.at(last)?.members ?? genesis.initial.members;
     for (const name of namesOf(members, block.certificate.signatures)) everySigner.add(name);
   }
   const signers = [...everySigner].sort();
@@ -174,7 +174,7 @@ async function verifyChain(file: string, genesis: Genesis, epochs: EpochChain): 
       trust === 'crash-fault'
         ? `  decided by a majority, say ${signers.join(', ')}: ${TRUSTED}`
         : last === 0
-          ? `  ${certificates} certificates, each by a quorum of ${quorumsOf(genesis).quorum} of ${genesis.members.length}: ${signers.join(', ')}`
+          ? `  ${certificates} certificates, each by a quorum of ${quorumsOf(genesis.initial).quorum} of ${genesis.initial.members.length}: ${signers.join(', ')}`
           : `  ${certificates} certificates, each by a quorum of its epoch's members, the last of epoch ${last}: ${signers.join(', ')}`,
       ...recoveriesInWords(epochs, recoveries),
     ].join('\n'),

@@ -11,21 +11,11 @@ const WORDS_PER_LINE = 4;
 
 /** [FND-3] Returns lines that show every field of the document. */
 export function genesisInWords(genesis: Genesis, now: number): string[] {
-  const {
-    name,
-    protocol,
-    createdAt,
-    members,
-    parameters,
-    policy,
-    issuers = [],
-    chainId,
-    recoveries: _,
-    ...rest
-  } = genesis;
-  const { n, f, quorum } = quorumsOf(genesis);
+  const { name, createdAt, chainId, initial, recoveries: _, ...restOfGenesis } = genesis;
+  const { protocol, members, parameters, policy, issuers = [], ...rest } = initial;
+  const { n, f, quorum } = quorumsOf(initial);
   const operators = members.filter(({ operatorKey }) => operatorKey !== undefined).length;
-  const signatures = typeof policy?.signatures === 'number' ? policy.signatures : quorum;
+  const signatures = typeof policy.signatures === 'number' ? policy.signatures : quorum;
   const warnings = [
     !isByzantine(protocol) && `with ${protocol}, one member that lies can fork the chain`,
     signatures < quorum && `fewer operators than a quorum can take over the network: ${signatures} of ${operators}`,
@@ -33,7 +23,7 @@ export function genesisInWords(genesis: Genesis, now: number): string[] {
     operators < n && 'some members have no operator key',
     createdAt > now + parameters.timeDriftMsMax &&
       'the document is dated in the future, and no block can have an earlier time',
-    ...settingWarnings(genesis),
+    ...settingWarnings(initial),
   ].filter((warning) => warning !== false);
   const words = chainWords(chainId);
   const indented = (rows: readonly string[][]) => table(rows).map((line) => `  ${line}`);
@@ -49,7 +39,7 @@ export function genesisInWords(genesis: Genesis, now: number): string[] {
     issuers.length === 0 ? 'no issuers: anybody may write' : 'issuers, each of which can admit clients:',
     ...issuers.map((issuer) => `  ${toHex(issuer)}`),
     // A field that is added to the document must never be hidden from the parties.
-    ...Object.entries(rest).map(([field, value]) => `${field}: ${JSON.stringify(value)}`),
+    ...Object.entries({ ...restOfGenesis, ...rest }).map(([field, value]) => `${field}: ${JSON.stringify(value)}`),
     'parameters:',
     ...indented(
       parameterNames.map((each) => [

@@ -158,7 +158,7 @@ async function show(file: string, { party }: { readonly party?: string }): Promi
   for (const line of genesisInWords(genesis, Date.now())) await writeLine(line);
   if (own === null) return writeLine('no party was checked: if you are a founder, add --party DIR');
   await writeLine(`${own.name} is in the document unchanged`);
-  await writeLine(`first: compare all the words with each of the ${genesis.members.length - 1} other members`);
+  await writeLine(`first: compare all the words with each of the ${genesis.initial.members.length - 1} other members`);
   await writeLine(`next: synod genesis accept ${file} --party ${party} --chain ${toHex(genesis.chainId)}`);
 }
 
@@ -193,7 +193,7 @@ async function accept(file: string, options: AcceptOptions): Promise<void> {
   await writeLine(`next: synod start ${configFile}`);
 }
 
-function configOf({ members }: Genesis, own: Party, options: AcceptOptions): NodeConfigDocument {
+function configOf({ initial: { members } }: Genesis, own: Party, options: AcceptOptions): NodeConfigDocument {
   const url = new URL(own.address);
   const behindProxy = url.protocol === 'wss:';
   if (behindProxy && options.listen === undefined)

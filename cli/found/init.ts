@@ -85,7 +85,7 @@ async function init(directory: string, options: Options): Promise<void> {
     passphraseFile: hosts === undefined && passphrase !== null ? (options.passphraseFile ?? null) : null,
     logFormat: 'json',
   });
-  const { n, f, quorum } = quorumsOf(genesis);
+  const { n, f, quorum } = quorumsOf(genesis.initial);
   const bears = isByzantine(protocol)
     ? `tolerates ${f} faulty`
     : `tolerates ${f} silent; its members are trusted not to lie`;

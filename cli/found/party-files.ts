@@ -94,7 +94,7 @@ export function readParty(file: string): Party {
 }
 
 /** [FND-2] Returns the party of this directory, if the genesis document holds it unchanged. @throws Complaint */
-export function ownPartyIn({ members }: Genesis, directory: string): Party {
+export function ownPartyIn({ initial }: Genesis, directory: string): Party {
   const file = join(directory, PARTY_FILE);
   const party = readParty(file);
   if (inspectKeyFile(join(directory, REPLICA_KEY_FILE)).publicKey !== party.publicKey)
@@ -105,7 +105,7 @@ export function ownPartyIn({ members }: Genesis, directory: string): Party {
       sentence: `the genesis document has ${problem}`,
       remedy: 'Do not start. Tell the other parties, and have the document assembled again.',
     });
-  const member = members.find(({ name }) => name === party.name);
+  const member = initial.members.find(({ name }) => name === party.name);
   if (member === undefined) throw changed(`no member ${party.name}`);
   const listed = {
     publicKey: toHex(member.publicKey),

@@ -200,7 +200,7 @@ async function lookAtLog(
 ): Promise<{ readonly words: string; readonly members: readonly Member[] }> {
   if (!existsSync(logDir)) {
     if (floor.sequence > 0) throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: 0 });
-    return { words: 'none yet', members: genesis.members };
+    return { words: 'none yet', members: genesis.initial.members };
   }
   // Loaded only here: the other commands do not need the database.
   const [{ openStore }, { openLogStore }] = await Promise.all([

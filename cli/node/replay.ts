@@ -136,10 +136,10 @@ class Run {
 
   async #replay(recording: Recording): Promise<boolean> {
     const { from, to } = this.#options;
-    const { head, genesis, file, stop } = recording;
+    const { head, document, file, stop } = recording;
     const running = SegmentReplay.begin(recording, recording.snapshot);
     if ('refused' in running) throw complaintOf(running);
-    const nameOf: NameOf = (replica) => printable(genesis.members[replica]?.name ?? `replica ${replica}`);
+    const nameOf: NameOf = (replica) => printable(document.members[replica]?.name ?? `replica ${replica}`);
     this.#segments += 1;
     this.#member = nameOf(head.replica);
     const beginning = running.explanation;

@@ -3,6 +3,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../../daemon/config.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { orComplain, usageError } from './errors.ts';
 import { findNetwork, httpOf, ownConfigIn } from './network.ts';
 import { duration } from './options.ts';
@@ -72,8 +73,8 @@ export function findEndpoints({ config: file, network, http }: EndpointOptions):
   return { members: null, chainId: null, endpoints: http.map((url) => ({ name: null, http: url })) };
 }
 
-const known = (genesis: { readonly members: readonly { readonly name: string }[]; readonly chainId: Uint8Array }) => ({
-  members: genesis.members.map(({ name }) => name),
+const known = (genesis: Genesis) => ({
+  members: genesis.initial.members.map(({ name }) => name),
   chainId: Buffer.from(genesis.chainId).toString('hex'),
 });
 

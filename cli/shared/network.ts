@@ -79,7 +79,7 @@ export function findNetwork(options: NetworkOptions): Network {
   const epochs = loadEpochs(genesis, epochsPath(options));
   const given = (replica ?? []).map(parseReplica);
   for (const { name } of given)
-    if (![...genesis.members, ...epochs.last.members].some((member) => member.name === name))
+    if (![...genesis.initial.members, ...epochs.last.members].some((member) => member.name === name))
       throw usageError(
         `--replica ${name}: no member in the genesis document${epochs.last.epoch === 0 ? '' : `, or in epoch ${epochs.last.epoch}`}`,
         'For members that joined later, give --epochs FILE (GET /v1/epochs of a replica). Or give the name of any genesis member with an address: the replica there reports the others.',
@@ -136,7 +136,7 @@ function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
     .filter((entry) => entry.isDirectory() && existsSync(join(directory, entry.name, CONFIG_FILE)))
     .map((entry): NodeConfig => orComplain(loadConfig(join(directory, entry.name, CONFIG_FILE))));
   // Members that joined later may also have a config here.
-  const names = new Set([...genesis.members.map(({ name }) => name), ...configs.map(({ member }) => member)]);
+  const names = new Set([...genesis.initial.members.map(({ name }) => name), ...configs.map(({ member }) => member)]);
   return [...names].flatMap((name): KnownReplica[] => {
     const own = configs.find((config) => config.member === name);
     const dialled = configs.map((config) => config.peers.get(name)).find((url) => url !== undefined);

@@ -35,7 +35,7 @@ export interface OwnFiles {
 export async function ownFilesOf(configFile: string): Promise<OwnFiles> {
   const config = orComplain(loadConfig(configFile));
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
-  const first = genesis.members.find(({ name }) => name === config.member)?.publicKey;
+  const first = genesis.initial.members.find(({ name }) => name === config.member)?.publicKey;
   const stated = publicKeyIn(config.key);
   // The genesis document does not describe members that joined later or changed their key.
   if (stated === undefined || (first !== undefined && equalBytes(stated, first) && !existsSync(config.epochsFile))) {

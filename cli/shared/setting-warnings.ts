@@ -1,6 +1,6 @@
 // Warns of settings that are valid, but would cripple a network. `synod genesis show` and the plan of a change both print these.
 
-import type { Genesis, Parameters } from '../../protocol/chain/genesis.ts';
+import type { EpochSettings, Parameters } from '../../protocol/chain/genesis.ts';
 
 interface Range {
   /** A limit, and the harm of a value beyond it. */
@@ -46,7 +46,7 @@ const ranges: Record<keyof Parameters, Range> = {
 };
 
 /** [FND-7] Returns one sentence for each harmful parameter, and for each address that two members share. */
-export function settingWarnings({ parameters, members }: Pick<Genesis, 'parameters' | 'members'>): string[] {
+export function settingWarnings({ parameters, members }: Pick<EpochSettings, 'parameters' | 'members'>): string[] {
   const warnings: string[] = [];
   for (const [name, { min, max }] of Object.entries(ranges)) {
     const value = parameters[name as keyof Parameters]; // the keys of `ranges`

@@ -33,7 +33,7 @@ export function explainProtocol(
   const cluster = new Cluster({ n, protocol, seed: 3 });
   const { genesis } = cluster;
   const client = new SimClient(genesis, 'client');
-  const mains = mainsOf(genesis).map(Number);
+  const mains = mainsOf(genesis.initial).map(Number);
   const names = cluster.nodes.map(({ id }) => `node-${id}`);
   const chart = svg ? new SimPicture(names, STEP_MS, write) : new Chart(names, write);
   const order = (to: number, what: string) => {
@@ -63,7 +63,7 @@ export function explainProtocol(
   cluster.faults = { ...calm, delayMs: [STEP_MS, STEP_MS], writeMs: [STEP_MS, STEP_MS] };
   listen(cluster, chart, ms);
 
-  const { f, quorum } = quorumsOf(genesis);
+  const { f, quorum } = quorumsOf(genesis.initial);
   const leader = cluster.primary;
   const other = mains.find((id) => id !== leader)!; // a network that tolerates a fault has another main
   if (svg) {
@@ -91,7 +91,7 @@ export function explainProtocol(
   section(`The same, asked of node-${other}.`);
   order(other, 'second');
   section(
-    `node-${leader} crashes, and node-${other} is given a bundle. The view timeout is ${genesis.parameters.viewTimeoutMs} ms.`,
+    `node-${leader} crashes, and node-${other} is given a bundle. The view timeout is ${genesis.initial.parameters.viewTimeoutMs} ms.`,
   );
   cluster.crash(leader);
   order(other, 'third');

@@ -65,8 +65,8 @@ export class Executor {
 
   constructor(parts: ExecutorParts) {
     this.#parts = parts;
-    const { log, crypto, genesis } = parts.replica;
-    this.#reader = new LogReader({ log, wire: { sha256: crypto.sha256, parameters: genesis.parameters } });
+    const { log, crypto, document } = parts.replica;
+    this.#reader = new LogReader({ log, wire: { sha256: crypto.sha256, parameters: document.parameters } });
     this.ended = this.#supervise();
   }
 

@@ -295,7 +295,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (sequence === 1) this.#sessions += 1;
     const opening = sequence === 1 && this.#sessions > SESSIONS_FREE ? prices.session : 0;
     const tiny = Math.max(0, transactions.length - payload.length / TRANSACTION_BYTES_USUAL);
-    this.account.surcharge(this.#gateway.replica.genesis.members.length * (opening + 2 * tiny * prices.transaction));
+    this.account.surcharge(this.#gateway.replica.document.members.length * (opening + 2 * tiny * prices.transaction));
   }
 
   #hand(bundle: SignedBundle, key: string): void {

@@ -75,7 +75,7 @@ export class Gateway {
     const { replica, meter, publicKey, signStatement, now = () => performance.now() } = options;
     const limits = { ...defaultGatewayLimits, ...options.limits };
     const { sha256 } = replica.crypto;
-    const stored: WireContext = { sha256, parameters: storedParameters(replica.genesis.parameters) };
+    const stored: WireContext = { sha256, parameters: storedParameters(replica.document.parameters) };
     this.#replica = replica;
     this.#meter = meter;
     this.#publicKey = publicKey;
@@ -117,7 +117,7 @@ export class Gateway {
       meter,
       // Uses the parameters of the current epoch.
       get wire() {
-        return { sha256, parameters: replica.genesis.parameters };
+        return { sha256, parameters: replica.document.parameters };
       },
       tracker: this.tracker,
       sealer: this.#sealer,

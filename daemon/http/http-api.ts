@@ -144,7 +144,7 @@ export class HttpApi {
       transactions: new Transactions({
         app,
         submitters: this.#submitters,
-        parameters: () => replica.genesis.parameters,
+        parameters: () => replica.document.parameters,
         memory: new PoolShares(limits.bodiesBytesMax, SHARE_FACTOR),
         epochs,
       }),

@@ -95,7 +95,7 @@ export function routesOf(parts: RouteParts): readonly Route[] {
     }),
     get('probe', '/readyz', [], () => {
       const explanation = replica.explain();
-      const reason = notReady(explanation, replica.genesis, draining());
+      const reason = notReady(explanation, replica.document, draining());
       if (reason !== null) return problem(reason.code, reason.message, { retryAfterSeconds: 1 });
       return json(200, { ready: true, height: explanation.height, view: explanation.view });
     }),

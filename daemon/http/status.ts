@@ -5,7 +5,7 @@ import { diagnose } from '../../inspect/why/diagnosis.ts';
 import { marginForm } from '../../inspect/why/margin.ts';
 import { causeWords, speechOf, waitWords } from '../../inspect/why/words.ts';
 import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
-import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { Mismatch } from '../transport/builds.ts';
@@ -25,7 +25,7 @@ export interface NotReady {
 }
 
 /** Returns null if the replica is caught up, in an active view, and reaches a quorum. Uses the codes and words of /v1/why. */
-export function notReady(explanation: Explanation, genesis: Genesis, draining: boolean): NotReady | null {
+export function notReady(explanation: Explanation, document: EpochDocument, draining: boolean): NotReady | null {
   for (const cause of diagnose({ explanation, draining, writingMs: 0 }).causes) {
     const { code } = cause;
     switch (code) {
@@ -37,13 +37,13 @@ export function notReady(explanation: Explanation, genesis: Genesis, draining: b
       case 'catching-up':
       case 'behind':
       case 'block-missing':
-        return { code, message: causeWords(cause, speechOf(explanation, namesOf(genesis))) };
+        return { code, message: causeWords(cause, speechOf(explanation, namesOf(document))) };
     }
   }
   return null;
 }
 
-const namesOf = ({ members }: Genesis): string[] => members.map(({ name }) => name);
+const namesOf = ({ members }: EpochDocument): string[] => members.map(({ name }) => name);
 
 export interface RulesStatus {
   /** The rules of the current epoch. Null if this node lacks the epoch's proof. */
@@ -62,10 +62,10 @@ export interface NodeInfo {
 }
 
 export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boolean) {
-  const { genesis, self, log } = replica;
+  const { genesis, document, self, log } = replica;
   const explanation = replica.explain();
-  const reason = notReady(explanation, genesis, draining);
-  const named = (id: ReplicaId) => ({ replica: id, name: nameOf(genesis, id) });
+  const reason = notReady(explanation, document, draining);
+  const named = (id: ReplicaId) => ({ replica: id, name: nameOf(document, id) });
   const { epoch, view, phase, height, hash, stable, highestSeen, pool, inFlight, viewChanges, timeoutMs } = explanation;
   return {
     node: {
@@ -78,9 +78,9 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boole
     chain: {
       name: genesis.name,
       chainId: toHex(genesis.chainId),
-      protocol: genesis.protocol,
+      protocol: document.protocol,
       access: replica.document.issuers === undefined ? 'open' : 'closed',
-      members: genesis.members.map(({ id, name, publicKey }) => ({ replica: id, name, publicKey: toHex(publicKey) })),
+      members: document.members.map(({ id, name, publicKey }) => ({ replica: id, name, publicKey: toHex(publicKey) })),
     },
     rules: node.rules?.(epoch),
     ready: reason === null,
@@ -103,12 +103,12 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boole
     waits: explanation.waits.map((wait) => ({
       ...wait,
       missing: wait.missing.map(named),
-      words: waitWords(wait, speechOf(explanation, namesOf(genesis))),
+      words: waitWords(wait, speechOf(explanation, namesOf(document))),
     })),
     peers: explanation.peers.map((peer) => ({ ...peer, ...named(peer.replica) })),
   };
 }
 
-function nameOf(genesis: Genesis, id: ReplicaId): string {
-  return genesis.members[id]?.name ?? `replica ${id}`;
+function nameOf(document: EpochDocument, id: ReplicaId): string {
+  return document.members[id]?.name ?? `replica ${id}`;
 }

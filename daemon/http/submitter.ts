@@ -250,7 +250,7 @@ export class Submitter implements ReceiptWaiter {
 
   /** Takes as many queued requests as fit into one bundle, at least one. */
   #takeJobs(): OpenJob[] {
-    const { bundleBytesMax, bundleTransactionsMax } = this.#replica.genesis.parameters;
+    const { bundleBytesMax, bundleTransactionsMax } = this.#replica.document.parameters;
     let bytes = 0;
     let transactions = 0;
     let count = 0;
@@ -268,9 +268,9 @@ export class Submitter implements ReceiptWaiter {
   }
 
   #send(session: Session, jobs: readonly OpenJob[]): void {
-    const { crypto, genesis } = this.#replica;
+    const { crypto, document } = this.#replica;
     const { height } = this.#replica.head();
-    const validBlocks = (sequence: number) => validBlocksOf(sequence, validBlocksWanted, genesis.parameters);
+    const validBlocks = (sequence: number) => validBlocksOf(sequence, validBlocksWanted, document.parameters);
     if (session.sequence > 1 && isSoonForgotten(session.validUntil - height, validBlocks(session.sequence - 1)))
       renew(session);
     const validUntil = height + validBlocks(session.sequence);
@@ -283,7 +283,7 @@ export class Submitter implements ReceiptWaiter {
     });
     const digest = asHash(crypto.sha256(payload));
     const signature = this.#signer.signBundle(digest);
-    const bundle = decodeBundle({ payload, signature }, { sha256: crypto.sha256, parameters: genesis.parameters });
+    const bundle = decodeBundle({ payload, signature }, { sha256: crypto.sha256, parameters: document.parameters });
     // The transactions were checked against the limits of an earlier epoch.
     if (isRefusal(bundle)) return this.#refuseAll(jobs, 'not-ordered');
     let firstInBundle = 0;

@@ -47,7 +47,7 @@ export class Why {
   /** Returns the diagnosis and its input, so that a caller can combine the explanations of several replicas (inspect/why/network.ts). */
   why() {
     const { replica, draining } = this.#parts;
-    const { genesis, self } = replica;
+    const { genesis, document, self } = replica;
     const duplicates = this.#parts.duplicates?.() ?? [];
     const heldBack = replica.heldBack?.() ?? [];
     const report = { ...reportOf(replica, draining()), duplicates, heldBack, app: this.#parts.app?.trouble };
@@ -61,7 +61,7 @@ export class Why {
       chain: {
         name: genesis.name,
         chainId: toHex(genesis.chainId),
-        members: genesis.members.map(({ name }) => name),
+        members: document.members.map(({ name }) => name),
       },
       healthy: causes.length === 0,
       ready,
@@ -113,7 +113,7 @@ export class Why {
 
   async #heightFacts(height: Height, account: Account): Promise<HeightFacts> {
     const { replica, tracker } = this.#parts;
-    const { log, genesis } = replica;
+    const { log, document } = replica;
     // Read the log first, so that the core's answer is at least as recent.
     const chain = await tracker.chain(height, account);
     const explanation = replica.explainHeight(height);
@@ -125,9 +125,9 @@ export class Why {
       head: replica.head().height,
       lowest: log.lowest,
       gaps: log.gaps,
-      quorum: quorumsOf(genesis).quorum,
-      members: genesis.members.length,
-      trusted: !isByzantine(genesis.protocol),
+      quorum: quorumsOf(document).quorum,
+      members: document.members.length,
+      trusted: !isByzantine(document.protocol),
       diagnosis: this.#diagnosis(),
     };
   }
@@ -269,12 +269,12 @@ export class Why {
     const { replica } = this.#parts;
     return speechOf(
       replica.explain(),
-      replica.genesis.members.map(({ name }) => name),
+      replica.document.members.map(({ name }) => name),
     );
   }
 
   #named(replica: ReplicaId) {
-    return { replica, name: this.#parts.replica.genesis.members[replica]?.name ?? `replica ${replica}` };
+    return { replica, name: this.#parts.replica.document.members[replica]?.name ?? `replica ${replica}` };
   }
 }
 

@@ -15,7 +15,7 @@ export function blocksUpTo(
   { log, recovered }: { readonly log: Pick<LogStore, 'head'>; readonly recovered: Pick<RecoveredLog, 'accepted'> },
   genesis: Genesis,
 ): Block[] | null {
-  const context = { sha256: native.sha256, parameters: storedParameters(genesis.parameters) };
+  const context = { sha256: native.sha256, parameters: storedParameters(genesis.initial.parameters) };
   const blocks: Block[] = [];
   let wanted = { height: end.height as number, hash: end.hash };
   while (wanted.height > log.head) {

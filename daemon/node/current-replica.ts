@@ -37,9 +37,9 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
    * A frame belongs to the member that has its key. [EPO-23] If that key is new, it must belong to the same member.
    */
   enter(next: Replica, transport: PeerTransport, waiting: readonly SignedBundle[]): void {
-    const { members, protocol } = this.#now.genesis;
+    const { members, protocol } = this.#now.document;
     const { bundles, frames } = this.#now.leave();
-    const memberOf = new Map(next.genesis.members.map((member) => [toHex(member.publicKey), member]));
+    const memberOf = new Map(next.document.members.map((member) => [toHex(member.publicKey), member]));
     this.#now = next;
     this.#listen(next);
     next.start(transport);
@@ -116,7 +116,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   /** [WHY-9] Adds the culprits from the evidence on disk. A core knows only those that it has found itself. */
   explain(): Explanation {
     const explanation = this.#now.explain();
-    const kept = this.#evidence.guiltyAmong(this.genesis.members);
+    const kept = this.#evidence.guiltyAmong(this.document.members);
     if (kept.length === 0) return explanation;
     return { ...explanation, proven: [...new Set([...explanation.proven, ...kept])].sort((a, b) => a - b) };
   }

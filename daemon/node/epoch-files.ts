@@ -105,7 +105,7 @@ async function proofOutOf(log: LogStore, epoch: Epoch, genesis: Genesis): Promis
   const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 1 << 20 });
   const stored = blocks[0];
   if (stored === undefined || stored.certificate === null) return null;
-  const parameters = storedParameters(genesis.parameters);
+  const parameters = storedParameters(genesis.initial.parameters);
   const block = decodeStoredBlock(stored.bytes, { sha256: native.sha256, parameters });
   const certificate = decodeCertificate(stored.certificate);
   if (isRefusal(block) || isRefusal(certificate)) return null;

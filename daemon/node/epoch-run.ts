@@ -18,7 +18,7 @@ import type { Core } from '../../protocol/core.ts';
 import { makeCore } from '../../protocol/cores.ts';
 import { ChainState } from '../../protocol/engine/chain-state.ts';
 import type { CoreRecovery } from '../../protocol/engine/start.ts';
-import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { SeenSignatures, type VerifyContext } from '../../protocol/verify/verify.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { NodeConfig } from '../config.ts';
@@ -45,8 +45,7 @@ export interface Between {
 /** The parts that outlive an epoch. */
 export interface LastingParts {
   readonly config: NodeConfig;
-  /** With the members of epoch 0. */
-  readonly first: Genesis;
+  readonly genesis: Genesis;
   readonly log: LogStore;
   readonly clock: Clock;
   readonly disk: { readonly isLow: boolean };
@@ -71,7 +70,6 @@ export interface Beginning {
 
 export interface EpochRun {
   readonly own: EpochDocument;
-  readonly genesis: Genesis;
   readonly self: ReplicaId;
   readonly core: Core;
   readonly replica: Replica;
@@ -85,10 +83,9 @@ export function beginEpochRun(
   surroundings: LastingParts,
   { own, from, guard, marks: state, self }: Beginning,
 ): EpochRun {
-  const { config, first, log, clock, disk, metrics, evidence, recorder, logger, between } = surroundings;
+  const { config, genesis, log, clock, disk, metrics, evidence, recorder, logger, between } = surroundings;
   const { sha256 } = native;
   const { epoch } = own;
-  const genesis = genesisOf(first, own);
   const { quarantined, abstained } = state;
   if (isSealed(state)) throw new GuardError('guard-sealed', { member: config.member, epoch });
   // [CFT-R-1] A forgotten promise or accepted value would be missing from every quorum that includes this replica.
@@ -110,12 +107,12 @@ export function beginEpochRun(
     chainId: genesis.chainId,
     epoch,
     span: { start: own.start.height, end: null },
-    members: genesis.members,
+    members: own.members,
     quorum: quorumsOf(own).quorum,
     protocol: own.protocol,
     memberSetHash: own.hash,
     document: own,
-    parameters: genesis.parameters,
+    parameters: own.parameters,
     seen: new SeenSignatures(SEEN_SIGNATURES_MAX),
     // Bundles from this replica's clients are already decoded and checked.
     knownBundle: (digest) => core.pooled(digest),
@@ -124,7 +121,7 @@ export function beginEpochRun(
       return known !== undefined && equalBytes(known.signature, bundle.signature);
     },
   };
-  log.retainAtLeast(genesis.parameters.retainBlocksMin);
+  log.retainAtLeast(own.parameters.retainBlocksMin);
   const replica = new Replica({
     core,
     genesis,
@@ -140,26 +137,26 @@ export function beginEpochRun(
     evidence,
     recorder,
     blockSigner: isByzantine(own.protocol) ? undefined : { self, epoch, sign: (place) => guard.signDecided(place) },
-    head: headOf(from, first),
+    head: headOf(from, genesis),
   });
-  return { own, genesis, self, core, replica };
+  return { own, self, core, replica };
 }
 
 /** Returns the recorder that all epochs share. Null if recording is off. */
 export function recorderOf(
   { recorderMiB, recorderDir, member }: NodeConfig,
-  beginning: Pick<LastingParts, 'first' | 'metrics' | 'logger'> &
+  beginning: Pick<LastingParts, 'genesis' | 'metrics' | 'logger'> &
     Pick<Beginning, 'own' | 'self'> & {
       /** The genesis document. */
       readonly document: Uint8Array;
     },
 ): Recorder | null {
   if (recorderMiB === 0) return null;
-  const { first, document, own, self, metrics, logger } = beginning;
+  const { genesis, document, own, self, metrics, logger } = beginning;
   return new Recorder({
     folder: folderAt(recorderDir),
     bytesMax: recorderMiB * 2 ** 20,
-    chainId: first.chainId,
+    chainId: genesis.chainId,
     genesisDocument: document,
     epoch: own,
     self,

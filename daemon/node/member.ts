@@ -10,12 +10,11 @@ import { assert } from '../../protocol/base/assert.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
-import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import { epochOf } from '../../protocol/engine/begin-epoch.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
-import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { knowsRules } from '../../protocol/epoch/rules.ts';
 import { tracesIn } from '../../protocol/pbft/quarantine.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -113,9 +112,9 @@ export class MemberNode {
 
   /** Opens the node's files, and makes the core from them. */
   static async #open(context: NodeContext, keys: readonly OwnKey[], between: Between): Promise<MemberNode> {
-    const { config, genesis: first, document, metrics, logger, resources } = context;
+    const { config, genesis, document, metrics, logger, resources } = context;
     // The guard gives the position that the log must have reached, and the log gives the guard's epoch.
-    const latest = await openLatestGuard(config, keys, first.chainId);
+    const latest = await openLatestGuard(config, keys, genesis.chainId);
     const guards: Guards = { current: latest, spare: null };
     resources.defer(() => guards.current.close());
     resources.defer(() => guards.spare?.close());
@@ -123,7 +122,7 @@ export class MemberNode {
     await dropRecordings(config, logger).catch(() => undefined);
     const { log, recovered } = await openNodeLog(context, latest.state.floor);
 
-    const own = epochOf(native.sha256, first, recovered);
+    const own = epochOf(native.sha256, genesis, recovered);
     const place = placeIn(own, config, keys);
     if ('refused' in place) throw place.refused;
     const guard = await guardOf([latest], place.key, config, own);
@@ -131,25 +130,26 @@ export class MemberNode {
     if (latest !== guard) await latest.close();
     // [GRD-10]
     if (guard.state.epoch !== own.epoch) guard.beginEpoch(own.epoch);
-    const epochs = await keepEpochs({ path: config.epochsFile, genesis: first, log, document: own, logger });
+    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: own, logger });
     if (epochs.last.epoch > own.epoch && between.stays !== true) throw new EpochOver(epochs.last.epoch);
     // Record this key's votes from the log now, because following the chain overwrites them.
     if (guard.state.quarantined) await guard.abstain(tracesIn(recovered, own.epoch));
-    guards.spare = await openSpare(guard, config, keys, first.chainId);
+    guards.spare = await openSpare(guard, config, keys, genesis.chainId);
 
     const evidence = await EvidenceBook.open({
       directory: config.evidenceDir,
-      genesis: genesisOf(first, own),
+      genesis,
+      document: own,
       epochs,
       crypto: native,
       meter: metrics,
       logger,
     });
     resources.defer(() => evidence.settle());
-    const recorder = recorderOf(config, { first, document, own, self: place.self, metrics, logger });
+    const recorder = recorderOf(config, { genesis, document, own, self: place.self, metrics, logger });
     const disk = resources.use(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
     return new MemberNode(
-      { ...context, keys, guards, epochs, first, log, clock: new Clock(), disk, evidence, recorder, between },
+      { ...context, keys, guards, epochs, log, clock: new Clock(), disk, evidence, recorder, between },
       { own, from: { log: recovered }, guard, marks: guard.state, self: place.self },
     );
   }
@@ -172,7 +172,7 @@ export class MemberNode {
 
   /** Opens the ports for peers and clients. */
   async #listen(): Promise<void> {
-    const { first, guards, epochs, disk, evidence, between } = this.#parts;
+    const { genesis, guards, epochs, disk, evidence, between } = this.#parts;
     const replica = this.#replica;
     const transport = transportEpoch(this.#parts, this.#run);
     this.#services = await openServices(this.#parts, {
@@ -182,14 +182,14 @@ export class MemberNode {
       readingKey: () => readingKey(this.#parts.keys, epochs.last),
       gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
       transport: { ...transport, events: replica, overloaded: (peer, lane) => replica.overloaded(peer, lane) },
-      http: { signer: clientSigner(SecretKey.generate(), first.chainId), evidence },
+      http: { signer: clientSigner(SecretKey.generate(), genesis.chainId), evidence },
     });
     this.#peers = between.peers?.(this.#services.transport) ?? this.#services.transport;
   }
 
   /** Starts the replica in the epoch of its log. */
   #begin(): void {
-    const { config, first, guards, logger, resources } = this.#parts;
+    const { config, genesis, guards, logger, resources } = this.#parts;
     resources.defer(() => this.#scout?.close());
     this.#replica.subscribe({ fatal: () => this.#endFatally() });
     this.#watchEpoch();
@@ -200,13 +200,13 @@ export class MemberNode {
       );
     this.#run.replica.start(this.#peers);
     resources.use(startBackfill(this.#parts));
-    const position = { chain: toHex(first.chainId), epoch: this.#run.own.epoch, height: this.#replica.head().height };
+    const position = { chain: toHex(genesis.chainId), epoch: this.#run.own.epoch, height: this.#replica.head().height };
     logger.info({ ...this.#services.addresses, member: config.member, ...position }, 'started');
   }
 
   /** Watches for the end of the current epoch, in this replica and among the other members. */
   #watchEpoch(): void {
-    const { config, first, guards, epochs, logger } = this.#parts;
+    const { config, genesis, guards, epochs, logger } = this.#parts;
     const { own, replica } = this.#run;
     replica.subscribe({
       ended: (end, written) => {
@@ -221,7 +221,7 @@ export class MemberNode {
       isLonely: () => this.#services.transport.connectedPeers().length < quorumsOf(own).oneHonest,
       head: () => this.#replica.head(),
       forked: (height) => this.#fail(forkedHistory(own.epoch, height)),
-      learnt: () => writeEpochs(config.epochsFile, epochs, first),
+      learnt: () => writeEpochs(config.epochsFile, epochs, genesis),
       outgrown: (epoch) => this.#fail(unknownRules(epoch)),
       behind: () => this.#end('behind'),
       logger,
@@ -305,7 +305,7 @@ export class MemberNode {
     guards.current = guard;
     if (guard === guards.spare) guards.spare = null;
     transport.enter(transportEpoch(this.#parts, run));
-    evidence.enter(run.genesis);
+    evidence.enter(run.own);
     this.#run = run;
     this.#replica.enter(run.replica, this.#peers, waiting);
     // Peers may have come or gone since the core was made.
@@ -317,7 +317,7 @@ export class MemberNode {
 
   /** Schedules the work that can wait for the first block of the epoch. */
   #finishSwitch(before: Guard): void {
-    const { config, first, guards, epochs, logger } = this.#parts;
+    const { config, genesis, guards, epochs, logger } = this.#parts;
     const { transport } = this.#services;
     const { own, replica } = this.#run;
     const decided = firstBlock(replica, this.#stopping.signal);
@@ -326,7 +326,7 @@ export class MemberNode {
     else void decided.then(() => transport.meet());
     this.#finishing = Promise.all([this.#finishing, decided]).then(async () => {
       logger.info({ epoch: own.epoch, height: own.start.height }, 'the next epoch has begun');
-      await writeEpochs(config.epochsFile, epochs, first);
+      await writeEpochs(config.epochsFile, epochs, genesis);
       if (before !== guards.current) await before.close();
     });
     this.#finishing.catch(this.#fail);
@@ -354,13 +354,13 @@ export class MemberNode {
 
 const marksIn = (guard: Guard, epoch: Epoch) => (guard.state.epoch === epoch ? guard.state : guard.stateIn(epoch));
 
-function transportEpoch({ config, first, guards, epochs, logger }: Parts, { own, self }: EpochRun): TransportEpoch {
+function transportEpoch({ config, genesis, guards, epochs, logger }: Parts, { own, self }: EpochRun): TransportEpoch {
   const former = keysBefore(epochs, own.epoch);
   return {
     self,
     credentials: {
       crypto: native,
-      chainId: first.chainId,
+      chainId: genesis.chainId,
       epoch: () => own.epoch,
       members: () => own.members,
       isRetired: (other) => former.has(toHex(other)),
@@ -372,8 +372,8 @@ function transportEpoch({ config, first, guards, epochs, logger }: Parts, { own,
 }
 
 /** Maps peers of the previous epoch run to their numbers in this epoch. Omits peers whose keys are no longer members' keys. */
-function numbersIn({ members }: EpochDocument, { genesis }: EpochRun, peers: readonly ReplicaId[]): ReplicaId[] {
-  const keys = new Set(peers.map((peer) => toHex(genesis.members[peer]!.publicKey)));
+function numbersIn({ members }: EpochDocument, { own }: EpochRun, peers: readonly ReplicaId[]): ReplicaId[] {
+  const keys = new Set(peers.map((peer) => toHex(own.members[peer]!.publicKey)));
   return members.filter(({ publicKey }) => keys.has(toHex(publicKey))).map(({ id }) => id);
 }
 
@@ -386,7 +386,7 @@ function firstBlock(replica: Replica, ended: AbortSignal): Promise<void> {
       ended.removeEventListener('abort', done);
       resolve();
     };
-    const timer = setTimeout(done, replica.genesis.parameters.viewTimeoutMs);
+    const timer = setTimeout(done, replica.document.parameters.viewTimeoutMs);
     const unsubscribe = replica.subscribe({ decided: done });
     ended.addEventListener('abort', done);
   });
@@ -398,7 +398,7 @@ const later = (ms: number): Promise<void> => new Promise((resolve) => setTimeout
 function addressesOf(
   { peers }: NodeConfig,
   epochs: EpochChain,
-  members: Genesis['members'],
+  members: EpochDocument['members'],
   self: ReplicaId,
   logger: Logger,
 ): Map<ReplicaId, string> {

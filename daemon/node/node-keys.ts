@@ -47,9 +47,9 @@ export const hasRun = ({ logDir }: NodeConfig): boolean => existsSync(join(logDi
 export async function bindFounder(
   config: NodeConfig,
   keys: readonly OwnKey[],
-  { members, chainId }: Genesis,
+  { initial, chainId }: Genesis,
 ): Promise<boolean> {
-  const member = members.find(({ name }) => name === config.member);
+  const member = initial.members.find(({ name }) => name === config.member);
   const key = member && keys.find(({ secret }) => equalBytes(secret.publicKey, member.publicKey));
   if (key === undefined) return false;
   const owner = { publicKey: key.secret.publicKey, chainId };

@@ -11,14 +11,13 @@ import type { Decided } from '../../protocol/core.ts';
 import type { Proven } from '../../protocol/engine/crash-proof.ts';
 import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
 import type { Observer } from '../../protocol/engine/observer.ts';
-import { type EpochDocument, genesisOf } from '../../protocol/epoch/document.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { ReplicaEvents, ReplicaPort } from '../ports.ts';
 
 export interface ObserverPortParts {
   readonly observer: Observer;
-  /** With the members of epoch 0. */
   readonly genesis: Genesis;
   readonly log: LogStore;
   readonly now: () => Millis;
@@ -42,9 +41,8 @@ export class ObserverPort implements ReplicaPort {
     this.#head = { height: parts.observer.height, hash: parts.observer.hash, certificate: null };
   }
 
-  /** With the members and parameters of the current epoch. */
   get genesis(): Genesis {
-    return genesisOf(this.#parts.genesis, this.#parts.observer.document);
+    return this.#parts.genesis;
   }
 
   get document(): EpochDocument {

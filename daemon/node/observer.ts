@@ -138,7 +138,7 @@ async function serveReaders(
         crypto: native,
         chainId,
         epoch: () => port.explain().epoch,
-        members: () => port.genesis.members,
+        members: () => port.document.members,
         key: secret.publicKey,
         signStatement,
       },

@@ -75,7 +75,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
     rules: String(formats.rules),
   });
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
-  const limits = socketLimits(config, replica.genesis.members.length, logger);
+  const limits = socketLimits(config, replica.document.members.length, logger);
   const app =
     config.app === undefined
       ? undefined

@@ -19,6 +19,7 @@ import type { Epoch, ReplicaId, View } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import type { Evidence } from '../../protocol/core.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { decodeHardState } from '../../protocol/pbft/hard-state.ts';
 import { EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import { type Conflict, encodeEvidence, evidenceOf, verifyEvidence } from '../../protocol/verify/verify.ts';
@@ -67,8 +68,9 @@ export interface EvidenceSource {
 
 export interface EvidenceOptions {
   readonly directory: string;
-  /** With the members of the current epoch (genesisOf). */
   readonly genesis: Genesis;
+  /** The current epoch. */
+  readonly document: EpochDocument;
   /** Needed to verify evidence from earlier epochs. */
   readonly epochs?: EpochChain | undefined;
   readonly crypto: Crypto;
@@ -103,8 +105,8 @@ export class EvidenceBook implements EvidenceSource {
   }
 
   /** Enters the next epoch. New evidence refers to its members. */
-  enter(genesis: Genesis): void {
-    this.#options = { ...this.#options, genesis };
+  enter(document: EpochDocument): void {
+    this.#options = { ...this.#options, document };
   }
 
   get pieces(): readonly KeptPiece[] {
@@ -112,7 +114,7 @@ export class EvidenceBook implements EvidenceSource {
   }
 
   /** [WHY-9] Returns the members against whose current key evidence is stored. */
-  guiltyAmong(members: Genesis['members']): ReplicaId[] {
+  guiltyAmong(members: EpochDocument['members']): ReplicaId[] {
     const keys = new Set(this.pieces.map(({ publicKey }) => toHex(publicKey)));
     return keys.size === 0 ? [] : members.flatMap(({ id, publicKey }) => (keys.has(toHex(publicKey)) ? [id] : []));
   }
@@ -123,10 +125,10 @@ export class EvidenceBook implements EvidenceSource {
 
   /** [ACC-2] Stores a pair of conflicting statements. If the offence is already proven or there is no room, only counts it. */
   found({ culprit, first, second }: Evidence): void {
-    const { genesis, epochs, crypto, meter, logger } = this.#options;
-    const peer = genesis.members[culprit]?.name ?? String(culprit);
+    const { genesis, document, epochs, crypto, meter, logger } = this.#options;
+    const peer = document.members[culprit]?.name ?? String(culprit);
     meter.count('synod_evidence_total', { peer });
-    const piece = encodeEvidence(evidenceOf(genesis, first, second));
+    const piece = encodeEvidence(evidenceOf(document, first, second));
     const proven = verifyEvidence(piece, { genesis, crypto, epochs });
     if ('refused' in proven) {
       // This is our own bug, but no reason to stop a working replica.
@@ -148,7 +150,7 @@ export class EvidenceBook implements EvidenceSource {
 
   /** Stores each new-view with which this replica entered a view. Takes them from the log records. */
   entered(records: readonly LogRecord[]): void {
-    const { genesis } = this.#options;
+    const { genesis, document } = this.#options;
     for (const record of records) {
       const state = record.type === 'hard-state' ? decodeHardState(record.bytes) : undefined;
       if (state?.mode !== 'active' || state.newView === null) continue;
@@ -156,7 +158,7 @@ export class EvidenceBook implements EvidenceSource {
       const id = newViewId(epoch, view);
       if (this.#newViews.has(id)) continue;
       const { sender, payload, signature } = state.newView;
-      const frame = encodeFrame({ kind: 'new-view', payload, sender: genesis.members[sender]!.publicKey, signature });
+      const frame = encodeFrame({ kind: 'new-view', payload, sender: document.members[sender]!.publicKey, signature });
       const content = encodeEvidenceFile(genesis.chainId, [{ sort: 'frame', bytes: frame }]);
       this.#newViews.set(id, { id, epoch, view, bytes: content.length });
       this.#write({ id, content, at: Date.now(), onFailure: () => this.#newViews.delete(id) });

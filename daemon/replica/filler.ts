@@ -34,21 +34,21 @@ export function submitFillers(
     stopping.removeEventListener('abort', stop);
     unsubscribe();
   };
-  const timer = setInterval(look, replica.genesis.parameters.heartbeatMs);
+  const timer = setInterval(look, replica.document.parameters.heartbeatMs);
   const unsubscribe = replica.subscribe({ decided: expireSessions, ended: stop, fatal: stop });
   stopping.addEventListener('abort', stop);
   if (stopping.aborted) stop();
 }
 
 function fillerBundle(
-  { crypto, genesis }: ReplicaPort,
+  { crypto, document }: ReplicaPort,
   signer: Guard,
   height: Height,
   cause: FillerCause,
 ): SignedBundle {
   const payload = encodeBundlePayload(fillerAt(height, signer.publicKey, cause));
   const signature = signer.signFiller(height, cause);
-  const bundle = decodeBundle({ payload, signature }, { sha256: crypto.sha256, parameters: genesis.parameters });
+  const bundle = decodeBundle({ payload, signature }, { sha256: crypto.sha256, parameters: document.parameters });
   assert(!isRefusal(bundle), 'a filler fits into every limit');
   return bundle;
 }

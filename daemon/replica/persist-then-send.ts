@@ -7,8 +7,8 @@ import { laneOf } from '../../loop/kinds.ts';
 import { LAZY_WRITE_MS_MAX } from '../../loop/pending.ts';
 import { type EncodedPledge, Persister, type StoredIn, sizeOf, type Voice } from '../../loop/persister.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
-import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Audience, Input, Ready } from '../../protocol/core.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { encodeFrame, encodePayload, signedPart } from '../../protocol/wire/codec.ts';
 import type {
   PrePrepare,
@@ -23,7 +23,7 @@ import type { Logger, Meter, PeerTransport } from '../ports.ts';
 import type { SeriesName } from '../series.ts';
 
 export interface SpeakerParts {
-  readonly genesis: Genesis;
+  readonly document: EpochDocument;
   readonly self: ReplicaId;
   readonly log: LogStore;
   readonly guard: Guard;
@@ -48,9 +48,9 @@ export class Speaker implements Voice {
 
   constructor(parts: SpeakerParts) {
     this.#parts = parts;
-    const { genesis, log, guard, back } = parts;
-    this.#publicKeys = genesis.members.map((member) => member.publicKey);
-    const { viewTimeoutMs } = genesis.parameters;
+    const { document, log, guard, back } = parts;
+    this.#publicKeys = document.members.map((member) => member.publicKey);
+    const { viewTimeoutMs } = document.parameters;
     this.#persister = new Persister({ viewTimeoutMs, now: () => performance.now(), log, guard, voice: this, back });
   }
 

@@ -87,11 +87,12 @@ export class Replica implements ReplicaPort, PeerEvents {
     this.#head = parts.head;
     this.#speaker = new Speaker({
       ...parts,
+      document: parts.verify.document,
       back: (inputs) => this.#loop.back(inputs),
       failed: (error) => this.#die(error),
     });
     const { core, verify, meter, self, log, blockSigner, clock } = parts;
-    const faultyMax = quorumsOf(parts.genesis).f;
+    const faultyMax = quorumsOf(verify.document).f;
     const now = () => performance.now();
     this.#shares = core.needs && new PeerShares({ core, self, faultyMax, now, stopwatch });
     this.#inbox = frameInbox({
@@ -117,12 +118,12 @@ export class Replica implements ReplicaPort, PeerEvents {
       wake: () => this.#wake(),
     });
     this.#phases = new PhaseMeter(meter);
-    this.#loopLag = new LoopLag(parts.genesis.parameters.heartbeatMs);
+    this.#loopLag = new LoopLag(verify.document.parameters.heartbeatMs);
     const { sha256 } = parts.crypto;
     this.#server = new FetchServer({
       log: parts.log,
       sha256,
-      wire: { sha256, parameters: storedParameters(parts.genesis.parameters) },
+      wire: { sha256, parameters: storedParameters(verify.document.parameters) },
     });
   }
 
@@ -276,7 +277,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     const { meter, logger, clock } = this.#parts;
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
     const peers = this.heldBack();
-    for (const { id, name } of this.genesis.members) {
+    for (const { id, name } of this.document.members) {
       if (id !== this.self) meter.gauge('synod_peer_held_back', Number(peers.includes(id)), { peer: name });
       if (peers.includes(id) && !this.#reported.peers.includes(id))
         logger.warn({ peer: name, code: 'held-back' }, 'a peer asks for more than its share, and is held back');
@@ -429,7 +430,7 @@ export class Replica implements ReplicaPort, PeerEvents {
   async drain(): Promise<void> {
     this.#draining = true;
     this.#input({ type: 'hand-over' });
-    const { viewTimeoutMs } = this.genesis.parameters;
+    const { viewTimeoutMs } = this.document.parameters;
     const since = performance.now();
     const isBusy = (): boolean => {
       const { inFlight, phase, primary } = this.explain();
@@ -472,7 +473,7 @@ export class Replica implements ReplicaPort, PeerEvents {
   }
 
   #nameOf(replica: ReplicaId): string {
-    return this.#parts.genesis.members[replica]?.name ?? String(replica);
+    return this.document.members[replica]?.name ?? String(replica);
   }
 }
 

@@ -37,7 +37,7 @@ type Series = (Counted | Gauged | Observing) & {
 };
 
 /** The part of a replica that a scrape reads. Only a replica with a loop has queue depths. */
-export interface Watched extends Pick<ReplicaPort, 'explain' | 'log' | 'genesis'> {
+export interface Watched extends Pick<ReplicaPort, 'explain' | 'log' | 'document'> {
   queueDepths?(): {
     readonly frames: number;
     readonly frameBytes: number;
@@ -96,7 +96,7 @@ export class Metrics implements Meter {
   async scrape(): Promise<string> {
     if (this.#watched !== null) {
       const { log } = this.#watched;
-      const names = this.#watched.genesis.members.map(({ name }) => name);
+      const names = this.#watched.document.members.map(({ name }) => name);
       this.#forgetAllBut(names);
       this.#explained(this.#watched.explain(), names);
       this.gauge('synod_log_lowest_height', log.lowest);

@@ -104,12 +104,12 @@ export function epochOfRecord(
 
 /** [WIRE-37] Encodes the records together with the epoch proofs that they need, as far as those are known. */
 export function encodeProvenEvidenceFile(
-  { chainId, parameters }: Pick<Genesis, 'chainId' | 'parameters'>,
+  { chainId, initial }: Genesis,
   records: readonly EvidenceRecord[],
   { epochs, crypto }: { readonly epochs: EpochChain; readonly crypto: Crypto },
 ): Bytes {
   const others = records.filter(({ sort }) => sort !== 'proof');
-  const last = Math.max(0, ...others.map((record) => epochOfRecord(record, parameters, crypto) ?? 0));
+  const last = Math.max(0, ...others.map((record) => epochOfRecord(record, initial.parameters, crypto) ?? 0));
   const proofs = epochs.proofs.slice(0, last).map((proof): EvidenceRecord => ({ sort: 'proof', bytes: proof }));
   return encodeEvidenceFile(chainId, [...proofs, ...others]);
 }
@@ -161,7 +161,7 @@ function contextOf(
   record: EvidenceRecord,
   { genesis, crypto, epochs }: { readonly genesis: Genesis; readonly crypto: Crypto; readonly epochs: EpochChain },
 ): VerifyContext {
-  const epoch = epochOfRecord(record, genesis.parameters, crypto);
+  const epoch = epochOfRecord(record, genesis.initial.parameters, crypto);
   const document = (epoch === null ? epochs.last : epochs.at(epoch)) ?? epochs.at(asEpoch(0))!; // always known
   return { ...signersOf(document, crypto), parameters: document.parameters, document };
 }

@@ -29,10 +29,10 @@ export class Testimony {
 
   constructor(epochs: EpochChain, first: BlockHeader) {
     this.#epochs = epochs;
-    const genesis = epochs.documents[0]!; // always known
+    const epochZero = epochs.documents[0]!; // always known
     const isWhole = first.height <= 1;
-    const below = isWhole ? genesis.start : { height: asHeight(first.height - 1), hash: first.parent };
-    this.#verifier = verifierOf(epochs.at(first.epoch) ?? genesis, below);
+    const below = isWhole ? epochZero.start : { height: asHeight(first.height - 1), hash: first.parent };
+    this.#verifier = verifierOf(epochs.at(first.epoch) ?? epochZero, below);
   }
 
   get pending(): number {

@@ -3,7 +3,7 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { type Genesis, parseGenesis } from '../../protocol/chain/genesis.ts';
-import { decodeEpoch, type EpochDocument, genesisEpoch, genesisOf } from '../../protocol/epoch/document.ts';
+import { decodeEpoch, type EpochDocument, genesisEpoch } from '../../protocol/epoch/document.ts';
 import type { SegmentHead } from './format.ts';
 
 /** No replica starts with a larger genesis document. */
@@ -25,7 +25,6 @@ export const advice: Record<RecordingProblem['refused'], string> = {
 export interface Origin {
   readonly file: string;
   readonly head: SegmentHead;
-  /** With the settings of the recording's epoch. */
   readonly genesis: Genesis;
   readonly document: EpochDocument;
 }
@@ -43,5 +42,5 @@ export function originOf(file: string, head: SegmentHead): Origin | RecordingPro
   const isOfChain = equalBytes(genesis.chainId, head.chainId) && equalBytes(document.chainId, head.chainId);
   if (!isOfChain || document.members[head.replica]?.name !== head.member)
     return refuse('recording-malformed', 'its genesis document is not that of its chain and member');
-  return { head, file, genesis: genesisOf(genesis, document), document };
+  return { head, file, genesis, document };
 }

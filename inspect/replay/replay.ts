@@ -72,10 +72,10 @@ export class SegmentReplay {
 
   /** Replays this record, which must be the next one. */
   step(record: StepRecord): ReplayedStep | Difference | RecordingProblem {
-    const { head, genesis, file } = this.#origin;
+    const { head, document, file } = this.#origin;
     this.#done += 1;
     const name = { segment: head.number, step: this.#done };
-    const step = decodeStep(record.inputs, { sha256: native.sha256, parameters: genesis.parameters });
+    const step = decodeStep(record.inputs, { sha256: native.sha256, parameters: document.parameters });
     if ('refused' in step)
       return { refused: 'recording-malformed', file, problem: `step ${stepText(name)}: ${step.problem}` };
     return this.#run(name, step, record);

@@ -92,7 +92,7 @@ export class Survey {
 
   constructor(origin: Origin, initial: Explanation) {
     this.#names = namesOf(origin);
-    this.#skewMsMin = DELAY_MS + origin.genesis.parameters.heartbeatMs;
+    this.#skewMsMin = DELAY_MS + origin.document.parameters.heartbeatMs;
     this.#isStarting = initial.peers.every(({ heardAt }) => heardAt === null);
   }
 

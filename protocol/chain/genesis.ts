@@ -38,20 +38,28 @@ export interface Parameters {
   readonly clientPoolPercent: number;
 }
 
+/** The settings that hold for one epoch. A change of any of them begins the next epoch. */
+export interface EpochSettings {
+  /** [VER-7] Absent for rules 1. */
+  readonly rules?: number;
+  readonly protocol: Protocol;
+  /** `members[i].id` is i. A replica's id is valid for one epoch only. */
+  readonly members: readonly Member[];
+  /** [GRANT-1] The keys that may grant clients. Absent on an open chain, and never empty. */
+  readonly issuers?: readonly Bytes[];
+  readonly parameters: Parameters;
+  /** Without operator keys there is nobody to sign, and the epoch is the last one. */
+  readonly policy: Policy;
+}
+
+/** Identifies a chain, and never changes. The members and parameters in force are those of an `EpochDocument`. */
 export interface Genesis {
   /** SHA-256 over a domain tag and the bytes of the document. */
   readonly chainId: Hash;
   readonly name: string;
-  readonly protocol: Protocol;
-  /** [VER-7] Absent for rules 1. */
-  readonly rules?: number;
   readonly createdAt: Millis;
-  readonly members: readonly Member[];
-  readonly parameters: Parameters;
-  /** Absent: a quorum. Without operator keys there is nobody to sign, and the first epoch is the only one. */
-  readonly policy?: Policy;
-  /** [GRANT-1] The keys that may grant clients. Absent on an open chain, and never empty. */
-  readonly issuers?: readonly Bytes[] | undefined;
+  /** The settings of epoch 0. Any of them may have changed since. */
+  readonly initial: EpochSettings;
   /** [REC-23] The hashes of the recoveries that the caller accepts; none by default. Not part of the document. */
   readonly recoveries?: readonly Hash[] | undefined;
 }
@@ -188,13 +196,15 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
   return {
     chainId: chainIdOf(crypto.sha256, document),
     name,
-    protocol,
-    ...(rules === undefined ? {} : { rules }),
     createdAt: asMillis(createdAt),
-    members: list,
-    ...issuersField(issuers),
-    parameters,
-    ...(policy === undefined ? {} : { policy }),
+    initial: {
+      ...(rules === undefined ? {} : { rules }),
+      protocol,
+      members: list,
+      ...issuersField(issuers),
+      parameters,
+      policy: policy ?? { signatures: 'quorum' },
+    },
   };
 }
 

@@ -312,7 +312,7 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   protected get members(): number {
-    return this.s.genesis.members.length;
+    return this.s.members.length;
   }
 
   /** Ballot b belongs to member b mod n, so two proposers never use the same number. */

@@ -96,13 +96,13 @@ export class Election {
    * equivalent).
    */
   dueAt(
-    { parameters, self, genesis }: CrashState,
+    { parameters, self, members }: CrashState,
     last: { readonly rank: number; readonly round: number; readonly first: boolean },
   ): Millis {
     const timeout = parameters.viewTimeoutMs;
     const backoff = 2 ** Math.min(this.#failed, 4);
     const { first, round } = last;
-    const rank = this.#failed === 0 ? last.rank : (self + round) % genesis.members.length;
+    const rank = this.#failed === 0 ? last.rank : (self + round) % members.length;
     const since = Math.max(this.#since, this.#leader === 0 ? 0 : this.#heardAt + timeout);
     return asMillis(Math.ceil(since + (first ? 0 : timeout / 4) + (rank * backoff * timeout) / 2));
   }

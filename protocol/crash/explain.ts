@@ -74,7 +74,7 @@ export function waitOf(
   view: View,
   { what, height, have, need = have === undefined ? 1 : s.quorums.quorum, missing, since }: Waited,
 ): Wait {
-  const all = s.genesis.members.map(({ id }) => id);
+  const all = s.members.map(({ id }) => id);
   return {
     what,
     height,

@@ -25,7 +25,7 @@ export interface HandOver {
 /** [CFT-H-1] Begins a transfer to the healthy replica that would start an election first. Does nothing if there is none. */
 export function beginHandOver(s: CrashState, lead: Lead | null): void {
   if (lead === null || s.handOver !== null) return;
-  const n = s.genesis.members.length;
+  const n = s.members.length;
   for (let place = 1; place < n; place++) {
     const to = asReplicaId((s.self + place) % n);
     if (!isWell(s, to) || !lead.mayLead(to)) continue;

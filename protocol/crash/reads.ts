@@ -82,7 +82,7 @@ export class Reads {
   }
 
   #onQuery(s: CrashState, { ballot, round }: ReadQuery, from: ReplicaId, reading: ReadContext): void {
-    if (ballot % s.genesis.members.length === from) {
+    if (ballot % s.members.length === from) {
       if (!reading.back(ballot)) return;
       return s.out.say(from, { kind: 'read-reply', epoch: s.epoch, ballot, round, height: reading.held });
     }
@@ -97,7 +97,7 @@ export class Reads {
     const asked = this.#asked;
     if (asked === null || asked.round !== round || asked.ballot !== ballot) return;
     // A query in this replica's own ballot went to all peers. No single reply settles it, even if its sender leads by now (GEN-3).
-    if (ballot % s.genesis.members.length === s.self) asked.backers.add(from);
+    if (ballot % s.members.length === s.self) asked.backers.add(from);
     else this.#settle(round, height);
     if (height > asked.top) asked.top = height;
   }
@@ -172,7 +172,7 @@ export class Reads {
     } else if (now - this.#asked.saidAt < parameters.heartbeatMs) return;
     this.#asked.saidAt = now;
     const { round } = this.#asked;
-    const to = reading.leads === null ? asReplicaId(ballot % s.genesis.members.length) : 'all';
+    const to = reading.leads === null ? asReplicaId(ballot % s.members.length) : 'all';
     s.out.say(to, { kind: 'read-query', epoch: s.epoch, ballot, round });
   }
 

@@ -53,14 +53,15 @@ export function newState(
   actions: ConstructorParameters<typeof CatchUp>[0],
 ): CrashState {
   const { self, sha256 } = options;
-  const { chainState, genesis, epoch } = startOf(options, inherited);
-  const quorums = quorumsOf(genesis);
-  const { checkpointInterval } = genesis.parameters;
-  const votes = { ...quorums, quorum: checkpointQuorum(genesis, quorums.quorum) };
-  const peers = genesis.members.filter(({ id }) => id !== self);
+  const chainState = startOf(options, inherited);
+  const { epoch, members, parameters } = chainState.document;
+  const quorums = quorumsOf(chainState.document);
+  const { checkpointInterval } = parameters;
+  const votes = { ...quorums, quorum: checkpointQuorum(chainState.document, quorums.quorum) };
+  const peers = members.filter(({ id }) => id !== self);
   return {
-    genesis,
-    parameters: genesis.parameters,
+    members,
+    parameters,
     epoch,
     self,
     quorums,

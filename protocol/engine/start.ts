@@ -3,11 +3,11 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
-import type { Epoch, Height, ReplicaId, View } from '../base/types.ts';
+import type { Height, ReplicaId, View } from '../base/types.ts';
 import type { Sha256 } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
-import { type EpochDocument, genesisOf } from '../epoch/document.ts';
+import type { EpochDocument } from '../epoch/document.ts';
 import { ChainState } from './chain-state.ts';
 import type { Inheritance } from './recover.ts';
 
@@ -48,13 +48,9 @@ export interface QuarantineStart {
   readonly abstained: { readonly view: View | null; readonly height: Height };
 }
 
-/** Returns the chain state that a core starts with, its epoch, and the chain as that epoch runs it. */
-export function startOf(
-  options: CoreOptions,
-  inherited: ChainState | null,
-): { chainState: ChainState; epoch: Epoch; genesis: Genesis } {
+/** Returns the chain state that a core starts with. */
+export function startOf(options: CoreOptions, inherited: ChainState | null): ChainState {
   const chainState = inherited ?? new ChainState(options);
-  const { epoch } = chainState.document;
-  assert(epoch === (options.document?.epoch ?? 0), 'a chain state of this epoch');
-  return { chainState, epoch, genesis: genesisOf(options.genesis, chainState.document) };
+  assert(chainState.document.epoch === (options.document?.epoch ?? 0), 'a chain state of this epoch');
+  return chainState;
 }

@@ -2,9 +2,9 @@
 
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
-import type { Epoch, Height, Hex, Millis, ReplicaId } from '../base/types.ts';
+import type { Epoch, Height, Hex, Member, Millis, ReplicaId } from '../base/types.ts';
 import type { Block, Sha256 } from '../chain/block.ts';
-import type { Genesis, Parameters } from '../chain/genesis.ts';
+import type { Parameters } from '../chain/genesis.ts';
 import type { Status } from '../wire/replica-messages.ts';
 import type { CatchUp } from './catch-up.ts';
 import type { ChainState, Extension } from './chain-state.ts';
@@ -24,7 +24,7 @@ export interface SharedPeer {
 }
 
 export interface SharedState {
-  readonly genesis: Genesis;
+  readonly members: readonly Member[];
   readonly parameters: Parameters;
   readonly epoch: Epoch;
   readonly self: ReplicaId;

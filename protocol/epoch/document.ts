@@ -5,13 +5,14 @@
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { domainTag, LayoutReader, LayoutWriter } from '../base/layout.ts';
-import { type Protocol, protocols, quorumsOf } from '../base/modes.ts';
+import { protocols, quorumsOf } from '../base/modes.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
-import type { Epoch, Hash, Height, Member, Policy } from '../base/types.ts';
+import type { Epoch, Hash, Height, Member } from '../base/types.ts';
 import { asEpoch, asHash, asHeight, asReplicaId } from '../base/types.ts';
 import { memberSetHash, type Sha256 } from '../chain/block.ts';
 import {
   ADDRESS_PATTERN,
+  type EpochSettings,
   type Genesis,
   ISSUERS_MAX,
   issuersField,
@@ -24,20 +25,13 @@ import {
 import { genesisBlock } from '../chain/genesis-block.ts';
 import { Fields, FirstError, MEMBERS_MAX } from '../wire/fields.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
-import { type HasRules, rulesField } from './rules.ts';
+import { rulesField } from './rules.ts';
 
-export interface EpochDocument extends HasRules {
+export interface EpochDocument extends EpochSettings {
   readonly chainId: Hash;
   readonly epoch: Epoch;
   /** The last block of the previous epoch, or the genesis block for epoch 0. */
   readonly start: { readonly height: Height; readonly hash: Hash };
-  readonly protocol: Protocol;
-  /** `members[i].id` is i. A replica's id is valid for one epoch only. */
-  readonly members: readonly Member[];
-  /** [GRANT-1] Absent on an open chain. */
-  readonly issuers?: readonly Bytes[];
-  readonly parameters: Parameters;
-  readonly policy: Policy;
   /** [EPO-33] Absent in an agreed epoch. */
   readonly ownChanges?: OwnChanges;
   /** [EPO-1] The member set hash in every header of the epoch. */
@@ -66,17 +60,12 @@ export const EPOCH_DOCUMENT_BYTES_MAX = 96 << 10;
 
 /** [EPO-1] Returns the document of epoch 0. Its hash covers only the members' keys, because the chain id covers the rest. */
 export function genesisEpoch(sha256: Sha256, genesis: Genesis): EpochDocument {
-  const hash = memberSetHash(sha256, asEpoch(0), genesis.members);
+  const hash = memberSetHash(sha256, asEpoch(0), genesis.initial.members);
   return {
-    ...rulesField(genesis.rules),
+    ...genesis.initial,
     chainId: genesis.chainId,
     epoch: asEpoch(0),
     start: { height: asHeight(0), hash: genesisBlock({ sha256, genesis, memberSetHash: hash }).hash },
-    protocol: genesis.protocol,
-    members: genesis.members,
-    ...issuersField(genesis.issuers),
-    parameters: genesis.parameters,
-    policy: genesis.policy ?? { signatures: 'quorum' },
     hash,
   };
 }
@@ -216,17 +205,3 @@ export function signaturesNeeded({
   const need = policy.signatures === 'quorum' ? quorumsOf({ protocol, members }).quorum : policy.signatures;
   return { need, operators: members.filter(({ operatorKey }) => operatorKey !== undefined).length };
 }
-
-/** Returns the genesis document with this epoch's settings. The epoch's core and limits are built from the result. */
-export const genesisOf = (
-  { issuers: _, ...genesis }: Genesis,
-  { members, issuers, parameters, protocol, policy, rules }: EpochDocument,
-): Genesis => ({
-  ...genesis,
-  ...rulesField(rules),
-  ...issuersField(issuers),
-  members,
-  parameters,
-  protocol,
-  policy,
-});

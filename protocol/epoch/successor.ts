@@ -329,8 +329,8 @@ function replace(draft: Draft, name: string, at: string, by: (member: Member) =>
 }
 
 /** [FND-7] Holds a new network to the rules of every later epoch. `parseGenesis` alone must still accept the networks of version 0.1.0. */
-export function foundingProblem({ protocol, members, parameters, policy }: Genesis): GenesisProblem | null {
-  const refusal = illFormed({ protocol, members, parameters, policy: policy ?? { signatures: 'quorum' } });
+export function foundingProblem({ initial }: Genesis): GenesisProblem | null {
+  const refusal = illFormed(initial);
   if (refusal === null) return null;
   const field = refusal.refused === 'control-parameter' ? `parameters.${refusal.field}` : 'members';
   return { refused: 'genesis-invalid', field, problem: refusal.problem };

@@ -296,7 +296,7 @@ export class BasicPaxos extends CrashCore {
     if (phase === 'idle') return [];
     if (phase === 'preparing')
       return [waitOf(s, this.ballot, { what: 'phase-1', height: slot, have: promisers, since })];
-    const among = s.genesis.members.map(({ id }) => id);
+    const among = s.members.map(({ id }) => id);
     const { quorum: need } = s.quorums;
     return [waitForAcceptance(s, this.ballot, this.acceptedBy(slot), { slot, need, among, since })];
   }

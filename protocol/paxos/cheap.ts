@@ -54,7 +54,7 @@ export class CheapPaxos extends MultiPaxos {
 
   constructor(options: CoreOptions, recovery: CoreRecovery, now: Millis) {
     super(options, recovery, now);
-    this.#mains = mainsOf(this.s.genesis);
+    this.#mains = mainsOf(this.s.chainState.document);
     this.#isAuxiliary = !this.#mains.includes(options.self);
     this.#askedAt = now;
     this.#openSince = now;
@@ -153,7 +153,7 @@ export class CheapPaxos extends MultiPaxos {
     const { ballot, floor, members, noted } = this.#asked;
     const membersNoted = members.every((member) => noted.has(member));
     // An auxiliary forgets its values when it records the set, so ask it only after all members have confirmed.
-    const missing = s.genesis.members.map(({ id }) => id).filter((id) => id !== s.self && !noted.has(id));
+    const missing = s.members.map(({ id }) => id).filter((id) => id !== s.self && !noted.has(id));
     const to = missing.filter((id) => membersNoted || members.includes(id));
     for (const id of to) s.out.say(id, { kind: 'configure', epoch: s.epoch, ballot, floor, members });
   }

@@ -266,7 +266,7 @@ export class FastPaxos extends MultiPaxos {
     const { s, ballot, acceptor, proposer } = this;
     const waits = super.waits();
     if (this.#openFrom === null || !this.active) return waits;
-    const all = s.genesis.members.map(({ id }) => id);
+    const all = s.members.map(({ id }) => id);
     const fast: Wait[] = [];
     for (let at = s.chainState.height + 1; at <= s.chainState.height + s.parameters.window; at++) {
       const slot = asHeight(at);

@@ -449,7 +449,7 @@ export class MultiPaxos extends CrashCore {
 
   protected acceptance(slot: Height, since: Millis): Wait {
     const { s, ballot } = this;
-    const among = s.genesis.members.map(({ id }) => id);
+    const among = s.members.map(({ id }) => id);
     return waitForAcceptance(s, ballot, this.acceptedBy(slot), { slot, need: s.quorums.quorum, among, since });
   }
 

@@ -179,7 +179,7 @@ function wait(
   s: PbftState,
   { what, height, have, need, since }: Waited & { readonly have: readonly ReplicaId[]; readonly need: number },
 ): Wait {
-  const missing = s.genesis.members.map((member) => member.id).filter((replica) => !have.includes(replica));
+  const missing = s.members.map((member) => member.id).filter((replica) => !have.includes(replica));
   return { what, height, view: s.view.number, have: have.length, need, missing, since };
 }
 

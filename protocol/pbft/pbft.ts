@@ -299,11 +299,12 @@ function advance(s: PbftState): void {
 
 function newState(options: CoreOptions, inherited: ChainState | null, now: Millis): PbftState {
   const { self, sha256 } = options;
-  const { chainState, genesis, epoch } = startOf(options, inherited);
-  const quorums = byzantineQuorums(genesis.members.length);
+  const chainState = startOf(options, inherited);
+  const { epoch, members, parameters } = chainState.document;
+  const quorums = byzantineQuorums(members.length);
   const s: PbftState = {
-    genesis,
-    parameters: genesis.parameters,
+    members,
+    parameters,
     epoch,
     self,
     quorums,
@@ -314,7 +315,7 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     out: new CoreOutbox(),
     chainState,
     headCertificate: null,
-    checkpoints: new Checkpoints(quorums, genesis.parameters.checkpointInterval, chainState.document.start.height),
+    checkpoints: new Checkpoints(quorums, parameters.checkpointInterval, chainState.document.start.height),
     catchUp: new CatchUp({
       noteCertificate: (certificate) => noteCommitCertificate(s, certificate),
       decideFetched: (block, certificate) => decideFetched(s, block, certificate),
@@ -350,6 +351,6 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     handedOnAt: now,
     mayPropose: true,
   };
-  for (const member of genesis.members) if (member.id !== self) peerOf(s, member.id);
+  for (const member of members) if (member.id !== self) peerOf(s, member.id);
   return s;
 }

@@ -83,8 +83,7 @@ export interface PbftState extends SharedState {
   handedOnAt: Millis;
 }
 
-export const primaryOf = (s: Pick<PbftState, 'genesis'>, view: View): ReplicaId =>
-  asReplicaId(view % s.genesis.members.length);
+export const primaryOf = (s: Pick<PbftState, 'members'>, view: View): ReplicaId => asReplicaId(view % s.members.length);
 
 export function peerOf(s: PbftState, replica: ReplicaId): PbftPeer {
   let peer = s.peers.get(replica);

@@ -145,7 +145,7 @@ export class Raft extends CrashCore {
     this.#term.role = 'leader';
     const view = this.#viewOf(this.#term.number, s.self);
     this.#election.won(s, view);
-    const followers = s.genesis.members.map(({ id }) => id).filter((id) => id !== s.self);
+    const followers = s.members.map(({ id }) => id).filter((id) => id !== s.self);
     this.#progress.start(followers, plus.height(this.#log.last, 1));
     s.out.events.push({ type: 'view-entered', view, primary: s.self });
     this.#term.first = plus.height(this.#log.last, 1);

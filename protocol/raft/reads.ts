@@ -12,7 +12,7 @@ import type { RaftState } from './state.ts';
  * A server replies only if it has voted in no later term, so a majority of replies rules out a later leader.
  */
 export function readingOf(s: CrashState, { term, committed }: RaftState, election: Election): ReadContext {
-  const n = s.genesis.members.length;
+  const n = s.members.length;
   return {
     leads: term.role === 'leader' ? asView(term.number * n + s.self) : null,
     follows: election.hears(s) ? election.leader : null,

@@ -31,8 +31,8 @@ export interface Beside {
   readonly wakeAt: Millis;
 }
 
-/** These fields follow from the genesis document and the replica's id. */
-const CONSTANT = ['genesis', 'parameters', 'epoch', 'self', 'quorums', 'sha256'];
+/** These fields follow from the epoch document and the replica's id. */
+const CONSTANT = ['members', 'parameters', 'epoch', 'self', 'quorums', 'sha256'];
 
 /** [FLR-1] Returns null if the snapshot would exceed `bytesMax`. Skips the encoding if the pool and the sessions already exceed it. */
 export function snapshotOf(s: SnapshotHost, { own, wakeAt }: Beside, bytesMax: number): Bytes | null {

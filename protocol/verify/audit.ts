@@ -29,7 +29,7 @@ import {
   type View,
 } from '../base/types.ts';
 import { blockHash, decodeHeader } from '../chain/block.ts';
-import type { Genesis } from '../chain/genesis.ts';
+import type { EpochDocument } from '../epoch/document.ts';
 import { encodePayload, LINKS_MAX } from '../wire/codec.ts';
 import { isRefusal } from '../wire/refusal.ts';
 import type {
@@ -218,7 +218,7 @@ export class Audit {
     if (fork !== null) this.#matchSplits(fork);
     const { genesis, epochs } = this.#context;
     const epoch = fork === null ? (epochs?.last.epoch ?? asEpoch(0)) : epochOf(fork);
-    const members = (branches[0]?.epochs ?? epochs)?.at(epoch)?.members ?? genesis.members;
+    const members = (branches[0]?.epochs ?? epochs)?.at(epoch)?.members ?? genesis.initial.members;
     const { f, oneHonest } = byzantineQuorums(members.length);
     const culprits = [...this.#guilt.values()]
       .sort((a, b) => a.epoch - b.epoch || a.member.id - b.member.id)
@@ -235,7 +235,7 @@ export class Audit {
   }
 
   #stated<Pledge extends PbftPledge>(signed: SignedMessage<Pledge>, epochs: EpochChain | undefined): Stated<Pledge> {
-    const { members } = epochs?.at(signed.message.epoch) ?? this.#context.genesis;
+    const { members } = epochs?.at(signed.message.epoch) ?? this.#context.genesis.initial;
     const member = members[signed.sender];
     assert(member !== undefined, 'what was verified is signed by a member');
     return { ...signed, member, key: toHex(member.publicKey), epochs };
@@ -311,9 +311,9 @@ export class Audit {
     assert(refused === null, () => `what conflicts is evidence: ${JSON.stringify(refused)}`);
   }
 
-  #signersOf({ epochs, message }: Stated): Pick<Genesis, 'chainId' | 'members'> {
+  #signersOf({ epochs, message }: Stated): Pick<EpochDocument, 'chainId' | 'members'> {
     const { genesis } = this.#context;
-    const { members } = epochs?.at(message.epoch) ?? genesis;
+    const { members } = epochs?.at(message.epoch) ?? genesis.initial;
     return { chainId: genesis.chainId, members };
   }
 

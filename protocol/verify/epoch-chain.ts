@@ -93,9 +93,9 @@ export class EpochChain {
     this.#crypto = crypto;
     this.#seen = seen;
     this.#accepted = genesis.recoveries ?? [];
-    const first = genesisEpoch(crypto.sha256, genesis);
-    this.#documents = [first];
-    this.#spans.push({ start: first.start.height, end: null });
+    const document = genesisEpoch(crypto.sha256, genesis);
+    this.#documents = [document];
+    this.#spans.push({ start: document.start.height, end: null });
   }
 
   /** The latest epoch that is known. */

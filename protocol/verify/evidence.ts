@@ -122,7 +122,7 @@ function readStatement(fields: Fields, name: string): Statement {
 
 /** Builds a piece from two messages of one member that a core reported. verifyEvidence checks whether they conflict. */
 export function evidenceOf(
-  { chainId, members }: Pick<Genesis, 'chainId' | 'members'>,
+  { chainId, members }: Pick<EpochDocument, 'chainId' | 'members'>,
   a: SignedMessage<ReplicaMessage>,
   b: SignedMessage<ReplicaMessage>,
   links: readonly Bytes[] = [],
@@ -139,7 +139,7 @@ export function evidenceOf(
 
 /** [EVD-6] Builds a piece from a vote after the end of its epoch. `headers` ascend from the epoch's last block to the vote's block. */
 export function evidenceAfterEnd(
-  { chainId, members }: Pick<Genesis, 'chainId' | 'members'>,
+  { chainId, members }: Pick<EpochDocument, 'chainId' | 'members'>,
   vote: SignedMessage<PbftPledge>,
   { control, headers }: Pick<EpochProof, 'control'> & { readonly headers: readonly Bytes[] },
 ): EvidencePiece {

@@ -51,7 +51,7 @@ import {
 
 export interface ReceiptContext {
   /** Without `createdAt` and `epochs`, the genesis block is unknown, so the parent of block 1 is not checked. */
-  readonly genesis: Pick<Genesis, 'chainId' | 'members'> & Partial<Pick<Genesis, 'createdAt'>> & OfProtocol;
+  readonly genesis: Pick<Genesis, 'chainId' | 'initial'> & Partial<Pick<Genesis, 'createdAt'>>;
   readonly crypto: Crypto;
   readonly seen?: Seen | undefined;
   /**
@@ -162,13 +162,14 @@ export function verifyDecided(
 
 /** [CFT-PR-1] Returns the trust in the members that this epoch's decisions require. */
 function trustOf({ genesis, epochs }: ReceiptContext, epoch: Epoch): Trust {
-  return epochs === undefined ? proofOf(genesis).trust : epochs.trustUpTo(epoch);
+  return epochs === undefined ? proofOf(genesis.initial).trust : epochs.trustUpTo(epoch);
 }
 
 /** The signers of epoch 0. */
 export function genesisSigners({ genesis, crypto, seen }: ReceiptContext): SignerSet {
-  const { chainId, createdAt, members, protocol } = genesis;
-  const { quorum } = quorumsOf(genesis);
+  const { chainId, createdAt } = genesis;
+  const { members, protocol } = genesis.initial;
+  const { quorum } = quorumsOf(genesis.initial);
   const [epoch, { sha256 }] = [asEpoch(0), crypto];
   const signers = { crypto, chainId, members, protocol, epoch, span: firstSpan, quorum, seen };
   if (createdAt === undefined) return signers;
@@ -395,7 +396,7 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
       headerBytes: bytesOf(receipt.header),
       links: receipt.links.map(bytesOf),
       place: receipt.place === undefined ? null : placeOf(receipt.place),
-      certificate: certificateOf(receipt, context.epochs?.at(epoch) ?? context.genesis),
+      certificate: certificateOf(receipt, context.epochs?.at(epoch) ?? context.genesis.initial),
     },
     context,
   );

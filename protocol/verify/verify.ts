@@ -25,7 +25,6 @@ export {
   type EpochDocument,
   encodeEpoch,
   genesisEpoch,
-  genesisOf,
   signaturesNeeded,
 } from '../epoch/document.ts';
 export {

@@ -205,7 +205,7 @@ export class Changes {
 
   /** True if the node was never a member, because a key may join only once. */
   #mayCome(node: number): boolean {
-    return node >= this.#cluster.genesis.members.length && !this.#cluster.nodes[node]!.wasMember;
+    return node >= this.#cluster.genesis.initial.members.length && !this.#cluster.nodes[node]!.wasMember;
   }
 
   #mayGo(node: number): boolean {
@@ -222,13 +222,13 @@ export class Changes {
    */
   #protocol(pick: number): Change | null {
     const { genesis } = this.#cluster;
-    if (isByzantine(genesis.protocol)) return null;
+    if (isByzantine(genesis.initial.protocol)) return null;
     const { members } = this.#operators;
     const broken = members.filter((id) => this.#broken.has(id)).length;
     const others = protocols.filter(
       (each) =>
         each !== this.#operators.epoch.protocol &&
-        (each !== 'cheap-paxos' || genesis.protocol === 'cheap-paxos') &&
+        (each !== 'cheap-paxos' || genesis.initial.protocol === 'cheap-paxos') &&
         members.length >= membersMin(each) &&
         broken <= quorumsAmong(each, members.length).f,
     );

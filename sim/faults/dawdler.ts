@@ -111,7 +111,7 @@ export class Dawdler {
       const pace = core?.explain().pace ?? null;
       if (pace !== null) share = Math.max(share, pace.lateMs / pace.lateMsMax);
     }
-    const most = ADAPTIVE_TIMEOUTS_MAX * this.#cluster.genesis.parameters.viewTimeoutMs;
+    const most = ADAPTIVE_TIMEOUTS_MAX * this.#cluster.genesis.initial.parameters.viewTimeoutMs;
     this.#waitMs = Math.min(most, Math.max(ADAPTIVE_MS_MIN, this.#waitMs * (share < DARES ? 1.1 : 0.8)));
   }
 

@@ -245,7 +245,7 @@ class Player {
   /** Audits the verified messages that arrived. The audit does not know which keys were stolen. */
   #culprits(): readonly Culprit[] {
     const { genesis, epochs, checks } = this.#cluster;
-    if (!isByzantine(genesis.protocol)) return [];
+    if (!isByzantine(genesis.initial.protocol)) return [];
     const chain = new EpochChain({ genesis, crypto: standInCrypto });
     for (const end of checks.ends.values()) chain.add(encodeEpochProof(end));
     const audit = new Audit({ genesis, crypto: standInCrypto, epochs: chain });

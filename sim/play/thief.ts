@@ -31,14 +31,14 @@ export class Thief {
   steal(id: number): void {
     const { byzantine, checks, genesis } = this.#cluster;
     byzantine.add(id);
-    checks.mayFork = byzantine.size > (isByzantine(genesis.protocol) ? quorumsOf(genesis).f : 0);
+    checks.mayFork = byzantine.size > (isByzantine(genesis.initial.protocol) ? quorumsOf(genesis.initial).f : 0);
   }
 
   /** Gives the keys stolen so far to the simulator's own adversary, once. */
   conspire(): void {
     const cluster = this.#cluster;
     if (this.#conspiracy !== null || cluster.byzantine.size === 0) return;
-    const known = { rivals: this.#rivals, n: cluster.genesis.members.length };
+    const known = { rivals: this.#rivals, n: cluster.genesis.initial.members.length };
     new Conspiracy(cluster, [...cluster.byzantine], known).cutsPower = false;
     this.#conspiracy = cluster.tamper;
     cluster.tamper = this.#pass;

@@ -14,7 +14,7 @@ import { keyPair } from '../world/signatures.ts';
 const encoder = new TextEncoder();
 
 /** Returns a long validity, in blocks, that the chain allows. */
-export const validForIn = ({ parameters }: Genesis): number => Math.min(3_000, parameters.validUntilHorizon >> 1);
+export const validForIn = ({ initial }: Genesis): number => Math.min(3_000, initial.parameters.validUntilHorizon >> 1);
 
 /** A client's bundles, in sequence. */
 export class SimClient {

@@ -11,7 +11,7 @@ const FULL_TABLE_LOOK_MS = 10;
 
 /** [REC-13] [SES-11] Starts the fillers of every replica. They continue after restarts. */
 export function fillWhileQuiet(cluster: Cluster, keyOf: (name: string) => SimulationKey): void {
-  const { heartbeatMs } = cluster.genesis.parameters;
+  const { heartbeatMs } = cluster.genesis.initial.parameters;
   for (const node of cluster.nodes) {
     const submit = (height: Height, cause: FillerCause) => {
       const key = node.epoch.issuers === undefined ? keyOf(`filler-${node.id}`) : cluster.keyOf(node.id);

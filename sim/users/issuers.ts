@@ -51,7 +51,7 @@ export class Issuers {
     const transaction = encodeGrant(genesis.chainId, change, (bytes) => key.sign(bytes));
     this.#courier.deliver(transaction, epoch, (height) => {
       if (height === null)
-        return this.#cluster.after(this.#cluster.genesis.parameters.heartbeatMs, () => this.#signNext());
+        return this.#cluster.after(this.#cluster.genesis.initial.parameters.heartbeatMs, () => this.#signNext());
       // [GRANT-3] Anybody may submit the client's previous grant again, and it must not run.
       const old = this.#decided.findLast(({ client }) => equalBytes(client, wanted.client));
       if (old !== undefined) this.#cluster.submitToAll(this.watch(this.#courier.wrap(old.transaction)));

@@ -94,7 +94,7 @@ export class SimReplica {
     const { genesis, timeline } = world;
     this.epoch = genesisEpoch(native.sha256, genesis);
     this.member = memberIn(this.epoch, id);
-    const publicKey = genesis.members[id]?.publicKey ?? new Uint8Array(32); // replaced when the node joins
+    const publicKey = genesis.initial.members[id]?.publicKey ?? new Uint8Array(32); // replaced when the node joins
     this.keyring = new Keyring(genesis.chainId);
     this.guard = this.keyring.guardOf(publicKey);
     this.clock = new SimClock(timeline);
@@ -103,7 +103,7 @@ export class SimReplica {
     this.#server = new FetchServer({
       log: this.disk,
       sha256,
-      wire: { sha256, parameters: storedParameters(genesis.parameters) },
+      wire: { sha256, parameters: storedParameters(genesis.initial.parameters) },
     });
   }
 
@@ -143,7 +143,7 @@ export class SimReplica {
     this.#runs(this.core, this.member);
     this.wake();
     // Without operators no epoch ends.
-    if (this.world.genesis.members[0]?.operatorKey !== undefined) this.#scout(null);
+    if (this.world.genesis.initial.members[0]?.operatorKey !== undefined) this.#scout(null);
   }
 
   #runs(core: Core, self: ReplicaId): void {
@@ -151,7 +151,7 @@ export class SimReplica {
     const { timeline } = world;
     const inbox = simInbox(this, core, { ...world, check: (signed) => this.accepts(signed) });
     const persister = this.persisterOf({
-      viewTimeoutMs: world.genesis.parameters.viewTimeoutMs,
+      viewTimeoutMs: world.genesis.initial.parameters.viewTimeoutMs,
       now: () => timeline.now,
       log: disk,
       guard: this.guard,
@@ -484,7 +484,7 @@ export class SimReplica {
       decidedMax: Math.max(disk.retain, disk.head - disk.stable + 1),
       marks: this.guard.marks.votes.size,
       inbox: (this.#loop?.waiting ?? 0) + (this.#inbox?.size ?? 0),
-      inboxMax: LOOP_LIMITS.framesPerPeerMax * this.world.genesis.members.length * 2,
+      inboxMax: LOOP_LIMITS.framesPerPeerMax * this.world.genesis.initial.members.length * 2,
     };
   }
 }

@@ -20,6 +20,7 @@ import { type Certificate, type VotePhase, voteSigningBytes } from '../../protoc
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../protocol/base/types.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { ChainState, type Extension } from '../../protocol/engine/chain-state.ts';
+import { genesisEpoch } from '../../protocol/epoch/document.ts';
 import { Audit, encodeEvidence, evidenceOf, signingBytes, verifyEvidence } from '../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload, frameSigningBytes, type Kind } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
@@ -471,7 +472,7 @@ t.test('EVD-5: a pool of statements accuses nobody for what others have signed',
   const asking = (prepared: Certificate | null) =>
     forger.signed<ViewChange>(3, { kind: 'view-change', epoch, view: asView(2), commit: prepared, prepared: null });
   const [first, second] = [asking(null), asking({ ...rival, signatures: commit.signatures })];
-  const piece = encodeEvidence(evidenceOf(genesis, first, second));
+  const piece = encodeEvidence(evidenceOf(genesisEpoch(native.sha256, genesis), first, second));
   const proven = verifyEvidence(piece, { genesis, crypto: native });
   if ('refused' in proven) return t.fail(proven.refused);
   audit.evidence(piece, proven);
@@ -555,7 +556,7 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
       crypto: native,
       chainId: genesis.chainId,
       epoch: () => epoch,
-      members: () => genesis.members,
+      members: () => genesis.initial.members,
       key: secret.publicKey,
       // The cast: only handshake kinds get here.
       signStatement: (kind, payload) => signBytes(secret, frameSigningBytes(genesis.chainId, kind as Kind, payload)),
@@ -650,5 +651,5 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
   t.match(empty, { code: 1, stderr: /\[chain-empty\]/ });
   const found = await synod(['audit', join(net, 'seen.witness'), ...genesisArgs]);
   t.match(found, { code: 5, stdout: /guilty, each by signatures of its own key:\n {2}node-3 signed commits/ });
-  t.equal(toHex(secret.publicKey), toHex(genesis.members[3]!.publicKey));
+  t.equal(toHex(secret.publicKey), toHex(genesis.initial.members[3]!.publicKey));
 });

@@ -22,7 +22,6 @@ import { concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis } from '../../daemon/config.ts';
 import { projectPath } from '../../daemon/own-files.ts';
-import { asMillis } from '../../protocol/base/types.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import { type Run, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -112,9 +111,9 @@ tap.test('init: a local network', async (t) => {
   t.equal(statSync(join(net, 'client.key')).mode & 0o777, 0o600, 'keys are for their owner');
   const loaded = loadGenesis(native, join(net, 'genesis.json'));
   if (!('genesis' in loaded)) return t.fail('the genesis document does not load');
-  t.equal(loaded.genesis.parameters.viewTimeoutMs, 900);
+  t.equal(loaded.genesis.initial.parameters.viewTimeoutMs, 900);
   const ports = new Set<number>();
-  for (const { name } of loaded.genesis.members) {
+  for (const { name } of loaded.genesis.initial.members) {
     const config = loadConfig(join(net, name, 'config.json'));
     if ('refused' in config) return t.fail(config.problem);
     t.equal(checkAgainstGenesis(config, loaded.genesis), undefined, `${name} agrees with the genesis document`);
@@ -221,14 +220,14 @@ tap.test('start: a wrong config names the field and what to do', async (t) => {
 tap.test('verify: what is no proof', async (t) => {
   const dir = testdir(t, { empty: '', text: 'hello', json: '{"synod":"transaction-receipt"}' });
   await synod(['init', join(dir, 'net'), '--unsealed']);
-  const genesis = ['--genesis', join(dir, 'net', 'genesis.json')];
+  const genesisFlag = ['--genesis', join(dir, 'net', 'genesis.json')];
   for (const name of ['empty', 'text', 'json'])
-    complains(t, await synod(['verify', join(dir, name), ...genesis]), 'receipt-malformed', 3, /not proved/);
+    complains(t, await synod(['verify', join(dir, name), ...genesisFlag]), 'receipt-malformed', 3, /not proved/);
   writeFileSync(join(dir, 'chain'), Buffer.concat([Buffer.from('synod-v1:chain\0\0'), Buffer.alloc(32)]));
-  complains(t, await synod(['verify', join(dir, 'chain'), ...genesis]), 'chain-file-other-chain', 3, /different/);
+  complains(t, await synod(['verify', join(dir, 'chain'), ...genesisFlag]), 'chain-file-other-chain', 3, /different/);
   writeFileSync(join(dir, 'chain'), 'synod-v1:chain\0\0');
-  complains(t, await synod(['verify', join(dir, 'chain'), ...genesis]), 'chain-file-malformed', 3, /not proved/);
-  complains(t, await synod(['verify', join(dir, 'none'), ...genesis]), 'enoent', 1, /none/);
+  complains(t, await synod(['verify', join(dir, 'chain'), ...genesisFlag]), 'chain-file-malformed', 3, /not proved/);
+  complains(t, await synod(['verify', join(dir, 'none'), ...genesisFlag]), 'enoent', 1, /none/);
   complains(t, await synod(['verify', join(dir, 'text')]), 'usage', 2, /--genesis/);
   complains(
     t,
@@ -241,13 +240,7 @@ tap.test('verify: what is no proof', async (t) => {
 
 tap.test('a chain file is whole blocks, each in a record of its own', async (t) => {
   const path = join(testdir(t), 'chain');
-  const genesis = {
-    ...fx.genesis,
-    name: 'x',
-    protocol: 'pbft',
-    createdAt: asMillis(0),
-    parameters: fx.parameters,
-  } as const;
+  const genesis = fx.genesisWith();
   // From height 2 on: the first certificate is the anchor.
   const blocks = fx.chain(4).slice(1);
   const certificate = (i: number) => (i === 1 ? null : fx.certificate(blocks[i]!));

@@ -573,7 +573,7 @@ t.test('from a plan to a fully signed change, without a cluster or a network', a
   const directory = testdir(t);
   const at = (name: string) => join(directory, name);
   t.equal((await synod('init', at('net'), '--unsealed')).code, 0);
-  const genesis = ['--genesis', at('net/genesis.json')];
+  const genesisFlag = ['--genesis', at('net/genesis.json')];
   const operator = (i: number) => at(`net/operators/node-${i}.key`);
   t.equal(JSON.parse(readFileSync(at('net/genesis.json'), 'utf8')).members[0].operatorKey.length, 64);
   for (const name of ['east', 'east-operator'])
@@ -589,47 +589,48 @@ t.test('from a plan to a fully signed change, without a cluster or a network', a
     '--address',
     'ws://10.0.0.5:7000',
   ];
-  const plan = await synod(...add, ...genesis, '--plan', '--json');
+  const plan = await synod(...add, ...genesisFlag, '--plan', '--json');
   t.equal(plan.code, 3, 'it would be refused as it is');
   t.match(JSON.parse(plan.stdout), {
     before: { n: 4 },
     after: { n: 5, quorum: 4 },
     refusals: [{ code: 'control-unauthorised' }],
   });
-  t.equal((await synod(...add, ...genesis, '--out', at('add.json'))).code, 0);
-  t.equal((await synod(...add, ...genesis, '--out', at('add.json'))).code, 2, 'never over another file');
+  t.equal((await synod(...add, ...genesisFlag, '--out', at('add.json'))).code, 0);
+  t.equal((await synod(...add, ...genesisFlag, '--out', at('add.json'))).code, 2, 'never over another file');
   for (const i of [0, 1])
-    t.equal((await synod('control', 'sign', at('add.json'), '--key', operator(i), ...genesis)).code, 0);
+    t.equal((await synod('control', 'sign', at('add.json'), '--key', operator(i), ...genesisFlag)).code, 0);
   t.equal(
-    (await synod('control', 'sign', at('add.json'), '--key', operator(2), ...genesis, '--out', at('copy.json'))).code,
+    (await synod('control', 'sign', at('add.json'), '--key', operator(2), ...genesisFlag, '--out', at('copy.json')))
+      .code,
     0,
   );
   t.equal((await synod('control', 'combine', at('add.json'), at('copy.json'), '--out', at('all.json'))).code, 0);
-  const early = await synod('control', 'show', at('all.json'), ...genesis);
+  const early = await synod('control', 'show', at('all.json'), ...genesisFlag);
   t.equal(early.code, 3);
   t.match(early.stdout, /\[control-join-missing\]/);
   t.equal((await synod('member', 'promote', at('all.json'), '--key', at('east.key'), '--at', '7')).code, 0);
-  const done = await synod('control', 'show', at('all.json'), ...genesis, '--height', '9');
+  const done = await synod('control', 'show', at('all.json'), ...genesisFlag, '--height', '9');
   t.equal(done.code, 0);
   t.match(done.stdout, /east was 2 blocks behind when it signed; 1024 may be\n/);
   t.match(done.stdout, /it can be ordered in the next block as it is\n$/);
-  const far = await synod('control', 'show', at('all.json'), ...genesis, '--height', '2000');
+  const far = await synod('control', 'show', at('all.json'), ...genesisFlag, '--height', '2000');
   t.match(far.stdout, /1993 blocks behind; limit: 1024 \[control-join-far\]/, 'refused with the distance');
 
   const refused: [string[], string, number][] = [
-    [['member', 'remove', 'node-0', ...genesis, '--out', at('x.json')], 'control-member-count', 3],
-    [['param', 'set', 'viewTimeoutMs=100', ...genesis, '--out', at('x.json')], 'control-parameter', 3],
-    [['param', 'set', 'speed=100', ...genesis, '--out', at('x.json')], 'usage', 2],
-    [['param', 'policy', '9', ...genesis, '--out', at('x.json')], 'control-policy', 3],
+    [['member', 'remove', 'node-0', ...genesisFlag, '--out', at('x.json')], 'control-member-count', 3],
+    [['param', 'set', 'viewTimeoutMs=100', ...genesisFlag, '--out', at('x.json')], 'control-parameter', 3],
+    [['param', 'set', 'speed=100', ...genesisFlag, '--out', at('x.json')], 'usage', 2],
+    [['param', 'policy', '9', ...genesisFlag, '--out', at('x.json')], 'control-policy', 3],
     [
-      ['member', 'rotate', 'node-1', '--key', at('net/node-2/replica.key'), ...genesis, '--out', at('x.json')],
+      ['member', 'rotate', 'node-1', '--key', at('net/node-2/replica.key'), ...genesisFlag, '--out', at('x.json')],
       'control-key-taken',
       3,
     ],
-    [['member', 'remove', 'node-0', ...genesis], 'usage', 2],
+    [['member', 'remove', 'node-0', ...genesisFlag], 'usage', 2],
     [['member', 'remove', 'node-0', '--plan'], 'usage', 2],
-    [['control', 'sign', at('all.json'), '--key', at('east-operator.key'), ...genesis], 'operator-unknown', 2],
-    [['control', 'show', at('net/genesis.json'), ...genesis], 'control-file-malformed', 2],
+    [['control', 'sign', at('all.json'), '--key', at('east-operator.key'), ...genesisFlag], 'operator-unknown', 2],
+    [['control', 'show', at('net/genesis.json'), ...genesisFlag], 'control-file-malformed', 2],
     [['member', 'promote', at('all.json'), '--key', at('net/node-0/replica.key'), '--at', '1'], 'usage', 2],
   ];
   for (const [args, code, exit] of refused) {
@@ -642,7 +643,7 @@ t.test('from a plan to a fully signed change, without a cluster or a network', a
   const bent = JSON.parse(readFileSync(at('all.json'), 'utf8'));
   writeFileSync(at('bent.json'), JSON.stringify({ ...bent, epoch: 1 }));
   t.match(
-    (await synod('control', 'show', at('bent.json'), ...genesis)).stderr,
+    (await synod('control', 'show', at('bent.json'), ...genesisFlag)).stderr,
     /not those of the payload \[control-file-malformed\]/,
   );
   t.equal(asEpoch(0), bent.epoch);

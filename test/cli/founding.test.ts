@@ -130,7 +130,9 @@ t.test('[FND-7] no network is founded that its operators could never change', as
 t.test('[FND-7] a party is warned of harmful parameters, and of a shared address', async (t) => {
   const genesis = load(honest);
   const warnings = (fields: object) =>
-    genesisInWords({ ...genesis, ...fields }, Date.now()).filter((line) => line.startsWith('warning: '));
+    genesisInWords({ ...genesis, initial: { ...genesis.initial, ...fields } }, Date.now()).filter((line) =>
+      line.startsWith('warning: '),
+    );
   const harmful = {
     blockBytesMax: [2_048],
     blockBundlesMax: [1],
@@ -148,8 +150,10 @@ t.test('[FND-7] a party is warned of harmful parameters, and of a shared address
   };
   for (const [name, values] of Object.entries(harmful))
     for (const value of values)
-      t.match(warnings({ parameters: { ...genesis.parameters, [name]: value } }), [`${name} is ${value},`]);
-  const members = genesis.members.map((each) => (each.id === 2 ? { ...each, address: 'ws://SOUTH:7000' } : each));
+      t.match(warnings({ parameters: { ...genesis.initial.parameters, [name]: value } }), [`${name} is ${value},`]);
+  const members = genesis.initial.members.map((each) =>
+    each.id === 2 ? { ...each, address: 'ws://SOUTH:7000' } : each,
+  );
   t.match(warnings({ members }), ['south and east have the same address']);
 });
 

@@ -218,7 +218,8 @@ t.test('[EPO-18] a client works across epoch changes: submissions, receipts and 
   }
   t.equal(client.epochs.last.epoch, 4);
   t.same(client.epochs.last.hash, world.epoch.hash);
-  t.same(client.genesis.members, world.epoch.members);
+  t.same(client.epochs.last.members, world.epoch.members);
+  t.same(client.genesis, world.genesis, 'the genesis stays that of epoch 0');
   t.strictSame(epochs.at(-1), 4);
   t.strictSame(suspected, [], 'nobody is blamed for being ahead');
   for (const stream of [bodies, headers]) {

@@ -81,7 +81,7 @@ t.test('[CON-4] the reports of every protocol are accepted', async (t) => {
     const { genesis, nodes } = begin({ protocol }).cluster;
     const answers = nodes.map(({ id, core }) => {
       const report = { ...rest, controls: [], commits: [], explanation: core!.explain(), certificate: null };
-      return [genesis.members[id]!.name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
+      return [genesis.initial.members[id]!.name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
     });
     const overview = new Overview(genesis, new EpochChain({ genesis, crypto: native }));
     t.same(overview.update(new Map(answers), 0).causes, [], protocol);

@@ -150,7 +150,7 @@ t.test('[WHY-1] looking for a transaction costs a bounded number of hashes, howe
       return native.sha256(bytes);
     };
     const core = makeCore(
-      { genesis: { ...genesis, protocol }, self: asReplicaId(1), sha256 },
+      { genesis: { ...genesis, initial: { ...genesis.initial, protocol } }, self: asReplicaId(1), sha256 },
       { log: null, guard: { view: asView(0), led: null, lock: null } },
       asMillis(1),
     );
@@ -172,7 +172,7 @@ t.test('[WHY-1] looking for a transaction costs a bounded number of hashes, howe
 
 t.test('[REQ-1] bundles are forwarded in messages that are cheap to check', async (t) => {
   const { genesis, epoch: document } = new EpochWorld();
-  const context = { sha256: native.sha256, parameters: genesis.parameters };
+  const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
   const client = new SimClient(genesis, 'alice');
   const tiny = Array.from({ length: 1024 }, () => Uint8Array.of(1));
   const bundles = Array.from({ length: 17 }, () => client.bundle(tiny));

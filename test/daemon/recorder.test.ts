@@ -525,7 +525,7 @@ async function changed(t: Test, name: string, change: Change): Promise<string> {
   const { file } = await record(t, name);
   const whole = segment(file);
   const { genesis } = settingOf(4);
-  const decoded = decodeSnapshot(whole.snapshot, { sha256: native.sha256, parameters: genesis.parameters });
+  const decoded = decodeSnapshot(whole.snapshot, { sha256: native.sha256, parameters: genesis.initial.parameters });
   if ('refused' in decoded) throw new Error(decoded.problem);
   const state = decoded.value as Record<string, unknown>; // an object of the fields of a State
   const steps = change(state) ?? whole.steps;
@@ -606,7 +606,7 @@ t.test('FLR-3: a small file never causes a large allocation', async (t) => {
   const { file } = await record(t);
   const whole = segment(file);
   const { genesis } = settingOf(4);
-  const context = { sha256: native.sha256, parameters: genesis.parameters };
+  const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
   const empty = (count: number) => Array.from({ length: count }, () => []);
   t.match(decodeSnapshot(encodeMsgpack([SNAPSHOT_VERSION, empty(1 << 20), [], [], []]), context), {
     problem: 'msgpack-values',
@@ -813,7 +813,7 @@ t.test('FLR-2, FLR-4, FLR-5, FLR-6: replicas under load, one killed, one without
     const seeds = Object.values(key).filter((value): value is string => /^[0-9a-f]{64}$/.test(String(value)));
     t.ok(seeds.length >= 1, `${Object.keys(key)}`);
     const secret = seeds.filter(
-      (seed) => !stage.network.genesis.members.some(({ publicKey }) => toHex(publicKey) === seed),
+      (seed) => !stage.network.genesis.initial.members.some(({ publicKey }) => toHex(publicKey) === seed),
     );
     t.equal(secret.length, 1, 'the seed');
     for (const file of filesIn(folder(name))) {

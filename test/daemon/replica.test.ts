@@ -332,7 +332,8 @@ class Stage {
     this.keys = settingOf(n).keys;
     this.network = new TestNetwork(this);
     this.guard = new TestGuard(this);
-    const { chainId, members, parameters } = this.solo.genesis;
+    const { chainId } = this.solo.genesis;
+    const { members, parameters } = this.solo.genesis.initial;
     const verify = (...of: Parameters<typeof native.verify>) => {
       this.checked += 1;
       return native.verify(...of);
@@ -389,7 +390,7 @@ class Stage {
   speaker(test: { teardown(end: () => unknown): void }) {
     const back: Input[] = [];
     const speaker = new Speaker({
-      genesis: this.solo.genesis,
+      document: this.verify.document,
       self: asReplicaId(this.self),
       log: this.log,
       guard: this.guard,
@@ -729,15 +730,15 @@ t.test('[EPO-22] [EPO-23] at the switch, frames are assigned to the member that 
   const before = stage.replica(t, new TestCore());
   const succession = new CurrentReplica(before);
   const [newOfOne, newOfTwo] = [simulationKey('1 in the next epoch'), simulationKey('2 in the next epoch')];
-  const { genesis } = stage.solo;
+  const { document } = before;
   // 0 leaves, 1 changes its key, 2 and 3 stay. 2 has also announced a new key.
-  const members = genesis.members.slice(1).map((member, place) => ({
+  const members = document.members.slice(1).map((member, place) => ({
     ...member,
     id: asReplicaId(place),
     ...(member.id === 1 ? { publicKey: newOfOne.publicKey } : {}),
   }));
   const after = (await Stage.open(t)).replica(t, new TestCore());
-  Object.defineProperty(after, 'genesis', { value: { ...genesis, members } });
+  Object.defineProperty(after, 'document', { value: { ...document, members } });
   const heard: (readonly [number, number])[] = [];
   Object.defineProperty(after, 'frame', { value: (from: number, bytes: Bytes) => heard.push([from, bytes[0]!]) });
   const say = (from: number, what: number, key?: Bytes) =>

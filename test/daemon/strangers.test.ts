@@ -243,8 +243,8 @@ t.test('NET-3: a known client that knocks gets through TLS while its address mus
 
 t.test('NET-3: the SDK shows its key in a knock only when it dials again', async (t) => {
   const [{ genesis }, key] = [settingOf(4), SecretKey.generate()];
-  const { publicKey } = genesis.members[0]!;
-  const replicas = genesis.members.map(({ name }) => ({ name, url: `ws://${name}` }));
+  const { publicKey } = genesis.initial.members[0]!;
+  const replicas = genesis.initial.members.map(({ name }) => ({ name, url: `ws://${name}` }));
   const here = { crypto: native, chainId: genesis.chainId, key: publicKey, members: () => [] };
   const knocks = new Knocks((each) => equalBytes(each, key.publicKey));
   const heard: boolean[] = [];

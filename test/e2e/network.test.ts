@@ -92,7 +92,7 @@ tap.test('a network under every command', async (t) => {
   const made = await synod(['init', 'net', '--unsealed', '--param', 'viewTimeoutMs=2000'], dir);
   t.equal(made.code, 0, made.stderr);
   const net = ['--network', 'net'];
-  const genesis = ['--genesis', 'net/genesis.json'];
+  const genesisFlag = ['--genesis', 'net/genesis.json'];
   const first = begun(['dev', '--dir', 'net'], dir);
   const statusSchema = z.object({
     replicas: z.array(z.object({ answers: z.boolean(), ready: z.boolean().optional(), height: z.int().optional() })),
@@ -113,13 +113,13 @@ tap.test('a network under every command', async (t) => {
   t.equal(many.stdout.trim().split('\n').length, 300);
 
   await t.test('receipts', async (t) => {
-    t.match(await synod(['verify', 'hello.receipt', ...genesis], dir), {
+    t.match(await synod(['verify', 'hello.receipt', ...genesisFlag], dir), {
       code: 0,
       stdout: /^proved: this transaction of 6 bytes/,
     });
     const text = readFileSync(join(dir, 'hello.receipt'), 'utf8');
     writeFileSync(join(dir, 'forged.receipt'), text.replace(/"index": 0/, '"index": 1'));
-    t.match(await synod(['verify', 'forged.receipt', ...genesis], dir), {
+    t.match(await synod(['verify', 'forged.receipt', ...genesisFlag], dir), {
       code: 3,
       stdout: '',
       stderr: /not proved: .*\[receipt-range\]/,
@@ -169,7 +169,7 @@ tap.test('a network under every command', async (t) => {
   await t.test('export and verify', async (t) => {
     const done = await synod(['export', ...net, '--out', 'net.chain'], dir);
     t.match(done, { code: 0, stdout: /^net\.chain: blocks 1 to \d+, 302 transactions/ });
-    t.match(await synod(['verify', 'net.chain', ...genesis], dir), {
+    t.match(await synod(['verify', 'net.chain', ...genesisFlag], dir), {
       code: 0,
       stdout: /from the genesis block on; 302 transactions/,
     });
@@ -178,9 +178,9 @@ tap.test('a network under every command', async (t) => {
     const middle = Math.floor(flipped.length / 2);
     flipped[middle] = (flipped[middle] ?? 0) ^ 1;
     writeFileSync(join(dir, 'flipped.chain'), flipped);
-    t.match(await synod(['verify', 'flipped.chain', ...genesis], dir), { code: 3, stdout: '' }, 'one bit');
+    t.match(await synod(['verify', 'flipped.chain', ...genesisFlag], dir), { code: 3, stdout: '' }, 'one bit');
     writeFileSync(join(dir, 'cut.chain'), bytes.subarray(0, bytes.length - 1));
-    t.match(await synod(['verify', 'cut.chain', ...genesis], dir), { code: 3, stdout: '' }, 'one byte less');
+    t.match(await synod(['verify', 'cut.chain', ...genesisFlag], dir), { code: 3, stdout: '' }, 'one byte less');
   });
 
   const before = await replicas();
@@ -192,7 +192,7 @@ tap.test('a network under every command', async (t) => {
     const own = await synod(['export', '--config', `net/${name}/config.json`, '--out', `${name}.chain`], dir);
     t.match(own, { code: 0, stdout: new RegExp(`^${name}\\.chain: blocks 1 to \\d+, 302 transactions`) }, own.stderr);
   }
-  t.match(await synod(['audit', 'node-0.chain', 'node-1.chain', 'net.chain', ...genesis], dir), {
+  t.match(await synod(['audit', 'node-0.chain', 'node-1.chain', 'net.chain', ...genesisFlag], dir), {
     code: 0,
     stdout: /where they overlap they are one chain\nnothing is proved against anybody\n$/,
   });

@@ -16,7 +16,7 @@ const family = protocols.filter((protocol) => !isByzantine(protocol));
 /** Returns a cluster that has ordered something, its client, and the replicas that serve clients. */
 function begin(protocol: Protocol, { n = 3, seed = 7 } = {}) {
   const { genesis } = settingOf(n, {}, { realSignatures: false, protocol });
-  const mains: readonly number[] = mainsOf(genesis);
+  const mains: readonly number[] = mainsOf(genesis.initial);
   const { cluster, client } = why.begin({ n, seed, protocol }, mains);
   cluster.run(2 * T);
   return { cluster, client, mains };

@@ -804,7 +804,8 @@ t.test('the newest refusals are remembered until the bundle is accepted', async 
 /** Returns the routes over a minimal fake replica. */
 function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {}): Why {
   const replica = {
-    genesis: { ...fx.genesis, name: 'x', parameters: fx.parameters },
+    genesis: { ...fx.genesisWith(), name: 'x' },
+    document: fx.document,
     self: asReplicaId(0),
     crypto: native,
     log: { lowest: h(1), gaps: [] },

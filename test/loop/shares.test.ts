@@ -54,7 +54,7 @@ class World {
       return () => this.now - began;
     };
     const document = genesisEpoch(native.sha256, genesis);
-    this.verify = { ...genesis, crypto: { ...native, verify }, epoch, span: firstSpan, quorum, document };
+    this.verify = { ...document, crypto: { ...native, verify }, epoch, span: firstSpan, quorum, document };
     this.shares = new PeerShares({ core, self: asReplicaId(self), faultyMax: 1, now, stopwatch });
     const refused = (_: number, code: string) => this.refusals.push(code);
     this.inbox = frameInbox({ core, shares: this.shares, verify: this.verify, meter, now, refused, requested() {} });
@@ -247,7 +247,7 @@ t.test('[SHARE-5] a forwarded bundle that the ledger rules out costs no signatur
   const [{ payload, signature }] = world.turn() as [ReturnType<World['turn']>[number]]; // checked below
   t.equal(world.checks, 2, 'the frame and one bundle');
   t.ok(solo.core.pooled(good!.digest));
-  const sender = solo.genesis.members[1]!.publicKey;
+  const sender = solo.genesis.initial.members[1]!.publicKey;
   t.match(
     openFrame({ kind: 'forward', payload, sender, signature }, world.verify),
     { message: { bundles: { length: 1 } } },

@@ -23,7 +23,7 @@ for (const protocol of protocols) {
     const cluster = new Cluster({ seed: 5, n, protocol, ...options });
     cluster.run(2_000);
     /** The replicas that keep the log. */
-    const mains = mainsOf(cluster.genesis).map(Number);
+    const mains = mainsOf(cluster.genesis.initial).map(Number);
     const client = new SimClient(cluster.genesis, 'alice');
     const bundle = (what: string) => client.bundle([text(what)], { validUntil: 4_000 });
     /** Submits repeatedly to every replica, as a client does. True if all running replicas decide in time. */

@@ -20,7 +20,7 @@ const LED = ['pbft', 'raft', 'multi-paxos', 'cheap-paxos', 'fast-paxos'] as cons
 function begin(protocol: Protocol, n = membersMin(protocol)) {
   const cluster = new Cluster({ seed: 7, n, protocol });
   cluster.run(3 * T);
-  const mains = mainsOf(cluster.genesis).map(Number);
+  const mains = mainsOf(cluster.genesis.initial).map(Number);
   const client = new SimClient(cluster.genesis, 'alice');
   const leader = cluster.primary;
   const first = client.bundle([text('first')]);
@@ -183,7 +183,7 @@ t.test('FLR-2: a leadership transfer is recorded like every input', async (t) =>
   const [step, ...large] = encodeStep({ now: asMillis(7), inputs: [{ type: 'hand-over' }] });
   t.same(large, []);
   const { genesis } = cluster;
-  t.same(decodeStep(step!, { sha256: native.sha256, parameters: genesis.parameters }), {
+  t.same(decodeStep(step!, { sha256: native.sha256, parameters: genesis.initial.parameters }), {
     now: 7,
     inputs: [{ type: 'hand-over' }],
   });

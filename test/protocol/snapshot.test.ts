@@ -91,7 +91,7 @@ t.test('FLR-1: also during a state transfer, and while messages of a future view
   // Full blocks, and a primary whose disk stalls until it transfers leadership.
   for (let i = 0; i < 12; i++) cluster.submit(1, client.bundle([text(`full ${i}`)]));
   cluster.run(500);
-  const ms = 2 * cluster.genesis.parameters.viewTimeoutMs;
+  const ms = 2 * cluster.genesis.initial.parameters.viewTimeoutMs;
   for (let i = 0; i < 2; i++) cluster.nodes[1]?.input({ type: 'stalled', what: 'disk', ms });
   t.ok(cluster.until(() => cluster.nodes[2]?.core?.explain().view === 2, 5_000));
   // One replica sends two different view-changes for the same view.
@@ -213,7 +213,7 @@ t.test('FLR-1: a core that has not taken a step yet, and fresh bundles of a pool
   const chainState = new ChainState({ sha256: native.sha256, genesis });
   const client = new SimClient(genesis, 'alice');
   const pool = new Pool();
-  const host = { now: asMillis(5), chainState, chain: [], parameters: genesis.parameters };
+  const host = { now: asMillis(5), chainState, chain: [], parameters: genesis.initial.parameters };
   const bundles = [1, 2, 3].map((i) => client.bundle([text(`${i}`)]));
   for (const bundle of bundles) t.equal(pool.admit(bundle, host), 'pooled');
   pool.settle(bundles.slice(0, 1), { now: asMillis(6), hadRoom: true });
@@ -317,7 +317,7 @@ t.test('FLR-1: a value that cannot be written is a bug, and is never skipped', a
   }
   for (const value of [() => 1, Symbol('a'), 1n, new Private(), new Date(0), [{ a: new Map([[1, () => 1]]) }]])
     t.throws(() => encodeSnapshot(value), { name: 'InvariantViolation', message: /a snapshot cannot hold/ });
-  const context = { sha256: native.sha256, parameters: new Solo().genesis.parameters };
+  const context = { sha256: native.sha256, parameters: new Solo().genesis.initial.parameters };
   const value = {
     numbers: [0, 1, 2 ** 53 - 1, -1, 0.5, Number.POSITIVE_INFINITY, Number.NaN, -0],
     map: new Map<unknown, unknown>([
@@ -374,7 +374,7 @@ t.test('FLR-1, FLR-3: malformed snapshots and steps are refused without throwing
   const { genesis } = solo;
   solo.all({ type: 'bundle', bundle: solo.client.bundle([text('one')]) });
   const options = { genesis, self: asReplicaId(3), sha256: native.sha256 };
-  const context = { sha256: native.sha256, parameters: genesis.parameters };
+  const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
   const snapshot = solo.core.snapshot();
   t.notOk('refused' in Pbft.restore(options, snapshot));
   const inputs = [

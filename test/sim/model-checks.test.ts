@@ -229,7 +229,7 @@ t.test('PBFT-PP-9: a real core that votes for a second chain is caught, though i
       cluster.inject(0, to, { kind: 'pre-prepare', epoch, view, block: (to === 3 ? x : y).block });
       cluster.inject(0, to, { kind: 'commit', epoch, view, height: asHeight(1), hash: y.block.hash });
     }
-    t.ok(cluster.until(() => cluster.height(3) === 1, genesis.parameters.viewTimeoutMs));
+    t.ok(cluster.until(() => cluster.height(3) === 1, genesis.initial.parameters.viewTimeoutMs));
     cluster.inject(0, 3, { kind: 'pre-prepare', epoch, view, block: z.block });
     cluster.run(50);
   };

@@ -207,7 +207,9 @@ t.test('the falsifier reaches every field of a status', async (t) => {
   const status = said.find(({ kind }) => kind === 'status')!; // a heartbeat has passed
   const changed = new Set<string>();
   for (let seed = 0; seed < 300; seed++)
-    for (const [field, value] of Object.entries(falsified(status, cluster.genesis.parameters, new Dice(seed)) ?? {}))
+    for (const [field, value] of Object.entries(
+      falsified(status, cluster.genesis.initial.parameters, new Dice(seed)) ?? {},
+    ))
       if (String(value) !== String(Reflect.get(status, field))) changed.add(field);
   t.same([...changed, 'kind'].sort(), Object.keys(status).sort());
 });

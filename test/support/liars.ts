@@ -189,8 +189,8 @@ const mutates: Lie = ({ genesis, random, say }) => {
       const roll = random();
       const old = before[Math.floor(random() * before.length)];
       if (roll < 0.1 && old !== undefined) return old;
-      if (roll < 0.2) say(to, nudged(message, genesis, random));
-      return roll < 0.5 ? nudged(message, genesis, random) : message;
+      if (roll < 0.2) say(to, nudged(message, genesis.initial, random));
+      return roll < 0.5 ? nudged(message, genesis.initial, random) : message;
     },
   };
 };

@@ -33,7 +33,7 @@ const config = must(loadConfig(configFile));
 const { genesis } = must(loadGenesis(native, config.genesis));
 const problem = checkAgainstGenesis(config, genesis);
 if (problem !== undefined) throw new Error(JSON.stringify(problem));
-const self = asReplicaId(genesis.members.findIndex(({ name }) => name === config.member));
+const self = asReplicaId(genesis.initial.members.findIndex(({ name }) => name === config.member));
 const { secret } = await loadKey({ path: config.key, passphrase: passphraseSource(config.passphraseFile) });
 const { logger, flush } = createLogs({ ...config.log, member: config.member });
 
@@ -44,7 +44,7 @@ class Mouth implements PeerTransport {
 
   constructor(inner: PeerTransport) {
     this.#inner = inner;
-    this.#others = genesis.members.map(({ id }) => id).filter((id) => id !== self);
+    this.#others = genesis.initial.members.map(({ id }) => id).filter((id) => id !== self);
   }
 
   send(to: ReplicaId, frame: Uint8Array, lane: Lane): void {
@@ -78,7 +78,8 @@ class Mouth implements PeerTransport {
   }
 }
 
-function ownMessage(bytes: Uint8Array, { chainId, members, parameters }: Genesis): ReplicaMessage | null {
+function ownMessage(bytes: Uint8Array, { chainId, initial }: Genesis): ReplicaMessage | null {
+  const { members, parameters } = initial;
   const frame = must(decodeFrame(bytes));
   const { quorum } = byzantineQuorums(members.length);
   const own = { crypto: native, chainId, epoch: asEpoch(0), span: firstSpan, members, quorum, parameters };
@@ -89,7 +90,7 @@ function ownMessage(bytes: Uint8Array, { chainId, members, parameters }: Genesis
 let mouth: Mouth | null = null;
 const liar = new LyingReplica(LIES[lie as LieName], {
   self,
-  n: genesis.members.length,
+  n: genesis.initial.members.length,
   genesis,
   say: (to, message) => mouth?.say(to, message),
   after: (ms, run) => void setTimeout(run, ms).unref(),

@@ -115,7 +115,7 @@ export async function crashPrimary(
   const killedAt = performance.now();
   await cluster.kill(replica);
   teller.say(
-    `${red(bold(`SIGKILL ${replica}`))} (pid ${pid})${hasLeader(genesis) ? `, the primary of view ${oldView}` : ''}, with ${committedThen} transactions committed`,
+    `${red(bold(`SIGKILL ${replica}`))} (pid ${pid})${hasLeader(genesis.initial) ? `, the primary of view ${oldView}` : ''}, with ${committedThen} transactions committed`,
   );
 
   const entered = () =>
@@ -123,7 +123,7 @@ export async function crashPrimary(
       ({ type, view, replica: by, at }) =>
         type === 'view-entered' && by !== replica && at > killedAt && (view ?? 0) > oldView,
     );
-  if (hasLeader(genesis)) await stage.until(() => entered() !== undefined, viewChangeMsMax);
+  if (hasLeader(genesis.initial)) await stage.until(() => entered() !== undefined, viewChangeMsMax);
   const event = entered();
   const primary = String(event?.entry.primary ?? '?');
   const viewChange = event === undefined ? null : { view: event.view ?? 0, primary, at: event.at };

@@ -95,15 +95,15 @@ function readBlock(file: string): BitcoinBlock {
 
 async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, options: DemoOptions): Promise<DemoResult> {
   const { network } = stage;
-  const bundles = cutIntoBundles(block.transactions, options.bundle, network.genesis.parameters);
+  const bundles = cutIntoBundles(block.transactions, options.bundle, network.genesis.initial.parameters);
   if (bundles === undefined)
     throw new Complaint({
       code: 'input-invalid',
       sentence: 'a transaction is larger than the chain allows',
     });
   const { genesis } = network;
-  const { n, f, quorum } = quorumsOf(genesis);
-  const lies = isByzantine(genesis.protocol);
+  const { n, f, quorum } = quorumsOf(genesis.initial);
+  const lies = isByzantine(genesis.initial.protocol);
   const { bold } = teller.palette;
   const bytes = block.transactions.reduce((sum, { length }) => sum + length, 0);
   const total = block.transactions.length;
@@ -154,7 +154,7 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
     const checks: readonly Check[] = [
       checkReceipts(progress.receipts, bundles),
       checkMerkleRoot(follower, block),
-      hasLeader(genesis) ? checkViewChange(crash) : checkWentOn(crash, progress.receipts),
+      hasLeader(genesis.initial) ? checkViewChange(crash) : checkWentOn(crash, progress.receipts),
       checkCatchUp(crash),
       await checkChains(stage),
       ...(trial === undefined

@@ -70,7 +70,7 @@ export class Stage {
 
   /** The replicas that store the log. In Cheap Paxos not all do. */
   get keepers(): readonly KnownReplica[] {
-    return this.network.replicas.slice(0, mainsOf(this.network.genesis).length);
+    return this.network.replicas.slice(0, mainsOf(this.network.genesis.initial).length);
   }
 
   /** Resolves when every replica says that it is ready. */

@@ -17,7 +17,7 @@ t.setTimeout(0);
 t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its members while it orders', async (t) => {
   const dir = testdir(t);
   const { synod, ok, start, config, api, eventually, inEpoch, nodes, status, stop } = new EpochNet(t, dir);
-  const genesis = ['--genesis', 'net/genesis.json'];
+  const genesisFlag = ['--genesis', 'net/genesis.json'];
   await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');
   let receipts = 0;
   const order = async (text: string) => {
@@ -30,12 +30,12 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   const change = async (name: string, by: readonly string[], args: readonly string[], joining?: readonly string[]) => {
     const epochs = await fetch(`${api(name)}/v1/epochs`);
     writeFileSync(join(dir, 'net.epochs'), new Uint8Array(await epochs.arrayBuffer()));
-    const known = [...genesis, '--epochs', 'net.epochs', '--height', '2'];
+    const known = [...genesisFlag, '--epochs', 'net.epochs', '--height', '2'];
     const file = `change-${Math.random()}.json`;
     await ok(...args, ...known, '--out', file);
     for (const key of by) await ok('control', 'sign', file, '--key', key, ...known);
     if (joining !== undefined) await ok('member', 'promote', file, ...joining);
-    const submitted = await ok('control', 'submit', file, ...genesis, '--http', api(name));
+    const submitted = await ok('control', 'submit', file, ...genesisFlag, '--http', api(name));
     t.match(submitted.stdout, /^epoch \d+ began at height \d+: /);
   };
   const operators = [0, 1, 2, 3].map((i) => `net/operators/node-${i}.key`);
@@ -195,19 +195,19 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   // From a later epoch on, with its epoch proofs: over the network, and from a log.
   const { height } = (await status('node-4'))!;
   await ok('export', '--network', 'net', '--from', `${height - 1}`, '--out', 'late.chain');
-  const late = await ok('verify', 'late.chain', ...genesis, '--json');
+  const late = await ok('verify', 'late.chain', ...genesisFlag, '--json');
   t.match(JSON.parse(late.stdout), { valid: true, epoch: 6 });
   const followed = await ok('follow', '--network', 'net', '--from', `${height}`, '--to', `${height}`, '--json');
   t.match(JSON.parse(followed.stdout), { height, epoch: 6, proposer: /^node-[1-4]$/ });
 
   // Verify everything from the genesis document.
-  for (let i = 1; i <= receipts; i++) await ok('verify', `${i}.receipt`, ...genesis);
+  for (let i = 1; i <= receipts; i++) await ok('verify', `${i}.receipt`, ...genesisFlag);
   const newest = nodes.get('node-4')!;
   newest.child.kill('SIGTERM');
   t.equal((await newest.ended).code, 0);
   await ok('export', '--config', 'net/node-4/config.json', '--from', `${height}`, '--out', 'log.chain');
-  t.match(JSON.parse((await ok('verify', 'log.chain', ...genesis, '--json')).stdout), { valid: true, epoch: 6 });
+  t.match(JSON.parse((await ok('verify', 'log.chain', ...genesisFlag, '--json')).stdout), { valid: true, epoch: 6 });
   await ok('export', '--config', 'net/node-4/config.json', '--out', 'net.chain');
-  const verified = await ok('verify', 'net.chain', ...genesis, '--json');
+  const verified = await ok('verify', 'net.chain', ...genesisFlag, '--json');
   t.match(JSON.parse(verified.stdout), { valid: true, from: 1, epoch: 6 });
 });

@@ -28,7 +28,7 @@ function begin(protocol: Protocol, options: ClusterOptions = {}) {
   const client = new SimClient(cluster.genesis, 'alice');
   const first = client.bundle([text('first')]);
   cluster.submit(cluster.primary, first);
-  const mains = mainsOf(cluster.genesis).map(Number);
+  const mains = mainsOf(cluster.genesis.initial).map(Number);
   cluster.until(() => mains.every((id) => cluster.has(id, first)), 4 * T);
   return { cluster, client, leader: cluster.primary };
 }
@@ -200,7 +200,7 @@ t.test('A30 a collision in a fast round, and the coordinator crashes: what may h
 
 /** Every member that keeps a log is in the next epoch. */
 const hasChanged = ({ nodes, genesis }: Cluster) =>
-  mainsOf(genesis).every((id) => nodes[id]!.core === null || nodes[id]!.epoch.epoch >= 1);
+  mainsOf(genesis.initial).every((id) => nodes[id]!.core === null || nodes[id]!.epoch.epoch >= 1);
 const documents = ({ nodes }: Cluster) =>
   new Set(nodes.flatMap(({ epoch }) => (epoch.epoch >= 1 ? [toHex(epoch.hash)] : []))).size;
 
@@ -359,7 +359,7 @@ t.test('PXS-P-2: Paxos Made Simple, section 2.2, a chosen value binds every late
 // ---- A32 ------------------------------------------------------------------------------------------------------------------
 
 const everybodyHas = (cluster: Cluster, bundle: SignedBundle) =>
-  mainsOf(cluster.genesis).every((id) => cluster.has(Number(id), bundle));
+  mainsOf(cluster.genesis.initial).every((id) => cluster.has(Number(id), bundle));
 
 t.test('A32 CFT-T-1: a replica that hangs unseats no leader, and a leader that hangs is replaced once', async (t) => {
   for (const protocol of [...ELECTED, 'cheap-paxos'] as const) {

@@ -15,7 +15,7 @@ import { epoch, small, T } from '../../support/core/solo.ts';
 const LEASE = 400;
 const plain = chainOf('multi-paxos', small);
 const leased = chainOf('multi-paxos', { leaseMs: LEASE });
-const HEARTBEAT = plain.parameters.heartbeatMs;
+const HEARTBEAT = plain.initial.parameters.heartbeatMs;
 const NOW = 10_000;
 
 /** The state of node 2 of three, which has decided five blocks. */

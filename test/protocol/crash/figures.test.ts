@@ -35,7 +35,7 @@ function measure(protocol: Protocol, n: number, what: 'delays' | 'writes', at: '
   cluster.faults =
     what === 'delays' ? { ...calm, delayMs: step, writeMs: [0, 0] } : { ...calm, delayMs: [0, 0], writeMs: step };
   const leader = cluster.primary;
-  const mains = mainsOf(cluster.genesis).map(Number);
+  const mains = mainsOf(cluster.genesis.initial).map(Number);
   const to = at === 'leader' ? leader : mains.find((id) => id !== leader)!;
   const order = () => {
     const bundle = client.bundle([text(`${cluster.now}`)]);
@@ -74,7 +74,7 @@ function failover(protocol: Protocol, n: number): number {
   const client = new SimClient(cluster.genesis, 'alice');
   cluster.run(3_000);
   const leader = cluster.primary;
-  const other = mainsOf(cluster.genesis)
+  const other = mainsOf(cluster.genesis.initial)
     .map(Number)
     .find((id) => id !== leader)!;
   const warm = client.bundle([text('warm')]);
@@ -93,7 +93,7 @@ const shown = (steps: number): string => (Number.isInteger(steps) ? `${steps}` :
 
 function row(protocol: Protocol): string {
   const n = membersMin(protocol);
-  const { f, quorum } = quorumsOf(new Cluster({ n, protocol }).genesis);
+  const { f, quorum } = quorumsOf(new Cluster({ n, protocol }).genesis.initial);
   const many = protocol === 'pbft' ? 7 : 5;
   const at = (what: 'delays' | 'writes', where: 'leader' | 'other', size = n) => measure(protocol, size, what, where);
   const fast = protocol === 'fast-paxos' ? `${quorum}, fast ${fastQuorum(n)}` : `${quorum}`;

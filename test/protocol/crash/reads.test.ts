@@ -35,7 +35,7 @@ function begin({ protocol = 'multi-paxos', n = 3, leaseMs = 0 }: Options = {}) {
   const cluster = new Cluster({ n, protocol, parameters: { checkpointInterval: 16, leaseMs } });
   const client = new SimClient(cluster.genesis, 'alice');
   cluster.run(3 * T);
-  return { cluster, client, mains: mainsOf(cluster.genesis).map(Number) };
+  return { cluster, client, mains: mainsOf(cluster.genesis.initial).map(Number) };
 }
 
 function orders(cluster: Cluster, client: SimClient, ids: readonly number[], ms = 4 * T): boolean {
@@ -337,7 +337,7 @@ t.test('planted bugs in leases are caught', async (t) => {
 
 t.test('WIRE-32: only Multi-Paxos has a lease parameter, and it is off by default', async (t) => {
   const { genesis } = settingOf(3, {}, { realSignatures: false, protocol: 'multi-paxos' });
-  const { parameters } = genesis;
+  const { parameters } = genesis.initial;
   t.equal(parameters.leaseMs, 0);
   const problem = (more: Partial<Parameters>, protocol: Protocol = 'multi-paxos') =>
     parameterProblem({ ...parameters, ...more }, protocol)?.field ?? null;

@@ -208,7 +208,7 @@ t.test('BLK-5: the header commits to the body, and the limits hold', async (t) =
   const chainState = newChainState();
   const bundles = [fresh(), fresh(), fresh()];
   const { block } = build(chainState, [], bundles);
-  const context = { sha256: native.sha256, parameters: genesis.parameters };
+  const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
   const verdict = (of: Block, body = of.bundles) => {
     const stored = decodeStoredBlock({ header: of.headerBytes, body: encodeBody(body) }, context);
     return isRefusal(stored) ? `${stored.refused} ${stored.field}` : 'ok';
@@ -256,7 +256,7 @@ t.test('BLK-8: a block of tiny transactions holds as many as its bytes allow at 
     const chainState = newChainState(genesis);
     const bundles = Array.from({ length: count / 8 }, one);
     const { block } = build(chainState, [], bundles);
-    const context = { sha256: native.sha256, parameters: genesis.parameters };
+    const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
     const stored = decodeStoredBlock({ header: block.headerBytes, body: encodeBody(bundles) }, context);
     return [refusal(chainState, [], block), isRefusal(stored) ? stored.field : 'ok'];
   };
@@ -390,7 +390,7 @@ function bundlesOf(chainState: ChainState, chain: readonly Extension[], block: r
 }
 
 const copyOf = (block: Block): Block => {
-  const context = { sha256: native.sha256, parameters: genesis.parameters };
+  const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
   const decoded = decodeStoredBlock(encodeStoredBlock(block), context);
   if (isRefusal(decoded)) throw new Error(decoded.refused);
   return decoded;

@@ -43,7 +43,7 @@ function rollingRestart(cluster: Cluster): void {
 /** True if one more transaction is ordered within a few view changes, by all replicas or by the first three (auxiliaries keep no log). */
 function goesOn(cluster: Cluster, client: SimClient): boolean {
   const { T, VC } = boundsOf(cluster);
-  const ids = cluster.live().filter((id) => id < 3 || cluster.genesis.protocol !== 'cheap-paxos');
+  const ids = cluster.live().filter((id) => id < 3 || cluster.genesis.initial.protocol !== 'cheap-paxos');
   return orders(cluster, client, { at: 1, ids, ms: 2 * T + VC(1) });
 }
 

@@ -81,7 +81,7 @@ t.test('BLK-2, BLK-5, BLK-8: a header may reach each limit, and must name its ch
     const extension = world.chainState.extend([], altered(block, changes));
     return 'refused' in extension ? extension.refused : 'accepted';
   };
-  const { parameters } = world.genesis;
+  const { parameters } = world.genesis.initial;
   const limits = {
     bundleCount: parameters.blockBundlesMax,
     payloadBytes: parameters.blockBytesMax,

@@ -43,7 +43,7 @@ const [A, B, C] = [other(0xa), other(0xb), other(0xc)];
 /** The host that a core gives to its checkpoints. The interval is 4. */
 class Host {
   readonly sha256 = sha256;
-  readonly parameters = genesis.parameters;
+  readonly parameters = genesis.initial.parameters;
   readonly epoch = epoch;
   readonly chainState = new ChainState({ sha256, genesis });
   readonly out = new CoreOutbox();
@@ -344,7 +344,7 @@ const clocksOf = (own: number, peers: readonly (number | null)[], connected = tr
   wallAheadMs: own,
   peers: new Map(peers.map((wallAheadMs, id) => [asReplicaId(id), { connected, wallAheadMs }])),
   quorums,
-  parameters: { ...genesis.parameters, timeDriftMsMax: 100 },
+  parameters: { ...genesis.initial.parameters, timeDriftMsMax: 100 },
 });
 
 t.test('BLK-9: the clock of a quorum replaces a clock that differs by more than D/4', async (t) => {

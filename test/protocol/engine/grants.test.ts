@@ -148,7 +148,8 @@ t.test("GRANT-5: a backup refuses a stranger's bundle, and judges by undecided b
     const { solo, change } = backup();
     const blocks = isRevoked ? [change(), solo.block(), change({ serial: 2, share: 0 })] : [];
     for (const block of blocks) solo.hear(0, proposal(block));
-    const faulty = new ChainState({ sha256, genesis: { ...solo.genesis, issuers: undefined } });
+    const { issuers: _, ...initial } = solo.genesis.initial;
+    const faulty = new ChainState({ sha256, genesis: { ...solo.genesis, initial } });
     const chain = solo.chain.map((each) => ({ ...each, grants: null }));
     const { block } = faulty.build(chain, { bundles: [solo.client.bundle([text('x')])], ...byPrimary })!;
     t.same(codes(solo.hear(0, proposal(block))), ['block-not-granted']);

@@ -21,9 +21,9 @@ function world(parameters: Parameters<typeof settingOf>[1] = {}) {
   const { genesis } = settingOf(4, { validUntilHorizon: 64, ...parameters });
   const chainState = new ChainState({ sha256: native.sha256, genesis });
   const pool = new Pool();
-  const state = { now: asMillis(1_700_000_000_000), chainState, chain: [], parameters: genesis.parameters };
+  const state = { now: asMillis(1_700_000_000_000), chainState, chain: [], parameters: genesis.initial.parameters };
   const admit = (bundle: SignedBundle) => pool.admit(bundle, state);
-  const pick = (chain: readonly Extension[] = []) => pool.pick(chain, chainState, genesis.parameters);
+  const pick = (chain: readonly Extension[] = []) => pool.pick(chain, chainState, genesis.initial.parameters);
   const build = (bundles: readonly SignedBundle[]): Extension => {
     const extension = chainState.build([], { bundles, time: asWallTime(state.now), proposer: asReplicaId(0) });
     if (extension === null || extension.block.bundles.length < bundles.length) throw new Error('not as a block');

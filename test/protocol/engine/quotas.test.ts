@@ -52,7 +52,7 @@ function chainStateOf({ genesis }: Cluster) {
 t.test('SES-2: long validity is earned by use', async (t) => {
   const { cluster, client } = begin();
   t.same(
-    [1, 64, 65, 1e9].map((sequence) => validBlocksMax(sequence, cluster.genesis.parameters)),
+    [1, 64, 65, 1e9].map((sequence) => validBlocksMax(sequence, cluster.genesis.initial.parameters)),
     [4_096, 4_096, 8_192, 100_000],
   );
   const { build } = chainStateOf(cluster);

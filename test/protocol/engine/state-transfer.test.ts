@@ -295,7 +295,7 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
     floor: null,
     retainBlocks: 'all',
   });
-  const wire = { sha256: native.sha256, parameters: solo.genesis.parameters };
+  const wire = { sha256: native.sha256, parameters: solo.genesis.initial.parameters };
   const server = new FetchServer({ log, sha256: native.sha256, wire });
   const fetch = async (height: number, chunk: number) => {
     const answer = await server.answer({ kind: 'fetch-state', height: asHeight(height), chunk });

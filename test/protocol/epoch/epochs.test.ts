@@ -31,7 +31,6 @@ import {
   encodeControl,
   encodeEpoch,
   genesisEpoch,
-  genesisOf,
   JOIN_INTERVALS_MAX,
   judgeControl,
   signaturesNeeded,
@@ -76,7 +75,7 @@ const set = (
 t.test('[EPO-1] [WIRE-32] an epoch is its document, and every header of it names its hash', async (t) => {
   const world = new EpochWorld();
   const first = genesisEpoch(sha256, world.genesis);
-  t.same(first.hash, memberSetHash(sha256, asEpoch(0), world.genesis.members), 'epoch 0: the keys, as ever');
+  t.same(first.hash, memberSetHash(sha256, asEpoch(0), world.genesis.initial.members), 'epoch 0: the keys, as ever');
   t.same(first.start, { height: 0, hash: world.chainState.genesisBlock.hash });
   world.idle(2);
   const second = world.end({ changes: [adding('e'), set('blockBytesMax', 300_000)], by: abc, joins: { e: 1 } });
@@ -178,10 +177,9 @@ t.test('[EPO-3] the policy of the current epoch decides who may end it', async (
   );
   t.equal(verdict(epoch, { changes: [operator], by: abc }), 'ok');
 
-  const none = genesisEpoch(sha256, {
-    ...new EpochWorld().genesis,
-    members: epoch.members.map(({ operatorKey: _, ...member }) => member),
-  });
+  const { genesis } = new EpochWorld();
+  const members = epoch.members.map(({ operatorKey: _, ...member }) => member);
+  const none = genesisEpoch(sha256, { ...genesis, initial: { ...genesis.initial, members } });
   t.equal(
     verdict(none, { changes, by: [] }),
     'control-unauthorised',
@@ -581,7 +579,7 @@ t.test('[EPO-11] a follower crosses epochs by the blocks, or by epoch proofs if 
   const verifierOf = (epochs: EpochChain | undefined) =>
     new ChainVerifier({
       ...new EpochChain({ genesis: world.genesis, crypto: native }).signersOf(asEpoch(0))!,
-      parameters: world.genesis.parameters,
+      parameters: world.genesis.initial.parameters,
       trusted: world.blocks.length > 0 ? genesisEpoch(sha256, world.genesis).start : null,
       pendingMax: LINKS_MAX,
       epochs,
@@ -755,8 +753,7 @@ t.test('[EPO-12] [FLR-1] a core inherits the same state that it would read from 
   for (const { block, certificate } of world.blocks) disk.write(observer.take(block, certificate));
   const { epoch, chainState } = world;
   chainState.checkpoint();
-  const genesis = genesisOf(world.genesis, epoch);
-  const options = { genesis, document: epoch, self: asReplicaId(1), sha256 };
+  const options = { genesis: world.genesis, document: epoch, self: asReplicaId(1), sha256 };
   const guard = { view: asView(0), led: null, lock: null };
   const connected = [0, 2, 3].map(asReplicaId);
   let now = start + 1_000;
@@ -766,7 +763,7 @@ t.test('[EPO-12] [FLR-1] a core inherits the same state that it would read from 
   t.same(core.snapshot(), read.snapshot());
   const first = core.step([], asMillis(now));
   t.strictSame([first.send, first.pledges], [[], []], 'nothing that the first block would wait for');
-  now += genesis.parameters.heartbeatMs;
+  now += epoch.parameters.heartbeatMs;
   const second = core.step([], asMillis(now));
   t.match(second.send, [{ to: 'all', message: { kind: 'status', epoch: epoch.epoch } }]);
   t.match(second.pledges, [{ pledge: { kind: 'checkpoint', epoch: epoch.epoch, height: world.height } }]);

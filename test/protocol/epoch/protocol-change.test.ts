@@ -84,7 +84,7 @@ t.test('EPO-10, EPO-12: all protocols in turn on one chain, under load, with a c
 
   // CFT-PR-1, EPO-11: the genesis document is enough to follow the members and what their signatures prove.
   const { genesis } = cluster;
-  const { parameters } = genesis;
+  const { parameters } = genesis.initial;
   const epochs = new EpochChain({ genesis, crypto: native });
   const chain = new ChainVerifier({
     ...signersOf(epochs.last, native),

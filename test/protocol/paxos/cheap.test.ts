@@ -26,7 +26,7 @@ function begin({ n = 3, seed = 1, Replica = SimReplica } = {}) {
   const cluster = new Cluster({ n, seed, protocol, parameters: { checkpointInterval: 16 }, Replica });
   const client = new SimClient(cluster.genesis, 'alice');
   cluster.run(3 * T);
-  return { cluster, client, mains: mainsOf(cluster.genesis) as readonly number[] };
+  return { cluster, client, mains: mainsOf(cluster.genesis.initial) as readonly number[] };
 }
 
 /** Submits one more bundle. True if these mains decide it in time. */
@@ -59,7 +59,7 @@ t.test('CHP-1: the first f+1 members are mains, and auxiliaries stay idle while 
     [5, 3],
     [7, 4],
   ] as const)
-    t.equal(mainsOf(settingOf(n, {}, { realSignatures: false, protocol }).genesis).length, count);
+    t.equal(mainsOf(settingOf(n, {}, { realSignatures: false, protocol }).genesis.initial).length, count);
   for (const n of [3, 5]) {
     const { cluster, client, mains } = begin({ n });
     t.ok(orders(cluster, client, mains));

@@ -282,7 +282,8 @@ t.test('CFT-PR-1 CFT-W-1: no proof and no frame of one kind of chain passes in t
   t.ok(orders(cluster, client));
   const { certificate } = cluster.delivered[1]![0]!;
   const signers = (protocol: 'pbft' | 'multi-paxos', quorum = 2) => {
-    const { chainId, members, parameters } = cluster.genesis;
+    const { chainId } = cluster.genesis;
+    const { members, parameters } = cluster.genesis.initial;
     return { crypto: native, chainId, epoch, span: firstSpan, members, parameters, quorum, protocol };
   };
   t.same(
@@ -300,7 +301,7 @@ t.test('CFT-PR-1 CFT-W-1: no proof and no frame of one kind of chain passes in t
     ({
       kind: message.kind,
       payload: encodePayload(message),
-      sender: cluster.genesis.members[0]!.publicKey,
+      sender: cluster.genesis.initial.members[0]!.publicKey,
       signature: new Uint8Array(64),
     }) as const;
   const codeOf = (message: ReplicaMessage, protocol: 'pbft' | 'multi-paxos') => {

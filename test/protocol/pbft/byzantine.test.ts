@@ -63,7 +63,7 @@ function submitTo(cluster: Cluster, ids: readonly number[], ...bundles: readonly
 function acceptedBy(cluster: Cluster, id: number, height: number): Block {
   const { disk } = cluster.nodes[id]!;
   const bytes = disk.block(height, disk.accepted.get(height)!.hash)!;
-  const block = decodeStoredBlock(bytes, { sha256: native.sha256, parameters: cluster.genesis.parameters });
+  const block = decodeStoredBlock(bytes, { sha256: native.sha256, parameters: cluster.genesis.initial.parameters });
   if (isRefusal(block)) throw new Error(block.refused);
   return block;
 }
@@ -414,7 +414,7 @@ t.test(
       records.push({ type: 'decided', height, hash, certificate: proof, bundles: bundles.map(({ digest }) => digest) });
     }
     await log.write(records);
-    const wire = { sha256: native.sha256, parameters: genesis.parameters };
+    const wire = { sha256: native.sha256, parameters: genesis.initial.parameters };
     const server = new FetchServer({ log, sha256: native.sha256, wire });
     let height = 0;
     for (let answers = 0; height < top && answers < top; answers++) {

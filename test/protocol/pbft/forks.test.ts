@@ -10,6 +10,7 @@ import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asHeight, type ReplicaId } from '../../../protocol/base/types.ts';
 import type { Core, Ready } from '../../../protocol/core.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
+import { genesisEpoch } from '../../../protocol/epoch/document.ts';
 import { decodeHardState } from '../../../protocol/pbft/hard-state.ts';
 import { Audit, type Branch, encodeEvidence, evidenceOf, verifyEvidence } from '../../../protocol/verify/verify.ts';
 import { decodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
@@ -63,12 +64,18 @@ function recorded(kept: Kept): typeof SimReplica {
         const state = record.type === 'hard-state' ? decodeHardState(record.bytes) : undefined;
         if (state?.mode !== 'active' || state.newView === null) continue;
         const { sender, payload, signature } = state.newView;
-        const message = decodePayload('new-view', payload, { sha256: native.sha256, parameters: genesis.parameters });
+        const message = decodePayload('new-view', payload, {
+          sha256: native.sha256,
+          parameters: genesis.initial.parameters,
+        });
         if (isRefusal(message) || message.kind !== 'new-view') throw new Error('what was entered is a new-view');
         kept.newViews.push(asVerified({ sender, message, payload, signature }));
       }
       for (const { culprit, first, second } of evidence) {
-        kept.pieces.push({ culprit, bytes: encodeEvidence(evidenceOf(genesis, first, second)) });
+        kept.pieces.push({
+          culprit,
+          bytes: encodeEvidence(evidenceOf(genesisEpoch(native.sha256, genesis), first, second)),
+        });
       }
     }
   };

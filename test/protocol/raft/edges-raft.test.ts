@@ -8,7 +8,6 @@ import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { decodeHardState } from '../../../protocol/raft/hard-state.ts';
 import { EntryLog } from '../../../protocol/raft/log.ts';
 import { Progress } from '../../../protocol/raft/progress.ts';
-import { genesisOf } from '../../../protocol/verify/verify.ts';
 import { asVerified } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import {
@@ -25,7 +24,7 @@ import { altered, epoch, other, small, T, text } from '../../support/core/solo.t
 
 const usual = chainOf('raft');
 const narrow = chainOf('raft', small);
-const HEARTBEAT = usual.parameters.heartbeatMs;
+const HEARTBEAT = usual.initial.parameters.heartbeatMs;
 
 const inTerm = (term: number) => ({ epoch, term: asView(term) });
 const vote = (from: number, term: number, candidate = 2) =>
@@ -628,7 +627,7 @@ t.test('EPO-12: from memory or from the log, the next core signs its start and h
   solo.step(append(0, 1, solo.value(1, 0, [ending(solo)])), append(0, 1, solo.value(2)), commit(1));
   const chainState = solo.core.successor!;
   const { document } = chainState;
-  const options = { ...solo.options, genesis: genesisOf(usual, document), epoch: document.epoch, document };
+  const options = { ...solo.options, genesis: usual, epoch: document.epoch, document };
   for (const from of [{ log: solo.disk.recover() }, { log: null, inherited: { chainState, lowest: asHeight(1) } }]) {
     const core = makeCore(options, { ...from, guard: { view: asView(0), led: null, lock: null } }, asMillis(start));
     t.match(core.step([], asMillis(start)).pledges, [{ pledge: { kind: 'checkpoint', epoch: 1, height: 1 } }]);

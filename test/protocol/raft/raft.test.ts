@@ -421,10 +421,10 @@ t.test('RAFT-L-3: the entry that a leader begins with is taken, however many wai
 
 t.test('CFT-E-1: a failed candidate waits according to its own number, so ties do not repeat forever', async (t) => {
   // The cast is safe: the election reads no other field.
-  const state = (self: number) => ({ self, now: 0, genesis, parameters: genesis.parameters }) as unknown as CrashState;
+  const state = (self: number) => ({ self, now: 0, ...genesis.initial }) as unknown as CrashState;
   const elections = [0, 1, 2].map(() => new Election(asMillis(0)));
   const dueAt = (round: number) => elections.map((one, id) => one.dueAt(state(id), { rank: 0, round, first: false }));
-  const { viewTimeoutMs } = genesis.parameters;
+  const { viewTimeoutMs } = genesis.initial.parameters;
   const waits = (...places: readonly number[]) => places.map((place) => viewTimeoutMs * (place + 1 / 4));
   t.same(dueAt(0), waits(0, 0, 0), 'each is the first after the leader that it knows of');
   for (const [id, one] of elections.entries()) one.failed(state(id));

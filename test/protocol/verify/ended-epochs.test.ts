@@ -123,9 +123,9 @@ t.test('[EPO-29] signatures of an epoch count in its span, and at its end for on
   const place = world.placeAt(3);
   t.equal(codeOf(verifyCertificate(world.blocks[2]!.certificate, before, place)), 'ok');
   t.equal(codeOf(verifyCertificate(rival.blocks[2]!.certificate, before, place)), 'place-unproven');
-  const genesis = { ...world.blocks[0]!.block, header: { ...world.blocks[0]!.block.header, height: asHeight(0) } };
+  const atZero = { ...world.blocks[0]!.block, header: { ...world.blocks[0]!.block.header, height: asHeight(0) } };
   const first = epochsOf(world).signersOf(asEpoch(0))!;
-  t.equal(codeOf(verifyCertificate(world.certify(genesis, world.documents[0]), first)), 'certificate-span');
+  t.equal(codeOf(verifyCertificate(world.certify(atZero, world.documents[0]), first)), 'certificate-span');
   const next = epochs.signersOf(asEpoch(1))!;
   const low = world.certify(world.blocks[5]!.block, world.documents[1]);
   t.equal(
@@ -275,7 +275,7 @@ function extended(world: EpochWorld): Entry {
 const verifierOf = (world: EpochWorld, epochs: EpochChain, more: object = {}) =>
   new ChainVerifier({
     ...epochs.signersOf(asEpoch(0))!,
-    parameters: world.genesis.parameters,
+    parameters: world.genesis.initial.parameters,
     trusted: genesisEpoch(sha256, world.genesis).start,
     pendingMax: LINKS_MAX,
     epochs,

@@ -17,6 +17,7 @@ import type { Block } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
 import type { Evidence } from '../../../protocol/core.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
+import { genesisEpoch } from '../../../protocol/epoch/document.ts';
 import { encodeHardState } from '../../../protocol/pbft/hard-state.ts';
 import { denies } from '../../../protocol/verify/conflict.ts';
 import {
@@ -54,14 +55,7 @@ t.setTimeout(0);
 const T = 500;
 const epoch = asEpoch(0);
 const text = (value: string) => Buffer.from(value);
-const genesis: Genesis = {
-  chainId: fx.chainId,
-  name: 'evidence',
-  protocol: 'pbft',
-  createdAt: asMillis(1_700_000_000_000),
-  members: fx.members,
-  parameters: fx.parameters,
-};
+const genesis: Genesis = { ...fx.genesisWith(), name: 'evidence', createdAt: asMillis(1_700_000_000_000) };
 const context = { genesis, crypto: native };
 
 // ---- valid and invalid evidence
@@ -155,7 +149,7 @@ const cases: readonly Case[] = [
 ];
 
 const pieceOf = (a: ReplicaMessage, b: ReplicaMessage, links: readonly Bytes[] = []) =>
-  evidenceOf(genesis, fx.signed(a), fx.signed(b), links);
+  evidenceOf(fx.document, fx.signed(a), fx.signed(b), links);
 const codeOf = (bytes: Bytes) => {
   const verdict = verifyEvidence(bytes, context);
   return 'refused' in verdict ? `${verdict.refused} ${verdict.field}`.trim() : verdict.conflict.offence;
@@ -360,7 +354,7 @@ function watched(options: ConstructorParameters<typeof Cluster>[0] = {}): { clus
 }
 
 function provenBy(cluster: Cluster, { first, second }: Pick<Seen, 'first' | 'second'>): ProvenEvidence {
-  const piece = encodeEvidence(evidenceOf(cluster.genesis, first, second));
+  const piece = encodeEvidence(evidenceOf(cluster.latestEpoch, first, second));
   return fx.must(verifyEvidence(piece, { genesis: cluster.genesis, crypto: native }));
 }
 
@@ -395,7 +389,7 @@ function says(cluster: Cluster, from: number, to: number, ...messages: ReplicaMe
 }
 
 /** [LOOP-1] A vote that completes nothing waits for the next heartbeat at most. */
-const letsRead = (cluster: Cluster) => cluster.run(cluster.genesis.parameters.heartbeatMs);
+const letsRead = (cluster: Cluster) => cluster.run(cluster.genesis.initial.parameters.heartbeatMs);
 
 function signedBy<M extends ReplicaMessage>(
   cluster: Pick<Cluster, 'keys' | 'genesis'>,
@@ -464,7 +458,7 @@ t.test('ACC-1: two checkpoints of one height', async (t) => {
   cluster.crash(3);
   const [x] = rivals(cluster, 0);
   const { logRoot, memberSetHash } = x.header;
-  const height = asHeight(cluster.genesis.parameters.checkpointInterval);
+  const height = asHeight(cluster.genesis.initial.parameters.checkpointInterval);
   const place = { epoch, height, hash: x.hash, logRoot, memberSetHash };
   const at = (state: number): CheckpointVote => ({ kind: 'checkpoint', ...place, stateDigest: fx.hashOf(state) });
   says(cluster, 3, 2, at(1), at(1), at(2));
@@ -594,7 +588,8 @@ function bookIn(directory: string, of: Pick<Cluster, 'genesis'>, lines: string[]
   };
   const log = (level: string) => (_fields: object, message: string) => void lines.push(`${level} ${message}`);
   const logger = { ...silent, warn: log('warn'), error: log('error') };
-  const open = () => EvidenceBook.open({ directory, genesis: of.genesis, crypto: native, meter, logger });
+  const document = genesisEpoch(native.sha256, of.genesis);
+  const open = () => EvidenceBook.open({ directory, genesis: of.genesis, document, crypto: native, meter, logger });
   return { open, counts, lines };
 }
 
@@ -635,7 +630,7 @@ t.test(
     const again = await open();
     const byId = (kept: typeof book.pieces) => [...kept].sort((a, b) => (a.id < b.id ? -1 : 1));
     t.strictSame(byId(again.pieces), byId(book.pieces));
-    const { members } = cluster.genesis;
+    const { members } = cluster.genesis.initial;
     t.strictSame(again.guiltyAmong(members), [0], '[WHY-9] it is named as long as it is a member');
     // The cast is safe: no other part of a replica is used here.
     const restarted = { genesis: cluster.genesis, subscribe() {}, explain: () => ({ proven: [asReplicaId(2)] }) };

@@ -716,7 +716,13 @@ t.test('WIRE-24: receipts of bundles', async (t) => {
   t.equal(refused({ ...good, certificate: fx.certificate(above[1]!, 'prepare') }), 'certificate-phase');
   const strangers = {
     ...receiptContext,
-    genesis: { ...fx.genesis, members: fx.members.toReversed().map((each, i) => ({ ...each, id: asReplicaId(i) })) },
+    genesis: {
+      ...fx.genesis,
+      initial: {
+        ...fx.genesis.initial,
+        members: fx.members.toReversed().map((each, i) => ({ ...each, id: asReplicaId(i) })),
+      },
+    },
   };
   t.equal(codeOf(verifyReceipt(good, strangers, list)), 'certificate-epoch', 'members of another genesis');
   t.equal(
@@ -826,7 +832,10 @@ t.test('WIRE-25 WIRE-26: receipts of transactions are self-contained files', asy
 });
 
 t.test('CFT-PR-1 WIRE-26: a receipt states exactly how far the members must be trusted', async (t) => {
-  const trusted = { ...receiptContext, genesis: { ...fx.genesis, protocol: 'raft' } } as const;
+  const trusted = {
+    ...receiptContext,
+    genesis: { ...fx.genesis, initial: { ...fx.genesis.initial, protocol: 'raft' } },
+  } as const;
   const place = { epoch: fx.epoch, height: base.header.height, hash: base.hash };
   const signature = fx.replicas[2]!.sign(decidedSigningBytes(fx.chainId, place));
   const word: Certificate = {

@@ -85,7 +85,8 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
   const parameters = { checkpointInterval: 16, window: 4 };
   const { cluster, client } = begin({ seed: 11, parameters });
   cluster.faults = { ...calm, loss: 0.01 };
-  const { chainId, members } = cluster.genesis;
+  const { chainId } = cluster.genesis;
+  const { members } = cluster.genesis.initial;
   /** The first and last payloads sent of each kind. */
   const said = new Map<Kind, Uint8Array[]>();
   cluster.tamper = (_, __, message) => {
@@ -134,7 +135,7 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
   };
   const signedAs = (kind: Kind, payload: Uint8Array): Uint8Array => {
     const draft = { kind, payload, sender: members[liar]!.publicKey, signature: new Uint8Array(64) };
-    const message = decodeMessage(draft, { ...fx.wire, parameters: cluster.genesis.parameters });
+    const message = decodeMessage(draft, { ...fx.wire, parameters: cluster.genesis.initial.parameters });
     const covered = isRefusal(message)
       ? frameSigningBytes(chainId, kind, payload)
       : signingBytes(chainId, message, payload);

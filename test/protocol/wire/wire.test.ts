@@ -1264,7 +1264,7 @@ function workedExample(): string {
   const zero = genesisBlock({
     sha256: fx.sha256,
     genesis,
-    memberSetHash: memberSetHash(fx.sha256, asEpoch(0), genesis.members),
+    memberSetHash: memberSetHash(fx.sha256, asEpoch(0), genesis.initial.members),
   });
   return [
     line('a genesis document (these lines joined, without the blanks in front)', exampleGenesis),
@@ -1320,7 +1320,7 @@ t.test('docs/reference/wire.md matches the code', async (t) => {
       for (const code of found.slice(1)) if (code !== undefined) reasons.add(code);
   for (const code of reasons) t.ok(page.includes(`\`${code}\``), `reason ${code} is documented`);
   t.ok(reasons.size > 25, `${reasons.size} reasons`);
-  const { parameters } = fx.must(parseGenesis(native, fx.text(exampleGenesis), exampleGenesis));
+  const { parameters } = fx.must(parseGenesis(native, fx.text(exampleGenesis), exampleGenesis)).initial;
   const rows = [...page.matchAll(/^\| `(\w+)` \| (\d+) \| (\d+) \| (\d+) \|/gm)];
   t.strictSame(rows.map(([, name = '']) => name).sort(), Object.keys(parameters).sort(), 'every parameter has a row');
   for (const [, name = '', low, high, fallback] of rows) {

@@ -51,7 +51,7 @@ export class Flood {
 
   async #pour(replica: KnownReplica, name: string): Promise<void> {
     const { genesis } = this.#network;
-    const tiny = Array.from({ length: genesis.parameters.bundleTransactionsMax }, (_, i) => Uint8Array.of(i));
+    const tiny = Array.from({ length: genesis.initial.parameters.bundleTransactionsMax }, (_, i) => Uint8Array.of(i));
     for (let session = 1; !this.#stopping; ) {
       const { key } = new SimClient(genesis, name);
       const ws = await this.#open(replica, key);
@@ -73,7 +73,8 @@ export class Flood {
   /** If the gateway is down, the returned socket is already closed. */
   async #open({ name, url }: KnownReplica, key: SimClient['key']): Promise<WebSocket> {
     const { genesis } = this.#network;
-    const { chainId, members } = genesis;
+    const { chainId } = genesis;
+    const { members } = genesis.initial;
     const ws = new WebSocket(`${url}/client`, { perMessageDeflate: false });
     this.#sockets.add(ws);
     const handshake = new Handshake({

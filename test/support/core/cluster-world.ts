@@ -38,7 +38,7 @@ export interface Bounds {
 }
 
 export function boundsOf({ genesis, faults }: Pick<Cluster, 'genesis' | 'faults'>): Bounds {
-  const { viewTimeoutMs: T, heartbeatMs: heartbeat } = genesis.parameters;
+  const { viewTimeoutMs: T, heartbeatMs: heartbeat } = genesis.initial.parameters;
   const delta = faults.delayMs[1] + faults.writeMs[1];
   return { T, delta, heartbeat, VC: (f) => (2 ** (f + 1) - 1) * T + 6 * delta * (f + 1) };
 }

@@ -82,7 +82,7 @@ export class PaxosSolo {
     this.#self = options.self ?? 0;
     this.#genesis = genesisFor(protocol, options);
     this.#chainState = new ChainState({ sha256, genesis: this.#genesis });
-    this.others = this.#genesis.members.map(({ id }) => id).filter((id) => id !== this.#self);
+    this.others = this.#genesis.initial.members.map(({ id }) => id).filter((id) => id !== this.#self);
     this.core = this.#coreFrom(null);
     this.step();
   }
@@ -215,7 +215,7 @@ export class PaxosSolo {
   }
 
   #bundle(name: string): SignedBundle {
-    const by = this.#genesis.members.map((member) => member.name);
+    const by = this.#genesis.initial.members.map((member) => member.name);
     const transaction =
       name === 'end'
         ? controlFor(this.#chainState.document, { changes: [adding('z')], by, joins: { z: 0 } })

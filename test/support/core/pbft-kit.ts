@@ -48,7 +48,7 @@ export function restart(
   more: Partial<CoreRecovery> = {},
 ): Solo {
   const recovery = { log: solo.disk.recover(), guard: { ...noMarks, ...guard }, ...more };
-  const { window, checkpointInterval } = solo.genesis.parameters;
+  const { window, checkpointInterval } = solo.genesis.initial.parameters;
   const isSmall = window === small.window && checkpointInterval === small.checkpointInterval;
   const again = new Solo({ self: solo.self, now: solo.now, parameters: isSmall ? small : {}, recovery });
   again.disk.become(solo.disk);
@@ -75,7 +75,7 @@ export const answering = (by = [0, 1, 2], more: Partial<StandingMessage> = {}): 
 
 /** Another replica opens the view. */
 export const enter = (solo: Solo, view: number, ...holding: Partial<Pick<ViewChange, 'commit' | 'prepared'>>[]): Out =>
-  solo.hear(view % solo.genesis.members.length, solo.newView(view, holding));
+  solo.hear(view % solo.genesis.initial.members.length, solo.newView(view, holding));
 
 /** Replica 3 opens view 3. */
 export const lead = (solo: Solo, prepared: Certificate | null = null): Out =>

@@ -221,7 +221,7 @@ export class Scenario {
       const parts = [`view ${view}`, phase, `height ${height}`, `stable ${stable}`];
       if (inFlight > 0) parts.push(`${inFlight} in flight`);
       if (pool.bundles > 0) parts.push(`${pool.bundles} in the pool`);
-      if (timeoutMs !== this.#of.genesis.parameters.viewTimeoutMs) parts.push(`timeout ${timeoutMs} ms`);
+      if (timeoutMs !== this.#of.genesis.initial.parameters.viewTimeoutMs) parts.push(`timeout ${timeoutMs} ms`);
       this.#say(`node-${id} ${parts.join(', ')}`);
     }
   }

@@ -95,7 +95,7 @@ export class Solo {
   }
 
   get others(): number[] {
-    return this.genesis.members.map(({ id }) => Number(id)).filter((id) => id !== this.self);
+    return this.genesis.initial.members.map(({ id }) => Number(id)).filter((id) => id !== this.self);
   }
 
   connect(peers = this.others): this {
@@ -192,7 +192,7 @@ export class Solo {
   /** Everybody votes as they should until this block is decided. */
   decide(block: Block, view = 0): Out {
     const from = this.others;
-    const primary = view % this.genesis.members.length;
+    const primary = view % this.genesis.initial.members.length;
     return this.all(
       ...(primary === this.self ? [] : [heard(primary, proposal(block, view))]),
       ...from.filter((id) => id !== primary).map((id) => heard(id, vote('prepare', block, view))),

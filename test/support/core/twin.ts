@@ -6,7 +6,6 @@ import { native } from '../../../crypto/native.ts';
 import type { Core, Input } from '../../../protocol/core.ts';
 import { restoreCore } from '../../../protocol/cores.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
-import { genesisOf } from '../../../protocol/epoch/document.ts';
 import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/recording.ts';
 import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
 import type { WireContext } from '../../../protocol/wire/codec.ts';
@@ -47,10 +46,10 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
     protected override makeCore(recovery: CoreRecovery): Core {
       const core = super.makeCore(recovery);
       const { epoch: document } = this;
-      const genesis = genesisOf(this.world.genesis, document);
+      const { genesis } = this.world;
       // Only a member has a core.
       const options = { genesis, document, self: this.member!, sha256: native.sha256 };
-      const context = { sha256: native.sha256, parameters: genesis.parameters };
+      const context = { sha256: native.sha256, parameters: document.parameters };
       const restored = (): Core => {
         const snapshot = core.snapshot();
         const made = restoreCore(options, snapshot);

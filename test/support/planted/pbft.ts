@@ -321,7 +321,8 @@ class CatchUpUnverified extends SimReplica {
   protected override acceptsBytes(bytes: Uint8Array): Verified<ReplicaMessage> | null {
     const frame = decodeFrame(bytes);
     if (isRefusal(frame) || !CATCH_UP_KINDS.includes(frame.kind)) return super.acceptsBytes(bytes);
-    const { chainId, members, parameters } = this.world.genesis;
+    const { chainId } = this.world.genesis;
+    const { members, parameters } = this.world.genesis.initial;
     const own = { crypto: native, chainId, epoch: asEpoch(0), span: firstSpan, members, parameters, quorum: 0 };
     const signed = openFrame(frame, own);
     return isRefusal(signed) ? null : asVerified(signed);

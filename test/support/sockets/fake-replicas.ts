@@ -7,7 +7,7 @@ import { type Client, ClientError, type ClientOptions, connect, type FollowedBlo
 import { bindingOf } from '../../../client/net/tls.ts';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView, type ReplicaId } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView, type ReplicaId } from '../../../protocol/base/types.ts';
 import { type Block, memberSetHash } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
@@ -22,6 +22,7 @@ import {
   certificate,
   chainId,
   filled,
+  genesisWith,
   keyOf,
   members,
   must,
@@ -35,12 +36,8 @@ import {
 import { tlsWebSocketServer } from './sockets.ts';
 
 export const genesis: Genesis = {
-  chainId,
+  ...genesisWith({ parameters: { ...parameters, viewTimeoutMs: 50, heartbeatMs: 10 } }),
   name: 'test',
-  protocol: 'pbft',
-  createdAt: asMillis(0),
-  members,
-  parameters: { ...parameters, viewTimeoutMs: 50, heartbeatMs: 10 },
 };
 export const seed = filled(0x65);
 const genesisHash = genesisBlock({
@@ -156,7 +153,7 @@ class Api {
       }
       return;
     }
-    const message = must(decodeMessage(frame, { sha256, parameters: genesis.parameters }));
+    const message = must(decodeMessage(frame, { sha256, parameters: genesis.initial.parameters }));
     const bytes = message.kind === 'submit' ? null : signingBytes(chainId, message as never, frame.payload);
     if (bytes !== null && !native.verify(frame.sender, bytes, frame.signature)) throw new Error('an unsigned request');
     this.replica.hear(this, message as api.ClientMessage);

@@ -18,7 +18,7 @@ import type { ClientSocket } from '../../../daemon/transport/client.ts';
 import { Transport } from '../../../daemon/transport/peers.ts';
 import type { ClientSigner } from '../../../keys/client-key.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
-import { asHeight, asMillis, asReplicaId, asView, type Hash, type Height } from '../../../protocol/base/types.ts';
+import { asHeight, asReplicaId, asView, type Hash, type Height } from '../../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../../protocol/chain/block.ts';
 import { type AdmissionCode, bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis, Parameters } from '../../../protocol/chain/genesis.ts';
@@ -52,20 +52,14 @@ import { Handshake } from '../../../protocol/wire/handshake.ts';
 import { type LogStore, openLogStore } from '../../../storage/log-store.ts';
 import { MemoryDisk } from '../../../storage/memory.ts';
 import * as fixture from '../wire/fixtures.ts';
+import { genesisWith } from '../wire/fixtures.ts';
 
 const { chainId, epoch, members, parameters, replicas, sha256, wire, text, keyOf, filled } = fixture;
 type TestKey = fixture.TestKey;
 
 // Generous, so that a busy machine does not fail the tests.
 export const deadlineMs = 30_000;
-const genesis: Genesis = {
-  chainId,
-  name: 'apis',
-  protocol: 'pbft',
-  createdAt: asMillis(0),
-  members,
-  parameters,
-};
+const genesis: Genesis = { ...genesisWith(), name: 'apis' };
 export const genesisDocument = text('{"synod":1,"name":"apis"}\n');
 export const apiKey = keyOf(filled(0x77));
 export const context = { genesis, crypto: native };
@@ -145,7 +139,7 @@ export class FakeReplica implements ReplicaPort {
 
   private constructor(log: LogStore, changes: Partial<Parameters>) {
     this.log = log;
-    this.genesis = { ...genesis, parameters: { ...parameters, ...changes } };
+    this.genesis = { ...genesis, initial: { ...genesis.initial, parameters: { ...parameters, ...changes } } };
     this.document = genesisEpoch(sha256, this.genesis);
     this.#head = { ...this.document.start, certificate: null };
     this.explanation = fixture.calm(this.self);

@@ -29,7 +29,7 @@ import {
   memberSetHash,
 } from '../../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
-import type { Parameters } from '../../../protocol/chain/genesis.ts';
+import type { EpochSettings, Genesis, Parameters } from '../../../protocol/chain/genesis.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-note.ts';
 import { firstSpan, genesisEpoch, signingBytes, type VerifyContext } from '../../../protocol/verify/verify.ts';
@@ -105,14 +105,16 @@ export const members: readonly Member[] = replicas.map(({ publicKey }, i) => ({
 export const client = keyOf(filled(0x65));
 export const { quorum } = byzantineQuorums(4);
 export const wire: WireContext = { sha256, parameters };
-export const genesis = { chainId, members };
-const document = genesisEpoch(sha256, {
-  ...genesis,
+/** Returns the genesis of these members, with some settings of epoch 0 changed. */
+export const genesisWith = (changes: Partial<EpochSettings> = {}): Genesis => ({
+  chainId,
   name: 'fixtures',
-  protocol: 'pbft',
   createdAt: asMillis(0),
-  parameters,
+  initial: { protocol: 'pbft', members, parameters, policy: { signatures: 'quorum' }, ...changes },
 });
+/** Has no `createdAt`, because the blocks of `chain` do not descend from a genesis block. */
+export const genesis = { chainId, initial: genesisWith().initial };
+export const document = genesisEpoch(sha256, genesisWith());
 const signers = { crypto: native, chainId, epoch, span: firstSpan, members, quorum };
 export const verifyContext: VerifyContext = { ...signers, parameters, document };
 
