@@ -73,7 +73,7 @@ export async function run(args: readonly string[]): Promise<number> {
 }
 
 /** If the first argument names a command, only that command is loaded. */
-async function program(first: string | undefined): Promise<Command> {
+export async function program(first?: string): Promise<Command> {
   const all = new Command('synod')
     .description('A Byzantine-tolerant Paxos daemon: a replicated log, with proofs anyone can check offline.')
     .version(buildInWords({ version: version(), ...formats }), '-V, --version')
@@ -85,9 +85,12 @@ async function program(first: string | undefined): Promise<Command> {
 Examples:
   $ synod demo                            a demonstration on this machine, in half a minute
   $ synod init net --unsealed             files for four replicas on this machine
-  $ synod dev --dir net                   runs them all in this terminal
+  $ synod dev --network net               runs them all in this terminal
   $ echo hello | synod submit --network net --receipt hello.receipt
-  $ synod verify hello.receipt --genesis net/genesis.json
+  $ synod verify hello.receipt --network net
+
+A command about one node takes its directory as an argument. The others take --network. The default of both is
+SYNOD_NETWORK, or else the current folder.
 
 Exit codes: 0 done, 1 failed (why: not healthy), 2 wrong arguments or files, 3 not proved, 4 no replica in reach,
 5 guilty (audit), 6 a fork that is not explained (audit), 130 interrupted.`,

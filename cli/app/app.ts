@@ -7,50 +7,45 @@ import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Command } from 'commander';
 import type { OrderedBlock, SampleContext } from '../../client/ledger/application.ts';
-import { native } from '../../crypto/native.ts';
 import { isForApp } from '../../daemon/app/executor.ts';
-import { loadGenesis } from '../../daemon/config.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { readChainFile } from '../audit/chain-file.ts';
-import { Complaint, orComplain, usageError } from '../shared/errors.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
+import { findGenesis, offlineCommand, type Where } from '../shared/network.ts';
 import { wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { blocksOf, seeded } from './blocks.ts';
 import { Twins } from './twins.ts';
 
-interface Options {
+interface Options extends Where {
   readonly blocks: number;
   readonly killEvery: number;
   readonly seed?: number;
   readonly replay?: string;
-  readonly genesis?: string;
 }
 
 export function appCommand(): Command {
   const examples = `
 Examples:
   $ synod app check ledger.js
-  $ synod app check ledger.js --replay net.chain --genesis net/genesis.json`;
+  $ synod app check ledger.js --replay net.chain --network net/genesis.json`;
   const app = new Command('app').description('test an application before you deploy it').addHelpText('after', examples);
-  app
-    .command('check')
+  const command = offlineCommand('check')
     .description('run two copies with kills, and name the first block at which they differ')
     .argument('<module>', "the application's module")
     .option('--blocks <n>', 'blocks to generate', wholeNumber(1, 10_000_000), 200)
     .option('--kill-every <n>', 'blocks between two kills', wholeNumber(1, 10_000_000), 10)
     .option('--seed <n>', 'decides the generated blocks (default: random)', wholeNumber(0, 2 ** 32))
-    .option('--replay <file>', 'first execute this file of `synod export`; needs --genesis')
-    .option('--genesis <file>', 'genesis.json of the network')
+    .option('--replay <file>', 'first execute this file of `synod export`')
     .addHelpText('after', examples)
     .action(check);
-  return app;
+  return app.addCommand(command);
 }
 
 async function check(file: string, options: Options): Promise<void> {
   const { blocks: count, killEvery, replay, seed = randomInt(2 ** 32) } = options;
-  const genesis = options.genesis === undefined ? null : orComplain(loadGenesis(native, options.genesis)).genesis;
-  if (replay !== undefined && genesis === null)
-    throw usageError('--replay needs a genesis document', 'Give --genesis FILE.');
+  // Generated blocks need no network.
+  const genesis = (replay ?? options.network ?? options.genesis) === undefined ? null : findGenesis(options).genesis;
   const recorded = replay === undefined || genesis === null ? [] : recordedBlocks(replay, genesis);
   const { chainId, name } = genesis ?? { chainId: new Uint8Array(32).fill(1), name: 'check' };
   const module = resolve(file);

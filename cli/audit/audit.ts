@@ -2,10 +2,9 @@
 // document.
 
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
-import { Command } from 'commander';
+import type { Command } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { loadGenesis } from '../../daemon/config.ts';
 import {
   EVIDENCE_FILE_BYTES_MAX,
   type EvidenceFile,
@@ -30,8 +29,9 @@ import {
   verifyEvidence,
 } from '../../protocol/verify/verify.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, EXIT, orComplain, usageError } from '../shared/errors.ts';
+import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { firstBytes } from '../shared/input-files.ts';
+import { announceDefault, findGenesis, offlineCommand, type Where } from '../shared/network.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { isChainFile } from './chain-file.ts';
 import {
@@ -45,18 +45,15 @@ import {
   type Source,
 } from './forks.ts';
 
-interface Options {
-  readonly genesis: string;
-  readonly epochs?: string;
+interface Options extends Where {
   readonly json?: true;
   readonly out?: string;
 }
 
 export function auditCommand(): Command {
-  return new Command('audit')
+  return offlineCommand('audit')
     .description('name the members that broke the protocol, from exported chains and evidence files, offline')
     .argument('<files...>', 'chain files (`export`) and evidence files (`evidence --out`) of several replicas')
-    .requiredOption('--genesis <file>', 'the genesis.json of the network, from a source that you trust')
     .option(
       '--epochs <file>',
       'the epochs since the first: for files without epoch proofs, and to show where an epoch ended',
@@ -66,21 +63,23 @@ export function auditCommand(): Command {
     .addHelpText(
       'after',
       `
+Take the genesis document from a source that you trust.
 Exit codes: 0 nothing is proved against anybody, 5 members are proved guilty (of a fork: at least f+1), 6 the chains fork
 and too few can be named from these files, 3 a file is invalid. Members are named as they were in the epoch of their offence.
 
 Examples:
-  $ synod audit north.chain south.chain --genesis genesis.json
-  $ synod audit *.chain *.witness --genesis genesis.json --out guilty.witness --json`,
+  $ synod audit north.chain south.chain --network genesis.json
+  $ synod audit *.chain *.witness --network genesis.json --out guilty.witness --json`,
     )
     .action(audit);
 }
 
 async function audit(files: readonly string[], options: Options): Promise<void> {
-  const { genesis } = orComplain(loadGenesis(native, options.genesis));
+  announceDefault(options);
+  const { genesis } = findGenesis(options);
   if (!isByzantine(genesis.initial.protocol))
     throw usageError(
-      `${options.genesis}: the members of a ${genesis.initial.protocol} chain are trusted`,
+      `${genesis.name}: the members of a ${genesis.initial.protocol} chain are trusted`,
       'There are no signed votes to check: audit is for pbft chains.',
     );
   if (options.out !== undefined && existsSync(options.out))

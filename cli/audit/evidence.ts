@@ -1,10 +1,9 @@
 // `synod evidence`: collects the offences that replicas have seen. Verifies each locally and trusts no replica.
 
 import { existsSync, writeFileSync } from 'node:fs';
-import { Command, Option } from 'commander';
+import type { Command } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { loadConfig, loadGenesis } from '../../daemon/config.ts';
 import { collectEvidenceFile } from '../../daemon/replica/evidence-book.ts';
 import {
   decodeEvidenceFile,
@@ -19,46 +18,39 @@ import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
 import { latestEpochs } from '../shared/clients.ts';
-import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, orComplain, usageError } from '../shared/errors.ts';
-import { addNetworkOptions, findNetwork, type NetworkOptions } from '../shared/network.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
+import { findNetwork, findNode, networkCommand, readNetwork, type Where } from '../shared/network.ts';
 import { duration } from '../shared/options.ts';
 import { note, paletteFor, table, writeLine } from '../shared/output.ts';
 import { fetchEvidenceFiles } from '../shared/replica-http.ts';
 
-interface Options extends NetworkOptions {
-  readonly config?: string;
+interface Options extends Where {
+  readonly offline?: true;
   readonly json?: true;
   readonly out?: string;
   readonly timeout: number;
 }
 
 export function evidenceCommand(): Command {
-  const command = new Command('evidence')
+  return networkCommand('evidence')
     .description('list the proven offences of members')
-    .addOption(
-      new Option('--config <file>', "a replica's config.json: read its own files, whether or not it runs").conflicts([
-        'network',
-        'genesis',
-        'replica',
-      ]),
-    )
+    .option('--offline', 'read the files of one node, whether or not it runs')
     .option('--out <file>', 'write all of it, and the new-views that the replicas keep, to a new evidence file')
     .option('--json', 'for programs')
     .option('--timeout <time>', 'for each answer of a replica', duration, 10_000)
     .addHelpText(
       'after',
       `
-Asks each replica's HTTP API if its address is known (--network). If the API is reachable only locally, use --config on that host.
+Asks each replica's HTTP API if its address is known. If the API is reachable only locally, use --offline on that host.
 Each piece is checked against the genesis document before it is shown. Exit code 4 if no replica answers.
 
 Examples:
   $ synod evidence --network net
-  $ synod evidence --config /etc/synod/config.json --out north.witness
-  $ synod verify north.witness --genesis genesis.json
-  $ synod audit *.chain *.witness --genesis genesis.json`,
-    );
-  return addNetworkOptions(command).action(evidence);
+  $ synod evidence --offline --out north.witness
+  $ synod verify north.witness --network genesis.json
+  $ synod audit *.chain *.witness --network genesis.json`,
+    )
+    .action(evidence);
 }
 
 /** The verified records from one source. */
@@ -76,7 +68,8 @@ interface Found {
 async function evidence(options: Options): Promise<void> {
   if (options.out !== undefined && existsSync(options.out))
     throw usageError(`--out ${options.out}: the file already exists`, 'Give a new path.');
-  const { genesis, epochs, given } = options.config === undefined ? await ofNetwork(options) : await ofConfig(options);
+  const isOffline = options.offline || options.config !== undefined;
+  const { genesis, epochs, given } = await (isOffline ? ofNode : ofNetwork)(options);
   const { records, found, views } = gather(given);
   if (options.out !== undefined) {
     if (records.length === 0) note(`${options.out}: not written, because nothing is kept`);
@@ -119,23 +112,23 @@ interface Source {
   readonly given: Given[];
 }
 
-async function ofConfig({ config: file = '', epochs: given }: Options): Promise<Source> {
-  const config = orComplain(loadConfig(file));
-  const { genesis } = orComplain(loadGenesis(native, config.genesis));
-  const { epochsFile } = config;
-  const epochs = loadEpochs(genesis, given ?? (existsSync(epochsFile) ? epochsFile : undefined));
+async function ofNode(options: Options): Promise<Source> {
+  const config = findNode(options);
+  const { genesis, epochs } = readNetwork(options);
   const bytes = await collectEvidenceFile(config.evidenceDir, genesis, epochs);
   return { genesis, epochs, given: [checked(config.member, { genesis, epochs }, bytes === null ? [] : [bytes])] };
 }
 
 async function ofNetwork(options: Options): Promise<Source> {
   const network = findNetwork(options);
-  const { genesis, replicas } = network;
+  const { genesis, replicas, endpoints } = network;
   const epochs = await latestEpochs(network);
   const given: Given[] = [];
-  for (const { name, http } of replicas) {
+  const unknown = replicas.filter(({ name }) => !endpoints.some((endpoint) => endpoint.name === name));
+  for (const { name: known, http } of [...endpoints, ...unknown]) {
+    const name = known ?? `${http}`;
     const files = http === null ? null : await fetchEvidenceFiles(http, options.timeout);
-    if (http === null) note(`${name}: its HTTP API is not known; run this with --config on its host`);
+    if (http === null) note(`${name}: its HTTP API is not known; run this with --offline on its host`);
     else if (files === null) note(`${name}: no answer from ${http}`);
     if (files !== null) given.push(checked(name, { genesis, epochs }, files));
   }
@@ -143,7 +136,7 @@ async function ofNetwork(options: Options): Promise<Source> {
   throw new Complaint({
     code: 'no-replica-answers',
     sentence: `none of ${replicas.length} replicas answered`,
-    remedy: 'Are they running? If a replica is down or on another host, use --config on its host.',
+    remedy: 'Are they running? If a replica is down or on another host, use --offline on its host.',
   });
 }
 

@@ -1,10 +1,9 @@
 // `synod export`: decided blocks with their certificates into a file that proves itself (`synod verify`).
 
 import { existsSync } from 'node:fs';
-import { Command, Option } from 'commander';
+import type { Command } from 'commander';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { loadConfig, loadGenesis } from '../../daemon/config.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
 import { proofsTo } from '../../inspect/proofs/file-proofs.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
@@ -15,19 +14,18 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 import { withClient } from '../shared/clients.ts';
-import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, orComplain, usageError } from '../shared/errors.ts';
-import { findNetwork } from '../shared/network.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
+import { findNetwork, findNode, readNetwork } from '../shared/network.ts';
 import { wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
-import { addReaderOptions, type ReaderOptions, readerKey } from '../shared/reader-key.ts';
+import { type ReaderOptions, readerCommand, readerKey } from '../shared/reader-key.ts';
 import { ChainFileWriter } from './chain-file.ts';
 
 interface Options extends ReaderOptions {
   readonly from?: number;
   readonly to?: number;
   readonly out: string;
-  readonly config?: string;
+  readonly offline?: true;
 }
 
 const progressMs = 1_000;
@@ -35,16 +33,10 @@ const progressMs = 1_000;
 const readBytesMax = 4 << 20;
 
 export function exportCommand(): Command {
-  const command = new Command('export')
+  return readerCommand('export')
     .description('write decided blocks with their proofs to a chain file')
     .requiredOption('--out <file>', 'the chain file; it appears when it is complete')
-    .addOption(
-      new Option('--config <file>', "a stopped replica's config.json: export from its log").conflicts([
-        'network',
-        'genesis',
-        'replica',
-      ]),
-    )
+    .option('--offline', 'export from the log of one node, which must be stopped')
     .option('--from <height>', 'first block (default: the oldest that is kept)', wholeNumber(1))
     .option('--to <height>', 'last block (default: the last one decided now)', wholeNumber(1))
     .addHelpText(
@@ -57,14 +49,14 @@ it includes the epoch proofs, so that the genesis document is enough to verify i
 Examples:
   $ synod export --network net --out net.chain
   $ synod export --network net --from 1000 --to 2000 --out part.chain
-  $ synod export --config /etc/synod/config.json --out north.chain
-  $ synod verify net.chain --genesis net/genesis.json`,
-    );
-  return addReaderOptions(command).action(exportChain);
+  $ synod export --offline --out north.chain
+  $ synod verify net.chain --network net/genesis.json`,
+    )
+    .action(exportChain);
 }
 
 async function exportChain(options: Options): Promise<void> {
-  if (options.config !== undefined) return exportLog(options.config, options);
+  if (options.offline || options.config !== undefined) return exportLog(options);
   const network = findNetwork(options);
   await withClient({ network, key: await readerKey(options, network) }, async (client) => {
     const to = lastBlock(options, client.head().height);
@@ -74,10 +66,10 @@ async function exportChain(options: Options): Promise<void> {
 }
 
 /** Exports the log of a stopped replica. Its chain may differ from that of the others. */
-async function exportLog(config: string, options: Options): Promise<void> {
-  const { genesis: genesisFile, logDir, epochsFile, member } = orComplain(loadConfig(config));
-  const { genesis } = orComplain(loadGenesis(native, genesisFile));
-  const epochs = loadEpochs(genesis, options.epochs ?? (existsSync(epochsFile) ? epochsFile : undefined));
+async function exportLog(options: Options): Promise<void> {
+  const config = findNode(options);
+  const { logDir, member } = config;
+  const { genesis, epochs } = readNetwork(options);
   if (!existsSync(logDir)) throw new Complaint({ code: 'chain-empty', sentence: `${member} has no log at ${logDir}` });
   // Loaded only here: the other commands need no database.
   const [{ openStore }, { openLogStore }] = await Promise.all([

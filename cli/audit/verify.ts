@@ -1,11 +1,10 @@
 // `synod verify`: checks a receipt, chain file or evidence file against the genesis document. Works offline, except to complete a receipt.
 
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
-import { Command } from 'commander';
+import type { Command } from 'commander';
 import { accepting } from '../../client/connect.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { loadGenesis } from '../../daemon/config.ts';
 import { EVIDENCE_FILE_BYTES_MAX, isEvidenceFile, readEvidenceFile } from '../../inspect/proofs/evidence-file.ts';
 import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
@@ -20,12 +19,12 @@ import {
 } from '../../protocol/verify/verify.ts';
 import { withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, orComplain, usageError } from '../shared/errors.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
 import { firstBytes } from '../shared/input-files.ts';
-import { findNetwork, genesisPath } from '../shared/network.ts';
+import { announceDefault, findGenesis, findNetwork } from '../shared/network.ts';
 import { collected } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { addReaderOptions, type ReaderOptions, readerKey } from '../shared/reader-key.ts';
+import { type ReaderOptions, readerCommand, readerKey } from '../shared/reader-key.ts';
 import { isChainFile, readChainFile } from './chain-file.ts';
 
 /** More than the largest receipt. */
@@ -38,7 +37,7 @@ interface Options extends ReaderOptions {
 }
 
 export function verifyCommand(): Command {
-  const command = new Command('verify')
+  return readerCommand('verify')
     .description('check a receipt, a chain file or evidence offline; exit code 3 if it is invalid')
     .argument('<file>', 'a receipt (`submit --receipt`), a chain file (`export`) or an evidence file (`evidence`)')
     .option('--complete', 'if the epoch of a receipt has ended, first fetch the missing proof from the network')
@@ -55,17 +54,19 @@ Take the genesis document from a source that you trust. With --epochs (GET /v1/e
 of an epoch that has ended must be shown to belong to it.
 
 Examples:
-  $ synod verify hello.receipt --genesis net/genesis.json
-  $ synod verify hello.receipt --genesis net/genesis.json --epochs net.epochs
+  $ synod verify hello.receipt --network net/genesis.json
+  $ synod verify hello.receipt --network net/genesis.json --epochs net.epochs
   $ synod verify hello.receipt --network net --complete
-  $ synod verify net.chain --genesis net/genesis.json --json
-  $ synod verify net.witness --genesis net/genesis.json`,
-    );
-  return addReaderOptions(command).action(verify);
+  $ synod verify net.chain --network net/genesis.json --json
+  $ synod verify net.witness --network net/genesis.json`,
+    )
+    .action(verify);
 }
 
 async function verify(file: string, options: Options): Promise<void> {
-  const genesis = accepting(orComplain(loadGenesis(native, genesisPath(options))).genesis, options.recovery);
+  // The sender of the file may have put a genesis document beside it.
+  announceDefault(options);
+  const genesis = accepting(findGenesis(options).genesis, options.recovery);
   const start = firstBytes(file);
   if (options.complete === true && (isChainFile(start) || isEvidenceFile(start)))
     throw usageError('--complete is for receipts', 'A chain file is written again by `synod export`.');

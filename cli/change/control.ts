@@ -3,7 +3,6 @@
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { loadGenesis } from '../../daemon/config.ts';
 import { changeInWords } from '../../inspect/why/change.ts';
 import { operatorSigner } from '../../keys/operator-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
@@ -20,21 +19,24 @@ import {
   encodeControl,
 } from '../../protocol/verify/verify.ts';
 import { combineControls, inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
-import { type Endpoint, httpOption } from '../shared/endpoints.ts';
-import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, EXIT, orComplain, usageError } from '../shared/errors.ts';
+import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import { addNetworkOptions, epochsPath, findNetwork, type NetworkOptions } from '../shared/network.ts';
+import {
+  announceDefault,
+  findEndpoints,
+  findGenesis,
+  networkCommand,
+  readNetwork,
+  type Where,
+} from '../shared/network.ts';
 import { duration, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
-import { accessWords, fetchEpochs, longestOf, postTransaction } from '../shared/replica-http.ts';
+import { accessWords, askEpochs, fetchEpochs, longestOf, postTransaction } from '../shared/replica-http.ts';
 import { type Later, nextHeight, planInWords, planOf, type ReportedHeight } from './epoch-plan.ts';
-import { askEpochs, askTwice } from './standings.ts';
+import { askTwice } from './standings.ts';
 
 /** The sources for the current epoch, and the replicas to ask. */
-export interface EpochOptions extends NetworkOptions {
-  readonly epochs?: string;
-  readonly http?: readonly string[];
+export interface EpochOptions extends Where {
   readonly height?: number;
   readonly json?: true;
 }
@@ -50,33 +52,17 @@ export interface EpochAtHand {
 
 const askMs = 2_000;
 
-export function addEpochOptions(command: Command): Command {
-  return command
-    .option('--genesis <file>', 'genesis.json of the network')
-    .option('--network <dir>', 'directory that `synod init` wrote: its genesis.json, and its replicas are asked')
-    .addOption(httpOption())
-    .option('--epochs <file>', 'a file of epoch proofs, if the first epoch has ended and no replica can be asked')
-    .option(
-      '--height <height>',
-      'the height at which to check the change (default: above the reported heights, or 1)',
-      wholeNumber(1),
-    );
-}
+/** Returns a new command that checks a change against the current epoch. */
+export const epochCommand = (name: string) =>
+  networkCommand(name).option(
+    '--height <height>',
+    'the height at which to check the change (default: above the reported heights, or 1)',
+    wholeNumber(1),
+  );
 
-/** Returns the current epoch. Asks no replica without --network or --http, because an operator's machine may be offline. */
+/** Returns the current epoch, from the files at hand and from the replicas whose HTTP APIs are known. */
 export async function epochAtHand(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochAtHand> {
-  const { genesis: file, network, http = [], height } = options;
-  if ((file === undefined) === (network === undefined))
-    throw usageError(
-      'which network?',
-      'Give --genesis FILE, and --http URL for each replica that is to be asked, or --network DIR.',
-    );
-  const asked: Endpoint[] = http.map((url) => ({ name: null, http: url }));
-  const found = network === undefined ? null : findNetwork({ network });
-  const { genesis } = found ?? orComplain(loadGenesis(native, file ?? ''));
-  const endpoints = [...(found?.replicas ?? []), ...asked];
-  const epochs = epochsPath(options);
-  const known = loadEpochs(genesis, epochs);
+  const { genesis, epochs: known, epochsFile, endpoints } = readNetwork(options);
   if (endpoints.length === 0) return { genesis, epoch: known.last, standings: null, later: null };
   const [told, { standings, later }] = await Promise.all([
     askEpochs(endpoints, genesis),
@@ -85,9 +71,9 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
   const { last: epoch } = longestOf(known, told);
   if (told.every((each) => each === null))
     note(
-      `no replica says which epoch it is: judged for epoch ${epoch.epoch}, ${epochs === undefined ? 'that of the genesis document' : `the last in ${epochs}`}`,
+      `no replica says which epoch it is: judged for epoch ${epoch.epoch}, ${epochsFile === undefined ? 'that of the genesis document' : `the last in ${epochsFile}`}`,
     );
-  if (height === undefined && standings.every((each) => each.height === null))
+  if (options.height === undefined && standings.every((each) => each.height === null))
     note('no replica says how far it is: judged as if for the first block (--height says otherwise)');
   return { genesis, epoch, standings, later };
 }
@@ -103,34 +89,33 @@ export function controlCommand(): Command {
 sends back a copy, and copies are combined. Operator keys stay where they are.
 
 Examples:
-  $ synod control show add-east.json --genesis net/genesis.json
-  $ synod control sign add-east.json --key operators/north.key --genesis net/genesis.json
+  $ synod control show add-east.json --network net/genesis.json
+  $ synod control sign add-east.json --key operators/north.key --network net/genesis.json
   $ synod control combine add-east.json copy-of-south.json --out add-east-signed.json`,
   );
-  addEpochOptions(
-    control
-      .command('show')
+  control.addCommand(
+    epochCommand('show')
       .description('show the change, who has signed, and whether it would be refused; exit code 3 if it would')
       .argument('<file>')
-      .option('--json', 'for programs'),
-  ).action(show);
-  addEpochOptions(
-    control
-      .command('sign')
+      .option('--json', 'for programs')
+      .action(show),
+  );
+  control.addCommand(
+    epochCommand('sign')
       .description("add an operator's signature, after showing the change")
       .argument('<file>', 'changed in place, unless --out is given')
       .requiredOption('--key <file>', "the operator's key")
       .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
-      .option('--out <file>', 'a new file'),
-  ).action(sign);
-  addNetworkOptions(
-    control
-      .command('submit')
+      .option('--out <file>', 'a new file')
+      .action(sign),
+  );
+  control.addCommand(
+    networkCommand('submit')
       .description('send the change to the replicas, and wait for the end of the epoch')
       .argument('<file>')
-      .option('--http <url>', "a replica's HTTP API, such as http://127.0.0.1:8000 (default: those of --network)")
-      .option('--timeout <time>', 'how long to wait', duration, 30_000),
-  ).action(submit);
+      .option('--timeout <time>', 'how long to wait', duration, 30_000)
+      .action(submit),
+  );
   control
     .command('combine')
     .description('merge the signatures from several copies of one change into one file')
@@ -162,6 +147,7 @@ interface SignOptions extends EpochOptions {
 
 async function sign(file: string, options: SignOptions): Promise<void> {
   const control = readControlFile(file);
+  announceDefault(options);
   const atHand = await epochAtHand(options, control.body.changes);
   const { epoch } = atHand;
   const plan = planOf(epoch, control, heightOf(atHand, options), atHand.standings, atHand.later);
@@ -217,15 +203,17 @@ async function combine(files: readonly string[], { out }: { readonly out: string
   await writeLine(`${combined.signatures.length} signatures and ${combined.joins.length} joins in ${out}`);
 }
 
-interface SubmitOptions extends NetworkOptions {
-  readonly http?: string;
+interface SubmitOptions extends Where {
   readonly timeout: number;
 }
 
 /** Needs no client key: a replica signs the bundle, and the change carries the operators' signatures. */
 async function submit(file: string, options: SubmitOptions): Promise<void> {
   const control = readControlFile(file);
-  const { genesis, endpoints } = endpointsOf(options);
+  announceDefault(options);
+  const { genesis } = findGenesis(options);
+  const endpoints = findEndpoints(options).endpoints.flatMap(({ http }) => http ?? []);
+  if (endpoints.length === 0) throw usageError('no config names an HTTP API', 'Give --replica http://HOST:PORT.');
   const deadline = performance.now() + options.timeout;
   let last = 'no replica answers';
   const refusing = new Set<string>();
@@ -249,18 +237,6 @@ async function submit(file: string, options: SubmitOptions): Promise<void> {
     if (performance.now() > deadline) throw notTaken(last);
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
-}
-
-function endpointsOf({ http, ...options }: SubmitOptions) {
-  if (http !== undefined && options.genesis !== undefined) {
-    const { genesis } = orComplain(loadGenesis(native, options.genesis));
-    return { genesis, endpoints: [http.replace(/\/$/, '')] };
-  }
-  const { genesis, replicas } = findNetwork(options);
-  const endpoints = replicas.flatMap((replica) => (replica.http === null ? [] : [replica.http]));
-  if (endpoints.length === 0)
-    throw usageError('no HTTP API is known', 'Give --network DIR, or --genesis FILE and --http URL.');
-  return { genesis, endpoints: http === undefined ? endpoints : [http.replace(/\/$/, '')] };
 }
 
 /** Returns the epoch that this change began, or undefined if the change is still open. Throws if another change has voided it. */

@@ -315,7 +315,7 @@ const rate = (blocks: number) => (blocks < 10 ? blocks.toFixed(1) : blocks.toFix
 
 function catchUpInWords({ name, distance, gain, seconds, asked }: CatchUpProgress, behindMax: number): string {
   if (asked === 'no-door')
-    return `${name} was not asked how far it has come, so its catch-up time is unknown: its HTTP address is unknown (--http)`;
+    return `${name} was not asked how far it has come, so its catch-up time is unknown: its HTTP address is unknown (--replica)`;
   if (asked === 'silent') return `${name} does not say how far it has come, so its catch-up time is unknown: no answer`;
   if (distance === null) return `how far ${name} has to come is not known: no other member answers`;
   const pace =

@@ -11,14 +11,14 @@ import { latestEpochs, withClient, within } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import { addNetworkOptions, findNetwork, type NetworkOptions } from '../shared/network.ts';
+import { announceDefault, findEndpoints, findNetwork, networkCommand, type Where } from '../shared/network.ts';
 import { duration, wholeNumber } from '../shared/options.ts';
 import { table, writeLine } from '../shared/output.ts';
 import { fetchJson } from '../shared/replica-http.ts';
 import { epochAtHand } from './control.ts';
 import { keyOf } from './member.ts';
 
-interface SubmitOptions extends NetworkOptions {
+interface SubmitOptions extends Where {
   readonly timeout: number;
 }
 
@@ -37,17 +37,15 @@ export function grantCommand(): Command {
     `
 Examples:
   $ synod grant add net/client.key --key issuer.key --network net
-  $ synod grant revoke net/client.key --key issuer.key --genesis net/genesis.json --out revoke.json
+  $ synod grant revoke net/client.key --key issuer.key --network net/genesis.json --out revoke.json
   $ synod grant submit revoke.json --network net
   $ synod grant list --network net`,
   );
-  const command = (name: string, description: string) =>
-    addNetworkOptions(grant.command(name).description(description)).option(
-      '--timeout <time>',
-      'how long to wait',
-      duration,
-      30_000,
-    );
+  const command = (name: string, description: string) => {
+    const added = networkCommand(name).description(description);
+    grant.addCommand(added);
+    return added.option('--timeout <time>', 'how long to wait', duration, 30_000);
+  };
   const signing = (name: string, description: string) =>
     command(name, description)
       .argument('<client>', 'key file, or public key in hex')
@@ -61,10 +59,7 @@ Examples:
     .option('--until <date>', 'the end, such as 2040-01-31 or 2040-01-31T12:00Z (default: none)', futureTime);
   signing('revoke', "revoke this issuer's grant of a client");
   command('submit', 'submit a signed file').argument('<file>').action(submitFile);
-  command('list', 'show the issuers and their grants')
-    .option('--http <url>', "a replica's HTTP API (default: those of --network)")
-    .option('--json', 'for programs')
-    .action(list);
+  command('list', 'show the issuers and their grants').option('--json', 'for programs').action(list);
   return grant;
 }
 
@@ -84,6 +79,7 @@ const inWords = ({ client, share, end }: Omit<Grant, 'issuer'>): string =>
 
 async function sign(client: string, options: SignOptions): Promise<void> {
   const { share = 0, until: end = NO_END, serial = Date.now(), out } = options;
+  announceDefault(options);
   const {
     chainId,
     epoch,
@@ -106,6 +102,7 @@ async function sign(client: string, options: SignOptions): Promise<void> {
 }
 
 function submitFile(file: string, options: SubmitOptions): Promise<void> {
+  announceDefault(options);
   const malformed = (problem: string) =>
     usageError(`${file}: ${problem}`, 'Give a file that `synod grant` wrote with --out.');
   const transaction = bytesOf(readJsonFile(file, z.object({ grant: z.string() }), 1024, malformed).grant);
@@ -140,11 +137,8 @@ const listSchema = z.object({
   issuers: z.array(z.object({ issuer: z.string(), serial: z.int(), grants: z.array(row) })),
 });
 
-async function list(options: SubmitOptions & { readonly http?: string; readonly json?: true }): Promise<void> {
-  const urls =
-    options.http === undefined
-      ? findNetwork(options).replicas.flatMap(({ http }) => http ?? [])
-      : [options.http.replace(/\/$/, '')];
+async function list(options: SubmitOptions & { readonly json?: true }): Promise<void> {
+  const urls = findEndpoints(options).endpoints.flatMap(({ http }) => http ?? []);
   const answers = await Promise.all(urls.map((url) => fetchJson(`${url}/v1/grants`, options.timeout)));
   const [newest] = answers
     .flatMap((answer) => listSchema.safeParse(answer).data ?? [])
@@ -153,7 +147,7 @@ async function list(options: SubmitOptions & { readonly http?: string; readonly 
     throw new Complaint({
       code: 'no-replica-answers',
       sentence: 'no replica has shown its grants',
-      remedy: 'Give --http URL of a running replica that lets you read.',
+      remedy: 'Give --replica http://HOST:PORT of a running replica that lets you read.',
     });
   if (options.json === true) return writeLine(JSON.stringify(newest));
   const { epoch, height, issuers } = newest;

@@ -17,7 +17,7 @@ import { usageError } from '../shared/errors.ts';
 import { inspectKeyFile, openKeyFile } from '../shared/key-files.ts';
 import { wholeNumber } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { addEpochOptions, type EpochOptions, epochAtHand, heightOf, refused, showPlan } from './control.ts';
+import { type EpochOptions, epochAtHand, epochCommand, heightOf, refused, showPlan } from './control.ts';
 import { planOf } from './epoch-plan.ts';
 import { type RulesOptions, rulesChange } from './rules-change.ts';
 
@@ -30,9 +30,11 @@ interface ChangeOptions extends EpochOptions {
 /** The default validity of a change, in blocks: months even if a faulty member makes a thousand blocks a second to let the change expire. */
 const VALID_BLOCKS = 10_000_000_000;
 
-/** Adds the options shared by all commands that write a change. */
-function changing(command: Command): Command {
-  return addEpochOptions(command)
+/** Adds a command that writes a change, and returns it. */
+function changing(parent: Command, name: string) {
+  const command = epochCommand(name);
+  parent.addCommand(command);
+  return command
     .option('--valid-until <height>', 'the last height at which the change is valid', wholeNumber(1))
     .option('--out <file>', 'the new file')
     .option('--plan', 'write nothing: show what it would do, and whether it would be refused')
@@ -52,63 +54,60 @@ Each command writes a file that operators sign (\`synod control\`). A new replic
 
 Examples:
   $ synod member add east --key east/replica.key --operator east-operator.key --address ws://10.0.0.5:7000 \\
-      --genesis net/genesis.json --plan
+      --network net/genesis.json --plan
   $ synod member add east --key east/replica.key --operator east-operator.key --address ws://10.0.0.5:7000 \\
-      --genesis genesis.json --http http://10.0.0.1:8000 --http http://10.0.0.5:8000 --plan
+      --network genesis.json --replica http://10.0.0.1:8000 --replica http://10.0.0.5:8000 --plan
   $ synod member remove north --network net --out remove-north.json
-  $ synod member rotate south --key new-south.key --genesis net/genesis.json --out rotate-south.json
+  $ synod member rotate south --key new-south.key --network net/genesis.json --out rotate-south.json
   $ synod member promote add-east.json --key east/replica.key --at 12345`,
     );
-  changing(
-    member
-      .command('add')
-      .description('add a member')
-      .argument('<name>')
-      .requiredOption('--key <key>', `its replica: ${keyArgument}`)
-      .option('--operator <key>', `its operator: ${keyArgument}; without one, the member cannot sign changes`)
-      .option('--address <url>', 'the address that its peers connect to, such as ws://10.0.0.5:7000'),
-  ).action((name: string, options: ChangeOptions & { key: string; operator?: string; address?: string }) =>
-    write(options, [
-      {
-        change: 'add-member',
-        name: nameOf(name),
-        publicKey: keyOf(options.key),
-        operatorKey: options.operator === undefined ? null : keyOf(options.operator),
-        address: options.address === undefined ? null : addressOf(options.address),
-      },
-    ]),
-  );
-  changing(member.command('remove').description('remove a member').argument('<name>')).action(
-    (name: string, options: ChangeOptions) => write(options, [{ change: 'remove-member', name: nameOf(name) }]),
-  );
-  changing(
-    member
-      .command('rotate')
-      .description("replace a replica's key")
-      .argument('<name>')
-      .requiredOption('--key <key>', `the new one: ${keyArgument}`),
-  ).action((name: string, options: ChangeOptions & { key: string }) =>
-    write(options, [{ change: 'replace-replica-key', name: nameOf(name), publicKey: keyOf(options.key) }]),
-  );
-  changing(
-    member
-      .command('operator')
-      .description("replace an operator's key")
-      .argument('<name>')
-      .requiredOption('--key <key>', `the new one: ${keyArgument}; "none": nobody`),
-  ).action((name: string, options: ChangeOptions & { key: string }) => {
-    const operatorKey = options.key === 'none' ? null : keyOf(options.key);
-    return write(options, [{ change: 'replace-operator-key', name: nameOf(name), operatorKey }]);
-  });
-  changing(
-    member
-      .command('address')
-      .description('change the address of a member')
-      .argument('<name>')
-      .argument('<url>', 'or "none"'),
-  ).action((name: string, url: string, options: ChangeOptions) =>
-    write(options, [{ change: 'change-address', name: nameOf(name), address: url === 'none' ? null : addressOf(url) }]),
-  );
+  changing(member, 'add')
+    .description('add a member')
+    .argument('<name>')
+    .requiredOption('--key <key>', `its replica: ${keyArgument}`)
+    .option('--operator <key>', `its operator: ${keyArgument}; without one, the member cannot sign changes`)
+    .option('--address <url>', 'the address that its peers connect to, such as ws://10.0.0.5:7000')
+    .action((name: string, options: ChangeOptions & { key: string; operator?: string; address?: string }) =>
+      write(options, [
+        {
+          change: 'add-member',
+          name: nameOf(name),
+          publicKey: keyOf(options.key),
+          operatorKey: options.operator === undefined ? null : keyOf(options.operator),
+          address: options.address === undefined ? null : addressOf(options.address),
+        },
+      ]),
+    );
+  changing(member, 'remove')
+    .description('remove a member')
+    .argument('<name>')
+    .action((name: string, options: ChangeOptions) =>
+      write(options, [{ change: 'remove-member', name: nameOf(name) }]),
+    );
+  changing(member, 'rotate')
+    .description("replace a replica's key")
+    .argument('<name>')
+    .requiredOption('--key <key>', `the new one: ${keyArgument}`)
+    .action((name: string, options: ChangeOptions & { key: string }) =>
+      write(options, [{ change: 'replace-replica-key', name: nameOf(name), publicKey: keyOf(options.key) }]),
+    );
+  changing(member, 'operator')
+    .description("replace an operator's key")
+    .argument('<name>')
+    .requiredOption('--key <key>', `the new one: ${keyArgument}; "none": nobody`)
+    .action((name: string, options: ChangeOptions & { key: string }) => {
+      const operatorKey = options.key === 'none' ? null : keyOf(options.key);
+      return write(options, [{ change: 'replace-operator-key', name: nameOf(name), operatorKey }]);
+    });
+  changing(member, 'address')
+    .description('change the address of a member')
+    .argument('<name>')
+    .argument('<url>', 'or "none"')
+    .action((name: string, url: string, options: ChangeOptions) =>
+      write(options, [
+        { change: 'change-address', name: nameOf(name), address: url === 'none' ? null : addressOf(url) },
+      ]),
+    );
   member
     .command('promote')
     .description('sign a change with its new key, to confirm the height that the new replica has reached')
@@ -128,54 +127,48 @@ export function paramCommand(): Command {
       `
 Examples:
   $ synod param set blockBytesMax=786432 viewTimeoutMs=1000 --network net --plan
-  $ synod param policy 3 --genesis net/genesis.json --out policy.json
+  $ synod param policy 3 --network net/genesis.json --out policy.json
   $ synod param protocol raft --network net --plan`,
     );
-  changing(
-    param
-      .command('rules')
-      .description('switch later rules on, once the members have signed that they know them')
-      .argument('<number>', 'docs/how-to/upgrade.md lists them', wholeNumber(1))
-      .option('--status <files...>', 'saved answers to GET /v1/status, of members that cannot be asked')
-      .option('--leave-behind <names...>', 'go on without the statements of these members'),
-  ).action(async (rules: number, options: ChangeOptions & RulesOptions) => {
-    const leaveBehind = (options.leaveBehind ?? []).map(nameOf);
-    const { epoch } = await epochAtHand(options);
-    return write(options, [await rulesChange(epoch, rules, { ...options, leaveBehind })]);
-  });
-  changing(param.command('set').description('protocol parameters').argument('<name=value...>')).action(
-    (given: readonly string[], options: ChangeOptions) => write(options, given.map(parameterOf)),
-  );
-  changing(
-    param
-      .command('issuers')
-      .description('replace the keys that may grant clients')
-      .argument('<keys...>', `each a ${keyArgument}; or "none", to let anybody write and read`),
-  ).action((keys: readonly string[], options: ChangeOptions) => {
-    if (keys.length > ISSUERS_MAX) throw usageError(`a chain has at most ${ISSUERS_MAX} issuers`);
-    if (keys.join() === 'none')
-      process.stderr.write(
-        'warning: anybody can then read all earlier blocks, unless every config has "reading": "closed"\n',
-      );
-    return write(options, [{ change: 'set-issuers', issuers: keys.join() === 'none' ? [] : keys.map(keyOf) }]);
-  });
-  changing(
-    param
-      .command('policy')
-      .description('set how many operators must sign a change')
-      .argument('<number>', 'or "quorum"'),
-  ).action((number: string, options: ChangeOptions) => {
-    if (number !== 'quorum' && !/^[1-9]\d{0,2}$/.test(number)) throw usageError('policy: a number from 1, or "quorum"');
-    return write(options, [
-      { change: 'set-policy', policy: { signatures: number === 'quorum' ? 'quorum' : Number(number) } },
-    ]);
-  });
-  changing(
-    param
-      .command('protocol')
-      .description('change the protocol, and with it the faults that the network tolerates')
-      .addArgument(new Argument('<protocol>', 'docs/how-to/choose-a-protocol.md compares them').choices(protocols)),
-  ).action((protocol: Protocol, options: ChangeOptions) => write(options, [{ change: 'set-protocol', protocol }]));
+  changing(param, 'rules')
+    .description('switch later rules on, once the members have signed that they know them')
+    .argument('<number>', 'docs/how-to/upgrade.md lists them', wholeNumber(1))
+    .option('--status <files...>', 'saved answers to GET /v1/status, of members that cannot be asked')
+    .option('--leave-behind <names...>', 'go on without the statements of these members')
+    .action(async (rules: number, options: ChangeOptions & RulesOptions) => {
+      const leaveBehind = (options.leaveBehind ?? []).map(nameOf);
+      const { epoch } = await epochAtHand(options);
+      return write(options, [await rulesChange(epoch, rules, { ...options, leaveBehind })]);
+    });
+  changing(param, 'set')
+    .description('protocol parameters')
+    .argument('<name=value...>')
+    .action((given: readonly string[], options: ChangeOptions) => write(options, given.map(parameterOf)));
+  changing(param, 'issuers')
+    .description('replace the keys that may grant clients')
+    .argument('<keys...>', `each a ${keyArgument}; or "none", to let anybody write and read`)
+    .action((keys: readonly string[], options: ChangeOptions) => {
+      if (keys.length > ISSUERS_MAX) throw usageError(`a chain has at most ${ISSUERS_MAX} issuers`);
+      if (keys.join() === 'none')
+        process.stderr.write(
+          'warning: anybody can then read all earlier blocks, unless every config has "reading": "closed"\n',
+        );
+      return write(options, [{ change: 'set-issuers', issuers: keys.join() === 'none' ? [] : keys.map(keyOf) }]);
+    });
+  changing(param, 'policy')
+    .description('set how many operators must sign a change')
+    .argument('<number>', 'or "quorum"')
+    .action((number: string, options: ChangeOptions) => {
+      if (number !== 'quorum' && !/^[1-9]\d{0,2}$/.test(number))
+        throw usageError('policy: a number from 1, or "quorum"');
+      return write(options, [
+        { change: 'set-policy', policy: { signatures: number === 'quorum' ? 'quorum' : Number(number) } },
+      ]);
+    });
+  changing(param, 'protocol')
+    .description('change the protocol, and with it the faults that the network tolerates')
+    .addArgument(new Argument('<protocol>', 'docs/how-to/choose-a-protocol.md compares them').choices(protocols))
+    .action((protocol: Protocol, options: ChangeOptions) => write(options, [{ change: 'set-protocol', protocol }]));
   return param;
 }
 
@@ -204,7 +197,7 @@ async function write(options: ChangeOptions, changes: readonly Change[]): Promis
   await writeControlFile(out, draft, changes.map(changeInWords), false);
   await writeLine(`${out}: ends epoch ${epoch.epoch}, needs ${signatures.need} operators' signatures`);
   const epochs = epoch.epoch > 0 ? ' --epochs EPOCHS' : '';
-  await writeLine(`next: synod control sign ${out} --key OPERATOR.key --genesis GENESIS.json${epochs}`);
+  await writeLine(`next: synod control sign ${out} --key OPERATOR.key --network GENESIS.json${epochs}`);
 }
 
 interface PromoteOptions {

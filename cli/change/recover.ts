@@ -6,7 +6,7 @@ import { appendFile, mkdir } from 'node:fs/promises';
 import { Command } from 'commander';
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { loadGenesis, recoveriesFile } from '../../daemon/config.ts';
+import { recoveriesFile } from '../../daemon/config.ts';
 import { writeEpochs } from '../../daemon/node/epoch-files.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
 import { LeadingProofs } from '../../inspect/proofs/file-proofs.ts';
@@ -31,11 +31,12 @@ import {
 } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import { isChainFile, readChainFile } from '../audit/chain-file.ts';
-import { votesProblem } from '../node/votes.ts';
+import { epochsOf, votesProblem } from '../node/votes.ts';
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
-import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, EXIT, orComplain, usageError } from '../shared/errors.ts';
+import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
+import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { firstBytes } from '../shared/input-files.ts';
+import { announceDefault, findGenesis, locate, nodeArgument, offlineCommand, type Where } from '../shared/network.ts';
 import { collected } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
@@ -60,51 +61,51 @@ Use it only if the network cannot go on otherwise: \`synod repair --readmit\` br
   5. At each member: \`recover accept\`, then \`synod start\`.
 
 Examples:
-  $ synod recover seal net/node-0/config.json --out node-0.memory
-  $ synod recover draft node-0.memory node-1.memory --key node-2=new-2.key --key node-3=new-3.key --genesis net/genesis.json --plan
-  $ synod recover accept recovery.json --config net/node-0/config.json`,
+  $ synod recover seal net/node-0 --out node-0.memory
+  $ synod recover draft node-0.memory node-1.memory --key node-2=new-2.key --key node-3=new-3.key --network net/genesis.json --plan
+  $ synod recover accept recovery.json --network net/node-0`,
     );
   recover
     .command('seal')
     .description('end the epoch for this member, which is stopped, and write down what it knows')
-    .argument('<config>', 'its config.json')
+    .addArgument(nodeArgument())
     .requiredOption('--out <file>', 'a new file')
     .action(seal);
-  recover
-    .command('draft')
-    .description(
-      'choose the last block of the epoch and the next members; exit code 3 if a certified block would be lost',
-    )
-    .argument(
-      '<files...>',
-      'from `recover seal`; also receipts and chain files, which may prove more than the logs hold',
-    )
-    .requiredOption('--genesis <file>', 'genesis.json of the network')
-    .option(
-      '--key <name=key>',
-      'a new replica key for a member: key file, or public key in hex; may be repeated',
-      collected,
-    )
-    .option('--plan', 'write nothing: show what would be lost, and what comes next')
-    .option('--out <file>', 'the new file')
-    .option('--force', 'write it even if something would be lost')
-    .action(draft);
-  recover
-    .command('accept')
-    .description('make a member or a verifier trust a recovery')
-    .argument('<file>', 'the recovery, signed')
-    .option('--config <file>', 'the config of a stopped member')
-    .option('--genesis <file>', 'a genesis document that clients and verifiers use')
-    .action(accept);
+  recover.addCommand(
+    offlineCommand('draft')
+      .description(
+        'choose the last block of the epoch and the next members; exit code 3 if a certified block would be lost',
+      )
+      .argument(
+        '<files...>',
+        'from `recover seal`; also receipts and chain files, which may prove more than the logs hold',
+      )
+      .option(
+        '--key <name=key>',
+        'a new replica key for a member: key file, or public key in hex; may be repeated',
+        collected,
+      )
+      .option('--plan', 'write nothing: show what would be lost, and what comes next')
+      .option('--out <file>', 'the new file')
+      .option('--force', 'write it even if something would be lost')
+      .action(draft),
+  );
+  recover.addCommand(
+    offlineCommand('accept')
+      .description('trust a recovery: in a stopped node, or else in the genesis file that clients and verifiers use')
+      .argument('<file>', 'the recovery, signed')
+      .action(accept),
+  );
   return recover;
 }
 
 /** [REC-20] Seals before writing the file, so that no later vote can make the file outdated. */
-async function seal(configFile: string, { out }: { readonly out: string }): Promise<void> {
+async function seal(node: string | undefined, { out }: { readonly out: string }): Promise<void> {
   if (existsSync(out)) throw usageError(`${out} already exists`, 'Give a new file.');
-  const files = await ownFilesOf(configFile);
+  const files = await ownFilesOf(node);
+  announceDefault({ network: node });
   const { config, genesis } = files;
-  const epochs = loadEpochs(genesis, existsSync(config.epochsFile) ? config.epochsFile : undefined);
+  const epochs = epochsOf(files);
   const isMember = epochs.last.members.some(({ name }) => name === config.member);
   if (isMember && (await votesProblem(files)) === null)
     throw new Complaint({
@@ -160,8 +161,7 @@ async function sealOwn(
   return lock === 'forgotten' ? null : { certificate: lock };
 }
 
-interface DraftOptions {
-  readonly genesis: string;
+interface DraftOptions extends Where {
   readonly key?: readonly string[];
   readonly plan?: true;
   readonly out?: string;
@@ -173,7 +173,7 @@ async function draft(files: readonly string[], options: DraftOptions): Promise<v
   const { out, plan: isPlan, force } = options;
   if ((out === undefined) === (isPlan === undefined)) throw usageError('--out FILE or --plan is required');
   if (out !== undefined && existsSync(out)) throw usageError(`${out} already exists`, 'Give a new file.');
-  const { genesis } = orComplain(loadGenesis(native, options.genesis));
+  const { genesis } = findGenesis(options);
   const epochs = loadEpochs(genesis, undefined);
   const evidence: FileCertificates[] = [];
   for (const file of files) evidence.push(await evidenceIn(file, genesis, epochs));
@@ -219,11 +219,9 @@ async function draft(files: readonly string[], options: DraftOptions): Promise<v
     });
   await writeControlFile(out, recovery, changes.map(changeInWords), false);
   await writeLine(`the hash of this recovery: ${toHex(recovery.digest)}`);
-  await writeLine(`next, a quorum of operators: synod control sign ${out} --key OPERATOR.key --genesis GENESIS.json`);
+  await writeLine(`next, a quorum of operators: synod control sign ${out} --key OPERATOR.key --network GENESIS.json`);
   await writeLine(`next, each new key: synod member promote ${out} --key REPLICA.key --at 0`);
-  await writeLine(
-    `last, at each member: synod recover accept ${out} --config CONFIG.json, and synod start CONFIG.json`,
-  );
+  await writeLine(`last, at each member: synod recover accept ${out} --network NODE, and synod start NODE`);
 }
 
 function newKey(text: string): Change {
@@ -299,24 +297,18 @@ const notProved = (file: string, code: string): Complaint =>
 /** Hex that a schema has checked. */
 const bytesOf = (text: string): Uint8Array => fromHex(text) ?? new Uint8Array(0);
 
-interface AcceptOptions {
-  readonly config?: string;
-  readonly genesis?: string;
-}
-
 /** [REC-23] Makes a replica or verifier on this host trust the recovery. */
-async function accept(file: string, { config: configFile, genesis: genesisFile }: AcceptOptions): Promise<void> {
-  if ((configFile === undefined) === (genesisFile === undefined)) throw usageError('--config or --genesis is required');
+async function accept(file: string, where: Where): Promise<void> {
   const control = readControlFile(file);
-  const files = configFile === undefined ? null : await ownFilesOf(configFile);
+  announceDefault(where);
+  const { config, genesisFile: path } = locate(where);
+  const files = config && (await ownFilesOf(config.file));
   // A running replica would overwrite these files.
   for (const { signState, owner } of files?.keys ?? []) await inspectSignState(signState, owner);
-  const path = files?.config.genesis ?? genesisFile ?? '';
-  const { genesis } = orComplain(loadGenesis(native, path));
+  const { genesis } = findGenesis(where);
   const known = genesis.recoveries ?? [];
   const accepting = { ...genesis, recoveries: [...known, control.digest] };
-  const epochsFile = files?.config.epochsFile;
-  const epochs = loadEpochs(accepting, epochsFile !== undefined && existsSync(epochsFile) ? epochsFile : undefined);
+  const epochs = loadEpochs(accepting, config === null ? undefined : ownEpochsFile(config));
   const next = epochs.add(proofOf(file, control));
   // The recovery ends an epoch that is unknown here. The peers will prove that epoch, and then the recovery.
   const isLater = 'refused' in next && next.refused === 'certificate-epoch' && next.field === 'header.epoch';
@@ -329,7 +321,7 @@ async function accept(file: string, { config: configFile, genesis: genesisFile }
   }
   await writeLine(`accepted: recovery ${toHex(control.digest)}`);
   for (const change of control.body.changes) await writeLine(`  ${changeInWords(change)}`);
-  if (configFile !== undefined) await writeLine(`next: synod start ${configFile}`);
+  if (config !== null) await writeLine(`next: synod start ${where.network ?? where.config ?? ''}`.trimEnd());
 }
 
 function proofOf(file: string, control: Control): Uint8Array {

@@ -7,12 +7,10 @@ import { type Change, isStated } from '../../protocol/epoch/control.ts';
 import { agreedOf, type EpochDocument } from '../../protocol/epoch/document.ts';
 import { usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
-import { findNetwork } from '../shared/network.ts';
+import { readNetwork, type Where } from '../shared/network.ts';
 import { fetchStatus, rulesSchema } from '../shared/replica-http.ts';
 
-export interface RulesOptions {
-  readonly network?: string;
-  readonly http?: readonly string[];
+export interface RulesOptions extends Where {
   readonly status?: readonly string[];
   readonly leaveBehind?: readonly string[];
 }
@@ -24,10 +22,10 @@ const fileBytesMax = 1 << 20;
 export async function rulesChange(
   document: EpochDocument,
   rules: number,
-  { network, http = [], status = [], leaveBehind: behind = [] }: RulesOptions,
+  { status = [], leaveBehind: behind = [], ...where }: RulesOptions,
 ): Promise<Change> {
-  const local = network === undefined ? [] : findNetwork({ network }).replicas.flatMap((each) => each.http ?? []);
-  const asked = await Promise.all([...local, ...http].map((url) => fetchStatus(url, askMs)));
+  const urls = readNetwork(where).endpoints.flatMap(({ http }) => http ?? []);
+  const asked = await Promise.all(urls.map((url) => fetchStatus(url, askMs)));
   const saved = status.map((file) =>
     readJsonFile(file, z.object({ rules: rulesSchema }), fileBytesMax, (problem) =>
       usageError(`${file}: ${problem}`, "Give a member's answer to GET /v1/status."),

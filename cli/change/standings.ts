@@ -2,10 +2,10 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import type { Change, EpochChain } from '../../protocol/verify/verify.ts';
-import type { Endpoint } from '../shared/endpoints.ts';
+import type { Change } from '../../protocol/verify/verify.ts';
+import type { Endpoint } from '../shared/network.ts';
 import { note } from '../shared/output.ts';
-import { fetchEpochs, fetchStatus } from '../shared/replica-http.ts';
+import { fetchStatus } from '../shared/replica-http.ts';
 import type { Later, ReportedHeight } from './epoch-plan.ts';
 
 const askMs = 2_000;
@@ -47,7 +47,3 @@ export async function askTwice(
   const seconds = (performance.now() - began) / 1000;
   return { standings, later: { seconds, standings: await askStandings(endpoints, genesis) } };
 }
-
-/** Returns the epochs that each replica proves; null for a missing or invalid answer. */
-export const askEpochs = (endpoints: readonly Endpoint[], genesis: Genesis): Promise<readonly (EpochChain | null)[]> =>
-  Promise.all(endpoints.map(({ http }) => (http === null ? null : fetchEpochs(http, genesis, askMs))));

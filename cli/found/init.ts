@@ -102,7 +102,7 @@ async function init(directory: string, options: Options): Promise<void> {
   await writeLine(`all keys are ${passphrase === null ? 'kept without a passphrase' : 'sealed under the passphrase'}`);
   await writeLine(
     hosts === undefined
-      ? `next: synod dev --dir ${directory}, or one \`synod start CONFIG\` per replica`
+      ? `next: synod dev --network ${directory}, or one \`synod start CONFIG\` per replica`
       : "next: bring each replica its own directory (nobody needs another one's key) and each operator its key, to be kept offline; then `synod start config.json` there",
   );
 }

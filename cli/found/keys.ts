@@ -2,19 +2,18 @@
 
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import { loadGenesis } from '../../daemon/config.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { orComplain, usageError } from '../shared/errors.ts';
+import { usageError } from '../shared/errors.ts';
 import { inspectKeyFile, openKeyFile, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
+import { announceDefault, findGenesis, offlineCommand, type Where } from '../shared/network.ts';
 import { createSignState } from '../shared/network-files.ts';
 import { writeLine } from '../shared/output.ts';
 import { needPassphrase } from '../shared/passphrase.ts';
 import { createParty } from './party-files.ts';
 
-interface GenerateOptions {
+interface GenerateOptions extends Where {
   readonly unsealed?: true;
-  readonly signState?: string;
+  readonly signState?: string | true;
   readonly party?: string;
   readonly address?: string;
   readonly operator?: string;
@@ -47,26 +46,27 @@ Examples:
   $ synod keys show net/node-0/replica.key
   $ synod keys seal net/client.key --passphrase-file passphrase.txt`,
   );
-  keys
-    .command('generate')
-    .description('write a new key to a new file, and print the public key')
-    .argument('<file>')
-    .option(...fromFile)
-    .addOption(new Option('--unsealed', 'keep it without a passphrase').conflicts('passphraseFile'))
-    .option(
-      '--sign-state <genesis>',
-      'for a replica of this network: also create an empty sign-state file beside the key',
-    )
-    .addOption(
-      new Option(
-        '--party <name>',
-        'for a founder: <file> is a new directory for keys, sign-state and party.json',
-      ).conflicts('signState'),
-    )
-    .option('--address <url>', 'with --party: where the others reach this replica, such as ws://10.0.0.1:7000')
-    .option('--operator <file>', "with --party: the operator's key, which signs party.json and is not copied")
-    .option('--operator-passphrase-file <file>', "for a sealed operator's key (default: ask on the terminal)")
-    .action(generate);
+  keys.addCommand(
+    offlineCommand('generate')
+      .description('write a new key to a new file, and print the public key')
+      .argument('<file>')
+      .option(...fromFile)
+      .addOption(new Option('--unsealed', 'keep it without a passphrase').conflicts('passphraseFile'))
+      .option(
+        '--sign-state [network]',
+        'for a replica of this network, or that of --network: also create an empty sign-state file beside the key',
+      )
+      .addOption(
+        new Option(
+          '--party <name>',
+          'for a founder: <file> is a new directory for keys, sign-state and party.json',
+        ).conflicts('signState'),
+      )
+      .option('--address <url>', 'with --party: where the others reach this replica, such as ws://10.0.0.1:7000')
+      .option('--operator <file>', "with --party: the operator's key, which signs party.json and is not copied")
+      .option('--operator-passphrase-file <file>', "for a sealed operator's key (default: ask on the terminal)")
+      .action(generate),
+  );
   keys
     .command('show')
     .description('print the public key, and whether the file is sealed')
@@ -112,7 +112,9 @@ async function generateParty(directory: string, options: GenerateOptions): Promi
 async function generate(file: string, options: GenerateOptions): Promise<void> {
   const { signState, party, address, operator } = options;
   if ((party ?? address ?? operator) !== undefined) return generateParty(file, options);
-  const genesis = signState === undefined ? null : orComplain(loadGenesis(native, signState)).genesis;
+  const where = typeof signState === 'string' ? { network: signState } : options;
+  if (signState !== undefined) announceDefault(where);
+  const genesis = signState === undefined ? null : findGenesis(where).genesis;
   const passphrase = await newPassphrase(options);
   const secret = SecretKey.generate();
   await writeKeyFile(file, secret, passphrase);

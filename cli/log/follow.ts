@@ -1,7 +1,7 @@
 // `synod follow`: prints verified blocks in order, each once. Can resume from a saved position.
 
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
-import { Command, InvalidArgumentError } from 'commander';
+import { type Command, InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import type { FollowedBlock } from '../../client/index.ts';
 import { toBase64 } from '../../crypto/base64.ts';
@@ -13,7 +13,7 @@ import { Complaint, EXIT } from '../shared/errors.ts';
 import { findNetwork } from '../shared/network.ts';
 import { wholeNumber } from '../shared/options.ts';
 import { ReaderGone, writeLine } from '../shared/output.ts';
-import { addReaderOptions, type ReaderOptions, readerKey } from '../shared/reader-key.ts';
+import { type ReaderOptions, readerCommand, readerKey } from '../shared/reader-key.ts';
 
 type From = 'oldest' | 'newest' | number;
 
@@ -30,7 +30,7 @@ const saveMs = 200;
 const previewCharsMax = 96;
 
 export function followCommand(): Command {
-  const command = new Command('follow')
+  return readerCommand('follow')
     .description('print decided blocks as they come, each once')
     .option('--from <place>', 'oldest, newest or a height (default: newest)', parseFrom)
     .option('--to <height>', 'the last height (default: never stop)', wholeNumber(1))
@@ -46,8 +46,8 @@ Examples:
   $ synod follow --network net
   $ synod follow --network net --from oldest --json | jq .height
   $ synod follow --network net --from oldest --state ledger.place --json >> ledger.log`,
-    );
-  return addReaderOptions(command).action(follow);
+    )
+    .action(follow);
 }
 
 function parseFrom(text: string): From {

@@ -3,18 +3,18 @@
 import { createReadStream, readFileSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
-import { Command, Option } from 'commander';
+import { type Command, Option } from 'commander';
 import type { Client, Receipt } from '../../client/index.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { withClient, within } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import { addNetworkOptions, findNetwork, type NetworkOptions } from '../shared/network.ts';
+import { announceDefault, findNetwork, networkCommand, type Where } from '../shared/network.ts';
 import { collected, duration } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 
-interface Options extends NetworkOptions {
+interface Options extends Where {
   readonly file?: readonly string[];
   readonly lines?: true;
   readonly hex?: true;
@@ -30,7 +30,7 @@ interface Options extends NetworkOptions {
 const unansweredMax = 8192;
 
 export function submitCommand(): Command {
-  const command = new Command('submit')
+  return networkCommand('submit')
     .description('submit transactions to the log')
     .argument('[transaction...]', 'each argument is one transaction (UTF-8, or --hex)')
     .option('--file <file>', 'this whole file as one transaction; may be repeated', collected)
@@ -56,11 +56,12 @@ Examples:
   $ synod submit --network net "pay 5 to bob"
   $ echo hello | synod submit --network net --receipt hello.receipt
   $ synod submit --network net --lines --hex --file transactions.hex`,
-    );
-  return addNetworkOptions(command).action(submit);
+    )
+    .action(submit);
 }
 
 async function submit(words: readonly string[], options: Options): Promise<void> {
+  announceDefault(options);
   const network = findNetwork(options);
   const keyFile = options.key ?? network.clientKey;
   if (keyFile === null) throw usageError('which key shall sign?', 'Give --key FILE; `synod keys generate` makes one.');

@@ -18,6 +18,7 @@ import { dataPaths, type NodeConfig, recoveriesFile } from '../../daemon/config.
 import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-book.ts';
 import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
+import { nodeArgument } from '../shared/network.ts';
 import {
   CLIENT_KEY_FILE,
   CONFIG_FILE,
@@ -43,7 +44,7 @@ interface Options {
 export function backupCommand(): Command {
   return new Command('backup')
     .description('back up a replica, so that it can be restored without voting twice')
-    .argument('<config>', 'its config.json')
+    .addArgument(nodeArgument())
     .requiredOption('--out <dir>', 'a new or empty directory')
     .option('--with-log', 'the log too; the replica must be stopped')
     .addHelpText(
@@ -56,15 +57,15 @@ obsolete. The quarantine ends by itself. Restore one member at a time: a quorum 
 Keep it as safe as the key that is in it.
 
 Examples:
-  $ synod backup net/node-3/config.json --out backup/node-3
-  $ synod backup net/node-3/config.json --out backup/node-3 --with-log`,
+  $ synod backup net/node-3 --out backup/node-3
+  $ synod backup net/node-3 --out backup/node-3 --with-log`,
     )
     .action(backup);
 }
 
 /** [REC-7] [REC-11] */
-async function backup(configFile: string, { out, withLog }: Options): Promise<void> {
-  const files = await ownFilesOf(configFile);
+async function backup(node: string | undefined, { out, withLog }: Options): Promise<void> {
+  const files = await ownFilesOf(node);
   const { config, keys } = files;
   const directory = resolve(out);
   refuseToOverwrite(directory);

@@ -6,6 +6,7 @@ import { native } from '../../crypto/native.ts';
 import type { ConversionProgress } from '../../storage/convert.ts';
 import type { Backend } from '../../storage/open.ts';
 import { Complaint } from '../shared/errors.ts';
+import { announceDefault, nodeArgument } from '../shared/network.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { ownFilesOf, whileLocked } from '../shared/own-keys.ts';
 
@@ -15,7 +16,7 @@ const PROGRESS_MS = 2_000;
 export function convertLogCommand(): Command {
   return new Command('convert-log')
     .description('move the log of a stopped node to the other storage engine')
-    .argument('<config>', 'its config.json')
+    .addArgument(nodeArgument())
     .addOption(
       new Option('--to <engine>', 'classic-level (LevelDB) runs under every Node, rocksdb only under Node 20')
         .choices(['classic-level', 'rocksdb'])
@@ -29,14 +30,15 @@ The copy is verified before it replaces the log. The sign-state does not change.
 If the command is interrupted, the log stays usable. Run the command again to finish and to free the space.
 
 Examples:
-  $ synod convert-log net/node-3/config.json
-  $ synod convert-log net/node-3/config.json --to rocksdb`,
+  $ synod convert-log net/node-3
+  $ synod convert-log net/node-3 --to rocksdb`,
     )
     .action(convert);
 }
 
-async function convert(configFile: string, { to }: { readonly to: Backend }): Promise<void> {
-  const { config, genesis, keys } = await ownFilesOf(configFile);
+async function convert(node: string | undefined, { to }: { readonly to: Backend }): Promise<void> {
+  const { config, genesis, keys } = await ownFilesOf(node);
+  announceDefault({ network: node });
   const { logDir } = config;
   // An observer may have no sign-state. Then no backup copies its log either.
   const guarded = keys.filter(({ signState }) => existsSync(signState));

@@ -1,13 +1,13 @@
 // `synod doctor`: checks a replica's host and peers, before a start or while the replica runs.
 
-import { existsSync } from 'node:fs';
 import { Command } from 'commander';
 import { native } from '../../crypto/native.ts';
-import { loadConfig, loadGenesis } from '../../daemon/config.ts';
+import { loadGenesis } from '../../daemon/config.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { loadEpochs } from '../shared/epochs-file.ts';
+import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { EXIT, orComplain } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
+import { findNode, nodeArgument } from '../shared/network.ts';
 import { duration } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
@@ -24,7 +24,7 @@ interface Options {
 export function doctorCommand(): Command {
   return new Command('doctor')
     .description('check clock, disk, limits, ports, peers, file modes, versions and backup')
-    .argument('<config>', "the replica's config.json")
+    .addArgument(nodeArgument())
     .option('--timeout <time>', 'for the answers of the members', duration, 5_000)
     .option('--key <file>', 'a client key that may read, if the members have closed reading')
     .option('--json', 'for programs')
@@ -35,16 +35,17 @@ Run it on the replica's host, as the replica's user. It does not unseal the repl
 Exit code 1: a check failed. Warnings alone give 0.
 
 Examples:
-  $ synod doctor /etc/synod/config.json`,
+  $ synod doctor
+  $ synod doctor /etc/synod`,
     )
     .action(doctor);
 }
 
 /** [OPS-6] */
-async function doctor(file: string, { timeout, key, json }: Options) {
-  const config = orComplain(loadConfig(file));
+async function doctor(node: string | undefined, { timeout, key, json }: Options) {
+  const config = findNode(node);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
-  const epochs = loadEpochs(genesis, existsSync(config.epochsFile) ? config.epochsFile : undefined);
+  const epochs = loadEpochs(genesis, ownEpochsFile(config));
   const reader = key === undefined ? SecretKey.generate() : await openKeyFile(key, undefined);
   const { isRunning, peers } = await askMembers(config, epochs, reader, timeout);
   const { parameters, members } = epochs.last;

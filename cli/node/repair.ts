@@ -17,18 +17,18 @@ import {
   type SignStateSummary,
   undoQuarantine,
 } from '../../keys/guard/sign-state-file.ts';
-import { isByzantine, type Protocol } from '../../protocol/base/modes.ts';
+import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch, type Member } from '../../protocol/base/types.ts';
 import { gapsInWords } from '../../protocol/chain/gaps.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { epochOf } from '../../protocol/engine/begin-epoch.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { syncDirectory } from '../../storage/files.ts';
-import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, EXIT } from '../shared/errors.ts';
+import { announceDefault, nodeArgument } from '../shared/network.ts';
 import { writeLine } from '../shared/output.ts';
 import { assertNotPutBack, type OwnFiles, type OwnKeyFiles, ownFilesOf } from '../shared/own-keys.ts';
-import { votesProblem } from './votes.ts';
+import { epochsOf, votesProblem } from './votes.ts';
 
 interface Options {
   readonly log?: true;
@@ -41,7 +41,7 @@ interface Options {
 export function repairCommand(): Command {
   return new Command('repair')
     .description('check the files of a stopped replica, and repair it if some are lost')
-    .argument('<config>', 'its config.json')
+    .addArgument(nodeArgument())
     .option(
       '--log',
       'move the log aside; the replica fetches everything from its peers, with proofs, and keeps its marks',
@@ -85,19 +85,21 @@ will. If it has, even once, these marks are old, and the replica would vote twic
 Exit code 1 if something is wrong that this call did not repair.
 
 Examples:
-  $ synod repair net/node-3/config.json
-  $ synod repair net/node-3/config.json --log
-  $ synod repair net/node-3/config.json --readmit
-  $ synod repair net/node-3/config.json --undo
-  $ synod repair net/node-3/config.json --moved`,
+  $ synod repair net/node-3
+  $ synod repair net/node-3 --log
+  $ synod repair net/node-3 --readmit
+  $ synod repair net/node-3 --undo
+  $ synod repair net/node-3 --moved`,
     )
     .action(repair);
 }
 
-async function repair(configFile: string, options: Options): Promise<void> {
-  const files = await ownFilesOf(configFile);
+async function repair(node: string | undefined, options: Options): Promise<void> {
+  const files = await ownFilesOf(node);
+  announceDefault({ network: node });
   const isLost = new GuardError('guard-memory-lost', { member: files.config.member });
-  const isTrusted = !isByzantine(protocolOf(files));
+  // If the log is in another epoch than the latest known one, `synod start` reports any problem.
+  const isTrusted = !isByzantine(epochsOf(files).last.protocol);
   // [CFT-R-1]
   if (isTrusted && (options.readmit === true || options.log === true)) throw isLost;
   if (options.readmit === true) await readmit(files, options.force === true);
@@ -108,16 +110,12 @@ async function repair(configFile: string, options: Options): Promise<void> {
   if (options.moved === true) for (const key of files.keys) await settle(key);
   if (options.log === true) await replaceLog(files);
   const { advice, questions, start } = await diagnose(files);
-  if (advice.length === 0) return writeLine(`nothing to repair; next: synod start ${configFile}${start}`);
+  const where = node === undefined ? '' : ` ${node}`;
+  if (advice.length === 0) return writeLine(`nothing to repair; next: synod start${where}${start}`);
   if (isTrusted) throw isLost;
   for (const question of questions) await writeLine(`first: ${question}`);
-  await writeLine(`next: synod repair ${configFile} ${advice.join(' ')}`);
+  await writeLine(`next: synod repair${where} ${advice.join(' ')}`);
   process.exitCode = EXIT.failure;
-}
-
-/** Returns the protocol of the latest known epoch. If the log is in another epoch, `synod start` reports any problem. */
-function protocolOf({ config: { epochsFile }, genesis }: OwnFiles): Protocol {
-  return loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined).last.protocol;
 }
 
 interface Diagnosis {

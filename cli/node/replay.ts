@@ -1,5 +1,7 @@
 // `synod replay`: runs the same core on the inputs of a flight recording, step by step, offline and without keys.
 
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { RECORDER_FOLDER } from '../../daemon/config.ts';
@@ -16,6 +18,8 @@ import { effectsTold, inputTold, type NameOf, type Told } from '../../inspect/re
 import { printable } from '../../protocol/base/printable.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
+import { findNode, nodeArgument } from '../shared/network.ts';
+import { CONFIG_FILE } from '../shared/network-files.ts';
 import { ReaderGone, writeLine } from '../shared/output.ts';
 import { type Recording, readRecording, segmentsAt } from './recordings.ts';
 
@@ -30,7 +34,7 @@ interface Options {
 export function replayCommand(): Command {
   return new Command('replay')
     .description("replay a replica step by step from its flight recorder's files: the same core on the same inputs")
-    .argument('<path>', 'a segment (.flight), a folder of them, or the data directory of a replica')
+    .addArgument(nodeArgument("a node's directory, config or data directory, a segment (.flight), or a folder of them"))
     .option('--from <step>', 'the first step to print, such as 17.204', stepName)
     .option('--to <step>', 'the last step to replay', stepName)
     .option('--quiet', 'only the summary')
@@ -46,9 +50,9 @@ meanwhile. The files hold the transactions of clients: docs/how-to/replay-an-inc
 Exit codes: 0 every step matches the recording, 1 a step differs (a bug of synod), 2 not a recording, damaged, or of another version.
 
 Examples:
-  $ synod replay net/node-0/data --quiet
+  $ synod replay net/node-0 --quiet
   $ synod replay net/node-0/data/recorder/0000000017.flight --from 17.200 --to 17.204 --state
-  $ synod replay net/node-0/data --json | jq 'select(.causes[]?.what == "refusal")'`,
+  $ synod replay --json | jq 'select(.causes[]?.what == "refusal")'`,
     )
     .action(replay);
 }
@@ -59,11 +63,12 @@ function stepName(text: string): StepName {
   return { segment: Number(segment), step: Number(step) };
 }
 
-async function replay(path: string, options: Options): Promise<void> {
+async function replay(path: string | undefined, options: Options): Promise<void> {
   const { from, to } = options;
   if (from !== undefined && to !== undefined && compareSteps(from, to) > 0)
     throw usageError(`--to ${stepText(to)} comes before --from ${stepText(from)}`);
-  const files = segmentsAt(path, RECORDER_FOLDER);
+  const isNode = path === undefined || path.endsWith('.json') || existsSync(join(path, CONFIG_FILE));
+  const files = segmentsAt(isNode ? findNode(path).dataDir : path, RECORDER_FOLDER);
   if ('refused' in files) throw complaintOf(files);
   const run = new Run(options);
   for (const [index, file] of files.entries()) {

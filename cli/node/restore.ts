@@ -69,7 +69,7 @@ pbft) a backup is only for reading: a replica that has lost its sign-state never
 
 Examples:
   $ synod restore backup/node-3 --to net/node-3
-  $ synod start net/node-3/config.json`,
+  $ synod start net/node-3`,
     )
     .action(restore);
 }

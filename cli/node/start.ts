@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
-import { checkAgainstGenesis, loadConfig, loadGenesis } from '../../daemon/config.ts';
+import { checkAgainstGenesis, loadGenesis } from '../../daemon/config.ts';
 import { deferred } from '../../daemon/deferred.ts';
 import type { Between } from '../../daemon/node/epoch-run.ts';
 import { asksToEnd, inWords, onSignals } from '../../daemon/signals.ts';
@@ -12,6 +12,7 @@ import { GuardError, KeyError } from '../../keys/errors.ts';
 import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
+import { findNode, nodeArgument } from '../shared/network.ts';
 
 interface Options {
   readonly app?: string;
@@ -23,7 +24,7 @@ interface Options {
 export function startCommand(): Command {
   return new Command('start')
     .description('run one replica until SIGTERM or SIGINT')
-    .argument('<config>', 'its config.json')
+    .addArgument(nodeArgument())
     .option('--observe', 'if the node is not a member, follow the chain until an epoch change adds it')
     .option('--app <module>', 'run this application on the decided blocks (default: `app` in the config)')
     .option('--passphrase-file <file>', 'its first line opens the keys (default: `passphraseFile` in the config)')
@@ -38,14 +39,17 @@ Logs go to standard output. The first SIGTERM or SIGINT finishes what is in flig
 at once. SIGHUP applies the config's log.level; other settings need a restart. Exit code 1: something fatal happened, the last log line says what.
 
 Examples:
-  $ synod start net/node-0/config.json
-  $ SYNOD_PASSPHRASE=... synod start /etc/synod/config.json`,
+  $ synod start net/node-0
+  $ SYNOD_PASSPHRASE=... synod start`,
     )
     .action(start);
 }
 
-async function start(configFile: string, { observe: asObserver, withParent, ...overrides }: Options): Promise<void> {
-  const config = { ...orComplain(loadConfig(configFile)), ...overrides };
+async function start(
+  path: string | undefined,
+  { observe: asObserver, withParent, ...overrides }: Options,
+): Promise<void> {
+  const config = { ...findNode(path), ...overrides };
   if (config.app !== undefined && !existsSync(config.app))
     throw usageError(`the application ${config.app} does not exist`, 'Give the path of its JavaScript module.');
   const { genesis } = orComplain(loadGenesis(native, config.genesis));

@@ -1,15 +1,15 @@
 // `synod token`: creates, lists and revokes the tokens of one node's HTTP API.
 
-import { Command, InvalidArgumentError } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
 import { TOKEN_NAME, TOKENS_MAX, Tokens } from '../../daemon/access/tokens.ts';
-import { loadConfig } from '../../daemon/config.ts';
-import { orComplain, usageError } from '../shared/errors.ts';
-import { httpOf } from '../shared/network.ts';
+import { usageError } from '../shared/errors.ts';
+import { announceDefault, findNode, httpOf, nodeArgument } from '../shared/network.ts';
 import { note, table, writeLine } from '../shared/output.ts';
 
 interface Options {
-  readonly config: string;
+  /** The old flag for the argument. */
+  readonly config?: string;
   readonly json?: true;
 }
 
@@ -19,20 +19,20 @@ export function tokenCommand(): Command {
     .addHelpText(
       'after',
       `
-Run this as the user that runs the node. Other commands take their tokens from the file that SYNOD_TOKEN_FILE names.
-Each line there has a URL and a token, as "create" prints them.
+Run this as the user that runs the node. Other commands read their tokens from the file "tokens" in the directory of
+the node or network, or from the file that SYNOD_TOKEN_FILE names. Each line has a URL and a token, as "create" prints them.
 
 Examples:
-  $ (umask 077; synod token create ops --role read --config net/node-0/config.json >> tokens)
-  $ SYNOD_TOKEN_FILE=tokens synod why --config net/node-0/config.json
-  $ synod token revoke ops --config net/node-0/config.json`,
+  $ (umask 077; synod token create ops --role read >> tokens) && synod why
+  $ synod token revoke ops net/node-0`,
     );
   const add = (usage: string, description: string, example: string) =>
     command
       .command(usage)
       .description(description)
-      .requiredOption('--config <file>', "the node's config.json")
-      .addHelpText('after', `\nExamples:\n  $ synod token ${example} --config net/node-0/config.json`);
+      .addArgument(nodeArgument())
+      .addOption(new Option('--config <file>').hideHelp())
+      .addHelpText('after', `\nExamples:\n  $ synod token ${example}`);
   add('create <name>', 'create a token, and print it once', 'create shop --role submit,read')
     .requiredOption('--role <roles>', `of ${roles.join(', ')}; separated by commas`, parseRoles)
     .option('--json', 'for programs')
@@ -49,10 +49,13 @@ function parseRoles(text: string, before: readonly AccessRole[] = []): AccessRol
   return known;
 }
 
-const tokensOf = ({ config }: Options): Tokens => new Tokens(orComplain(loadConfig(config)).dataDir);
-
-async function create(name: string, options: Options & { readonly role: readonly AccessRole[] }): Promise<void> {
-  const config = orComplain(loadConfig(options.config));
+async function create(
+  name: string,
+  node: string | undefined,
+  options: Options & { readonly role: readonly AccessRole[] },
+): Promise<void> {
+  const config = findNode(node ?? options.config);
+  announceDefault({ network: node ?? options.config });
   const tokens = new Tokens(config.dataDir);
   const names = tokens.names();
   if (config.http === null) throw usageError('this node has no HTTP API', 'Set `http` in its config file.');
@@ -61,15 +64,14 @@ async function create(name: string, options: Options & { readonly role: readonly
   if (names.length >= TOKENS_MAX) throw usageError(`this node has ${TOKENS_MAX} tokens`, 'Revoke one.');
   const { token, clientKey } = await tokens.create(name, options.role);
   if (options.json) return await writeLine(JSON.stringify({ name, roles: options.role, token, clientKey }));
-  for (const url of new Set(options.role.map((role) => httpOf(config, 'ws://127.0.0.1', role))))
-    await writeLine(`${url} ${token}`);
+  for (const url of new Set(options.role.map((role) => httpOf(config, role)))) await writeLine(`${url} ${token}`);
   note('Keep the token: it cannot be shown again.');
   if (options.role.includes('submit'))
     note(`Its client key is ${clientKey}. If the chain has issuers, ask one to grant this key.`);
 }
 
-async function list(options: Options): Promise<void> {
-  const tokens = tokensOf(options);
+async function list(node: string | undefined, options: Options): Promise<void> {
+  const tokens = new Tokens(findNode(node ?? options.config).dataDir);
   const rows = tokens.names().map((name) => {
     const { roles = [], created = null, clientKey = null } = tokens.read(name) ?? {};
     return { name, roles, created, clientKey };
@@ -84,8 +86,9 @@ async function list(options: Options): Promise<void> {
   await writeLine(table([['name', 'roles', 'created', 'client key'], ...cells]).join('\n'));
 }
 
-async function revoke(name: string, options: Options): Promise<void> {
-  const tokens = tokensOf(options);
+async function revoke(name: string, node: string | undefined, options: Options): Promise<void> {
+  const tokens = new Tokens(findNode(node ?? options.config).dataDir);
+  announceDefault({ network: node ?? options.config });
   const record = tokens.read(name);
   if (!(await tokens.revoke(name)))
     throw usageError(`there is no token ${name}`, '`synod token list` shows the names.');

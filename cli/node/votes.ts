@@ -1,12 +1,11 @@
 // Counts the members that could still vote if one more lost its sign-state. A quarantine ends only with a quorum of intact peers (REC-3),
 // so two quarantines among four members deadlock. `restore` and `repair` refuse to cause that; `backup` warns.
 
-import { existsSync } from 'node:fs';
 import { ClientError } from '../../client/errors.ts';
 import type { Client } from '../../client/index.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { openClient } from '../shared/clients.ts';
-import { loadEpochs } from '../shared/epochs-file.ts';
+import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { Complaint } from '../shared/errors.ts';
 import type { OwnFiles } from '../shared/own-keys.ts';
 
@@ -54,8 +53,7 @@ const unknown = (member: string, silent: readonly string[], quorum: number): Com
       'Start them first, and run this command again. If you know that they have their sign-state files, and that no other member is being restored, add --force. If several sign-states are lost: `synod recover --help`.',
   });
 
-export const epochsOf = ({ config: { epochsFile }, genesis }: OwnFiles) =>
-  loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
+export const epochsOf = ({ config, genesis }: OwnFiles) => loadEpochs(genesis, ownEpochsFile(config));
 
 /** Asks through the client API, at the addresses in the config and the epochs. An operator knows no other addresses. */
 async function askOthers(files: OwnFiles): Promise<Others> {

@@ -8,10 +8,12 @@ import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Complaint } from './errors.ts';
 import type { Network } from './network.ts';
-import { fetchEpochs, longestOf } from './replica-http.ts';
+import { askEpochs, longestOf } from './replica-http.ts';
+
+type Reachable = Pick<Network, 'genesis' | 'epochs' | 'replicas'> & Partial<Pick<Network, 'endpoints'>>;
 
 export interface ClientUse {
-  readonly network: Pick<Network, 'genesis' | 'epochs' | 'replicas'>;
+  readonly network: Reachable;
   /** Without one the client can only read. */
   readonly key?: SecretKey;
   readonly options?: ClientOptions;
@@ -51,11 +53,9 @@ export async function latestEpochs({
   genesis,
   epochs,
   replicas,
-}: Pick<Network, 'genesis' | 'epochs' | 'replicas'>): Promise<EpochChain> {
-  const answers = await Promise.all(
-    replicas.map(({ http }) => (http === null ? null : fetchEpochs(http, genesis, askMs))),
-  );
-  return longestOf(epochs, answers);
+  endpoints = replicas,
+}: Reachable): Promise<EpochChain> {
+  return longestOf(epochs, await askEpochs(endpoints, genesis, askMs));
 }
 
 /** Runs `work` with a client; ends it with exit code 130 on Ctrl-C, after `onInterrupt`. */

@@ -1,12 +1,17 @@
 // The file of epochs as the commands read it, beside a genesis document.
 
-import { readFileSync, statSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import { native } from '../../crypto/native.ts';
+import type { NodeConfig } from '../../daemon/config.ts';
 import { unknownRules } from '../../daemon/node/history-error.ts';
 import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../../inspect/proofs/epochs-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { Complaint } from './errors.ts';
+
+/** Returns a node's file of epoch proofs, or undefined if it has none yet. */
+export const ownEpochsFile = ({ epochsFile }: NodeConfig): string | undefined =>
+  existsSync(epochsFile) ? epochsFile : undefined;
 
 /** Returns the epochs that the file proves, or only the genesis epoch if there is no file. */
 export function loadEpochs(genesis: Genesis, file: string | undefined): EpochChain {

@@ -159,8 +159,7 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
     'If the replica it was copied from still runs, stop here. If it ended before the copy and has not run since, `synod repair CONFIG --moved`. Else `synod repair CONFIG --readmit` brings it back, at first without its vote.',
   'guard-unbound':
     'Check the document: `synod genesis show FILE --party DIR`. To join a running network, make a key with `synod keys generate FILE --sign-state GENESIS`.',
-  'guard-sealed':
-    'Accept the recovery: `synod recover accept FILE --config CONFIG`. There is no other way to continue.',
+  'guard-sealed': 'Accept the recovery: `synod recover accept FILE --network NODE`. There is no other way to continue.',
   'guard-memory-lost':
     'Do not start this replica with this key again. Give it a new one (`synod member rotate`), start it with `--observe`, and let the other operators sign.',
   'guard-locked':

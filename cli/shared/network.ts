@@ -1,26 +1,158 @@
-// Finds a network's genesis document and replica addresses, from options or from the directory that `synod init` wrote.
+// The one way to say where (OPS-8). A command about one node takes the argument `[node]`, and every other command takes
+// `--network`. `locate` resolves both, and the `find` functions read from that place what a command needs.
 
-import { existsSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
-import { type Command, Option } from 'commander';
-import type { Bytes } from '../../crypto/bytes.ts';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { Argument, Command, InvalidArgumentError, Option } from 'commander';
+import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { type AccessRole, addressOfRole } from '../../daemon/access/roles.ts';
-import { loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
+import { type LoadedGenesis, loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { loadEpochs } from './epochs-file.ts';
+import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
 import { orComplain, usageError } from './errors.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
-import { collected, urlHost } from './options.ts';
+import { urlHost } from './options.ts';
+import { note } from './output.ts';
+import { useTokensIn } from './replica-http.ts';
 
-export interface NetworkOptions {
-  readonly network?: string;
-  readonly genesis?: string;
-  readonly replica?: readonly string[];
+// ---- the command line -------------------------------------------------------------------------------------------
+
+export interface Where {
+  readonly network?: string | undefined;
+  readonly replica?: readonly GivenAddress[];
   readonly epochs?: string;
+  /** This flag and the next two are hidden. Scripts for release 0.1.0 use them. */
+  readonly genesis?: string;
+  readonly config?: string;
+  readonly http?: readonly GivenAddress[];
 }
+
+export interface GivenAddress {
+  readonly name: string | null;
+  readonly url: string;
+}
+
+const DEFAULT = '(default: SYNOD_NETWORK, or the current folder)';
+const ADDRESSES_MAX = 256;
+
+export const nodeArgument = (what = "the node's directory or config file") =>
+  new Argument('[node]', `${what} ${DEFAULT}`);
+
+const whereOption = <Flags extends string>(flags: Flags, help: string) => new Option(flags, help).helpGroup('Where:');
+
+/** Returns a new command that needs only the files of a network. */
+export const offlineCommand = (name: string) =>
+  new Command(name)
+    .addOption(whereOption('--network <path>', `a node's directory, that of \`init\`, or a genesis file ${DEFAULT}`))
+    .addOption(new Option('--genesis <file>').hideHelp().conflicts(['network', 'config']))
+    .addOption(new Option('--config <file>').hideHelp().conflicts('network'));
+
+/** Returns a new command that asks replicas. */
+export const askingCommand = (name: string) =>
+  offlineCommand(name)
+    .addOption(
+      whereOption(
+        '--replica <url>',
+        'one more address, as NAME=ws://HOST:PORT or [NAME=]http://HOST:PORT; may be repeated',
+      ).argParser(addresses),
+    )
+    .addOption(new Option('--http <url>').hideHelp().argParser(addresses));
+
+/** Returns a new command that asks replicas, and must know the current members. */
+export const networkCommand = (name: string) =>
+  askingCommand(name).addOption(
+    whereOption('--epochs <file>', 'a file of epoch proofs: data/epochs of a node, or its GET /v1/epochs'),
+  );
+
+function addresses(text: string, before: readonly GivenAddress[] = []): readonly GivenAddress[] {
+  const [, name = null, url = ''] = /^(?:([a-z0-9-]{1,32})=)?((?:ws|http)s?:\/\/\S+)$/i.exec(text) ?? [];
+  if (!URL.canParse(url) || (name === null && !isHttp(url)))
+    throw new InvalidArgumentError('an address such as http://127.0.0.1:8000 or node-0=ws://10.0.0.1:7000.');
+  if (before.length >= ADDRESSES_MAX) throw new InvalidArgumentError(`at most ${ADDRESSES_MAX} of them.`);
+  return [...before, { name, url: isHttp(url) ? url.replace(/\/+$/, '') : url }];
+}
+
+const isHttp = (url: string): boolean => /^http/i.test(url);
+
+// ---- the place that it names ------------------------------------------------------------------------------------
+
+interface Location {
+  readonly genesisFile: string;
+  /** Null for a genesis file. */
+  readonly directory: string | null;
+  /** Null unless the place is one node. */
+  readonly config: NodeConfig | null;
+}
+
+/** Returns the path that the user means. `source` names the default that was taken, if any. */
+function pathOf({ network, genesis, config }: Where): { readonly path: string; readonly source: string | null } {
+  const path = network ?? genesis ?? config;
+  if (path !== undefined) return { path, source: null };
+  const { SYNOD_NETWORK } = process.env;
+  return SYNOD_NETWORK ? { path: SYNOD_NETWORK, source: 'SYNOD_NETWORK' } : { path: '.', source: 'the current folder' };
+}
+
+const isDirectory = (path: string): boolean => existsSync(path) && statSync(path).isDirectory();
+const isEmptyPlace = (path: string): boolean =>
+  isDirectory(path) && ![CONFIG_FILE, GENESIS_FILE].some((name) => existsSync(join(path, name)));
+
+/** [OPS-8] Throws if the place is a directory without a network. A file of unclear content counts as `wanted`. */
+export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Location {
+  const { path, source } = pathOf(where);
+  if (isEmptyPlace(path))
+    throw usageError(
+      `which ${wanted}? ${resolve(path)}${source ? ` (${source})` : ''} has no ${CONFIG_FILE} and no ${GENESIS_FILE}`,
+      `Run this in a node's directory, set SYNOD_NETWORK, or give ${wanted === 'node' ? 'the directory' : '--network PATH'}.`,
+    );
+  const isFile = !isDirectory(path);
+  if (isFile && !isConfigFile(path, wanted === 'node' || where.config !== undefined))
+    return { genesisFile: path, directory: null, config: null };
+  const [directory, file] = isFile ? [dirname(path), path] : [path, join(path, CONFIG_FILE)];
+  const config = isFile || existsSync(file) ? orComplain(loadConfig(file)) : null;
+  useTokensIn(directory);
+  // In a copy of a node's directory, the config may name a path of another host.
+  const beside = join(directory, GENESIS_FILE);
+  const isBeside = config === null || (!isFile && !existsSync(config.genesis) && existsSync(beside));
+  return { genesisFile: isBeside ? beside : config.genesis, directory, config };
+}
+
+/** Tells a config from a genesis document by a field that only one of them has. */
+function isConfigFile(path: string, otherwise: boolean): boolean {
+  try {
+    // A pipe can be read only once.
+    const json = statSync(path).isFile() ? JSON.parse(readFileSync(path, 'utf8')) : {};
+    return 'dataDir' in json || (otherwise && !('members' in json));
+  } catch {
+    return otherwise; // loading the file reports the problem
+  }
+}
+
+/** [OPS-8] Names the node or network if the command line does not. Call it before a step that cannot be undone. */
+export function announceDefault(where: Where): void {
+  const { path, source } = pathOf(where);
+  if (source === null) return;
+  const { config } = locate(where);
+  const { name, chainId } = findGenesis(where).genesis;
+  const node = config === null ? '' : `${config.member} of `;
+  note(`using ${node}network "${name}" (${toHex(chainId).slice(0, 8)}) in ${resolve(path)} (${source})`);
+}
+
+// ---- what is there ----------------------------------------------------------------------------------------------
+
+/** Returns the config of one node. Throws if the path names a whole network. */
+export function findNode(node: Where | string | undefined): NodeConfig {
+  const { config, directory, genesisFile } = locate(typeof node === 'object' ? node : { network: node }, 'node');
+  if (config !== null) return config;
+  throw usageError(
+    `which node? ${resolve(directory ?? genesisFile)} names a whole network`,
+    `Give the directory of one node: it holds a ${CONFIG_FILE}.`,
+  );
+}
+
+export const findGenesis = (where: Where): LoadedGenesis => orComplain(loadGenesis(native, locate(where).genesisFile));
 
 export interface KnownReplica {
   readonly name: string;
@@ -32,79 +164,95 @@ export interface KnownReplica {
   readonly isGiven: boolean;
 }
 
-export interface Network {
-  readonly genesis: Genesis;
-  /** The known epochs, from a file or from the replicas' HTTP APIs. */
+/** The HTTP API of a replica. */
+export interface Endpoint {
+  /** Null if only the address was given. The answer then supplies the name. */
+  readonly name: string | null;
+  /** Null if the config is missing or names no HTTP API. */
+  readonly http: string | null;
+}
+
+export interface Network extends LoadedGenesis {
+  /** The epochs that `epochsFile` proves, or only the first. */
   readonly epochs: EpochChain;
-  readonly document: Bytes;
+  /** [FND-6] The given file of epoch proofs, or else the one in a node's directory. */
+  readonly epochsFile: string | undefined;
   readonly replicas: readonly KnownReplica[];
+  /** Empty for a genesis file alone, because an operator's machine may be offline. */
+  readonly endpoints: readonly Endpoint[];
   /** The directory's client key, if any. */
   readonly clientKey: string | null;
 }
 
-export function addNetworkOptions(command: Command): Command {
-  return command
-    .option('--network <dir>', "one replica's directory, or the one that `synod init` wrote")
-    .addOption(
-      new Option(
-        '--genesis <file>',
-        'genesis.json of the network; without --replica, its addresses are used',
-      ).conflicts('network'),
-    )
-    .option(
-      '--replica <name=url>',
-      'address of a replica, such as node-0=ws://10.0.0.1:7000; may be repeated',
-      collected,
-    )
-    .option('--epochs <file>', 'a file of epoch proofs, if no HTTP API is known');
+/** Like `readNetwork`, but throws if no replica has an address. */
+export function findNetwork(where: Where): Network {
+  const network = readNetwork(where);
+  if (network.replicas.length > 0) return network;
+  throw usageError('no replica of this network is known', 'Give --replica NAME=URL for each replica.');
 }
 
-/** The file of the genesis document. */
-export function genesisPath({ network, genesis }: NetworkOptions): string {
-  if (genesis !== undefined) return genesis;
-  if (network !== undefined) return join(network, GENESIS_FILE);
-  throw usageError('which network?', 'Give --network DIR, or --genesis FILE and --replica NAME=URL for each replica.');
-}
-
-/** [FND-6] Returns the given file of epoch proofs, or else the one in a replica's own directory. */
-export function epochsPath({ network, epochs }: NetworkOptions): string | undefined {
-  const own = network === undefined ? null : ownConfigIn(network);
-  return epochs ?? (own !== null && existsSync(own.epochsFile) ? own.epochsFile : undefined);
-}
-
-export function findNetwork(options: NetworkOptions): Network {
-  const { network, replica } = options;
-  const { genesis, document } = orComplain(loadGenesis(native, genesisPath(options)));
-  const own = network === undefined ? null : ownConfigIn(network);
-  const epochs = loadEpochs(genesis, epochsPath(options));
-  const given = (replica ?? []).map(parseReplica);
-  for (const { name } of given)
-    if (![...genesis.initial.members, ...epochs.last.members].some((member) => member.name === name))
-      throw usageError(
-        `--replica ${name}: no member in the genesis document${epochs.last.epoch === 0 ? '' : `, or in epoch ${epochs.last.epoch}`}`,
-        'For members that joined later, give --epochs FILE (GET /v1/epochs of a replica). Or give the name of any genesis member with an address: the replica there reports the others.',
-      );
+export function readNetwork(where: Where): Network {
+  const location = locate(where);
+  const { directory, config } = location;
+  const { genesis, document } = orComplain(loadGenesis(native, location.genesisFile));
+  const epochsFile = where.epochs ?? (config === null ? undefined : ownEpochsFile(config));
+  const epochs = loadEpochs(genesis, epochsFile);
+  const given = givenReplicas(where, epochs);
   let found: KnownReplica[] = [];
-  if (own !== null) found = seenFrom(own, epochs);
-  else if (network !== undefined) found = replicasOf(network, genesis);
+  if (config !== null) found = seenFrom(config, epochs);
+  else if (directory !== null) found = replicasOf(directory, genesis);
   if (found.length + given.length === 0) found = membersOf(epochs, new Map());
-  const replicas = [...given, ...found.filter(({ name }) => !given.some((other) => other.name === name))];
-  if (replicas.length === 0)
-    throw usageError('no replica of this network is known', 'Give --replica NAME=URL for each replica.');
-  const clientKey = network === undefined ? undefined : join(network, CLIENT_KEY_FILE);
+  const clientKey = directory === null ? null : join(directory, CLIENT_KEY_FILE);
   return {
     genesis,
-    epochs,
     document,
-    replicas,
-    clientKey: clientKey !== undefined && existsSync(clientKey) ? clientKey : null,
+    epochs,
+    epochsFile,
+    replicas: [...given, ...found.filter(({ name }) => !given.some((other) => other.name === name))],
+    endpoints: endpointsOf(where, location, genesis),
+    clientKey: clientKey !== null && existsSync(clientKey) ? clientKey : null,
   };
 }
 
-/** Returns the config, if this is the directory of one replica. */
-export function ownConfigIn(directory: string): NodeConfig | null {
-  const file = join(directory, CONFIG_FILE);
-  return existsSync(file) ? orComplain(loadConfig(file)) : null;
+/**
+ * Returns the HTTP APIs for a command that asks nothing else. Throws if none is known. Given addresses need no network:
+ * `genesis` is then null. Reads no epoch proofs, so that a diagnosis works if they are damaged.
+ */
+export function findEndpoints(where: Where): { genesis: Genesis | null; endpoints: readonly Endpoint[] } {
+  const { path, source } = pathOf(where);
+  const given = givenEndpoints(where);
+  // The old flag --http replaces the network's addresses.
+  if (where.http !== undefined || (given.length > 0 && source !== null && isEmptyPlace(path)))
+    return { genesis: null, endpoints: given };
+  const { genesis } = findGenesis(where);
+  const endpoints = endpointsOf(where, locate(where), genesis);
+  if (endpoints.length > 0) return { genesis, endpoints };
+  throw usageError('no HTTP API is known', "Give a node's directory with --network, or --replica http://HOST:PORT.");
+}
+
+/** [FND-6] One node's directory names no HTTP API of the others. */
+function endpointsOf(where: Where, { config, directory }: Location, genesis: Genesis): Endpoint[] {
+  const given = givenEndpoints(where);
+  const all = config === null && directory !== null ? replicasOf(directory, genesis) : [];
+  const found = config === null ? all : [{ name: config.member, http: httpOf(config) }];
+  const isNew = ({ name, http }: Endpoint) => !given.some((other) => other.name === name || other.http === http);
+  return [...found.filter(isNew), ...given];
+}
+
+const givenEndpoints = ({ replica = [], http = [] }: Where): Endpoint[] =>
+  [...replica, ...http].flatMap(({ name, url }) => (isHttp(url) ? [{ name, http: url }] : []));
+
+function givenReplicas({ replica = [] }: Where, epochs: EpochChain): KnownReplica[] {
+  const { epoch, members } = epochs.last;
+  return replica.flatMap(({ name, url }) => {
+    if (name === null || isHttp(url)) return [];
+    if ([...epochs.documents[0]!.members, ...members].some((member) => member.name === name))
+      return [{ name, url, http: null, isGiven: true }];
+    throw usageError(
+      `--replica ${name}: no member in the genesis document${epoch === 0 ? '' : `, or in epoch ${epoch}`}`,
+      'For members that joined later, give --epochs FILE (GET /v1/epochs of a replica). Or give the name of any genesis member with an address: the replica there reports the others.',
+    );
+  });
 }
 
 /** Returns the members of the last epoch that have an address, there or in `peers`. */
@@ -115,20 +263,17 @@ function membersOf(epochs: EpochChain, peers: NodeConfig['peers']): KnownReplica
   });
 }
 
-/** [FND-6] Returns this replica and its peers. The replica is dialled locally, since a host may not reach its own public address. */
+/** [FND-6] Returns this replica and its peers. */
 function seenFrom(config: NodeConfig, epochs: EpochChain): KnownReplica[] {
-  const { member: name, listen, peers } = config;
-  const url = `ws://${['0.0.0.0', '::'].includes(listen.host) ? '127.0.0.1' : urlHost(listen.host)}:${listen.port}`;
-  const others = membersOf(epochs, peers).filter((other) => other.name !== name);
-  return [{ name, url, http: httpOf(config, url), isGiven: true }, ...others];
+  const others = membersOf(epochs, config.peers).filter(({ name }) => name !== config.member);
+  return [{ name: config.member, url: localUrl(config), http: httpOf(config), isGiven: true }, ...others];
 }
 
-function parseReplica(text: string): KnownReplica {
-  const [, name, url] = /^([a-z0-9-]{1,32})=(wss?:\/\/\S+)$/.exec(text) ?? [];
-  if (name === undefined || url === undefined || !URL.canParse(url))
-    throw usageError(`--replica ${text}: name=url is required, such as node-0=ws://10.0.0.1:7000`);
-  return { name, url, http: null, isGiven: true };
-}
+/** Returns the node's address on its own host, which may not reach its own public address. */
+export const localUrl = ({ listen: { host, port } }: NodeConfig): string =>
+  `ws://${isAny(host) ? '127.0.0.1' : urlHost(host)}:${port}`;
+
+const isAny = (host: string): boolean => host === '0.0.0.0' || host === '::';
 
 /** Reads addresses from the configs. Prefers the address that peers dial, since a replica may listen on every interface. */
 function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
@@ -142,14 +287,13 @@ function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
     const dialled = configs.map((config) => config.peers.get(name)).find((url) => url !== undefined);
     if (own === undefined && dialled === undefined) return [];
     const url = dialled ?? `ws://${urlHost(own?.listen.host ?? '')}:${own?.listen.port}`;
-    return [{ name, url, http: own === undefined ? null : httpOf(own, url), isGiven: false }];
+    return [{ name, url, http: own === undefined ? null : httpOf(own, 'read', url), isGiven: false }];
   });
 }
 
 /** Returns the URL of the HTTP API, or null. If the API listens on every interface, the host comes from `url`. */
-export function httpOf(config: NodeConfig, url: string, role: AccessRole = 'read'): string | null {
+export function httpOf(config: NodeConfig, role: AccessRole = 'read', url = 'ws://127.0.0.1'): string | null {
   if (config.http === null) return null;
   const http = addressOfRole(config.http, role);
-  const isAny = http.host === '0.0.0.0' || http.host === '::';
-  return `http://${isAny ? new URL(url).hostname : urlHost(http.host)}:${http.port}`;
+  return `http://${isAny(http.host) ? new URL(url).hostname : urlHost(http.host)}:${http.port}`;
 }

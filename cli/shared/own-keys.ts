@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs';
 import { basename, relative } from 'node:path';
 import { type Bytes, equalBytes, fromHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { checkAgainstGenesis, loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
+import { checkAgainstGenesis, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
 import { GuardError } from '../../keys/errors.ts';
 import type { SignStateOwner } from '../../keys/guard/sign-state.ts';
@@ -13,6 +13,7 @@ import { inspectSignState, openSignState } from '../../keys/guard/sign-state-fil
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { orComplain } from './errors.ts';
 import { inspectKeyFile } from './key-files.ts';
+import { findNode } from './network.ts';
 
 export interface OwnKeyFiles {
   readonly owner: SignStateOwner;
@@ -32,8 +33,8 @@ export interface OwnFiles {
 }
 
 /** @throws Complaint, KeyError */
-export async function ownFilesOf(configFile: string): Promise<OwnFiles> {
-  const config = orComplain(loadConfig(configFile));
+export async function ownFilesOf(node: string | undefined): Promise<OwnFiles> {
+  const config = findNode(node);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   const first = genesis.initial.members.find(({ name }) => name === config.member)?.publicKey;
   const stated = publicKeyIn(config.key);

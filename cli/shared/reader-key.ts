@@ -1,18 +1,17 @@
 // The key with which a command reads through the client API.
 
-import type { Command } from 'commander';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { openKeyFile } from './key-files.ts';
-import { addNetworkOptions, type Network, type NetworkOptions } from './network.ts';
+import { type Network, networkCommand, type Where } from './network.ts';
 
-export interface ReaderOptions extends NetworkOptions {
+export interface ReaderOptions extends Where {
   readonly key?: string;
   readonly passphraseFile?: string;
 }
 
-export const addReaderOptions = (command: Command): Command =>
-  addNetworkOptions(command)
+export const readerCommand = (name: string) =>
+  networkCommand(name)
     .option('--key <file>', 'a key that may read, if reading is closed')
     .option('--passphrase-file <file>', 'opens a sealed key');
 

@@ -1,13 +1,16 @@
 // Reads a replica's HTTP API for `status`, `why`, `explain` and `demo`. Checks only the fields in use; daemon/http/openapi.json has all.
 
+import { existsSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 import { z } from 'zod';
 import { fetchFromNode } from '../../client/net/http.ts';
+import { TOKEN } from '../../daemon/access/tokens.ts';
 import { unknownRules } from '../../daemon/node/history-error.ts';
 import { decodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
+import { usageError } from './errors.ts';
 import { note } from './output.ts';
-import { authorizationFor } from './token-file.ts';
 
 /** More than the largest piece of evidence: two new-views of 128 members. */
 const fileBytesMax = 4 << 20;
@@ -90,6 +93,13 @@ export async function fetchEpochs(base: string, genesis: Genesis, timeoutMs: num
   return null;
 }
 
+/** Returns the epochs that each replica proves; null for a missing or invalid answer. */
+export const askEpochs = (
+  endpoints: readonly { readonly http: string | null }[],
+  genesis: Genesis,
+  timeoutMs = 2_000,
+) => Promise.all(endpoints.map(({ http }) => (http === null ? null : fetchEpochs(http, genesis, timeoutMs))));
+
 /** Returns the longest epoch chain. Every proof is verified, so the source does not matter. */
 export const longestOf = (known: EpochChain, told: readonly (EpochChain | null)[]): EpochChain =>
   told.reduce<EpochChain>((a, b) => (b !== null && b.last.epoch > a.last.epoch ? b : a), known);
@@ -122,13 +132,62 @@ export async function postTransaction(
 const requestTo = (url: string, timeoutMs: number) =>
   ({ headers: authorizationFor(url), signal: AbortSignal.timeout(timeoutMs) }) as const;
 
+let defaultTokenFile: string | undefined;
+
+/** Takes the tokens from the file `tokens` in this directory, unless SYNOD_TOKEN_FILE names another file. */
+export function useTokensIn(directory: string): void {
+  const file = join(directory, 'tokens');
+  defaultTokenFile = existsSync(file) && statSync(file).isFile() ? file : undefined;
+}
+
+/** [AUTH-8] Returns the header with the token for this URL, if there is one. Only the URL counts, because a server can claim any name. */
+export function authorizationFor(
+  url: string,
+  file = process.env.SYNOD_TOKEN_FILE || defaultTokenFile,
+): Record<string, string> {
+  if (!file) return {};
+  let headers = {};
+  for (const [index, line] of readFileSync(file, 'utf8').split('\n').entries()) {
+    const [base = '', token = '', ...rest] = line.trim().split(/\s+/);
+    if (base === '' || base.startsWith('#')) continue;
+    if (!URL.canParse(base) || !TOKEN.test(token) || rest.length > 0)
+      throw usageError(
+        `${file}, line ${index + 1}: a URL and a token are required`,
+        '`synod token create` prints such a line.',
+      );
+    if (new URL(url).href.startsWith(`${new URL(base).href.replace(/\/+$/, '')}/v1/`))
+      headers = { authorization: `Bearer ${token}` };
+  }
+  return headers;
+}
+
 /** The refusals that no retry can change. */
 export const accessWords: ReadonlyMap<string, string> = new Map([
-  ['token-missing', 'it wants a token; see `synod token --help` for SYNOD_TOKEN_FILE'],
-  ['token-unknown', 'it does not know the token in SYNOD_TOKEN_FILE; ask its operator for a new one'],
-  ['role-missing', 'the token in SYNOD_TOKEN_FILE lacks the role; ask its operator for another one'],
+  ['token-missing', 'it wants a token; see `synod token --help` for the file `tokens` and SYNOD_TOKEN_FILE'],
+  ['token-unknown', 'it does not know the token in `tokens` or SYNOD_TOKEN_FILE; ask its operator for a new one'],
+  ['role-missing', 'the token in `tokens` or SYNOD_TOKEN_FILE lacks the role; ask its operator for another one'],
   ['role-not-served', 'this port does not serve the role; see http.roles in its config'],
 ]);
+
+const problems: Readonly<Record<string, string>> = {
+  'no-door': 'its config names no HTTP API, or is not here',
+  timeout: 'no answer in time',
+  econnrefused: 'nobody listens there',
+  enotfound: 'no such host',
+  eai_again: 'its name server does not answer',
+  'not-json': 'the server there is not a synod replica',
+  'not-synod': 'the server there is not a synod replica, or of another version',
+  'too-large': 'the server there is not a synod replica',
+  'other-chain': 'a replica of another network answers there',
+  'other-replica': 'another replica of this network answers there',
+  'other-epoch': 'it is in an epoch with other members; ask it alone',
+  observer: 'an observer answers there, which has no vote; see `synod status`',
+  busy: 'it is busy; ask again',
+};
+
+/** `code` comes from synod or the system, never from a remote server. */
+export const problemWords = (code: string): string =>
+  problems[code] ?? accessWords.get(code) ?? 'the connection failed';
 
 async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | null> {
   const request = requestTo(url, timeoutMs);

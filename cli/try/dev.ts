@@ -3,7 +3,7 @@
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { deferred } from '../../daemon/deferred.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
@@ -19,42 +19,44 @@ interface Options {
   readonly app?: string;
   readonly protocol: Protocol;
   readonly replicas?: number;
+  readonly network?: string;
   readonly dir?: string;
   readonly basePort?: number;
 }
 
 export function devCommand(): Command {
-  return new Command('dev')
-    .description('run a network on this machine, all logs in this terminal')
-    .addOption(protocolOption())
-    .option('--replicas <n>', replicasHelp('for a new network'), wholeNumber(3, 128))
-    .option(
-      '--dir <dir>',
-      'the directory of the network, created if needed (default: a temporary one, removed at the end)',
-    )
-    .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
-    .option('--app <module>', 'run this application on every replica')
-    .addHelpText(
-      'after',
-      `
+  return (
+    new Command('dev')
+      .description('run a network on this machine, all logs in this terminal')
+      .addOption(protocolOption())
+      .option('--replicas <n>', replicasHelp('for a new network'), wholeNumber(3, 128))
+      // [OPS-8] No default: the keys in the current folder may already run on other hosts.
+      .option('--network <path>', 'the directory of `init`, created if needed (default: a temporary one)')
+      .addOption(new Option('--dir <dir>').hideHelp().conflicts('network'))
+      .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
+      .option('--app <module>', 'run this application on every replica')
+      .addHelpText(
+        'after',
+        `
 A replica that ends is not started again. Ctrl-C stops all of them.
 
 Examples:
   $ synod dev
-  $ synod dev --dir net --replicas 7
+  $ synod dev --network net --replicas 7
   $ synod dev --protocol multi-paxos`,
-    )
-    .action(dev);
+      )
+      .action(dev)
+  );
 }
 
 async function dev(options: Options): Promise<void> {
-  const isTemporary = options.dir === undefined;
-  const directory = options.dir ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
+  const given = options.network ?? options.dir;
+  const directory = given ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
   try {
     if (!existsSync(join(directory, GENESIS_FILE))) await createLocal(directory, options);
     await runReplicas(directory, options);
   } finally {
-    if (isTemporary) rmSync(dirname(directory), { recursive: true, force: true });
+    if (given === undefined) rmSync(dirname(directory), { recursive: true, force: true });
   }
 }
 

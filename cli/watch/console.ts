@@ -1,7 +1,7 @@
 // `synod console`: serves the page from the operator's machine, with a picture made from the signed reports of all members.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Command } from 'commander';
+import type { Command } from 'commander';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -22,13 +22,12 @@ import { findNetwork, type Network } from '../shared/network.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
 import { POLL_MS, Poller } from '../shared/poller.ts';
-import { addReaderOptions, type ReaderOptions, readerKey } from '../shared/reader-key.ts';
+import { type ReaderOptions, readerCommand, readerKey } from '../shared/reader-key.ts';
 import { fetchAnswer } from '../shared/replica-http.ts';
 
 export function consoleCommand(): Command {
-  return addReaderOptions(
-    new Command('console').description('watch a network in your browser, trusting no single replica'),
-  )
+  return readerCommand('console')
+    .description('watch a network in your browser, trusting no single replica')
     .addOption(portOption())
     .option('--change <file>', 'show who has signed this change; the file may be updated meanwhile')
     .addHelpText(
@@ -124,10 +123,10 @@ function changeReader(file: string, { genesis }: Network): () => Control {
 const stages = ['unknown', 'refused', 'expired', 'pooled', 'proposed', 'prepared', 'committed', 'pruned', 'decided'];
 
 /** Relays the most advanced answer of the credible members. The answer names its replica, and is not verified. */
-async function explain(place: string, { replicas }: Network, { members }: Picture) {
+async function explain(place: string, { endpoints }: Network, { members }: Picture) {
   if (!/^[0-9a-fA-F]{1,64}$/.test(place))
     return problem('path-invalid', 'give a height or a digest', { field: 'place' });
-  const credible = replicas.filter(
+  const credible = endpoints.filter(
     ({ name, http }) =>
       http !== null && members.some((seat) => seat.name === name && seat.words !== null && seat.state !== 'faulty'),
   );
@@ -140,6 +139,6 @@ async function explain(place: string, { replicas }: Network, { members }: Pictur
     ? json(200, best)
     : problem(
         'not-found',
-        'no HTTP API of a replica answers: start the console with --network, and SYNOD_TOKEN_FILE if reading is closed',
+        'no HTTP API of a replica answers: start the console with --replica NAME=http://HOST:PORT, and SYNOD_TOKEN_FILE if reading is closed',
       );
 }

@@ -1,43 +1,38 @@
 // `synod status`: shows each replica's position, and what the stuck ones wait for.
 
-import { Command } from 'commander';
+import type { Command } from 'commander';
 import { buildInWords } from '../../daemon/version.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { gapsInWords } from '../../protocol/chain/gaps.ts';
 import { openClient } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
-import {
-  addNetworkOptions,
-  findNetwork,
-  type KnownReplica,
-  type Network,
-  type NetworkOptions,
-} from '../shared/network.ts';
+import { type Endpoint, findNetwork, type Network, networkCommand, type Where } from '../shared/network.ts';
 import { duration } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
 
-interface Options extends NetworkOptions {
+interface Options extends Where {
   readonly json?: true;
   readonly timeout: number;
 }
 
 export function statusCommand(): Command {
-  const command = new Command('status')
+  return networkCommand('status')
     .description('show the status of every replica, and what it waits for')
     .option('--json', 'for programs')
     .option('--timeout <time>', 'for each replica', duration, 3_000)
     .addHelpText(
       'after',
       `
-Asks each replica's HTTP API if its address is known (--network), otherwise its gateway.
+Asks each replica's HTTP API if its address is known, otherwise its gateway.
 Exit code 4 if no replica answers.
 
 Examples:
+  $ synod status
   $ synod status --network net
-  $ synod status --genesis genesis.json --replica node-0=ws://10.0.0.1:7000 --replica node-1=ws://10.0.0.2:7000`,
-    );
-  return addNetworkOptions(command).action(status);
+  $ synod status --network genesis.json --replica node-0=ws://10.0.0.1:7000 --replica node-1=ws://10.0.0.2:7000`,
+    )
+    .action(status);
 }
 
 interface Row {
@@ -50,14 +45,16 @@ interface Row {
 
 async function status(options: Options): Promise<void> {
   const network = findNetwork(options);
-  const byHttp = await Promise.all(network.replicas.map((replica) => askHttp(replica, options.timeout)));
-  const missing = network.replicas.filter((_, index) => byHttp[index] === null);
-  const byEndpoint = missing.length === 0 ? new Map<string, Row>() : await askEndpoint(network, options.timeout);
-  const rows = network.replicas.map(
-    (replica, index): Row =>
-      byHttp[index] ??
-      byEndpoint.get(replica.name) ?? { name: replica.name, address: replica.url, status: null, detail: null },
-  );
+  const answers = await Promise.all(network.endpoints.map((endpoint) => askHttp(endpoint, options.timeout)));
+  const byHttp = new Map(answers.flatMap((row) => (row === null ? [] : [[row.name, row]])));
+  const isComplete = network.replicas.every(({ name }) => byHttp.has(name));
+  const rows = [
+    ...new Map<string, Row>([
+      ...network.replicas.map(({ name, url }) => [name, { name, address: url, status: null, detail: null }] as const),
+      ...(isComplete ? [] : await askGateways(network, options.timeout)),
+      ...byHttp,
+    ]).values(),
+  ];
   if (options.json === true) await writeLine(JSON.stringify({ replicas: rows.map(jsonOf) }));
   else await print(rows);
   if (rows.every((row) => row.status === null))
@@ -68,14 +65,14 @@ async function status(options: Options): Promise<void> {
     });
 }
 
-async function askHttp({ name, http }: KnownReplica, timeout: number): Promise<Row | null> {
+async function askHttp({ name, http }: Endpoint, timeout: number): Promise<Row | null> {
   if (http === null) return null;
   const detail = await fetchStatus(http, timeout);
-  return detail === null ? null : { name, address: http, status: detail, detail };
+  return detail === null ? null : { name: name ?? detail.node.name, address: http, status: detail, detail };
 }
 
 /** Asks the gateways as a client. This needs f+1 replicas and gives less detail, but works from anywhere. */
-async function askEndpoint(network: Network, timeout: number): Promise<Map<string, Row>> {
+async function askGateways(network: Network, timeout: number): Promise<Map<string, Row>> {
   const rows = new Map<string, Row>();
   try {
     const client = await openClient({ network, options: { connectTimeoutMs: timeout } });

@@ -2,8 +2,9 @@
 // diagnosis is made here, so that several answers can be combined.
 
 import { isDeepStrictEqual } from 'node:util';
-import { Command } from 'commander';
+import type { Command } from 'commander';
 import { z } from 'zod';
+import { toHex } from '../../crypto/bytes.ts';
 import type { Mismatch } from '../../daemon/transport/builds.ts';
 import { type Cause, type Diagnosis, diagnose, type Report } from '../../inspect/why/diagnosis.ts';
 import { marginForm } from '../../inspect/why/margin.ts';
@@ -26,21 +27,22 @@ import { printable } from '../../protocol/base/printable.ts';
 import { byzantineQuorums, crashQuorums } from '../../protocol/base/quorum.ts';
 import { asReplicaId, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
-import {
-  addEndpointOptions,
-  type Endpoint,
-  type EndpointOptions,
-  type Endpoints,
-  findEndpoints,
-  problemWords,
-} from '../shared/endpoints.ts';
 import { EXIT } from '../shared/errors.ts';
+import { askingCommand, type Endpoint, findEndpoints, type Where } from '../shared/network.ts';
+import { duration } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
-import { fetchAnswer } from '../shared/replica-http.ts';
+import { fetchAnswer, problemWords } from '../shared/replica-http.ts';
+
+interface Options extends Where {
+  readonly timeout: number;
+  readonly json?: true;
+}
 
 export function whyCommand(): Command {
-  const command = new Command('why')
+  return askingCommand('why')
     .description('explain why nothing is ordered, or confirm that all is well')
+    .option('--timeout <time>', 'for each replica', duration, 3_000)
+    .option('--json', 'for programs')
     .addHelpText(
       'after',
       `
@@ -49,11 +51,11 @@ is wrong with the network first, then which replicas differ. Asks HTTP APIs only
 Exit code 0: healthy. 1: not healthy, or no replica answers. The JSON output is described there as well.
 
 Examples:
+  $ synod why
   $ synod why --network net
-  $ synod why --config /etc/synod/config.json
-  $ synod why --http http://10.0.0.1:8000 --http http://10.0.0.2:8000 --json`,
-    );
-  return addEndpointOptions(command).action(why);
+  $ synod why --replica http://10.0.0.1:8000 --replica http://10.0.0.2:8000 --json`,
+    )
+    .action(why);
 }
 
 const whySchema = reportSchema.extend({
@@ -77,10 +79,11 @@ interface Reached {
 }
 
 /** [WHY-10] */
-async function why(options: EndpointOptions): Promise<void> {
-  const endpoints = findEndpoints(options);
-  const reached = await Promise.all(endpoints.endpoints.map((endpoint) => ask(endpoint, endpoints, options.timeout)));
-  const members = reportedMembers(checkedChain(reached)) ?? endpoints.members;
+async function why(options: Options): Promise<void> {
+  const { genesis, endpoints } = findEndpoints(options);
+  const chainId = genesis && toHex(genesis.chainId);
+  const reached = await Promise.all(endpoints.map((endpoint) => ask(endpoint, chainId, options.timeout)));
+  const members = reportedMembers(checkedChain(reached)) ?? genesis?.initial.members.map(({ name }) => name) ?? null;
   const isOne = reached.length === 1;
   const healthy =
     isOne || members === null
@@ -89,7 +92,7 @@ async function why(options: EndpointOptions): Promise<void> {
   if (!healthy) process.exitCode = EXIT.failure;
 }
 
-async function ask(endpoint: Endpoint, { chainId }: Endpoints, timeout: number): Promise<Reached> {
+async function ask(endpoint: Endpoint, chainId: string | null, timeout: number): Promise<Reached> {
   const failed = (problem: string): Reached => ({ endpoint, chain: null, self: null, report: null, problem });
   if (endpoint.http === null) return failed('no-door');
   const answer = await fetchAnswer(`${endpoint.http}/v1/why`, timeout);
@@ -162,7 +165,7 @@ const unreachedWords = (each: Reached): string =>
 
 // ---- one replica --------------------------------------------------------------------------------------------------------
 
-async function tellOne(reached: readonly Reached[], { json }: EndpointOptions): Promise<boolean> {
+async function tellOne(reached: readonly Reached[], { json }: Options): Promise<boolean> {
   const results = reached.map((each) => ({ each, diagnosis: each.report === null ? null : diagnose(each.report) }));
   for (const { each, diagnosis } of results) {
     if (json === true) await writeLine(JSON.stringify(oneForm(each, diagnosis)));
@@ -262,7 +265,7 @@ const startIt = (each: Reached): string[] =>
 async function tellNetwork(
   reached: readonly Reached[],
   members: readonly string[],
-  { json }: EndpointOptions,
+  { json }: Options,
 ): Promise<boolean> {
   const asked = reached.flatMap((each): Asked[] => {
     const replica = each.self ?? indexOf(members, each.endpoint.name);

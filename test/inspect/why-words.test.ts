@@ -1019,7 +1019,7 @@ t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and
 });
 
 t.test('usage: which replica, and what is a place', async (t) => {
-  t.match(await synod(['why']), { code: 2, stderr: /which replica\? \[usage\]\n.*--config FILE/ });
+  t.match(await synod(['why']), { code: 2, stderr: /which network\? .* \[usage\]\n.*--network PATH/ });
   t.match(await synod(['why', '--http', 'ftp://x']), { code: 2, stderr: /an address such as http:/ });
   t.match(await synod(['why', '--config', 'a', '--network', 'b']), { code: 2, stderr: /cannot be used with/ });
   t.match(await synod(['explain', 'zero', '--http', 'http://127.0.0.1:1']), {

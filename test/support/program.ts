@@ -19,7 +19,7 @@ export interface RunOptions {
   readonly input?: string;
   /** A command that executes Node, such as `nsenter` with its options. */
   readonly through?: readonly string[];
-  /** Added to the test's environment. A passphrase is never inherited. */
+  /** Added to the test's environment. A passphrase and a default network are never inherited. */
   readonly env?: Readonly<Record<string, string>>;
 }
 
@@ -30,7 +30,7 @@ export class Program {
   stderr = '';
 
   constructor(args: readonly string[], { main = program, cwd, input = '', env = {}, through = [] }: RunOptions = {}) {
-    const { SYNOD_PASSPHRASE: _, ...inherited } = process.env;
+    const { SYNOD_PASSPHRASE: _, SYNOD_NETWORK: __, ...inherited } = process.env;
     const [command, ...words] = [...through, process.execPath, main, ...args];
     const child = spawn(command!, words, {
       ...(cwd === undefined ? {} : { cwd }),

@@ -15,8 +15,7 @@ import { printable } from '../../../protocol/base/printable.ts';
 import { type Build, commonWire } from '../../../protocol/base/versions.ts';
 import { addressOf, givenByConfig } from '../../../protocol/epoch/address.ts';
 import type { EpochChain, EpochDocument } from '../../../protocol/verify/verify.ts';
-import { httpOf } from '../../shared/network.ts';
-import { urlHost } from '../../shared/options.ts';
+import { httpOf, localUrl } from '../../shared/network.ts';
 import { Poller } from '../../shared/poller.ts';
 import { fetchStatus } from '../../shared/replica-http.ts';
 import { type DoctorFinding, fail, ok, warn } from './finding.ts';
@@ -52,18 +51,16 @@ export async function askMembers(config: NodeConfig, epochs: EpochChain, key: Se
       aheadMs,
     };
   };
-  const { host, port } = config.listen;
-  const local = `ws://${host === '0.0.0.0' || host === '::' ? '127.0.0.1' : urlHost(host)}:${port}`;
   const others = members.filter(({ name }) => name !== config.member);
   const [own, ...peers] = await Promise.all([
-    ask(config.member, local),
+    ask(config.member, localUrl(config)),
     ...others.map(({ name, address }) =>
       ask(name, addressOf(address, givenByConfig(epochs, name, config.peers.get(name)))),
     ),
   ]);
   if (own.problem === null) return { isRunning: true, peers };
   // An observer has no member's key to sign a report with.
-  const http = httpOf(config, local);
+  const http = httpOf(config);
   const status = http === null ? null : await fetchStatus(http, timeoutMs);
   return { isRunning: status?.node.name === config.member && status.chain.chainId === toHex(chainId), peers };
 }

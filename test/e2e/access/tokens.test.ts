@@ -7,7 +7,7 @@ import t from 'tap';
 import { orComplain } from '../../../cli/shared/errors.ts';
 import { openKeyFile } from '../../../cli/shared/key-files.ts';
 import { findNetwork } from '../../../cli/shared/network.ts';
-import { authorizationFor } from '../../../cli/shared/token-file.ts';
+import { authorizationFor } from '../../../cli/shared/replica-http.ts';
 import { connect } from '../../../client/index.ts';
 import { certifiedQuery } from '../../../client/ledger/certified-state.ts';
 import { Conversation } from '../../../client/net/conversation.ts';

@@ -1,0 +1,196 @@
+// The one way to say where, for every command in the program's tree. test/e2e/node-folder.test.ts has running nodes.
+
+import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Command } from 'commander';
+import t from 'tap';
+import { program } from '../../cli/program.ts';
+import { findEndpoints, findGenesis, findNode, readNetwork } from '../../cli/shared/network.ts';
+import { authorizationFor } from '../../cli/shared/replica-http.ts';
+import { synod } from '../support/program.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+delete process.env.SYNOD_NETWORK;
+delete process.env.SYNOD_TOKEN_FILE;
+const root = testdir(t);
+const at = (...path: string[]) => join(root, ...path);
+const [net, node, genesis] = [at('net'), at('net/node-1'), at('net/genesis.json')];
+const [config, change, key] = [at('net/node-1/config.json'), at('change.json'), at('net/operators/node-0.key')];
+await synod(['init', net, '--unsealed']);
+await synod(['param', 'set', 'window=5', '--network', genesis, '--out', change]);
+mkdirSync(at('empty'));
+process.chdir(at('empty'));
+t.teardown(() => process.chdir('/'));
+
+/** These commands make new networks or read single files. `dev` takes --network, but no default. */
+const nowhere =
+  `demo, playground, init, keys show, keys seal, keys unseal, genesis assemble, genesis show, genesis accept,
+  sim, member promote, control combine, restore`.split(/,\s+/);
+
+/** Every other command, with the arguments that it cannot do without. */
+const lines: Readonly<Record<string, readonly string[]>> = {
+  'keys generate': ['new.key', '--unsealed', '--sign-state'],
+  'token create': ['ops', '--role', 'read'],
+  'token list': [],
+  'token revoke': ['ops'],
+  'app check': ['app.js', '--replay', 'net.chain'],
+  start: [],
+  probe: [],
+  submit: ['hello'],
+  follow: [],
+  export: ['--out', 'net.chain'],
+  verify: [change],
+  evidence: [],
+  audit: [change],
+  doctor: [],
+  status: [],
+  console: [],
+  why: [],
+  explain: ['1'],
+  replay: [],
+  'member add': ['east', '--key', key, '--plan'],
+  'member remove': ['east', '--plan'],
+  'member rotate': ['east', '--key', key, '--plan'],
+  'member operator': ['east', '--key', key, '--plan'],
+  'member address': ['east', 'none', '--plan'],
+  'param rules': ['2', '--plan'],
+  'param set': ['window=5', '--plan'],
+  'param issuers': [key, '--plan'],
+  'param policy': ['3', '--plan'],
+  'param protocol': ['raft', '--plan'],
+  'grant add': [key, '--key', key],
+  'grant revoke': [key, '--key', key],
+  'grant submit': [change],
+  'grant list': [],
+  changes: [],
+  'control show': [change],
+  'control sign': [change, '--key', key],
+  'control submit': [change, '--timeout', '1ms'],
+  backup: ['--out', 'copy'],
+  repair: [],
+  'convert-log': [],
+  'recover seal': ['--out', 'memory'],
+  'recover draft': [change, '--plan'],
+  'recover accept': [change],
+};
+
+function leavesOf(command: Command, path: readonly string[] = []): [string, Command][] {
+  if (command.commands.length === 0) return [[path.join(' '), command]];
+  return command.commands.flatMap((each) => leavesOf(each, [...path, each.name()]));
+}
+
+const leaves = leavesOf(await program());
+
+t.test('[OPS-8] every command takes either [node] or --network, and shows no other way', async (t) => {
+  t.strictSame(leaves.map(([name]) => name).sort(), [...nowhere, 'dev', ...Object.keys(lines)].sort());
+  for (const [name, command] of leaves) {
+    const shown = command.options.filter(({ hidden }) => !hidden).map(({ flags }) => flags);
+    const last = command.registeredArguments.at(-1);
+    const ways = [last?.name() === 'node' && !last.required, shown.includes('--network <path>')].filter(Boolean);
+    t.equal(ways.length, nowhere.includes(name) ? 0 : 1, name);
+    const old = shown.filter((flags) => /^--(genesis |config |http <url>|dir )/.test(flags));
+    t.strictSame(old, name === 'demo' ? ['--dir <dir>'] : [], `${name} shows no old flag`);
+  }
+});
+
+t.test('[OPS-8] every command looks in the current folder, and says so if no network is there', async (t) => {
+  for (const [name, args] of Object.entries(lines))
+    await t.rejects(
+      (await program()).parseAsync([...name.split(' '), ...args], { from: 'user' }),
+      { code: 'usage', exit: 2, message: /^which (network|node)\? \S+empty \(the current folder\) has no config/ },
+      name,
+    );
+});
+
+t.test('[OPS-8] a command that cannot be undone, or that trusts the genesis document, names its default', async (t) => {
+  const names = `keys generate, token create, token revoke, submit, grant add, grant revoke, grant submit, control sign,
+    control submit, repair, convert-log, recover seal, recover accept, verify, audit`.split(/,\s+/);
+  // The line comes first, whether or not the command then succeeds. With damaged epoch proofs, none waits for a peer.
+  const copy = at('copy');
+  cpSync(node, copy, { recursive: true });
+  writeFileSync(join(copy, 'data/epochs'), 'damaged');
+  cpSync(key, join(copy, 'client.key'));
+  const said = (source: string) => `^using node-1 of network "local" \\([0-9a-f]{8}\\) in \\S+copy \\(${source}\\)\\n`;
+  for (const name of names) {
+    const { stderr } = await synod([...name.split(' '), ...lines[name]!], { cwd: copy });
+    t.match(stderr, new RegExp(said('the current folder')), name);
+  }
+  t.match((await synod(['repair'], { env: { SYNOD_NETWORK: copy } })).stderr, new RegExp(said('SYNOD_NETWORK')));
+  t.match(await synod(['repair', node]), { code: 0, stderr: /^$/ }, 'a given node needs no such line');
+});
+
+t.test('[OPS-8] the command line comes before SYNOD_NETWORK, and that before the current folder', async (t) => {
+  t.teardown(() => {
+    delete process.env.SYNOD_NETWORK;
+    process.chdir(at('empty'));
+  });
+  process.chdir(at('net/node-0'));
+  t.equal(findNode(undefined).member, 'node-0');
+  process.env.SYNOD_NETWORK = node;
+  t.equal(findNode(undefined).member, 'node-1');
+  t.equal(findNode('../node-2').member, 'node-2');
+});
+
+t.test(
+  'a node is its directory or its config; a network is also the directory of init, or a genesis file',
+  async (t) => {
+    for (const path of [node, config]) t.equal(findNode(path).file, config);
+    for (const path of [net, genesis]) t.throws(() => findNode(path), /which node\? .* names a whole network/);
+    t.throws(() => findNode('none.json'), { code: 'config-unreadable' });
+    t.throws(() => findGenesis({ network: 'none.json' }), { code: 'genesis-unreadable' });
+    const asked = (network: string) => readNetwork({ network }).endpoints.map(({ name }) => name);
+    for (const network of [net, node, config, genesis]) {
+      t.strictSame(Buffer.from(findGenesis({ network }).document), readFileSync(genesis));
+      t.equal(readNetwork({ network }).replicas.length, 4);
+    }
+    t.strictSame(asked(net), ['node-0', 'node-1', 'node-2', 'node-3']);
+    t.strictSame([asked(node), asked(config), asked(genesis)], [['node-1'], ['node-1'], []]);
+    t.throws(() => findEndpoints({ network: genesis }), /no HTTP API is known/);
+  },
+);
+
+t.test('--replica adds an address or replaces that of its name; the old --http replaces all', async (t) => {
+  const url = 'http://127.0.0.1:1';
+  const asked = (where: Parameters<typeof findEndpoints>[0]) =>
+    findEndpoints(where).endpoints.map(({ name, http }) => (http === url ? `${name} given` : name));
+  t.strictSame(asked({ network: node, replica: [{ name: null, url }] }), ['node-1', 'null given']);
+  t.strictSame(asked({ network: node, replica: [{ name: 'node-1', url }] }), ['node-1 given']);
+  t.strictSame(asked({ replica: [{ name: null, url }] }), ['null given'], 'no network is needed');
+  t.strictSame(asked({ network: node, http: [{ name: null, url }] }), ['null given']);
+  const gateway = (name: string) => readNetwork({ network: node, replica: [{ name, url: 'ws://127.0.0.1:1' }] });
+  t.match(gateway('node-2').replicas, { length: 4, 0: { name: 'node-2', url: 'ws://127.0.0.1:1' } });
+  t.throws(() => gateway('east'), /--replica east: no member/);
+  t.match(await synod(['status', '--replica', 'ws://127.0.0.1:1']), { code: 2, stderr: /node-0=ws:/ }, 'no name');
+});
+
+t.test('the file `tokens` in the directory supplies tokens, unless SYNOD_TOKEN_FILE names another', async (t) => {
+  const { stdout } = await synod(['token', 'create', 'ops', node, '--role', 'read']);
+  const [url, token] = stdout.trim().split(' ');
+  writeFileSync(join(node, 'tokens'), stdout);
+  findNode(node);
+  t.strictSame(authorizationFor(`${url}/v1/why`), { authorization: `Bearer ${token}` });
+  process.env.SYNOD_TOKEN_FILE = '/dev/null';
+  t.strictSame(authorizationFor(`${url}/v1/why`), {});
+  delete process.env.SYNOD_TOKEN_FILE;
+  findNode(at('net/node-2'));
+  t.strictSame(authorizationFor(`${url}/v1/why`), {});
+});
+
+t.test('the flags of release 0.1.0 still parse', async (t) => {
+  const old = {
+    '--genesis':
+      /^(submit|follow|export|verify|evidence|audit|status|console|changes|app|grant|param|recover [da]|member [^p]|control s)/,
+    '--config': /^(why|explain|export|evidence|token|recover accept)/,
+    '--http': /^(why|explain|changes|grant list|param|member [^p]|control s)/,
+    '--dir': /^dev/,
+  };
+  for (const [flag, names] of Object.entries(old)) {
+    const lacking = leaves.filter(([name, { options }]) => names.test(name) && !options.some((o) => o.long === flag));
+    t.strictSame(
+      lacking.map(([name]) => name),
+      [],
+      flag,
+    );
+  }
+});
