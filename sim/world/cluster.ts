@@ -86,6 +86,8 @@ export class Cluster {
   readonly #models = new Map<number, ModelChecks>();
   /** Replicas in whose name a test or the adversary has signed. */
   readonly #impersonated = new Set<number>();
+  /** The messages that `tamper` has seen, with the replicas that signed them. */
+  readonly #authors = new WeakMap<ReplicaMessage, ReplicaId>();
   readonly #heights: number[];
   /** For each pair of nodes: the time before which their connection is not up. */
   readonly #upAt: number[][];
@@ -357,8 +359,9 @@ export class Cluster {
 
   // ---- signing ------------------------------------------------------------------------------------------------------
 
+  /** Signs in a replica's name. The replica then counts as faulty, unless it has sent this very message itself. */
   sign<M extends ReplicaMessage>(id: ReplicaId, message: M): Verified<M> {
-    this.#impersonated.add(id);
+    if (this.#authors.get(message) !== id) this.#impersonated.add(id);
     return this.#seals.sign(id, message);
   }
 
@@ -389,12 +392,14 @@ export class Cluster {
     if (signed.sender === member) this.#modelOf(host)?.said(id, signed.message);
   }
 
-  /** Returns the model of the replica's epoch, if that runs PBFT. docs/explain/proof.md says which replicas count as faulty there. */
+  /** True if the model makes no claim about this replica (docs/explain/proof.md). */
+  readonly isFaulty = (id: number): boolean =>
+    this.byzantine.has(id) || this.wasRolledBack.has(id) || this.#impersonated.has(id);
+
+  /** Returns the model of the replica's epoch, if that runs PBFT. */
   #modelOf({ epoch }: SimReplica): ModelChecks | undefined {
     if (isByzantine(epoch.protocol) && !this.#models.has(epoch.epoch)) {
-      const isFaulty = (id: number) =>
-        this.byzantine.has(id) || this.wasRolledBack.has(id) || this.#impersonated.has(id);
-      this.#models.set(epoch.epoch, new ModelChecks(epoch, isFaulty, () => this.checks.mayFork));
+      this.#models.set(epoch.epoch, new ModelChecks(epoch, this.isFaulty, () => this.checks.mayFork));
     }
     return this.#models.get(epoch.epoch);
   }
@@ -404,6 +409,7 @@ export class Cluster {
     if (!this.hosts.at(from, to).includes(host) || this.now < this.#upAt[from]![to]!) return;
     let sent = signed;
     if (this.tamper !== null) {
+      if (signed.sender === host.member) this.#authors.set(signed.message, from);
       const message = this.tamper(from, to, signed.message);
       if (message === null) return;
       if (message !== signed.message) sent = this.sign(from, message);

@@ -18,7 +18,9 @@ import type { EpochEnd } from '../../protocol/core.ts';
 import { ChainState } from '../../protocol/engine/chain-state.ts';
 import { genesisEpoch } from '../../protocol/epoch/document.ts';
 import type { PbftState } from '../../protocol/pbft/state.ts';
+import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { ModelChecks } from '../../sim/checks/model-checks.ts';
+import { simulate } from '../../sim/run.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { Cluster } from '../../sim/world/cluster.ts';
 import { SimReplica } from '../../sim/world/replica.ts';
@@ -235,4 +237,21 @@ t.test('PBFT-PP-9: a real core that votes for a second chain is caught, though i
   };
   t.doesNotThrow(() => play(SimReplica));
   t.throws(() => play(StaysWhenContradicted), { check: 'step-of-the-model', message: /node-3 .* second chain/ });
+});
+
+t.test('a liar that passes on the view-changes of honest replicas does not exempt them from the check', async (t) => {
+  // In this run the model once took six of seven replicas for faulty, and so missed their votes.
+  const run = { seed: 101_822, n: null, ms: 30_000, realSignatures: null };
+  t.equal(simulate(run).failure, null);
+  const cluster = new Cluster({});
+  const [honest, seen] = [asReplicaId(1), [] as ReplicaMessage[]];
+  cluster.tamper = (from, _, message) => {
+    if (from === honest) seen.push(message);
+    return message;
+  };
+  t.ok(cluster.until(() => seen.length > 0, 5_000));
+  cluster.sign(honest, seen[0]!);
+  t.notOk(cluster.isFaulty(honest));
+  cluster.sign(honest, { ...seen[0]! });
+  t.ok(cluster.isFaulty(honest), 'any other message in its name does');
 });
