@@ -131,9 +131,12 @@ function build() {
   }
   const complete = [...outputs].every((path) => existsSync(path));
   const built = timeOf(builtStamp);
-  // The build also includes imported data files and the page.
-  const data = [...filesIn(join(root, 'daemon'), '.json'), ...filesIn(join(root, 'page'), '')];
-  const inputs = [...sources, ...data, join(root, 'tsconfig.json'), join(root, 'package-lock.json')];
+  const inputs = [
+    ...sources,
+    ...filesIn(join(root, 'page'), ''),
+    join(root, 'tsconfig.json'),
+    join(root, 'package-lock.json'),
+  ];
   if (complete && built !== undefined && inputs.every((path) => (timeOf(path) ?? 0) <= built)) return;
   say(`compiling ${sources.length} files`);
   // The incremental compiler trusts its cache and would not rewrite a lost file.

@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { Command, InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import * as schemas from '../../daemon/http/schemas.ts';
 import { signGrant } from '../../keys/issuer-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Grant, grantIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
@@ -130,18 +131,11 @@ async function submit(
   await writeLine(`decided at height ${height}: ${inWords(change)}`);
 }
 
-const row = z.object({ client: z.string(), share: z.int(), end: z.int().min(0).max(NO_END).nullable() });
-const listSchema = z.object({
-  epoch: z.int(),
-  height: z.int(),
-  issuers: z.array(z.object({ issuer: z.string(), serial: z.int(), grants: z.array(row) })),
-});
-
 async function list(options: SubmitOptions & { readonly json?: true }): Promise<void> {
   const urls = findEndpoints(options).endpoints.flatMap(({ http }) => http ?? []);
   const answers = await Promise.all(urls.map((url) => fetchJson(`${url}/v1/grants`, options.timeout)));
   const [newest] = answers
-    .flatMap((answer) => listSchema.safeParse(answer).data ?? [])
+    .flatMap((answer) => schemas.grants.safeParse(answer).data ?? [])
     .sort((a, b) => b.height - a.height);
   if (newest === undefined)
     throw new Complaint({

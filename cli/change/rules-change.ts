@@ -3,12 +3,13 @@
 import { z } from 'zod';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import * as schemas from '../../daemon/http/schemas.ts';
 import { type Change, isStated } from '../../protocol/epoch/control.ts';
 import { agreedOf, type EpochDocument } from '../../protocol/epoch/document.ts';
 import { usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { readNetwork, type Where } from '../shared/network.ts';
-import { fetchStatus, rulesSchema } from '../shared/replica-http.ts';
+import { fetchStatus } from '../shared/replica-http.ts';
 
 export interface RulesOptions extends Where {
   readonly status?: readonly string[];
@@ -27,7 +28,7 @@ export async function rulesChange(
   const urls = readNetwork(where).endpoints.flatMap(({ http }) => http ?? []);
   const asked = await Promise.all(urls.map((url) => fetchStatus(url, askMs)));
   const saved = status.map((file) =>
-    readJsonFile(file, z.object({ rules: rulesSchema }), fileBytesMax, (problem) =>
+    readJsonFile(file, z.object({ rules: schemas.rules }), fileBytesMax, (problem) =>
       usageError(`${file}: ${problem}`, "Give a member's answer to GET /v1/status."),
     ),
   );

@@ -1,10 +1,11 @@
-// Reads a replica's HTTP API for `status`, `why`, `explain` and `demo`. Checks only the fields in use; daemon/http/openapi.json has all.
+// Reads a replica's HTTP API for `status`, `why`, `explain` and `demo`.
 
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { fetchFromNode } from '../../client/net/http.ts';
 import { TOKEN } from '../../daemon/access/tokens.ts';
+import { named, status } from '../../daemon/http/schemas.ts';
 import { unknownRules } from '../../daemon/node/history-error.ts';
 import { decodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -15,44 +16,19 @@ import { note } from './output.ts';
 /** More than the largest piece of evidence: two new-views of 128 members. */
 const fileBytesMax = 4 << 20;
 
-const named = z.object({ replica: z.int(), name: z.string() });
+const { node, chain, peers } = status.shape;
 
-export const rulesSchema = z.object({
-  active: z.int().nullable(),
-  statement: z.object({
-    publicKey: z.string().regex(/^[0-9a-f]{64}$/),
-    known: z.int().min(1),
-    signature: z.string().regex(/^[0-9a-f]{128}$/),
-  }),
-});
-
-const statusSchema = z.object({
-  node: named.extend({
-    version: z.string(),
-    startedAt: z.number(),
-    formats: z.object({ wireMin: z.int(), wireMax: z.int(), log: z.int(), rules: z.int() }).optional(),
-  }),
-  rules: rulesSchema.optional(),
-  chain: z.object({ chainId: z.string(), access: z.string().optional() }),
-  ready: z.boolean(),
-  epoch: z.int().default(0),
-  reason: z.object({ code: z.string(), message: z.string() }).nullable(),
-  view: z.int(),
-  primary: named,
-  phase: z.enum(['idle', 'ordering', 'view-change', 'catching-up', 'quarantine']),
-  height: z.int(),
-  hash: z.string(),
-  stable: z.int(),
-  lowest: z.int(),
-  gaps: z.array(z.object({ from: z.int(), to: z.int() })).default([]),
-  highestSeen: z.int(),
-  pool: z.object({ bundles: z.int(), bytes: z.int() }),
-  viewChanges: z.int(),
+/** Checks only the fields in use, and accepts the answer of an older version. */
+const statusSchema = status.omit({ inFlight: true, timeoutMs: true, margin: true }).extend({
+  node: node.omit({ observer: true, runtime: true }),
+  chain: chain.pick({ chainId: true, access: true }),
+  epoch: status.shape.epoch.default(0),
+  gaps: status.shape.gaps.default([]),
   waits: z.array(z.object({ words: z.string() })),
   peers: z.array(
     named.extend({
       connected: z.boolean(),
-      votes: z.object({ heard: z.int(), of: z.int() }).nullable().default(null),
+      votes: peers.element.shape.votes.unwrap().omit({ silentSince: true }).nullable().default(null),
     }),
   ),
 });

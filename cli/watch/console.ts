@@ -6,9 +6,9 @@ import { openWebSocket } from '../../client/net/socket.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { Events } from '../../daemon/http/events.ts';
-import { json } from '../../daemon/http/exchange.ts';
+import { json, publicRoute } from '../../daemon/http/exchange.ts';
 import { problem } from '../../daemon/http/problem.ts';
-import { get, proofRoutes } from '../../daemon/http/routes.ts';
+import { epochsReply, genesisReply } from '../../daemon/http/routes.ts';
 import type { Picture } from '../../inspect/reports/feed.ts';
 import { Overview } from '../../inspect/reports/overview.ts';
 import { changeOf } from '../../inspect/reports/picture.ts';
@@ -51,9 +51,10 @@ async function watch(options: ReaderOptions & { readonly port: number; readonly 
   };
   const events = new Events({ ring: overview.ring, picture }, (error) => note(String(error)));
   const url = await servePage(options.port, [
-    get('read', '/v1/events', [], (exchange) => events.answer(exchange)),
-    get('read', '/v1/explain/{place}', [], ({ path }) => explain(path.get('place') ?? '', network, latest)),
-    ...proofRoutes(document, epochs),
+    publicRoute('/v1/events', (exchange) => events.answer(exchange)),
+    publicRoute('/v1/explain/{place}', ({ path }) => explain(path.get('place') ?? '', network, latest)),
+    publicRoute('/v1/genesis', () => genesisReply(document)),
+    publicRoute('/v1/epochs', () => epochsReply(epochs)),
   ]);
   await writeLine(`The console is at ${url}#console (Ctrl-C ends it).`);
   const pollers = pollersOf(network, key);

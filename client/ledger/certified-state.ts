@@ -10,17 +10,17 @@ import { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { fetchFromNode } from '../net/http.ts';
 import {
+  answerSchema,
   bytesOf,
   confirming,
   hexSchema,
   parseAs,
   type StateStatement,
+  servedSchema,
   statementSchema,
-  stateSchema,
+  type stateSchema,
 } from './state-statement.ts';
 
-const answerSchema = stateSchema.extend({ value: hexSchema.nullable(), proof: hexSchema.nullable() });
-const servedSchema = statementSchema.extend({ epochs: z.array(hexSchema) });
 const fileSchema = answerSchema.extend({ statements: z.array(statementSchema).max(128), epochs: z.array(hexSchema) });
 const ANSWER_CHARS_MAX = 16 << 20;
 /** After a quorum has answered, the other nodes get this long to prove a later epoch. */

@@ -7,7 +7,10 @@ import { asEpoch, asHash, asHeight } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { encodePayload, frameSigningBytes } from '../../protocol/wire/codec.ts';
 
-export const hexSchema = z.string().refine((text) => text.length % 2 === 0 && !/[^0-9a-f]/.test(text));
+export const hexSchema = z
+  .string()
+  .refine((text) => text.length % 2 === 0 && !/[^0-9a-f]/.test(text))
+  .meta({ pattern: '^([0-9a-f]{2})*$' });
 export const stateSchema = z.object({
   height: z.int().min(0),
   blockHash: hexSchema.length(64),
@@ -18,6 +21,9 @@ export const statementSchema = stateSchema.extend({
   key: hexSchema.length(64),
   signature: hexSchema.length(128),
 });
+/** The answers of `GET /v1/query/{path}` and `GET /v1/statements/{height}`. */
+export const answerSchema = stateSchema.extend({ value: hexSchema.nullable(), proof: hexSchema.nullable() });
+export const servedSchema = statementSchema.extend({ epochs: z.array(hexSchema) });
 export type StateAtHeight = z.output<typeof stateSchema>;
 export type StateStatement = z.output<typeof statementSchema>;
 

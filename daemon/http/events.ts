@@ -1,8 +1,9 @@
 // GET /v1/events: server-sent updates for the console. No timer runs while there is no reader.
 
 import type { ServerResponse } from 'node:http';
-import { type Picture, UPDATE_MS } from '../../inspect/reports/feed.ts';
+import type { Picture } from '../../inspect/reports/feed.ts';
 import type { Ring } from '../../inspect/reports/ring.ts';
+import { UPDATE_MS } from '../../inspect/reports/ring.ts';
 import type { Exchange, Reply } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 
@@ -37,7 +38,7 @@ export class Events {
   }
 
   /** [CON-2] */
-  answer(exchange: Exchange): Reply | Problem {
+  answer(exchange: Exchange): Reply<never> | Problem {
     const own = [...this.#readers].filter((each) => each.exchange.address === exchange.address);
     if (this.#readers.size >= EVENT_LIMITS.readersMax || own.length >= EVENT_LIMITS.readersPerAddressMax)
       return problem('busy', 'too many readers of events: close a console', { retryAfterSeconds: 5 });

@@ -5,9 +5,11 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Account } from '../access/budget.ts';
 import type { AccessRole } from '../access/roles.ts';
 import type { Bearer } from '../access/tokens.ts';
-import { type Problem, problem } from './problem.ts';
+import type { Problem } from './problem.ts';
 
-export interface Reply {
+export interface Reply<Body = unknown> {
+  /** Never set. It carries the type of a JSON body to the table of routes. */
+  readonly shape?: Body;
   readonly status: number;
   readonly contentType: string;
   readonly body: string | Bytes;
@@ -17,6 +19,8 @@ export interface Reply {
   /** If present, this function writes the body, which has no end. */
   readonly stream?: (response: ServerResponse) => void;
 }
+
+export type Answer<Body = unknown> = Promise<Reply<Body> | Problem> | Reply<Body> | Problem;
 
 export const sizeOf = ({ body }: Reply): number => (typeof body === 'string' ? Buffer.byteLength(body) : body.length);
 
@@ -37,7 +41,7 @@ export interface Exchange {
   readonly request: IncomingMessage;
   /** The path parameters, named by the braces in the route. Not validated. */
   readonly path: ReadonlyMap<string, string>;
-  readonly query: QueryParameters;
+  readonly query: ReadonlyMap<string, string>;
   /** The client's address; for IPv6, its /64. */
   readonly address: string;
   /** The account of the client's address. */
@@ -54,14 +58,21 @@ export interface Route {
   /** A `public` route never needs a token. */
   readonly role: AccessRole | 'public';
   readonly method: 'GET' | 'POST';
-  /** As in openapi.json: `/v1/blocks/{height}`. */
+  /** Such as `/v1/blocks/{height}`. */
   readonly path: string;
   /** Query parameters; any other is refused. */
   readonly query: readonly string[];
-  answer(exchange: Exchange): Promise<Reply | Problem> | Reply | Problem;
+  answer(exchange: Exchange): Answer;
 }
 
-export type QueryParameters = ReadonlyMap<string, string>;
+/** Returns a route outside the API's table: one of the page, or of `synod console`. */
+export const publicRoute = (path: string, answer: Route['answer']): Route => ({
+  role: 'public',
+  method: 'GET',
+  path,
+  query: [],
+  answer,
+});
 
 /** Runs a step as soon as the account may go on. The step charges the account before the next one is let through. */
 export function whenSolvent<Result>(account: Account, step: () => Result): Promise<Result> {
@@ -77,7 +88,11 @@ export function whenSolvent<Result>(account: Account, step: () => Result): Promi
   });
 }
 
-export function json(status: number, value: object, headers: Readonly<Record<string, string>> = {}): Reply {
+export function json<const Body extends object>(
+  status: number,
+  value: Body,
+  headers: Reply['headers'] = {},
+): Reply<Body> {
   return { status, contentType: 'application/json', body: `${JSON.stringify(value)}\n`, headers };
 }
 
@@ -85,41 +100,6 @@ export function problemReply({ status, code, message, field, retryAfterSeconds }
   const error = { code, message, ...(field === undefined ? {} : { field }) };
   if (status === 401) return json(status, { error }, { 'www-authenticate': 'Bearer' });
   return json(status, { error }, retryAfterSeconds === undefined ? {} : { 'retry-after': String(retryAfterSeconds) });
-}
-
-/** Refuses repeated and unknown parameters, so that a misspelt one is not silently ignored. */
-export function parseQuery(text: string, known: readonly string[]): QueryParameters | Problem {
-  const query = new Map<string, string>();
-  for (const [name, value] of new URLSearchParams(text)) {
-    const field = name.slice(0, 64);
-    if (!known.includes(name)) return problem('query-invalid', `known here: ${known.join(', ') || 'none'}`, { field });
-    if (query.has(name)) return problem('query-invalid', 'appears twice', { field });
-    query.set(name, value);
-  }
-  return query;
-}
-
-export function integer(
-  text: string | undefined,
-  {
-    name,
-    min,
-    max,
-    fallback,
-  }: { readonly name: string; readonly min: number; readonly max: number; readonly fallback: number },
-): number | Problem {
-  if (text === undefined) return fallback;
-  const value = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
-  if (Number.isSafeInteger(value) && value >= min && value <= max) return value;
-  return problem('query-invalid', `an integer from ${min} to ${max}`, { field: name });
-}
-
-export function word<const W extends string>(
-  text: string | undefined,
-  { name, words }: { readonly name: string; readonly words: readonly [W, ...W[]] },
-): W | Problem {
-  const found = text === undefined ? words[0] : words.find((candidate) => candidate === text);
-  return found ?? problem('query-invalid', `one of ${words.join(', ')}`, { field: name });
 }
 
 export function isFault<T>(value: T | Problem): value is Problem {

@@ -2,12 +2,16 @@
 
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import type { Epoch, Hash } from '../../protocol/base/types.ts';
 import type { Block, BlockHeader } from '../../protocol/chain/block.ts';
+import { NO_END } from '../../protocol/chain/grant.ts';
 import { certificateForm, type EpochChain, type TransactionReceipt } from '../../protocol/verify/verify.ts';
 import { epochNeeded } from '../../protocol/verify/verify-receipt.ts';
 import type { CertifiedChain, Delivered } from '../gateway/block-source.ts';
 import { placeField } from '../gateway/places.ts';
+import type { ReplicaPort } from '../ports.ts';
+import type { EvidenceSource } from '../replica/evidence-book.ts';
 
 export type Encoding = 'hex' | 'base64';
 
@@ -79,7 +83,7 @@ export function committedForm(delivered: Delivered, { first, count }: BundleSlic
   const { bundle, receipt, maker } = delivered;
   const { header, hash } = maker.chain.block;
   return {
-    status: 'committed',
+    status: 'committed' as const,
     bundle: toHex(bundle.digest),
     firstInBundle: first,
     height: header.height,
@@ -127,3 +131,26 @@ export function transactionReceipts(
     };
   });
 }
+
+/** The issuers and their lists, after this replica's last decided block. */
+export const grantsForm = (replica: ReplicaPort) => ({
+  epoch: replica.document.epoch,
+  height: replica.explain().height,
+  issuers: replica.grants().map(({ issuer, serial, grants }) => ({
+    issuer: toHex(issuer),
+    serial,
+    grants: [...grants].map(([client, { share, end }]) => ({ client, share, end: end === NO_END ? null : end })),
+  })),
+});
+
+export const evidenceForm = ({ pieces, newViews }: Pick<EvidenceSource, 'pieces' | 'newViews'>) => ({
+  evidence: pieces.map(({ id, culprit, name, conflict, bytes, keptAt }) => ({
+    id,
+    culprit: { replica: culprit, name },
+    ...conflict,
+    words: offenceInWords(conflict),
+    bytes,
+    keptAt,
+  })),
+  newViews: newViews.map(({ id, view, bytes }) => ({ id, view, bytes })),
+});

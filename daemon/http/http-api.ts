@@ -20,11 +20,9 @@ import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import { addressGroup } from '../transport/admission.ts';
 import { Events, type Feed } from './events.ts';
-import { noEvidence } from './evidence.ts';
 import {
   type Exchange,
   isFault,
-  parseQuery,
   problemReply,
   type Reply,
   type Route,
@@ -34,13 +32,13 @@ import {
 } from './exchange.ts';
 import { HostNames } from './host-names.ts';
 import { defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
-import { LoopHealth } from './loop-health.ts';
 import { pageRoutes } from './page.ts';
+import { parseQuery } from './parameters.ts';
 import { type Problem, problem } from './problem.ts';
 import { BlockRoutes } from './reads.ts';
 import { matchRoute } from './router.ts';
 import { type MetricsSource, routesOf } from './routes.ts';
-import type { NodeInfo } from './status.ts';
+import { LoopHealth, type NodeInfo } from './status.ts';
 import { Submitters } from './submitters.ts';
 import { Transactions } from './transactions.ts';
 import { Why } from './why.ts';
@@ -151,7 +149,7 @@ export class HttpApi {
       health: this.#health,
       metrics,
       node,
-      evidence: options.evidence ?? noEvidence,
+      evidence: options.evidence,
       genesisDocument,
       epochs,
       draining,

@@ -1,6 +1,7 @@
 // Idempotency-Key: a repeated POST with the same key and body gets the first one's answer, and is not ordered twice. Only this process
 // remembers the recent keys. For a guarantee across restarts, use the client SDK: the chain itself deduplicates its bundles.
 
+import { parameters } from './parameters.ts';
 import { type Problem, plainProblem } from './problem.ts';
 import type { Job } from './submitter.ts';
 
@@ -21,7 +22,7 @@ export class IdempotencyKeys {
   /** Returns the job that this owner submitted with this key, or null. @param key the raw header */
   find(owner: string, key: string | string[] | undefined, bodyDigest: () => string): Job | Problem | null {
     if (key === undefined) return null;
-    if (typeof key !== 'string' || !/^[\x21-\x7e]{1,128}$/.test(key))
+    if (typeof key !== 'string' || !parameters.idempotencyKey.pattern.test(key))
       return plainProblem('idempotency-key-invalid', { field: 'idempotency-key' });
     const entry = this.#owners.get(owner)?.get(key);
     if (entry === undefined || entry.refused) return null;

@@ -6,7 +6,7 @@ import { extname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import { projectPath } from '../own-files.ts';
-import type { Route } from './exchange.ts';
+import { publicRoute, type Route } from './exchange.ts';
 import { problem } from './problem.ts';
 
 export const PAGE_FOLDER = projectPath('dist/www');
@@ -49,8 +49,8 @@ export function pageRoutes(folder = PAGE_FOLDER): Route[] {
       const takesGzip = /\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))/.test(String(request.headers['accept-encoding']));
       return takesGzip ? { ...reply, body: packed, headers: { ...headers, 'content-encoding': 'gzip' } } : reply;
     };
-    return { role: 'public', method: 'GET', path: name === 'index.html' ? '/' : `/${name}`, query: [], answer };
+    return publicRoute(name === 'index.html' ? '/' : `/${name}`, answer);
   });
   const answer = () => problem('not-found', 'the page is not built: run `npm run build`, and restart');
-  return routes.length > 0 ? routes : [{ role: 'public', method: 'GET', path: '/', query: [], answer }];
+  return routes.length > 0 ? routes : [publicRoute('/', answer)];
 }

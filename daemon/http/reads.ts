@@ -9,12 +9,11 @@ import type { LogReader } from '../gateway/log-reader.ts';
 import { placeField } from '../gateway/places.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { type Exchange, integer, isFault, json, type Reply, word } from './exchange.ts';
+import { type Exchange, isFault, json, type Reply } from './exchange.ts';
 import { blockForm, committedForm, headerForm, receiptsFit } from './forms.ts';
+import { integer, parameters, word } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 
-const headersMax = 256;
-const headersDefault = 32;
 const headersBytesMax = 4 << 20;
 /** Blocks and receipts that are read and rendered at once: each may be a few megabytes of JSON. */
 const bulkMax = 8;
@@ -38,10 +37,10 @@ export class BlockRoutes {
     this.#epochs = options.epochs;
   }
 
-  block({ path, query, account }: Exchange): Promise<Reply | Problem> {
+  block({ path, query, account }: Exchange) {
     return this.#inBulk(async () => {
-      const height = integer(path.get('height'), { name: 'height', min: 1, max: Number.MAX_SAFE_INTEGER, fallback: 0 });
-      const encoding = word(query.get('encoding'), { name: 'encoding', words: ['hex', 'base64'] });
+      const height = integer(path.get('height'), parameters.height);
+      const encoding = word(query.get('encoding'), parameters.encoding);
       if (isFault(height)) return problem('path-invalid', 'a height is an integer from 1', { field: 'height' });
       if (isFault(encoding)) return encoding;
       const { extent } = this.#reader;
@@ -57,13 +56,13 @@ export class BlockRoutes {
     });
   }
 
-  async headers({ query }: Exchange): Promise<Reply | Problem> {
+  async headers({ query }: Exchange) {
     const head = this.#reader.head();
     const { extent } = this.#reader;
-    const limit = integer(query.get('limit'), { name: 'limit', min: 1, max: headersMax, fallback: headersDefault });
+    const limit = integer(query.get('limit'), parameters.limit);
     if (isFault(limit)) return limit;
     const fallback = Math.max(contiguousFrom(extent), head - limit + 1);
-    const from = integer(query.get('from'), { name: 'from', min: 1, max: Number.MAX_SAFE_INTEGER, fallback });
+    const from = integer(query.get('from'), { ...parameters.from, fallback });
     if (isFault(from)) return from;
     if (lacks(extent, from)) return problem('block-pruned', lackInWords(extent, from), { field: 'from' });
     const to = asHeight(Math.min(head, from + limit - 1));
@@ -84,26 +83,26 @@ export class BlockRoutes {
   }
 
   /** [CFT-RP-1] */
-  async readPoint(): Promise<Reply | Problem> {
+  async readPoint() {
     const point = await this.#replica.readPoint();
     if ('height' in point) return json(200, { height: point.height });
     const { refused } = point;
     return plainProblem(refused, refused === 'reads-unsupported' ? {} : { retryAfterSeconds: 1 });
   }
 
-  bundle({ path, query, account }: Exchange): Promise<Reply | Problem> {
+  bundle({ path, query, account }: Exchange) {
     return this.#inBulk(async () => {
       const digest = fromHex(path.get('digest') ?? '');
       if (digest?.length !== 32)
         return problem('path-invalid', 'a digest is 64 characters of hex', { field: 'digest' });
-      const receipts = word(query.get('receipts'), { name: 'receipts', words: ['each', 'none'] });
+      const receipts = word(query.get('receipts'), parameters.receipts);
       if (isFault(receipts)) return receipts;
       const delivered = await this.#tracker.find(asHash(digest), account);
       if (delivered === null) return plainProblem('bundle-not-found', { field: 'digest' });
       const all = delivered.receipt.transactionCount;
-      const first = integer(query.get('first'), { name: 'first', min: 0, max: all - 1, fallback: 0 });
+      const first = integer(query.get('first'), { ...parameters.first, max: all - 1 });
       if (isFault(first)) return first;
-      const count = integer(query.get('count'), { name: 'count', min: 1, max: all - first, fallback: all - first });
+      const count = integer(query.get('count'), { ...parameters.count, max: all - first, fallback: all - first });
       if (isFault(count)) return count;
       const withReceipts = receipts !== 'none';
       if (withReceipts && !receiptsFit(delivered.receipt.certificate.epoch, count, this.#epochs))
@@ -112,7 +111,7 @@ export class BlockRoutes {
     });
   }
 
-  async #inBulk(answer: () => Promise<Reply | Problem>): Promise<Reply | Problem> {
+  async #inBulk<Body>(answer: () => Promise<Reply<Body> | Problem>) {
     if (this.#bulk >= bulkMax) return problem('busy', 'too many blocks are being read', { retryAfterSeconds: 1 });
     this.#bulk += 1;
     try {

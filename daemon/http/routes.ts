@@ -1,21 +1,24 @@
-// All routes of the HTTP API. A test checks that openapi.json describes exactly these.
+// The table of all routes of the HTTP API. It drives the router and the OpenAPI document.
 
+import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
+import { notReadyCodes } from '../../inspect/why/diagnosis.ts';
+import type { JsonOf } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { AppService } from '../app/app-service.ts';
-import openapi from '../openapi.json' with { type: 'json' };
 import type { ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
-import { appRoutes } from './app-routes.ts';
+import { appQuery, appResults, appStatement } from './app-routes.ts';
 import type { Events } from './events.ts';
-import { evidenceFile, evidenceList } from './evidence.ts';
-import { json, type Route } from './exchange.ts';
-import { grantsForm } from './grants.ts';
-import type { LoopHealth } from './loop-health.ts';
-import { problem } from './problem.ts';
+import { type Answer, type Exchange, json, type Route } from './exchange.ts';
+import { evidenceForm, grantsForm } from './forms.ts';
+import { type Operation, openapiOf } from './openapi.ts';
+import { parameters, placeOf } from './parameters.ts';
+import { plainProblem, problem } from './problem.ts';
 import type { BlockRoutes } from './reads.ts';
-import { type NodeInfo, notReady, statusForm } from './status.ts';
+import * as schemas from './schemas.ts';
+import { type LoopHealth, type NodeInfo, notReady, statusForm } from './status.ts';
 import { checkpointNote, tile } from './tiled-log.ts';
 import type { Transactions } from './transactions.ts';
 import type { Why } from './why.ts';
@@ -36,73 +39,260 @@ export interface RouteParts {
   readonly health: LoopHealth;
   readonly metrics: MetricsSource;
   readonly node: NodeInfo;
-  readonly evidence: EvidenceSource;
+  /** Absent if the node keeps no evidence. */
+  readonly evidence?: EvidenceSource | undefined;
   /** The document's bytes, as the chain id hashes them. */
   readonly genesisDocument: Bytes;
   readonly epochs: EpochChain;
   draining(): boolean;
 }
 
-export const get = (role: Route['role'], path: string, query: readonly string[], answer: Route['answer']): Route => ({
-  role,
-  method: 'GET',
-  path,
-  query,
-  answer,
+/** Returns a row of the table. The compiler holds the JSON that `handle` returns against the row's schemas. */
+function route<Ok extends z.ZodType, Accepted extends z.ZodType = z.ZodNever>(
+  id: string,
+  role: Route['role'],
+  path: string,
+  row: Omit<Operation, 'id' | 'role' | 'method' | 'path'> & {
+    readonly answer: Ok;
+    readonly accepted?: Accepted;
+    readonly handle: (parts: RouteParts, exchange: Exchange) => Answer<NoInfer<JsonOf<Ok> | JsonOf<Accepted>>>;
+  },
+) {
+  return { id, role, method: row.body ? 'POST' : 'GET', path, ...row } as const;
+}
+
+const BYTES = 'application/octet-stream';
+const binary = (description: string) => z.string().meta({ format: 'binary', description });
+const appProblems = ['app-absent', 'app-unavailable', 'path-invalid'] as const;
+
+/** The handlers for what a verifier needs. `synod console` serves them too. */
+export const genesisReply = (body: Bytes) => ({ status: 200, contentType: 'application/json', body });
+export const epochsReply = ({ last, proofs }: EpochChain) => ({
+  status: 200,
+  contentType: BYTES,
+  body: encodeEpochsFile(last.chainId, proofs),
 });
 
-/** The routes that a verifier needs. `synod console` serves them too. */
-export const proofRoutes = (genesisDocument: Bytes, epochs: EpochChain): Route[] => [
-  get('public', '/v1/genesis', [], () => ({ status: 200, contentType: 'application/json', body: genesisDocument })),
-  get('public', '/v1/epochs', [], () => ({
-    status: 200,
-    contentType: 'application/octet-stream',
-    body: encodeEpochsFile(epochs.last.chainId, epochs.proofs),
-  })),
+const transactions = [
+  route('postTransactions', 'submit', '/v1/transactions', {
+    summary: 'Submits transactions. They go into one block, consecutively and in this order.',
+    description: 'After 202 they may still be ordered, so do not send them again. After 503 a retry is safe.',
+    parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.idempotencyKey],
+    body: { 'application/json': schemas.submission, [BYTES]: binary('The bytes of one transaction.') },
+    answer: schemas.committed,
+    accepted: schemas.underWay,
+    problems: [
+      ...([
+        'request-malformed',
+        'request-timeout',
+        'content-type-unsupported',
+        'content-encoding-unsupported',
+      ] as const),
+      'body-empty',
+      'body-not-json',
+      'body-invalid',
+      'body-too-large',
+      'bundle-too-large',
+      'transaction-empty',
+      'transaction-too-large',
+      'transactions-too-many',
+      'idempotency-key-invalid',
+      'idempotency-key-reused',
+      'submissions-disabled',
+      'not-granted',
+      'control-refused',
+      'grant-refused',
+      'app-refused',
+      'app-unavailable',
+      'not-ordered',
+      'client-quota',
+      'draining',
+      'pool-full',
+      'disk-low',
+      'sessions-full',
+    ],
+    handle: ({ transactions }, exchange) => transactions.post(exchange),
+  }),
+  route('getBundle', 'read', '/v1/bundles/{digest}', {
+    summary: 'The position of a decided bundle, with receipts.',
+    parameters: [parameters.digest, parameters.first, parameters.count, parameters.receipts],
+    answer: schemas.committed,
+    problems: ['path-invalid', 'bundle-not-found'],
+    handle: ({ reads }, exchange) => reads.bundle(exchange),
+  }),
 ];
 
-export function routesOf(parts: RouteParts): readonly Route[] {
-  const { replica, reads, why, transactions, health, metrics, node, evidence, genesisDocument, epochs, draining } =
-    parts;
-  return [
-    {
-      role: 'submit',
-      method: 'POST',
-      path: '/v1/transactions',
-      query: ['wait', 'timeout', 'receipts'],
-      answer: (exchange) => transactions.post(exchange),
+const blocks = [
+  route('getBlocks', 'read', '/v1/blocks', {
+    summary: 'Headers of decided blocks.',
+    parameters: [parameters.from, parameters.limit],
+    answer: schemas.headers,
+    problems: ['block-pruned'],
+    handle: ({ reads }, exchange) => reads.headers(exchange),
+  }),
+  route('getBlock', 'read', '/v1/blocks/{height}', {
+    summary: 'A decided block, with its certificate.',
+    parameters: [parameters.height, parameters.encoding],
+    answer: schemas.block,
+    problems: ['path-invalid', 'block-not-found', 'block-pruned'],
+    handle: ({ reads }, exchange) => reads.block(exchange),
+  }),
+  route('getCheckpoint', 'public', '/v1/log/checkpoint', {
+    summary: 'The newest stable checkpoint, as a signed note.',
+    type: 'text/plain',
+    answer: z.string().describe('See c2sp.org/tlog-checkpoint, and docs/reference/wire.md, "Checkpoint notes".'),
+    problems: ['checkpoint-not-found'],
+    handle: ({ replica, epochs }) => checkpointNote(replica, epochs),
+  }),
+  route('getTile', 'read', '/v1/log/tile/{path}', {
+    summary: 'A tile of the log tree, which has one leaf per block.',
+    parameters: [parameters.tile],
+    type: BYTES,
+    answer: binary('Hashes of 32 bytes, or entries, each after its length (2 bytes, big-endian).'),
+    problems: ['path-invalid', 'tile-not-found', 'tile-pruned'],
+    handle: ({ replica }, exchange) => tile(replica, exchange),
+  }),
+];
+
+const replica = [
+  route('getGrants', 'read', '/v1/grants', {
+    summary: 'The issuers and their grants.',
+    answer: schemas.grants,
+    handle: ({ replica }) => json(200, grantsForm(replica)),
+  }),
+  route('getEvidence', 'read', '/v1/evidence', {
+    summary: 'The conflicting statements that this replica has seen, and the new-views that it entered.',
+    answer: schemas.evidenceList,
+    handle: ({ evidence }) => json(200, evidenceForm(evidence ?? { pieces: [], newViews: [] })),
+  }),
+  route('getEvidenceFile', 'read', '/v1/evidence/{id}', {
+    summary: 'One item as a file, for `synod verify` and `synod audit`.',
+    parameters: [parameters.evidence],
+    type: BYTES,
+    answer: binary('See docs/reference/wire.md, "Evidence files".'),
+    problems: ['evidence-not-found'],
+    async handle({ evidence }, { path }) {
+      const body = await evidence?.read(path.get('id') ?? '');
+      return body ? { status: 200, contentType: BYTES, body } : plainProblem('evidence-not-found', { field: 'id' });
     },
-    get('read', '/v1/bundles/{digest}', ['first', 'count', 'receipts'], (exchange) => reads.bundle(exchange)),
-    get('read', '/v1/blocks', ['from', 'limit'], (exchange) => reads.headers(exchange)),
-    get('read', '/v1/blocks/{height}', ['encoding'], (exchange) => reads.block(exchange)),
-    get('read', '/v1/read-point', [], () => reads.readPoint()),
-    ...appRoutes(parts.app, epochs),
-    get('read', '/v1/status', [], () => json(200, statusForm(replica, node, draining()))),
-    get('read', '/v1/grants', [], () => json(200, grantsForm(replica))),
-    get('read', '/v1/evidence', [], () => evidenceList(evidence)),
-    get('read', '/v1/evidence/{id}', [], (exchange) => evidenceFile(evidence, exchange)),
-    get('read', '/v1/why', [], () => json(200, { ...why.why(), mismatches: node.mismatches?.() ?? [] })),
-    get('read', '/v1/explain/{place}', [], (exchange) => why.explain(exchange)),
-    get('read', '/v1/events', [], (exchange) => parts.events.answer(exchange)),
-    ...proofRoutes(genesisDocument, epochs),
-    get('public', '/v1/log/checkpoint', [], () => checkpointNote(replica, epochs)),
-    get('read', '/v1/log/tile/{path}', [], (exchange) => tile(replica, exchange)),
-    get('public', '/v1/openapi.json', [], () => json(200, openapi)),
-    get('probe', '/healthz', [], () => {
+  }),
+  route('queryApplication', 'read', '/v1/query/{path}', {
+    summary: 'Asks the application.',
+    parameters: [parameters.queryPath, parameters.data, parameters.atLeast],
+    answer: schemas.queryAnswer,
+    problems: [...appProblems, 'app-refused'],
+    handle: ({ app }, exchange) => appQuery(app, exchange),
+  }),
+  route('getResults', 'read', '/v1/results/{height}', {
+    summary: 'The results of a block, without control transactions and fillers.',
+    parameters: [parameters.executed],
+    answer: schemas.results,
+    problems: [...appProblems, 'app-not-kept'],
+    handle: ({ app }, exchange) => appResults(app, exchange),
+  }),
+  route('getStatement', 'read', '/v1/statements/{height}', {
+    summary: "This member's signed statement of the application hash.",
+    parameters: [parameters.executed],
+    answer: schemas.statement,
+    problems: [...appProblems, 'app-not-kept'],
+    handle: ({ app, epochs }, exchange) => appStatement(app, exchange, epochs),
+  }),
+  route('getReadPoint', 'read', '/v1/read-point', {
+    summary: 'A height, decided here, that covers every result reported to anyone before this request.',
+    answer: schemas.readPoint,
+    problems: ['reads-unsupported', 'reads-full', 'read-unconfirmed'],
+    handle: ({ reads }) => reads.readPoint(),
+  }),
+  route('getStatus', 'read', '/v1/status', {
+    summary: 'The status of this replica, and what it waits for.',
+    answer: schemas.status,
+    handle: ({ replica, node, draining }) => json(200, statusForm(replica, node, draining())),
+  }),
+  route('getWhy', 'read', '/v1/why', {
+    summary: 'The diagnosis that `synod why` prints, with the facts behind it.',
+    answer: schemas.why,
+    handle: ({ why, node }) => json(200, { ...why.why(), mismatches: node.mismatches?.() ?? [] }),
+  }),
+  route('getExplanation', 'read', '/v1/explain/{place}', {
+    summary: 'The progress of a block, a bundle or a transaction at this replica, and what delays it.',
+    parameters: [parameters.place],
+    answer: schemas.progress,
+    problems: ['path-invalid'],
+    handle: ({ why }, exchange) => why.explain(exchange),
+  }),
+  route('getEvents', 'read', '/v1/events', {
+    summary: 'The feed of the console, as server-sent events, twice per second.',
+    type: 'text/event-stream',
+    answer: schemas.update,
+    handle: ({ events }, exchange) => events.answer(exchange),
+  }),
+  route('getEpochs', 'public', '/v1/epochs', {
+    summary: 'The epoch proofs. With the genesis document they prove the members of every epoch.',
+    type: BYTES,
+    answer: binary('synod-v1:epochs and a zero, the chain id, then each proof after its length (4 bytes, big-endian).'),
+    handle: ({ epochs }) => epochsReply(epochs),
+  }),
+  route('getGenesis', 'public', '/v1/genesis', {
+    summary: 'The genesis document, byte for byte: its hash is the chain id.',
+    answer: z.record(z.string(), z.unknown()),
+    handle: ({ genesisDocument }) => genesisReply(genesisDocument),
+  }),
+  route('getOpenapi', 'public', '/v1/openapi.json', {
+    summary: 'The OpenAPI 3.1 document of this API.',
+    answer: z.record(z.string(), z.unknown()),
+    handle: () => ({ status: 200, contentType: 'application/json', body: openapiText() }),
+  }),
+];
+
+const operations = [
+  route('getHealth', 'probe', '/healthz', {
+    summary: "Is the process alive and its event loop responsive? For a supervisor's liveness probe.",
+    answer: schemas.alive,
+    problems: ['loop-slow'],
+    handle({ health }) {
       const { responsive, medianMs, maxMs } = health.read();
       if (!responsive) return problem('loop-slow', `the event loop is late by ${medianMs} ms`);
       return json(200, { alive: true, eventLoopDelayMs: { median: medianMs, max: maxMs } });
-    }),
-    get('probe', '/readyz', [], () => {
+    },
+  }),
+  route('getReady', 'probe', '/readyz', {
+    summary: 'Is the replica caught up, in an active view and connected to a quorum? For a load balancer.',
+    description: 'A refusal gives the same reason as /v1/why. A view change causes a short one: do not restart for it.',
+    answer: schemas.ready,
+    problems: notReadyCodes,
+    handle({ replica, draining }) {
       const explanation = replica.explain();
       const reason = notReady(explanation, replica.document, draining());
       if (reason !== null) return problem(reason.code, reason.message, { retryAfterSeconds: 1 });
       return json(200, { ready: true, height: explanation.height, view: explanation.view });
-    }),
-    get('metrics', '/metrics', [], async () => ({
-      status: 200,
-      contentType: metrics.contentType,
-      body: await metrics.scrape(),
-    })),
-  ];
+    },
+  }),
+  route('getMetrics', 'metrics', '/metrics', {
+    summary: 'Metrics for Prometheus.',
+    type: 'text/plain',
+    answer: z.string().describe('Text exposition format.'),
+    handle: async ({ metrics }) => ({ status: 200, contentType: metrics.contentType, body: await metrics.scrape() }),
+  }),
+];
+
+/** The routes, by their tag in the OpenAPI document. */
+export const routeTable = { transactions, blocks, replica, operations };
+
+let text: string | undefined;
+
+/** Returns the OpenAPI document. The first call builds it. */
+export function openapiText(): string {
+  text ??= `${JSON.stringify(openapiOf(routeTable))}\n`;
+  return text;
 }
+
+export const routesOf = (parts: RouteParts): readonly Route[] =>
+  Object.values(routeTable)
+    .flat()
+    .map(({ role, method, path, parameters = [], handle }) => ({
+      role,
+      method,
+      path,
+      query: parameters.filter((each) => placeOf(path, each) === 'query').map(({ name }) => name),
+      answer: (exchange) => handle(parts, exchange),
+    }));

@@ -1,55 +1,30 @@
 // This replica's status, for people and probes: explain() with the members' names, and whether the replica is ready, or why not.
 
+import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { toHex } from '../../crypto/bytes.ts';
-import { diagnose } from '../../inspect/why/diagnosis.ts';
+import { diagnose, isNotReady } from '../../inspect/why/diagnosis.ts';
 import { marginForm } from '../../inspect/why/margin.ts';
 import { causeWords, speechOf, waitWords } from '../../inspect/why/words.ts';
-import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
+import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { Mismatch } from '../transport/builds.ts';
 import { formats } from '../version.ts';
-
-export interface NotReady {
-  readonly code:
-    | 'draining'
-    | 'quarantine'
-    | 'no-quorum'
-    | 'working-set'
-    | 'view-change'
-    | 'catching-up'
-    | 'behind'
-    | 'block-missing';
-  readonly message: string;
-}
+import type { rules } from './schemas.ts';
 
 /** Returns null if the replica is caught up, in an active view, and reaches a quorum. Uses the codes and words of /v1/why. */
-export function notReady(explanation: Explanation, document: EpochDocument, draining: boolean): NotReady | null {
+export function notReady(explanation: Explanation, document: EpochDocument, draining: boolean) {
   for (const cause of diagnose({ explanation, draining, writingMs: 0 }).causes) {
     const { code } = cause;
-    switch (code) {
-      case 'draining':
-      case 'quarantine':
-      case 'no-quorum':
-      case 'working-set':
-      case 'view-change':
-      case 'catching-up':
-      case 'behind':
-      case 'block-missing':
-        return { code, message: causeWords(cause, speechOf(explanation, namesOf(document))) };
-    }
+    if (isNotReady(code)) return { code, message: causeWords(cause, speechOf(explanation, namesOf(document))) };
   }
   return null;
 }
 
 const namesOf = ({ members }: EpochDocument): string[] => members.map(({ name }) => name);
 
-export interface RulesStatus {
-  /** The rules of the current epoch. Null if this node lacks the epoch's proof. */
-  readonly active: number | null;
-  readonly statement: { readonly publicKey: string; readonly known: number; readonly signature: string };
-}
+export type RulesStatus = JsonOf<typeof rules>;
 
 export interface NodeInfo {
   readonly version: string;
@@ -79,7 +54,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boole
       name: genesis.name,
       chainId: toHex(genesis.chainId),
       protocol: document.protocol,
-      access: replica.document.issuers === undefined ? 'open' : 'closed',
+      access: replica.document.issuers === undefined ? ('open' as const) : ('closed' as const),
       members: document.members.map(({ id, name, publicKey }) => ({ replica: id, name, publicKey: toHex(publicKey) })),
     },
     rules: node.rules?.(epoch),
@@ -111,4 +86,41 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boole
 
 function nameOf(document: EpochDocument, id: ReplicaId): string {
   return document.members[id]?.name ?? `replica ${id}`;
+}
+
+const windowMs = 5_000;
+const resolutionMs = 20;
+/** If a window's median delay is above this, the process counts as unresponsive. */
+const medianDelayMsMax = 1_000;
+
+/** Measures the event loop's delay. A replica whose loop stalls looks dead to its peers, so a supervisor should know. */
+export class LoopHealth {
+  readonly #histogram: IntervalHistogram = monitorEventLoopDelay({ resolution: resolutionMs });
+  readonly #timer: NodeJS.Timeout;
+  #last = { medianMs: 0, maxMs: 0 };
+
+  constructor() {
+    this.#histogram.enable();
+    this.#timer = setInterval(() => {
+      this.#last = this.#read();
+      this.#histogram.reset();
+    }, windowMs);
+    this.#timer.unref();
+  }
+
+  /** Returns the figures of the last complete window. */
+  read(): { readonly responsive: boolean; readonly medianMs: number; readonly maxMs: number } {
+    return { responsive: this.#last.medianMs <= medianDelayMsMax, ...this.#last };
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+    this.#histogram.disable();
+  }
+
+  #read(): { medianMs: number; maxMs: number } {
+    // The histogram counts its own resolution as part of every delay.
+    const ms = (nanos: number) => Math.max(0, Math.round(nanos / 1e6 - resolutionMs));
+    return { medianMs: ms(this.#histogram.percentile(50)), maxMs: ms(this.#histogram.max) };
+  }
 }

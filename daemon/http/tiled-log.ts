@@ -18,7 +18,7 @@ const lookupsPer = { leaf: 1 / 4, node: 2 } as const;
 export async function checkpointNote(
   { log, crypto, genesis }: ReplicaPort,
   epochs: EpochChain,
-): Promise<Reply | Problem> {
+): Promise<Reply<never> | Problem> {
   const none = problem('checkpoint-not-found');
   const stored = (await log.readCheckpoint())?.certificate ?? null;
   if (stored === null) return none;
@@ -31,7 +31,7 @@ export async function checkpointNote(
 }
 
 /** [WIRE-50] Returns a hash tile or an entry bundle. The address pays before the read, so parallel requests gain nothing. */
-export async function tile({ log }: ReplicaPort, { path, account }: Exchange): Promise<Reply | Problem> {
+export async function tile({ log }: ReplicaPort, { path, account }: Exchange): Promise<Reply<never> | Problem> {
   const blame = { field: 'path' };
   const wanted = parseTilePath(path.get('path') ?? '');
   if (wanted === null) return problem('path-invalid', 'name a tile like 0/x001/234, 1/000.p/17 or entries/000', blame);

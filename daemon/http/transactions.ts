@@ -8,16 +8,14 @@ import type { Account } from '../access/budget.ts';
 import type { AppGate } from '../gateway/app-gate.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import { withBody } from './body.ts';
-import { type Exchange, integer, isFault, json, type Reply, whenSolvent, word } from './exchange.ts';
+import { type Exchange, isFault, json, whenSolvent } from './exchange.ts';
 import { type BundleSlice, committedForm, receiptsFit } from './forms.ts';
 import { IdempotencyKeys } from './idempotency.ts';
+import { integer, parameters, word } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 import { parseSubmission } from './submission.ts';
 import type { Job, SubmitRefusal, Submitter } from './submitter.ts';
 import type { Submitters } from './submitters.ts';
-
-const waitMsDefault = 10_000;
-export const waitMsMax = 60_000;
 
 /** The JSON overhead in the body for the largest bundle. */
 const bodyOverheadBytes = 16 << 10;
@@ -42,20 +40,19 @@ export class Transactions {
     this.#options = options;
   }
 
-  async post(exchange: Exchange): Promise<Reply | Problem> {
+  async post(exchange: Exchange) {
     const { query, gone, account } = exchange;
     const { submitters, memory } = this.#options;
-    const parameters = this.#options.parameters();
     if (submitters === null) return problem('submissions-disabled');
     const submitter = submitters.of(exchange.bearer ?? null);
-    const wait = word(query.get('wait'), { name: 'wait', words: ['committed', 'accepted'] });
-    const receipts = word(query.get('receipts'), { name: 'receipts', words: ['each', 'none'] });
-    const waitMs = integer(query.get('timeout'), { name: 'timeout', min: 1, max: waitMsMax, fallback: waitMsDefault });
+    const wait = word(query.get('wait'), parameters.wait);
+    const receipts = word(query.get('receipts'), parameters.receipts);
+    const waitMs = integer(query.get('timeout'), parameters.timeout);
     if (isFault(wait)) return wait;
     if (isFault(receipts)) return receipts;
     if (isFault(waitMs)) return waitMs;
     // Hex is the wider of the two encodings.
-    const bytesMax = 2 * parameters.bundleBytesMax + bodyOverheadBytes;
+    const bytesMax = 2 * this.#options.parameters().bundleBytesMax + bodyOverheadBytes;
     const job = await withBody(exchange, { bytesMax, memory }, async (body) =>
       whenSolvent(account, () => this.#submit(submitter, body, exchange)),
     );
@@ -114,7 +111,7 @@ export class Transactions {
     return job;
   }
 
-  async #follow(following: Following): Promise<Reply | Problem> {
+  async #follow(following: Following) {
     const { account, job, wait, withReceipts, late } = following;
     const count = job.transactions.length;
     if (wait === 'accepted') {
@@ -140,7 +137,7 @@ export class Transactions {
     });
   }
 
-  #late({ submitter, job }: Following): Reply | Problem {
+  #late({ submitter, job }: Following) {
     const { placed } = job;
     if (placed !== null)
       return underWay('pending', toHex(placed.digest), { first: placed.firstInBundle, count: job.transactions.length });
@@ -159,7 +156,7 @@ interface Following {
 }
 
 /** Returns the reply for a request that is accepted but not known to be decided, with the URL of its receipt. */
-function underWay(status: 'accepted' | 'pending', bundle: string, { first, count }: BundleSlice): Reply {
+function underWay(status: 'accepted' | 'pending', bundle: string, { first, count }: BundleSlice) {
   const location = `/v1/bundles/${bundle}?first=${first}&count=${count}`;
   return json(202, { status, bundle, firstInBundle: first, transactionCount: count, location }, { location });
 }

@@ -19,8 +19,8 @@ import type { AppService } from '../app/app-service.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { RecentRefusals } from '../gateway/refused.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { type Exchange, json, type Reply } from './exchange.ts';
-import { type Problem, problem } from './problem.ts';
+import { type Exchange, json } from './exchange.ts';
+import { problem } from './problem.ts';
 
 /** Explanations that read the log at once. */
 const readsMax = 2;
@@ -81,7 +81,7 @@ export class Why {
     };
   }
 
-  async explain({ path, account }: Exchange): Promise<Reply | Problem> {
+  async explain({ path, account }: Exchange) {
     const place = path.get('place') ?? '';
     const digest = place.length === 64 ? fromHex(place) : undefined;
     const height = /^\d{1,16}$/.test(place) ? Number(place) : 0;

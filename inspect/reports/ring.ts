@@ -1,6 +1,11 @@
 // The newest entries of the event feed. A reader keeps only its position.
 
-import { type FeedEntry, RING_ENTRIES_MAX } from './feed.ts';
+import type { FeedEntry } from './feed.ts';
+
+/** The first update of a connection has at most this many entries. */
+export const RING_ENTRIES_MAX = 512;
+/** The usual time between two updates. */
+export const UPDATE_MS = 500;
 
 export class Ring {
   /** The number of entries ever added. */

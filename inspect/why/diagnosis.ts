@@ -133,9 +133,22 @@ interface Behind {
   readonly chunks: { readonly have: number; readonly need: number } | null;
 }
 
+export const actionCodes = [
+  'start',
+  'connect',
+  'look',
+  'disk',
+  'free',
+  'clock',
+  'submit',
+  'replace',
+  'stop',
+  'wait',
+] as const;
+
 /** The smallest fix, applied to any `count` of `who`. `wait`: the problem resolves itself. */
 export interface Action {
-  readonly code: 'start' | 'connect' | 'look' | 'disk' | 'free' | 'clock' | 'submit' | 'replace' | 'stop' | 'wait';
+  readonly code: (typeof actionCodes)[number];
   readonly who: readonly ReplicaId[];
   readonly count: number;
 }
@@ -152,7 +165,7 @@ export interface Diagnosis {
 }
 
 /** Causes that make a replica not ready. The others affect the whole network, so a load balancer cannot avoid them. */
-const notReadyCodes: readonly CauseCode[] = [
+export const notReadyCodes = [
   'draining',
   'quarantine',
   'no-quorum',
@@ -161,7 +174,10 @@ const notReadyCodes: readonly CauseCode[] = [
   'catching-up',
   'behind',
   'block-missing',
-];
+] as const;
+
+export const isNotReady = (code: CauseCode): code is (typeof notReadyCodes)[number] =>
+  notReadyCodes.some((each) => each === code);
 
 export function diagnose(report: Report): Diagnosis {
   const { explanation, draining } = report;
@@ -173,7 +189,7 @@ export function diagnose(report: Report): Diagnosis {
   return {
     state: stateOf(explanation, causes),
     causes,
-    ready: !causes.some(({ code }) => notReadyCodes.includes(code)),
+    ready: !causes.some(({ code }) => isNotReady(code)),
     action: actionOf(causes),
     margin: marginOf(explanation, answering, causes),
   };

@@ -40,7 +40,7 @@ const explanationSchema = z.object({
         have: count,
         need: count,
         missing: ids,
-        otherwise: ids.optional(),
+        otherwise: ids.optional().describe('The replicas that have voted for another block.'),
         since: time,
       }),
     )
@@ -88,8 +88,11 @@ const explanationSchema = z.object({
         height: count,
         view: count,
         heardAt: time.nullable(),
-        heard: word.nullable(),
-        votes: z.object({ heard: count, of: count, silentSince: time.nullable() }).nullable(),
+        heard: word.nullable().describe('The kind of the last message from the peer.'),
+        votes: z
+          .object({ heard: count, of: count, silentSince: time.nullable() })
+          .nullable()
+          .describe('Votes arrived for `heard` of `of` recent places. `silentSince` is null while the peer votes.'),
       }),
     )
     .max(127),
@@ -97,12 +100,17 @@ const explanationSchema = z.object({
 
 export const reportSchema = z.object({
   draining: z.boolean(),
-  writingMs: count,
+  writingMs: count.describe('How long the current synced write has taken, or 0 if there is none.'),
   app: z.object({ stage: z.enum(appStages), height: count }).optional(),
   duplicates: z
     .array(z.object({ replica: id, addresses: z.array(word).max(8) }))
     .max(127)
-    .optional(),
-  heldBack: z.array(id).max(127).optional(),
-  explanation: explanationSchema,
+    .optional()
+    .describe('Members whose key is used by two processes at once.'),
+  heldBack: z
+    .array(id)
+    .max(127)
+    .optional()
+    .describe("Members that ask for more than their share of this replica's time."),
+  explanation: explanationSchema.describe('The explain() of the core, with hashes in hex.'),
 });

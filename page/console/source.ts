@@ -1,7 +1,7 @@
 // The connection to the server of this page. Paths are relative, so the page also works below a proxy's prefix.
 
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { UPDATE_MS } from '../../inspect/reports/feed.ts';
+import { UPDATE_MS } from '../../inspect/reports/ring.ts';
 import { advance, type History } from './history.ts';
 
 /** A server that hangs closes no connection, so silence also counts as a loss. */

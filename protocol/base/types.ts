@@ -66,3 +66,7 @@ export interface Policy {
 
 /** Returns a hash as a map key. */
 export const hexOf = (hash: Hash): Hex => toHex(hash) as Hex; // toHex of 32 bytes is what Hex means
+
+/** The value that a zod schema describes, read-only at every depth. */
+export type JsonOf<Schema extends { readonly _output: unknown }> = DeepReadonly<Schema['_output']>;
+type DeepReadonly<Value> = Value extends object ? { readonly [Key in keyof Value]: DeepReadonly<Value[Key]> } : Value;

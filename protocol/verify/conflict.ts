@@ -6,15 +6,17 @@ import { isLater, type VotePosition } from '../base/certificate.ts';
 import type { Epoch, Hash, Height, View } from '../base/types.ts';
 import type { PbftPledge, SignedMessage, ViewChange, Vote } from '../wire/replica-messages.ts';
 
-export type Offence =
-  | 'two-prepares'
-  | 'two-commits'
-  | 'two-checkpoints'
-  | 'two-view-changes'
-  | 'two-new-views'
-  | 'two-chains'
-  | 'commit-denied'
-  | 'vote-after-end';
+export const offenceKinds = [
+  'two-prepares',
+  'two-commits',
+  'two-checkpoints',
+  'two-view-changes',
+  'two-new-views',
+  'two-chains',
+  'commit-denied',
+  'vote-after-end',
+] as const;
+export type Offence = (typeof offenceKinds)[number];
 
 /** The offence of a pair or of a single vote, and its place. */
 export interface Conflict {

@@ -18,6 +18,7 @@ import {
   type Epoch,
   type Hash,
   type Height,
+  type JsonOf,
   type WallTime,
 } from '../base/types.ts';
 import {
@@ -178,43 +179,7 @@ export function genesisSigners({ genesis, crypto, seen }: ReceiptContext): Signe
 }
 
 /** A transaction's receipt in its JSON file format. */
-export interface TransactionReceipt {
-  readonly synod: 'transaction-receipt';
-  readonly version: 2;
-  /** Hex, like all binary fields here except the transaction. */
-  readonly chainId: string;
-  /**
-   * The assumption behind the proof (CFT-PR-1). If absent, at most f of n members are Byzantine, and a quorum has signed. If 'crash-fault',
-   * no member lies, and one member states that a majority has decided.
-   */
-  readonly trust?: 'crash-fault' | undefined;
-  readonly header: string;
-  readonly links: readonly string[];
-  readonly certificate: {
-    readonly epoch: number;
-    readonly view: number;
-    readonly height: number;
-    readonly hash: string;
-    /** [REC-22] If absent, the phase follows from the epoch. */
-    readonly phase?: 'prepare' | undefined;
-    readonly signatures: readonly { readonly replica: number; readonly signature: string }[];
-  };
-  /** The transaction's index in its block. */
-  readonly index: number;
-  /** RFC 6962 inclusion proof under the header's transaction root, from the leaf up. */
-  readonly proof: readonly string[];
-  /** Base64. */
-  readonly transaction: string;
-  /** The epoch proofs from the genesis document to the block's epoch, plus one for a prepared certificate. Absent if none is needed. */
-  readonly epochs?: readonly string[] | undefined;
-  /** [REC-23] The hashes of the recoveries among those proofs, if any. The receipt then also depends on the operators' honesty. */
-  readonly recoveries?: readonly string[] | undefined;
-  /**
-   * [WIRE-40] Proof that the block, or the certified block, belongs to its ended epoch. Absent if the receipt was made before the end, or
-   * if the block is the end itself.
-   */
-  readonly place?: { readonly nextLeaf: string; readonly path: readonly string[] } | undefined;
-}
+export type TransactionReceipt = JsonOf<typeof receiptSchema>;
 
 /** Returns the epoch that must be known for this certificate: its own, or [REC-22] the one that a recovery started from its block. */
 export const epochNeeded = ({ epoch, phase }: { readonly epoch: number; readonly phase?: string | undefined }): Epoch =>
@@ -308,40 +273,54 @@ const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
 /** Base64 of the largest transaction that any genesis allows. */
 const transactionCharsMax = Math.ceil(524_288 / 3) * 4;
 
-const receiptSchema = z.strictObject({
-  synod: z.literal('transaction-receipt'),
+const certificateSchema = z.strictObject({
+  epoch: count,
+  view: count,
+  height: count,
+  hash: hexOf(32).describe('Hash of the block.'),
+  phase: z.literal('prepare').optional().describe('Present only for the base of a recovery.'),
+  signatures: z
+    .array(z.strictObject({ replica: count.max(MEMBERS_MAX - 1), signature: hexOf(64) }))
+    .max(MEMBERS_MAX)
+    .describe(
+      'Ed25519 signatures of the commit vote. In crash-fault mode, of the statement that the block is decided.',
+    ),
+});
+
+const inclusionSchema = z
+  .strictObject({
+    nextLeaf: hexOf(LOG_LEAF_BYTES).describe("The next block's leaf in the log tree, which names this block's hash."),
+    path: z.array(hexOf(32)).max(PROOF_HASHES_MAX).describe("RFC 6962 proof of that leaf under the epoch's last root."),
+  })
+  .describe(
+    'Proves that the block lies below the end of its epoch. After the end, a certificate alone proves nothing.',
+  );
+
+export const receiptSchema = z.strictObject({
+  synod: z.literal('transaction-receipt').describe('A file that proves that the transaction is in the log.'),
   version: z.literal(2),
-  chainId: hexOf(32),
-  trust: z.literal('crash-fault').optional(),
-  header: hexOf(HEADER_BYTES),
-  links: z.array(hexOf(HEADER_BYTES)).max(LINKS_MAX),
-  certificate: z.strictObject({
-    epoch: count,
-    view: count,
-    height: count,
-    hash: hexOf(32),
-    phase: z.literal('prepare').optional(),
-    signatures: z
-      .array(
-        z.strictObject({
-          replica: z
-            .int()
-            .min(0)
-            .max(MEMBERS_MAX - 1),
-          signature: hexOf(64),
-        }),
-      )
-      .max(MEMBERS_MAX),
-  }),
-  index: count,
-  proof: z.array(hexOf(32)).max(PROOF_HASHES_MAX),
-  transaction: z.string().max(transactionCharsMax),
+  chainId: hexOf(32).describe('Hash of the genesis document, which is all that a verifier needs.'),
+  trust: z
+    .literal('crash-fault')
+    .optional()
+    .describe('Present if this or an earlier epoch assumed that no member lies. If absent, a quorum has signed.'),
+  header: hexOf(HEADER_BYTES).describe("The block's header."),
+  links: z.array(hexOf(HEADER_BYTES)).max(LINKS_MAX).describe('The following headers, up to the certified one.'),
+  certificate: certificateSchema,
+  index: count.describe("The transaction's index in its block."),
+  proof: z.array(hexOf(32)).max(PROOF_HASHES_MAX).describe('RFC 6962 inclusion proof, from the leaf up.'),
+  transaction: z.string().max(transactionCharsMax).meta({ contentEncoding: 'base64' }),
   epochs: z
     .array(z.string().regex(/^(?:[0-9a-f]{2})+$/))
     .min(1)
-    .optional(),
-  recoveries: z.array(hexOf(32)).min(1).optional(),
-  place: z.strictObject({ nextLeaf: hexOf(LOG_LEAF_BYTES), path: z.array(hexOf(32)).max(PROOF_HASHES_MAX) }).optional(),
+    .optional()
+    .describe("The epoch proofs from the genesis document to the block's epoch. Absent if none is needed."),
+  recoveries: z
+    .array(hexOf(32))
+    .min(1)
+    .optional()
+    .describe("The hashes of the recoveries among those proofs. The receipt then rests on the operators' honesty too."),
+  place: inclusionSchema.optional(),
 });
 
 /** More than the largest receipt. */

@@ -10,7 +10,7 @@ import { Account } from '../../daemon/access/budget.ts';
 import { receiptsFit } from '../../daemon/http/forms.ts';
 import { IdempotencyKeys } from '../../daemon/http/idempotency.ts';
 import { problems } from '../../daemon/http/problem.ts';
-import openapi from '../../daemon/openapi.json' with { type: 'json' };
+import { openapiText } from '../../daemon/http/routes.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { encodeControl, verifyTransactionReceipt } from '../../protocol/verify/verify.ts';
@@ -425,7 +425,7 @@ t.test('HTTP: reads', async (t) => {
   const genesisBytes = new Uint8Array(await (await fetch(`${url}/v1/genesis`)).arrayBuffer());
   t.ok(equalBytes(genesisBytes, genesisDocument), 'byte for byte');
   t.match(await (await fetch(`${url}/metrics`)).text(), /synod_height 40/);
-  t.strictSame((await ask(`${url}/v1/openapi.json`)).body, openapi);
+  t.strictSame((await ask(`${url}/v1/openapi.json`)).body, JSON.parse(openapiText()));
   const head = await fetch(`${url}/healthz`, { method: 'HEAD' });
   t.strictSame([head.status, await head.text()], [200, '']);
   t.equal(http.routes.length, 23);
@@ -768,7 +768,7 @@ const getting = (...paths: string[]) => paths.map((path) => `GET ${path} HTTP/1.
 t.test(
   '[HTTP-4] [HTTP-5] HTTP: a pipelined public answer holds only public memory, until its connection closes',
   async (t) => {
-    const answersBytesMax = Buffer.byteLength(`${JSON.stringify(openapi)}\n`);
+    const answersBytesMax = Buffer.byteLength(openapiText());
     const { url, http, metrics } = await world(t, { http: { answersBytesMax } });
     const statusOf = async (path: string) => (await ask(url + path)).status;
     const socket = connect(http.port, '127.0.0.1').resume();
@@ -837,14 +837,14 @@ t.test('HTTP: the server answers open requests before it closes', async (t) => {
 
 t.test('openapi.json describes exactly the routes, their parameters and the codes', async (t) => {
   const { http } = await world(t);
+  const openapi = JSON.parse(openapiText());
   const problemCodes = Object.keys(problems);
   interface Operation {
     readonly operationId: string;
     readonly parameters?: readonly { readonly name: string; readonly in: string }[];
     readonly responses: Readonly<Record<string, { readonly description: string }>>;
   }
-  // The cast: the document's own type knows only the paths that it has.
-  const paths = openapi.paths as Readonly<Record<string, Readonly<Record<string, Operation>>>>;
+  const paths: Readonly<Record<string, Readonly<Record<string, Operation>>>> = openapi.paths;
   const documented = Object.entries(paths).flatMap(([path, methods]) =>
     Object.keys(methods).map((method) => `${method.toUpperCase()} ${path}`),
   );
@@ -869,11 +869,7 @@ t.test('openapi.json describes exactly the routes, their parameters and the code
     [...new Set([...references].map(([, name]) => name ?? ''))].filter((name) => !(name in openapi.components.schemas)),
     [],
   );
-  const mentioned = new Set(
-    [...JSON.stringify(openapi.paths).matchAll(/Codes: ([a-z, -]+)\./g)].flatMap(([, list]) =>
-      (list ?? '').split(', '),
-    ),
-  );
+  const mentioned = new Set(JSON.stringify(paths).match(/(?<=- `)[a-z-]+/g));
   const general = ['host-unknown', 'origin-refused', 'not-found', 'method-not-allowed', 'headers-too-large'];
   t.strictSame(
     problemCodes.filter((code) => !mentioned.has(code) && !general.includes(code)),

@@ -4,7 +4,6 @@
 
 import { createHash, createPublicKey, verify } from 'node:crypto';
 import t from 'tap';
-import { noEvidence } from '../../daemon/http/evidence.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
@@ -119,7 +118,9 @@ t.test('a network through two epochs', async (t) => {
 });
 
 t.test('answers that an honest PBFT network does not give', async (t) => {
-  const { url, replica } = await world(t, { evidence: { ...noEvidence, read: async () => Uint8Array.of(1) } });
+  const { url, replica } = await world(t, {
+    evidence: { pieces: [], newViews: [], read: async () => Uint8Array.of(1) },
+  });
   replica.readPoint = async () => ({ height: asHeight(1) });
   for (const path of ['/v1/read-point', '/v1/evidence/new-view-1']) t.equal((await described(url + path)).status, 200);
   replica.log.readTile = async () => 'pruned';

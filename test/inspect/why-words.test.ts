@@ -9,8 +9,8 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { loadGenesis } from '../../daemon/config.ts';
 import { RecentRefusals } from '../../daemon/gateway/refused.ts';
+import { openapiText } from '../../daemon/http/routes.ts';
 import { Why, type WhyParts } from '../../daemon/http/why.ts';
-import openapi from '../../daemon/openapi.json' with { type: 'json' };
 import { projectPath } from '../../daemon/own-files.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
 import {
@@ -407,7 +407,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
   const ofSeveral: readonly CauseCode[] = ['door-silent', 'cut-off', 'split', 'link-down', 'unreachable'];
   const ofOne = [...told].filter((code) => !ofSeveral.includes(code));
   t.strictSame(
-    [...openapi.components.schemas.Cause.properties.code.enum].sort(),
+    [...JSON.parse(openapiText()).components.schemas.Cause.properties.code.enum].sort(),
     ofOne.sort(),
     'openapi.json has them',
   );

@@ -18,8 +18,8 @@ import type { AccessRole } from '../../../daemon/access/roles.ts';
 import { Tokens } from '../../../daemon/access/tokens.ts';
 import { Peers } from '../../../daemon/app/peers.ts';
 import { loadConfig } from '../../../daemon/config.ts';
+import { openapiText } from '../../../daemon/http/routes.ts';
 import { readingKey } from '../../../daemon/node/node-keys.ts';
-import openapi from '../../../daemon/openapi.json' with { type: 'json' };
 import { modulePath } from '../../../daemon/own-files.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
@@ -97,7 +97,7 @@ t.test('[AUTH-1] every route wants the role that openapi.json names', async (t) 
   const tokens = new Map<string, string>();
   for (const role of ['metrics', 'read', 'submit'] as const) tokens.set(role, await tokenAt('node-0', role, role));
   const open: string[] = [];
-  for (const [path, methods] of Object.entries(openapi.paths))
+  for (const [path, methods] of Object.entries<object>(JSON.parse(openapiText()).paths))
     for (const [method, { security }] of Object.entries(methods)) {
       const url = base + path.replace(/\{\w+\}/, '1');
       if ((await described(url, method === 'post' ? Buffer.from('x') : undefined)).status !== 401) {

@@ -3,7 +3,7 @@
 import { Ajv2020 } from 'ajv/dist/2020.js';
 import type { Route } from '../../../daemon/http/exchange.ts';
 import { matchRoute } from '../../../daemon/http/router.ts';
-import openapi from '../../../daemon/openapi.json' with { type: 'json' };
+import { openapiText } from '../../../daemon/http/routes.ts';
 
 type Content = Record<string, { schema: { format?: string } }>;
 interface Operation {
@@ -12,7 +12,7 @@ interface Operation {
 }
 
 // The published schemas allow new fields. This copy does not, so that an undocumented field fails.
-const { paths, components } = JSON.parse(JSON.stringify(openapi), (key, value) => {
+const { paths, components } = JSON.parse(openapiText(), (key, value) => {
   if (key === '$ref') return `api${value}`;
   return value?.type === 'object' && value.properties ? { additionalProperties: false, ...value } : value;
 }) as { paths: Record<string, Record<string, Operation>>; components: object };
@@ -64,7 +64,7 @@ export async function described(url: string, sent?: Buffer | object) {
   const { status } = response;
   const bytes = await bodyOf(response);
   const body = check(`${status} from ${url}`, responses[status]?.content, response.headers, bytes);
-  if (status >= 400 && !responses[status]!.description.includes(body.error.code))
+  if (status >= 400 && !responses[status]!.description.includes(`\`${body.error.code}\``))
     throw new Error(`${status} from ${url}: openapi.json does not list ${body.error.code} there`);
   if (status === 200) unseen.delete(`${method} ${matched.route.path}`);
   return { status, body, bytes };

@@ -1,0 +1,127 @@
+// Builds the OpenAPI document from the table of routes.
+
+import { z } from 'zod';
+import type { Route } from './exchange.ts';
+import { placeOf, type RouteParameter } from './parameters.ts';
+import { type ProblemCode, problems } from './problem.ts';
+import * as schemas from './schemas.ts';
+
+/** The description of a route. */
+export interface Operation extends Pick<Route, 'role' | 'method' | 'path'> {
+  readonly id: string;
+  readonly summary: string;
+  readonly description?: string;
+  readonly parameters?: readonly RouteParameter[];
+  /** The schemas of the request's body, by content type. */
+  readonly body?: Readonly<Record<string, z.ZodType>>;
+  /** The answer with status 200, and its content type if that is not JSON. */
+  readonly answer: z.ZodType;
+  readonly type?: string;
+  /** The answer with status 202. */
+  readonly accepted?: z.ZodType;
+  /** The codes beyond those of every route, and of every role. */
+  readonly problems?: readonly ProblemCode[];
+}
+
+const ABOUT = [
+  'A small JSON interface to one replica.',
+  "You need not trust the replica: blocks and receipts carry a quorum's signatures, which `synod verify` checks offline.",
+  'Hashes, keys and signatures are lower-case hex, and answers may gain fields.',
+  'Every error is `{"error": {"code", "message", "field"?}}`; codes never change their meaning, messages may.',
+  'An unknown Host is answered with 421 (`host-unknown`), and a page of another site with 403 (`origin-refused`).',
+].join(' ');
+const TOKEN = 'From `synod token create`, valid at one node. Each operation names its role. An open role needs none.';
+const everyRoute: readonly ProblemCode[] = ['query-invalid', 'busy', 'internal'];
+const everyRole: readonly ProblemCode[] = ['token-missing', 'token-unknown', 'role-missing', 'role-not-served'];
+const location = { location: { description: 'Where the receipt will be.', schema: { type: 'string' } } };
+const retryAfter = {
+  'retry-after': { description: 'Seconds to wait before a retry.', schema: { type: 'integer', minimum: 1 } },
+};
+
+const mapValues = <From, To>(record: Readonly<Record<string, From>>, map: (value: From) => To) =>
+  Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value)]));
+
+const names = new Map<z.ZodType, string>(
+  Object.entries(schemas).map(([name, schema]) => [schema, name.replace(/^./, (first) => first.toUpperCase())]),
+);
+const uri = (name: string) => `#/components/schemas/${name}`;
+
+/** @param table the operations, by tag */
+export function openapiOf(table: Readonly<Record<string, readonly Operation[]>>) {
+  const paths: Record<string, Record<string, ReturnType<typeof operationOf>>> = {};
+  for (const [tag, operations] of Object.entries(table))
+    for (const each of operations)
+      paths[each.path] = { ...paths[each.path], [each.method.toLowerCase()]: operationOf(each, tag) };
+  const license = { name: 'Apache-2.0', identifier: 'Apache-2.0' };
+  return {
+    openapi: '3.1.0',
+    info: { title: 'synod HTTP API', version: '1', license, description: ABOUT },
+    tags: Object.keys(table).map((name) => ({ name })),
+    paths,
+    components: {
+      securitySchemes: { token: { type: 'http', scheme: 'bearer', description: TOKEN } },
+      schemas: components(),
+    },
+  };
+}
+
+function components() {
+  const registry = z.registry<{ id: string }>();
+  for (const [schema, id] of names) registry.add(schema, { id });
+  const converted = z.toJSONSchema(registry, {
+    uri,
+    io: 'input',
+    override({ zodSchema, jsonSchema }) {
+      // An answer may gain fields, even if this version's verifier is strict.
+      if (jsonSchema.additionalProperties === false && zodSchema !== schemas.submission)
+        delete jsonSchema.additionalProperties;
+      if (jsonSchema.minimum === Number.MIN_SAFE_INTEGER) delete jsonSchema.minimum;
+    },
+  });
+  return mapValues(converted.schemas, ({ $schema, $id, ...schema }) => schema);
+}
+
+function schemaOf(schema: z.ZodType): object {
+  const name = names.get(schema);
+  if (name !== undefined) return { $ref: uri(name) };
+  const { $schema, ...inline } = z.toJSONSchema(schema);
+  return inline;
+}
+
+function operationOf(operation: Operation, tag: string) {
+  const { id, role, path, summary, description, parameters = [], body, answer, type, accepted } = operation;
+  const response = (schema: z.ZodType, description = schema.description ?? summary, type = 'application/json') => ({
+    description,
+    content: { [type]: { schema: schemaOf(schema) } },
+  });
+  const responses: Record<number, ReturnType<typeof response> & { headers?: object }> = {
+    200: response(answer, undefined, type),
+    ...(accepted && { 202: { ...response(accepted), headers: location } }),
+  };
+  const codes = [...(role === 'public' ? [] : everyRole), ...everyRoute, ...(operation.problems ?? [])];
+  for (const status of new Set(codes.map((code) => problems[code][0]))) {
+    const lines = codes.flatMap((code) => (problems[code][0] === status ? `- \`${code}\`: ${problems[code][1]}` : []));
+    const isTemporary = status === 429 || status === 503;
+    responses[status] = { ...response(schemas.error, lines.join('\n')), ...(isTemporary && { headers: retryAfter }) };
+  }
+  return {
+    operationId: id,
+    security: role === 'public' ? [] : [{ token: [role] }, {}],
+    tags: [tag],
+    summary,
+    description,
+    parameters: parameters.map((parameter) => parameterOf(path, parameter)),
+    requestBody: body && { required: true, content: mapValues(body, (schema) => ({ schema: schemaOf(schema) })) },
+    responses,
+  };
+}
+
+function parameterOf(path: string, parameter: RouteParameter) {
+  const { name, about, min, max, fallback, words, pattern } = parameter;
+  const place = placeOf(path, parameter);
+  const schema =
+    min === undefined
+      ? { type: 'string', enum: words, default: words?.[0], pattern: pattern?.source }
+      : { type: 'integer', minimum: min, maximum: max, default: fallback };
+  return { name, in: place, required: place === 'path', description: about, schema };
+}

@@ -1,0 +1,93 @@
+// The parameters of the routes. The handlers read them by these limits, and the OpenAPI document shows the same.
+
+import { type Problem, problem } from './problem.ts';
+
+/** A parameter is in the path if the route's path names it, and else in the query. */
+export interface RouteParameter {
+  readonly name: string;
+  readonly about: string;
+  readonly isHeader?: true;
+  /** An integer has a `min`. */
+  readonly min?: number;
+  readonly max?: number;
+  readonly fallback?: number;
+  /** The first word is the default. */
+  readonly words?: readonly [string, ...string[]];
+  readonly pattern?: RegExp;
+}
+
+export const parameters = {
+  wait: { name: 'wait', words: ['committed', 'accepted'], about: 'Answer when decided, or when taken here.' },
+  timeout: {
+    name: 'timeout',
+    min: 1,
+    max: 60_000,
+    fallback: 10_000,
+    about: 'Milliseconds until the answer is 202, or 503 if nothing was submitted.',
+  },
+  receipts: { name: 'receipts', words: ['each', 'none'], about: 'A receipt for each transaction, or only positions.' },
+  idempotencyKey: {
+    name: 'Idempotency-Key',
+    isHeader: true,
+    pattern: /^[\x21-\x7e]{1,128}$/,
+    about:
+      'A repeated request with the same key and body joins the first one. This process remembers 1,024 keys, but not across restarts. If more arrive, the token with the most keys loses its oldest.',
+  },
+  digest: { name: 'digest', pattern: /^[0-9a-f]{64}$/, about: 'SHA-256 of the bundle.' },
+  first: { name: 'first', min: 0, fallback: 0, about: 'Index in the bundle of the first transaction asked for.' },
+  count: { name: 'count', min: 1, about: 'How many; default: the rest.' },
+  from: { name: 'from', min: 1, about: 'First height; default: the newest page.' },
+  limit: { name: 'limit', min: 1, max: 256, fallback: 32, about: 'The maximum number of headers.' },
+  height: { name: 'height', min: 1, about: "The block's height." },
+  encoding: { name: 'encoding', words: ['hex', 'base64'], about: 'The encoding of the transactions.' },
+  tile: {
+    name: 'path',
+    about: 'As in c2sp.org/tlog-tiles: 0/x001/234, 1/000.p/17 or entries/000. Slashes may be escaped.',
+  },
+  evidence: { name: 'id', pattern: /^([0-9a-f]{32}|new-view-[0-9]{1,16})$/, about: 'An id from the list.' },
+  queryPath: { name: 'path', about: 'May contain slashes.' },
+  data: { name: 'data', pattern: /^([0-9a-f]{2})*$/, about: 'Bytes for the application, in hex.' },
+  atLeast: { name: 'height', min: 0, about: 'The node waits up to ten seconds for at least this height.' },
+  executed: {
+    name: 'height',
+    pattern: /^([0-9]{1,16}|latest|checkpoint)$/,
+    about:
+      'A recent height, `latest`, or `checkpoint` for the last one that this member has signed. The node waits up to ten seconds for it.',
+  },
+  place: {
+    name: 'place',
+    pattern: /^([1-9][0-9]{0,15}|[0-9a-fA-F]{64})$/,
+    about:
+      'A height, or the SHA-256 of a bundle or transaction in hex. A decided transaction is found only in the newest 64 blocks.',
+  },
+} as const satisfies Record<string, RouteParameter>;
+
+export const placeOf = (path: string, { name, isHeader }: RouteParameter) =>
+  isHeader ? 'header' : path.includes(`{${name}}`) ? 'path' : 'query';
+/** Refuses repeated and unknown parameters, so that a misspelt one is not silently ignored. */
+export function parseQuery(text: string, known: readonly string[]): ReadonlyMap<string, string> | Problem {
+  const query = new Map<string, string>();
+  for (const [name, value] of new URLSearchParams(text)) {
+    const field = name.slice(0, 64);
+    if (!known.includes(name)) return problem('query-invalid', `known here: ${known.join(', ') || 'none'}`, { field });
+    if (query.has(name)) return problem('query-invalid', 'appears twice', { field });
+    query.set(name, value);
+  }
+  return query;
+}
+
+export function integer(text: string | undefined, parameter: RouteParameter): number | Problem {
+  const { name, min = 0, max = Number.MAX_SAFE_INTEGER, fallback = 0 } = parameter;
+  if (text === undefined) return fallback;
+  const value = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
+  if (Number.isSafeInteger(value) && value >= min && value <= max) return value;
+  return problem('query-invalid', `an integer from ${min} to ${max}`, { field: name });
+}
+
+export function word<const Word extends string>(
+  text: string | undefined,
+  { name, words }: { readonly name: string; readonly words: readonly [Word, ...Word[]] },
+): Word | Problem {
+  const found = text === undefined ? words[0] : words.find((candidate) => candidate === text);
+  return found ?? problem('query-invalid', `one of ${words.join(', ')}`, { field: name });
+}

@@ -1,0 +1,325 @@
+// The JSON of the HTTP API. These schemas type the handlers' answers (routes.ts), and each export becomes a named
+// schema of the OpenAPI document. The node never parses with them.
+
+import { z } from 'zod';
+import { answerSchema, servedSchema, stateSchema } from '../../client/ledger/state-statement.ts';
+import { actionCodes, notReadyCodes } from '../../inspect/why/diagnosis.ts';
+import { reportSchema } from '../../inspect/why/schema.ts';
+import { HEADER_BYTES } from '../../protocol/chain/block.ts';
+import { NO_END } from '../../protocol/chain/grant.ts';
+import { offenceKinds } from '../../protocol/verify/conflict.ts';
+import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { type ProblemCode, problems } from './problem.ts';
+
+export {
+  findingSchema as finding,
+  pictureSchema as picture,
+  updateSchema as update,
+} from '../../inspect/reports/feed.ts';
+
+const int = z.int();
+const count = int.min(0);
+const text = z.string();
+const time = int.describe('Milliseconds since 1970.');
+const hexOf = (bytes: number) => text.regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`));
+const hash = hexOf(32);
+const chainId = hash.describe('Hash of the genesis document.');
+const publicKey = hexOf(32).describe('Ed25519 public key.');
+const encoding = z.enum(['hex', 'base64']);
+const explanation = reportSchema.shape.explanation.shape;
+
+export const named = z.object({ replica: int, name: text });
+export const member = named.extend({ publicKey: publicKey.optional() });
+
+export const error = z.object({
+  error: z.object({
+    code: z.enum(Object.keys(problems) as ProblemCode[]),
+    message: text,
+    field: text.optional().describe('Which part of the request is to blame.'),
+  }),
+});
+
+// ---- transactions and blocks ----------------------------------------------------------------------------------------
+
+export const transactionReceipt = receiptSchema;
+export const certificate = receiptSchema.shape.certificate;
+export const place = receiptSchema.shape.place.unwrap();
+
+export const submission = z.strictObject({ encoding, transactions: z.array(text.min(2)).min(1) });
+
+const slice = { bundle: hash.describe('Digest of the bundle.'), firstInBundle: count, transactionCount: int.min(1) };
+
+export const committed = z.object({
+  status: z.literal('committed'),
+  ...slice,
+  height: count,
+  time: int.describe("Milliseconds since 1970, by the proposer's clock."),
+  blockHash: hash,
+  firstTransaction: count.describe('Index in the block.'),
+  receipts: z
+    .array(transactionReceipt)
+    .optional()
+    .describe('Absent if not requested, or too large for this answer. Fetch them with GET /v1/bundles/{digest}.'),
+});
+
+export const underWay = z
+  .object({ status: z.enum(['accepted', 'pending']), ...slice, location: text })
+  .describe('Accepted, but not known here to be decided. Ask any replica for the receipt at the location.');
+
+export const header = z.object({
+  height: count,
+  hash: hash.describe("SHA-256 of the header's bytes."),
+  parent: hash.describe('Hash of the block below.'),
+  chainId,
+  epoch: count,
+  time,
+  proposer: int,
+  transactionRoot: hash.describe("RFC 6962 root of the block's transactions."),
+  logRoot: hash.describe('RFC 6962 root of the log, one leaf for each block.'),
+  transactionTotal: int,
+  memberSetHash: hash.describe('Identifies the members that may sign.'),
+  bodyHash: hash,
+  bundleCount: int,
+  transactionCount: int,
+  payloadBytes: int,
+});
+
+const headed = z.object({
+  header,
+  headerBytes: hexOf(HEADER_BYTES).describe('The bytes that are hashed.'),
+  place: place.optional(),
+});
+
+export const block = headed.extend({
+  links: receiptSchema.shape.links,
+  certificate,
+  encoding,
+  bundles: z.array(
+    z.object({
+      digest: hash.describe('SHA-256 of the signed payload.'),
+      client: publicKey,
+      session: int,
+      sequence: int,
+      validUntil: count,
+      signature: hexOf(64).describe("The client's signature."),
+      transactions: z.array(text),
+    }),
+  ),
+});
+
+export const headers = z.object({
+  blocks: z
+    .array(headed.extend({ certificate: certificate.nullable().describe("Null if a later block's covers this one.") }))
+    .describe('Consecutive. Empty if the height is not decided yet.'),
+  next: int.describe('The first height of the next page.'),
+  lowest: count,
+  head: count,
+});
+
+// ---- the application ------------------------------------------------------------------------------------------------
+
+export const queryAnswer = answerSchema;
+export const results = stateSchema.extend({
+  results: z.array(z.union([z.literal('applied'), z.object({ refused: text })])),
+});
+export const statement = servedSchema;
+
+// ---- the replica ----------------------------------------------------------------------------------------------------
+
+export const readPoint = z
+  .object({ height: count })
+  .describe('A ledger that has applied up to this height answers linearizably.');
+
+const grant = z.object({ client: publicKey, share: int, end: time.min(0).max(NO_END).nullable() });
+export const grants = z.object({
+  epoch: int,
+  height: int,
+  issuers: z
+    .array(z.object({ issuer: publicKey, serial: int, grants: z.array(grant) }))
+    .describe('Empty on an open chain.'),
+});
+
+export const evidenceList = z
+  .object({
+    evidence: z.array(
+      z.object({
+        id: hexOf(16).describe('The first 16 bytes of the SHA-256 of the piece.'),
+        culprit: member,
+        offence: z.enum(offenceKinds),
+        epoch: count,
+        view: int.nullable().describe('Null for checkpoints.'),
+        height: int.nullable().describe('Null for view-changes and new-views.'),
+        words: text,
+        bytes: int.describe('The size of the file.'),
+        keptAt: time,
+      }),
+    ),
+    newViews: z.array(z.object({ id: text.regex(/^new-view-[0-9]{1,16}$/), view: count, bytes: int })),
+  })
+  .describe('All stored items, oldest first. Do not trust the list: download the files and verify them.');
+
+export const margin = z.object({
+  voting: z.array(named),
+  members: int,
+  mayFail: int.describe('How many more of the voting replicas may fail. Also 0 if ordering has already stopped.'),
+});
+
+export const rules = z
+  .object({ active: int.nullable(), statement: z.object({ publicKey, known: int.min(1), signature: hexOf(64) }) })
+  .describe("The epoch's rules, null without its proof; and the node's signed statement of the highest that it knows.");
+
+export const status = z.object({
+  node: z.object({
+    replica: int.describe("The node's number in the current epoch. For an observer, a number that no member has."),
+    name: text,
+    observer: z.boolean().optional().describe('True if the node is an observer. Absent otherwise.'),
+    version: text,
+    startedAt: time,
+    formats: z
+      .object({ wireMin: int, wireMax: int, log: int, rules: int })
+      .optional()
+      .describe('The wire formats, the log format and the highest rules of this build.'),
+    runtime: text,
+  }),
+  rules: rules.optional(),
+  chain: z.object({
+    name: text,
+    chainId,
+    access: z.enum(['open', 'closed']).optional().describe('On a closed chain, only granted clients may write.'),
+    protocol: text,
+    members: z.array(member),
+  }),
+  ready: z.boolean(),
+  reason: z.object({ code: text, message: text }).nullable(),
+  epoch: count,
+  view: count,
+  primary: member,
+  phase: explanation.phase,
+  height: count,
+  hash: hash.describe('Hash of the last decided block.'),
+  stable: count,
+  lowest: count,
+  gaps: z
+    .array(z.object({ from: int.min(1), to: int.min(1) }))
+    .describe('Decided blocks that the retention asks for and this node lacks. Both ends are included.'),
+  highestSeen: count,
+  pool: explanation.pool,
+  inFlight: int,
+  viewChanges: int,
+  timeoutMs: int,
+  margin,
+  waits: z.array(explanation.waits.element.extend({ missing: z.array(member), words: text })),
+  peers: z.array(explanation.peers.element.extend({ name: text })),
+});
+
+const causeCodes = [
+  ...notReadyCodes,
+  'application',
+  'disk-slow',
+  'disk-low',
+  'clock-off',
+  'proposal-misdated',
+  'votes-missing',
+  'proposal-missing',
+  'checkpoint-missing',
+  'primary-silent',
+  'primary-slow',
+  'stalled',
+  'two-proposals',
+  'proven-faulty',
+  'duplicate-process',
+  'held-back',
+  'not-voting',
+  'member-away',
+] as const;
+
+export const cause = z
+  .looseObject({ code: z.enum(causeCodes), who: z.array(named), since: time.nullable(), words: text })
+  .describe('docs/reference/causes.md explains the codes. Some have further fields, such as have, need and height.');
+
+export const action = z.object({
+  code: z.enum(actionCodes),
+  who: z.array(named),
+  count: int.describe('This many of them are enough.'),
+  words: text,
+});
+
+export const why = reportSchema.extend({
+  replica: named,
+  mismatches: z
+    .array(z.object({ name: text, theirs: text, ours: text }))
+    .optional()
+    .describe('The members that share no wire format with this replica, with both versions.'),
+  chain: z.object({ name: text, chainId, members: z.array(text) }),
+  healthy: z.boolean(),
+  ready: z.boolean().describe('The same as /readyz reports.'),
+  state: z.enum([...explanation.phase.options, 'cut-off', 'draining']),
+  words: text,
+  causes: z.array(cause),
+  action: action.nullable(),
+  margin,
+  waits: z.array(text),
+  heard: z.array(text).describe('The last message from each peer, and its time.'),
+});
+
+const causes = z.array(z.object({ code: text, words: text }));
+const stages = ['unknown', 'proposed', 'prepared', 'committed', 'decided'] as const;
+const content = z.object({ proposer: named, bundles: int, transactions: int });
+
+export const heightExplanation = z.object({
+  replica: named.optional(),
+  height: count,
+  stage: z.enum([...stages, 'pruned']),
+  view: count,
+  head: count,
+  lowest: count,
+  quorum: int,
+  words: text,
+  decided: content
+    .extend({ hash, time, certified: z.object({ height: count, view: count, signers: z.array(named) }) })
+    .nullable(),
+  candidates: z.array(
+    z.object({
+      hash,
+      accepted: z.boolean(),
+      block: content.nullable(),
+      prepares: z.array(named),
+      commits: z.array(named),
+      acceptedAt: time.nullable(),
+      preparedAt: time.nullable(),
+    }),
+  ),
+  causes,
+});
+
+export const bundleExplanation = z.object({
+  replica: named,
+  digest: hash,
+  bundle: hash.nullable(),
+  transaction: int.nullable(),
+  stage: z.enum([...stages, 'refused', 'expired', 'pooled']),
+  words: text,
+  height: count.nullable(),
+  index: int.nullable(),
+  pool: z
+    .object({
+      since: time,
+      ahead: int,
+      session: count,
+      sequence: count,
+      nextSequence: count,
+      validUntil: count,
+      forwardedAt: time.nullable(),
+    })
+    .nullable(),
+  refused: z.object({ code: text, at: time }).nullable(),
+  block: heightExplanation.nullable(),
+  causes,
+});
+
+export const progress = z
+  .union([heightExplanation, bundleExplanation])
+  .describe('If the item is unknown, the stage says so.');
+
+export const alive = z.object({ alive: z.literal(true), eventLoopDelayMs: z.object({ median: int, max: int }) });
+export const ready = z.object({ ready: z.literal(true), height: count, view: count });
