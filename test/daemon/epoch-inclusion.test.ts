@@ -1,4 +1,5 @@
 // [WIRE-39] For an ended epoch, the client APIs serve each receipt and stream frame with a proof that its blocks lie below the end.
+// Suite: mutants.
 
 import t from 'tap';
 import { z } from 'zod';

@@ -1,4 +1,5 @@
 // Holds tiles against the definitions of c2sp.org/tlog-tiles. e2e/openapi.test.ts checks them under a real checkpoint.
+// Suite: mutants.
 
 import t from 'tap';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';

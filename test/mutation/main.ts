@@ -16,6 +16,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { projectPath } from '../../daemon/own-files.ts';
 import { Dice } from '../../sim/random.ts';
+import { select, testFiles } from '../support/suite.ts';
 import { harmless } from './harmless.ts';
 import { type Mutant, plant } from './plant.ts';
 import { placesMax } from './switch.ts';
@@ -29,7 +30,7 @@ Goes on where the last run stopped. Exit code 1: a mistake survived that test/mu
   --minutes N   begin nothing new after this time (default: 60)
   --seed N      the order of the mistakes (default: drawn, and printed)
   --jobs N      processes at the same time (default: 2)
-  --tests LIST  only these test files, with commas between them
+  --tests LIST  only these test files or folders, with commas between them
   --again       try all again, also those whose code and tests are as before
   --list        print the names of the mistakes and end
 `;
@@ -45,66 +46,19 @@ const targets = [
   // Not the disk in memory, which only tests and the simulator use, and not the words of errors.
   /^storage\/(?!memory|errors)/,
 ];
-/** Units and clusters in virtual time. None starts a process for each case. */
-const nearTests = [
-  'daemon/epoch-inclusion',
-  'daemon/replica',
-  'daemon/tiles',
-  'keys/keys',
-  'keys/memory-loss',
-  'keys/vote-guard',
-  'protocol/core-compliance',
-  'protocol/crash/adversary',
-  'protocol/crash/reads',
-  'protocol/engine/clocks',
-  'protocol/engine/grants',
-  'protocol/engine/chainState',
-  'protocol/engine/quotas',
-  'protocol/engine/state-transfer',
-  'protocol/epoch/after-end',
-  'protocol/epoch/epochs',
-  'protocol/epoch/protocol-change',
-  'protocol/epoch/recovery',
-  'protocol/epoch/rival-ends',
-  'protocol/epoch/versions',
-  'protocol/leadership-transfer',
-  'protocol/paxos/cheap',
-  'protocol/paxos/fast',
-  'protocol/paxos/paxos',
-  'protocol/pbft/adversary',
-  'protocol/pbft/amnesia',
-  'protocol/pbft/byzantine',
-  'protocol/pbft/forks',
-  'protocol/pbft/late-votes',
-  'protocol/pbft/liveness',
-  'protocol/pbft/rules',
-  'protocol/pbft/rules-cluster',
-  'protocol/pbft/scenarios',
-  'protocol/pbft/slow-primary',
-  'protocol/raft/raft',
-  'protocol/snapshot',
-  'protocol/verify/ended-epochs',
-  'protocol/verify/evidence',
-  'protocol/verify/verify',
-  'protocol/wire/bounds',
-  'protocol/wire/handshake',
-  'protocol/wire/wire',
-  'storage/bulk',
-  'storage/log-tree',
-  'storage/storage',
-].join(' ');
+
+/** Returns the test files that the filters name. The default is the tests of the mutated folders, and those marked `mutants`. */
+function nearTests(filters?: readonly string[]): string[] {
+  const all = testFiles();
+  const near = all.filter(({ name, mutants }) => mutants || /^(protocol|keys|storage)\//.test(name));
+  return (filters?.flatMap((filter) => select(all, filter)) ?? near).map(({ name }) => name);
+}
 
 const root = projectPath('.');
 const built = join(root, 'dist');
 /** Holds a copy of dist/ with all mutants, each behind its switch, and their results. */
 const workshop = join(root, 'dist-mutants');
 const verdictsPath = join(workshop, 'verdicts.jsonl');
-
-/** The files `edges-*.test.ts` hold the tests that were written for survivors. */
-const edgeTests = (): string[] =>
-  readdirSync(join(built, 'test'), { recursive: true, encoding: 'utf8' }).flatMap(
-    (name) => /^(.*\/edges-.*)\.test\.js$/.exec(name)?.[1] ?? [],
-  );
 
 interface Verdict {
   readonly name: string;
@@ -231,7 +185,7 @@ function readSettings() {
       minutes: { type: 'string', default: '60' },
       seed: { type: 'string', default: String(Math.floor(Math.random() * 1_000_000)) },
       jobs: { type: 'string', default: String(Math.min(2, availableParallelism())) },
-      tests: { type: 'string', default: [...nearTests.split(' '), ...edgeTests()].join() },
+      tests: { type: 'string' },
       again: { type: 'boolean', default: false },
       list: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
@@ -246,7 +200,7 @@ function readSettings() {
     minutes,
     seed,
     jobs,
-    tests: values.tests.split(','),
+    tests: nearTests(values.tests?.split(',')),
     again: values.again,
     list: values.list,
     parts: positionals,

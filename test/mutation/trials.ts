@@ -26,11 +26,13 @@ export interface Job {
 
 /** The limit of processor time for the tests of one mutant, except the first test. */
 const budgetMillis = 3_000;
+/** The budget never skips a test that is this quick, because such a test is often the only one for a mutant. */
+const quickMillis = 150;
 
 /** The tests of a file, with the places that they reach. Runs them once, unless nothing has changed since the last time. */
 export async function reachOf(workshop: string, file: string): Promise<NearTest[]> {
   const print = printOf(readFileSync(join(workshop, 'test', `${file}.test.js`)));
-  const path = join(workshop, `${file}.${printOf(print, readFileSync(join(workshop, 'places.json')))}.reach`);
+  const path = join(workshop, 'test', `${file}.${printOf(print, readFileSync(join(workshop, 'places.json')))}.reach`);
   // This function alone writes the file.
   if (existsSync(path)) return nearTests(JSON.parse(readFileSync(path, 'utf8')) as readonly Reach[], file, print);
   const { lines, isWhole } = await work<Reach>(workshop, file, null, 900);
@@ -49,15 +51,14 @@ function nearTests(tests: readonly Reach[], file: string, print: string): NearTe
 
 export function jobOf(workshop: string, near: readonly NearTest[], mutant: Mutant, place: number): Job {
   const isNamed = ({ title }: NearTest) => mutant.rules.some((rule) => title.includes(rule));
-  // These take milliseconds, and are the only tests for some mutants, so the budget never skips one.
-  const isEdge = ({ file }: NearTest) => file.startsWith('edges-');
-  const cost = (test: NearTest) => test.millis + (isEdge(test) || isNamed(test) ? 0 : budgetMillis);
+  const isQuick = ({ millis }: NearTest) => millis <= quickMillis;
+  const cost = (test: NearTest) => test.millis + (isQuick(test) || isNamed(test) ? 0 : budgetMillis);
   let spent = 0;
   const tests = near
     .filter(({ places }) => places.has(place))
     .sort((a, b) => cost(a) - cost(b))
     .filter((test, index) => {
-      if (isEdge(test)) return true;
+      if (isQuick(test)) return true;
       spent += test.millis;
       return index === 0 || spent <= budgetMillis;
     });

@@ -1,11 +1,14 @@
 // Guards on real files, and pledges to give them.
 
+import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import t from 'tap';
 import { ascii, type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { moduleUrl } from '../../daemon/own-files.ts';
 import { type Guard, type GuardOptions, openGuard } from '../../keys/guard/guard.ts';
 import type { PledgePayload } from '../../keys/guard/rules.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -91,3 +94,67 @@ export async function reopened(guard: Guard, path: string, more: Partial<GuardOp
   return openGuard(optionsFor(path, more));
 }
 export const verifies = (bytes: Bytes, signature: Bytes) => native.verify(secret.publicKey, bytes, signature);
+
+/** In hex, in base64 of either alphabet, or as numbers. */
+export function assertNoSecret(t: { notOk(value: unknown, message: string): unknown }, text: string): void {
+  const buffer = Buffer.from(seed);
+  const forms = [toHex(seed), buffer.toString('base64').slice(0, 40), buffer.toString('base64url').slice(0, 40)];
+  const lower = text.toLowerCase();
+  for (const form of forms) t.notOk(lower.includes(form.toLowerCase()), 'no secret in text');
+  t.notOk(text.replace(/\s/g, '').includes([...seed].slice(0, 8).join(',')), 'no secret in numbers');
+}
+
+export async function rejection(promise: Promise<unknown>): Promise<unknown> {
+  try {
+    await promise;
+  } catch (error) {
+    return error;
+  }
+  throw new Error('nothing was thrown');
+}
+
+/** For an import inside the code of a child. */
+export function url(path: string): string {
+  return JSON.stringify(moduleUrl(path).href);
+}
+
+interface Child {
+  /** The next line of its output. */
+  line(): Promise<string>;
+  /** SIGKILL; resolves when it is gone. */
+  kill(): Promise<void>;
+}
+
+export function runChild(code: string): Child {
+  const child: ChildProcess = spawn(process.execPath, ['--input-type=module', '-e', code], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const lines = createInterface({ input: child.stdout! })[Symbol.asyncIterator]();
+  const ended = new Promise<void>((resolve) => child.once('close', () => resolve()));
+  return {
+    line: async () => String((await lines.next()).value),
+    kill: () => {
+      child.kill('SIGKILL');
+      return ended;
+    },
+  };
+}
+
+/** A process that opens the guard of a path and does something with it, then stays until it is killed. */
+export function guardChild(path: string, code: string): Child {
+  return runChild(`
+    const { openGuard } = await import(${url('keys/guard/guard.ts')});
+    const { SecretKey } = await import(${url('keys/keypair.ts')});
+    const hash = (byte) => new Uint8Array(32).fill(byte);
+    const log = { sequence: 0, hash: hash(0) };
+    const payload = new Uint8Array(0);
+    const prepare = (view, height, byte) => ({ kind: 'prepare', epoch: 0, view, height, hash: hash(byte) });
+    const options = {
+      path: ${JSON.stringify(path)}, secret: SecretKey.fromSeed(Buffer.from('${toHex(seed)}', 'hex')),
+      chainId: hash(0xc1), epoch: 0, create: true, checkpointSigningBytes: () => payload,
+    };
+    setInterval(() => {}, 1000);
+    const guard = await openGuard(options);
+    ${code}
+  `);
+}

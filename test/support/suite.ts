@@ -14,6 +14,8 @@ export interface TestFile {
   readonly everyNode: boolean;
   /** True if the file runs from its source when Node can do that. This proves that tests need no build. */
   readonly noBuild: boolean;
+  /** True if the mutation tool uses the file, whatever its folder. */
+  readonly mutants: boolean;
   /** A rough duration, used only to start the longest files first. */
   readonly seconds: number;
 }
@@ -33,7 +35,7 @@ export function testFiles(): TestFile[] {
 /** @throws if the header has an unknown mark */
 export function readMarks(name: string, source: string): TestFile {
   const marks = /^\/\/ Suite: (.*?)\.?$/m.exec(source)?.[1]?.split(', ') ?? [];
-  const unknown = marks.find((mark) => !/^(short|long|background|every Node|no build|\d+ s)$/.test(mark));
+  const unknown = marks.find((mark) => !/^(short|long|background|every Node|no build|mutants|\d+ s)$/.test(mark));
   if (unknown !== undefined)
     throw new Error(`test/${name}.test.ts: unknown mark "${unknown}". CONTRIBUTING.md lists the marks.`);
   const long = marks.includes('long') || (name.startsWith('e2e/') && !marks.includes('short'));
@@ -43,6 +45,7 @@ export function readMarks(name: string, source: string): TestFile {
     background: marks.includes('background'),
     everyNode: marks.includes('every Node') || !(long || pureFolders.test(name)),
     noBuild: marks.includes('no build'),
+    mutants: marks.includes('mutants'),
     seconds: Number.parseInt(marks.find((mark) => mark.endsWith(' s')) ?? '0', 10),
   };
 }

@@ -1,13 +1,14 @@
-// Tests read points in crash-fault mode: which replica answers and how, why no answer is stale, and the client APIs.
+// Read points in crash-fault mode: which replica answers and how, why no answer is stale, and the client APIs.
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { mainsOf, type Protocol, protocols } from '../../../protocol/base/modes.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { type Parameters, parameterProblem } from '../../../protocol/chain/genesis.ts';
 import { restoreCore } from '../../../protocol/cores.ts';
 import { countedMs, Lease } from '../../../protocol/crash/lease.ts';
-import { READS_PENDING_MAX } from '../../../protocol/crash/reads.ts';
+import { READS_PENDING_MAX, type ReadContext } from '../../../protocol/crash/reads.ts';
+import type { CrashState } from '../../../protocol/crash/state.ts';
 import { decodeEpoch, encodeEpoch, epochDocument, genesisEpoch } from '../../../protocol/epoch/document.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../../../sim/checks/checks.ts';
@@ -15,13 +16,24 @@ import { Linearizability } from '../../../sim/checks/linearizability.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { settingOf } from '../../../sim/world/setting.ts';
+import { CrashSolo, chainOf, connected, heard, plain, stateOf } from '../../support/core/crash-solo.ts';
+import { multi, follower as paxosFollower, leader as paxosLeader } from '../../support/core/paxos-solo.ts';
+import {
+  bundleOf,
+  candidate,
+  holds,
+  follower as raftFollower,
+  leader as raftLeader,
+  submit,
+  viewOf,
+} from '../../support/core/raft-solo.ts';
+import { epoch, T } from '../../support/core/solo.ts';
 import { PLANTED_LEASES } from '../../support/planted/reads.ts';
 import { world } from '../../support/sockets/gateway-world.ts';
 
 // These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
 
-const T = 500;
 const family = protocols.filter((protocol) => protocol !== 'pbft');
 
 interface Options {
@@ -61,6 +73,80 @@ function listen(cluster: Cluster, drops: (from: number, to: number, message: Rep
   return heard;
 }
 
+const query = (from: number, term: number, asked = from) =>
+  heard(from, { kind: 'read-query', epoch, ballot: viewOf(asked, term), round: 1 });
+const readPoints = ({ outs }: CrashSolo) => outs.flatMap(({ reads }) => reads);
+const replyTo = (solo: CrashSolo) =>
+  heard(0, { ...solo.sent('read-query').at(-1)!, kind: 'read-reply', height: asHeight(0) });
+
+const LEASE = 400;
+const leased = chainOf('multi-paxos', { leaseMs: LEASE });
+const HEARTBEAT = plain.initial.parameters.heartbeatMs;
+const NOW = 10_000;
+
+/** Ballots 5 and 8 belong to node 2, ballots 3 and 6 to node 0. */
+const leading = (ballot = 5): ReadContext => ({
+  leads: asView(ballot),
+  follows: null,
+  top: asHeight(3),
+  held: asHeight(0),
+  back: () => true,
+  confirms: ({ size }) => size >= 2,
+});
+const following = (ballot = 3): ReadContext => ({ ...leading(), leads: null, follows: asView(ballot) });
+
+/** The reads of node 2. Times, and so the numbers of questions, count from NOW. */
+class Reader {
+  readonly s: CrashState;
+  reading: ReadContext;
+
+  constructor(reading: ReadContext, genesis = plain) {
+    this.s = stateOf(genesis);
+    this.reading = reading;
+  }
+
+  read(id: number): this {
+    this.s.reads.ask(this.s, id, this.reading);
+    return this;
+  }
+
+  query(from: number, round: number, ballot = 5): this {
+    const message = { kind: 'read-query', epoch, ballot: asView(ballot), round: NOW + round } as const;
+    this.s.reads.onMessage(this.s, message, asReplicaId(from), this.reading);
+    return this;
+  }
+
+  /** Node 0 replies. */
+  reply(round: number, { ballot = 5, height = 0 } = {}): this {
+    const message = {
+      kind: 'read-reply',
+      epoch,
+      ballot: asView(ballot),
+      round: NOW + round,
+      height: asHeight(height),
+    } as const;
+    this.s.reads.onMessage(this.s, message, asReplicaId(0), this.reading);
+    return this;
+  }
+
+  /** Ends a step at this time, as a core does. Returns the answers to users and the messages. */
+  at(ms: number): string[] {
+    const { s } = this;
+    s.now = asMillis(NOW + ms);
+    if (!s.reads.isIdle(s.parameters)) s.reads.tick(s, this.reading);
+    return [
+      ...s.out.reads.splice(0).map((read) => `read ${read.id}: ${'height' in read ? read.height : read.refused}`),
+      ...s.out.send
+        .splice(0)
+        .map(({ to, message }) => `${to}: ${message.kind} ${'round' in message ? message.round - NOW : ''}`),
+    ];
+  }
+
+  get dueAt(): number {
+    return this.s.reads.dueAt(this.s.now) - NOW;
+  }
+}
+
 t.test(
   'CFT-RP-1 CFT-RP-2 CFT-RP-3 PXS-B-4 FST-R-1: every replica that keeps a log has read points, and each covers what was decided before',
   async (t) => {
@@ -93,6 +179,73 @@ t.test('CFT-RP-2: concurrent reads share one request', async (t) => {
     ['read-query', 'read-query', 'read-reply', 'read-reply'],
   );
 });
+
+t.test('CFT-RP-2: a question that came over an old connection is not answered over a new one', async (t) => {
+  const solo = raftLeader();
+  solo.take(query(0, 2, 2), query(1, 2, 2));
+  solo.take(connected(1));
+  t.same(solo.take(replyTo(solo)), ['0: read-reply']);
+});
+
+t.test('CFT-RP-2: only a reply to this question in this ballot counts, and only for earlier reads', async (t) => {
+  const reader = new Reader(leading());
+  t.same(reader.reply(0).read(1).at(0), ['all: read-query 0']);
+  t.same(reader.read(2).reply(-1).reply(0, { ballot: 2 }).at(1), []);
+  t.same(reader.reply(0).at(2), ['read 1: 3', 'all: read-query 2']);
+  t.same(reader.reply(2, { height: 4 }).at(3), ['read 2: 4'], 'a reply may raise the read point');
+});
+
+t.test('CFT-RP-2: a follower is answered after a question that the leader asked later', async (t) => {
+  const reader = new Reader(leading());
+  t.same(reader.query(0, 70, 2).at(0), [], 'not in a ballot that the leader has left');
+  t.same(reader.query(0, 70).at(0), ['all: read-query 0']);
+  t.same(reader.query(0, 70).query(1, 80).reply(0).at(1), ['0: read-reply 70', 'all: read-query 1']);
+  t.same(reader.query(1, 81).reply(1).at(2), ['all: read-query 2'], 'a new question replaces the old one');
+  t.same(reader.reply(2).at(3), ['1: read-reply 81']);
+});
+
+t.test('CFT-RP-2: a question that comes again in a new ballot is answered in that ballot', async (t) => {
+  const reader = new Reader(leading());
+  reader.query(1, 70).at(0);
+  reader.reading = leading(8);
+  reader.query(1, 70, 8).at(1);
+  reader.reply(1, { ballot: 8 });
+  reader.s.reads.tick(reader.s, reader.reading);
+  t.match(reader.s.out.send, [{ to: 1, message: { kind: 'read-reply', ballot: 8 } }]);
+});
+
+t.test('CFT-RP-2: a former leader drops the questions of its followers', async (t) => {
+  const reader = new Reader(leading());
+  reader.query(1, 70).at(0);
+  reader.reading = following(6);
+  t.same(reader.at(1), []);
+});
+
+t.test('CFT-RP-2: a leader that needs no other replica answers at once', async (t) => {
+  t.same(new Reader({ ...leading(), confirms: () => true }).read(1).at(0), ['read 1: 3']);
+});
+
+t.test('CFT-RP-2: a second question waits for the next millisecond, and only that needs a timer', async (t) => {
+  const never = Number.POSITIVE_INFINITY;
+  const reader = new Reader(leading());
+  t.same([reader.read(1).at(0), reader.dueAt], [['all: read-query 0'], never]);
+  t.same([reader.reply(0).at(0), reader.dueAt], [['read 1: 3'], never]);
+  t.same([reader.read(2).at(0), reader.dueAt], [[], 1]);
+  t.same(reader.at(1), ['all: read-query 1']);
+  reader.reading = { ...following(), follows: null };
+  t.same([reader.at(2), reader.dueAt], [[], never]);
+});
+
+t.test(
+  'CFT-RP-2, PXS-R-1: a leader answers a read after a majority, at the highest slot that it has proposed in',
+  async (t) => {
+    const r = paxosLeader();
+    r.submit('a');
+    t.equal(r.read(), 'read-query 3');
+    t.equal(r.hear(1, 'read-reply 3'), '');
+    t.equal(r.hear(1, 'accepted 3 a1'), 'decide a1; read 1');
+  },
+);
 
 t.test('CFT-RP-1: an isolated leader answers no read, and its refusals have a code', async (t) => {
   for (const protocol of ['raft', 'multi-paxos', 'cheap-paxos', 'fast-paxos', 'basic-paxos'] as const) {
@@ -134,6 +287,44 @@ t.test('CFT-RP-1: an isolated leader answers no read, and its refusals have a co
   }
 });
 
+t.test(
+  'CFT-RP-1, CFT-RP-3: a follower waits until it has decided the read point, and asks again if the leader changes',
+  async (t) => {
+    const reader = new Reader(following());
+    t.same(reader.read(1).at(0), ['0: read-query 0']);
+    t.same(reader.reply(0, { ballot: 3, height: 6 }).at(1), []);
+    reader.reading = following(6);
+    t.same(reader.at(2), ['0: read-query 2']);
+    t.same(reader.reply(2, { ballot: 6, height: 5 }).at(3), ['read 1: 5']);
+  },
+);
+
+t.test('CFT-RP-3: a follower asks only a leader that it hears, and backs no leader of an earlier term', async (t) => {
+  t.same(raftFollower().take({ type: 'read', id: 7 }), ['0: read-query']);
+  t.same(candidate().take({ type: 'read', id: 7 }), []);
+  t.same(raftFollower().take(query(0, 1)), ['0: read-reply']);
+  t.same(candidate().take(query(0, 1)), []);
+  t.same(raftLeader().take(query(0, 2)), [], 'a leader backs no other');
+});
+
+t.test('CFT-RP-3: a question is retransmitted at each heartbeat until it is answered', async (t) => {
+  const reader = new Reader(following());
+  const question = reader.read(1).at(0);
+  t.same(
+    [HEARTBEAT - 1, HEARTBEAT, HEARTBEAT + 1].map((ms) => reader.at(ms)),
+    [[], question, []],
+  );
+  reader.at(4 * T);
+  t.same(reader.at(5 * T), question, 'also without its read: the next read would wait behind it');
+});
+
+t.test('CFT-RP-3: a follower asks only a leader that it hears, and confirms none below its promise', async (t) => {
+  const r = paxosFollower();
+  t.equal(r.hear(0, 'read-query 3'), '');
+  t.equal(r.read(), 'read-query 4 to 1');
+  t.equal(multi({ self: 2 }).read(), '');
+});
+
 t.test('CFT-RP-4: pending reads are bounded; without read points, reads are refused at once', async (t) => {
   const verdicts = (cluster: Cluster, at: number, count: number): string[] => {
     const { core, clock } = cluster.nodes[at]!;
@@ -148,6 +339,24 @@ t.test('CFT-RP-4: pending reads are bounded; without read points, reads are refu
   t.same(verdicts(pbft, 1, 1), ['reads-unsupported']);
   const cheap = begin({ protocol: 'cheap-paxos' });
   t.same(verdicts(cheap.cluster, 2, 1), ['reads-unsupported'], 'an auxiliary decides nothing');
+});
+
+t.test('CFT-RP-4: an auxiliary takes no bundles and has no part in reads', async (t) => {
+  const solo = new CrashSolo(chainOf('cheap-paxos'));
+  const forward = heard(0, { kind: 'forward', bundles: [bundleOf(solo)] });
+  t.same(solo.take(submit(solo), forward, query(0, 1), { type: 'read', id: 7 }), []);
+  t.equal(solo.core.explain().pool.bundles, 0);
+  t.same(readPoints(solo), [{ id: 7, refused: 'reads-unsupported' }]);
+});
+
+t.test('CFT-RP-4: a read is refused once, after 4 T, or at once if too many wait', async (t) => {
+  const reader = new Reader({ ...following(), follows: null }).read(1);
+  t.same(
+    [4 * T - 1, 4 * T, 4 * T + 1].map((ms) => reader.at(ms)),
+    [[], ['read 1: read-unconfirmed'], []],
+  );
+  for (let id = 0; id <= READS_PENDING_MAX; id++) reader.read(id);
+  t.same(reader.at(5 * T), [`read ${READS_PENDING_MAX}: reads-full`]);
 });
 
 t.test('FLR-1: reads that wait are in a snapshot', async (t) => {
@@ -185,6 +394,16 @@ t.test('RAFT-R-1: a new leader answers when an entry of its own term is decided'
   appends = false;
   t.ok(cluster.until(() => answered(cluster) > before, 4 * T));
   t.ok(cluster.nodes[cluster.primary]!.core!.explain().height > height);
+});
+
+t.test('RAFT-R-1: a read at a leader waits for the first entry of its term, and for a majority', async (t) => {
+  const solo = raftLeader(1);
+  t.same(solo.take({ type: 'read', id: 7 }), ['all: read-query']);
+  solo.take(replyTo(solo));
+  t.same(readPoints(solo), []);
+  solo.wait(1);
+  solo.take(holds(0, 2, 2), { type: 'read', id: 8 });
+  t.same(readPoints(solo), [{ id: 7, height: 2 }]);
 });
 
 t.test('PXS-R-1: the read point of the leader covers blocks that a follower decided first', async (t) => {
@@ -285,6 +504,47 @@ t.test('PXS-R-2 PXS-R-3: what an acceptor keeps of a lease', async (t) => {
   t.notOk(new Lease(at(0), 0).binds(one, at(0)), 'without leases nothing is waited for');
   t.equal(countedMs(0), 0);
   t.ok(countedMs(leaseMs) * 10 < leaseMs * 9, 'its holder counts on nine tenths, less what clocks round off');
+});
+
+t.test('PXS-R-2: a lease is renewed at each heartbeat, and lasts from when it was asked for', async (t) => {
+  const reader = new Reader(leading(), leased);
+  t.same(reader.at(0), ['all: read-query 0']);
+  t.same(reader.reply(0).at(HEARTBEAT - 1), []);
+  t.same(reader.at(HEARTBEAT), [`all: read-query ${HEARTBEAT}`]);
+  const end = countedMs(LEASE);
+  reader.at(end - 2);
+  t.same(
+    reader
+      .read(1)
+      .query(1, 70)
+      .at(end - 1),
+    ['read 1: 3', '1: read-reply 70'],
+  );
+  t.same(reader.read(2).at(end), []);
+});
+
+t.test('PXS-R-2: a lease holds in its own ballot only, and only a leader with leaseMs asks for one', async (t) => {
+  const reader = new Reader(leading(), leased);
+  reader.at(0);
+  reader.reply(0).at(1);
+  reader.reading = leading(8);
+  t.same(reader.at(2), ['all: read-query 2']);
+  t.same(reader.read(1).at(3), []);
+  t.same(new Reader(following(), leased).at(0), []);
+  const without = new Reader(leading());
+  without.read(1).at(0);
+  t.same(without.reply(0).at(HEARTBEAT), ['read 1: 3']);
+});
+
+t.test('PXS-R-2, PXS-R-3: during a lease an acceptor answers no other proposer and starts no election', async (t) => {
+  const r = multi({ parameters: { leaseMs: T } });
+  t.equal(r.hear(1, 'read-query 4', 'prepare 4'), '', 'it has just started');
+  r.wait(T);
+  t.equal(r.hear(1, 'read-query 4'), 'read-reply 4 height=0 to 1');
+  t.equal(r.hear(2, 'read-query 5', 'prepare 5'), '');
+  t.equal(r.hear(1, 'prepare 4'), 'promise 4 to 1');
+  r.alive();
+  t.equal(r.until(/prepare 6/), T);
 });
 
 /** Reads from an isolated leader while the other two continue. The third replica waits to lead, and the acceptor that granted the lease may restart. */

@@ -17,9 +17,11 @@ import type { SimClient } from '../../../sim/users/clients.ts';
 import { Operators } from '../../../sim/users/operators.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
 import { begin, between, boundsOf, clientOf, everywhere, orders, text } from '../../support/core/cluster-world.ts';
+import { genesis, quorums } from '../../support/core/engine-kit.ts';
 import { parameters } from '../../support/wire/fixtures.ts';
 
 t.setTimeout(0);
+
 const HOUR_MS = 3_600_000;
 
 /** Sets the clock offset of these replicas, or of all. */
@@ -51,6 +53,15 @@ function goesOn(cluster: Cluster, client: SimClient): boolean {
 const chainAheadMs = (cluster: Cluster): number => cluster.delivered[1]!.at(-1)!.block.header.time - cluster.now;
 
 const all: readonly Protocol[] = ['pbft', 'raft', 'multi-paxos', 'basic-paxos', 'fast-paxos', 'cheap-paxos'];
+
+/** The wall clocks of a replica and its peers show these times. The drift is 100. */
+const tightClocksOf = (own: number, peers: readonly (number | null)[], connected = true): Clocks => ({
+  now: asMillis(0),
+  wallAheadMs: own,
+  peers: new Map(peers.map((wallAheadMs, id) => [asReplicaId(id), { connected, wallAheadMs }])),
+  quorums,
+  parameters: { ...genesis.initial.parameters, timeDriftMsMax: 100 },
+});
 
 // ---- the rules at their edges -------------------------------------------------------------------------------------------
 
@@ -86,6 +97,18 @@ t.test('[WHY-6] no clock is named if half of all clocks differ from the other ha
   t.equal(off(50, [0, null, null]), null);
   const ahead = (ms: number) => explainClock(clocksOf(0, [0, 0, 0]), asWallTime(now + ms)).chainAheadMs;
   t.same([ahead(drift), ahead(drift + 1)], [0, drift + 1]);
+});
+
+t.test('WHY-6, WHY-7: a clock is off beyond the two middle ones, and a chain is ahead beyond the drift', async (t) => {
+  t.same(
+    [100, 450, 550, 900].map((own) => clockOffset(tightClocksOf(own, [400, 500, 600]))),
+    [-300, 0, 0, 300],
+  );
+  t.equal(clockOffset(tightClocksOf(500, [])), null);
+  t.same(
+    [600, 601].map((head) => explainClock(tightClocksOf(500, []), asWallTime(head)).chainAheadMs),
+    [0, 101],
+  );
 });
 
 t.test('[BLK-4] a time is voted for from E - D to L + D, and f clocks widen nothing', async (t) => {
@@ -209,6 +232,16 @@ t.test('[BLK-9] a single wrong clock dates no block under any leader, and its re
     }
 });
 
+t.test('BLK-9: the clock of a quorum replaces a clock that differs by more than D/4', async (t) => {
+  t.same(
+    [525, 526].map((own) => blockClock(tightClocksOf(own, [500, 500]))),
+    [525, 500],
+  );
+  t.equal(blockClock(tightClocksOf(900, [400, 500, 600])), 500);
+  t.equal(blockClock(tightClocksOf(900, [500, null])), 900);
+  t.equal(blockClock(tightClocksOf(900, [500, 500], false)), 900);
+});
+
 t.test('[BLK-4] half of the clocks are wrong, and a connection is broken', async (t) => {
   for (const offsetMs of [HOUR_MS, -HOUR_MS])
     for (const wrong of [
@@ -296,6 +329,25 @@ t.test('[BLK-4] a primary cannot hold the time back, and lies about its clock ha
   t.ok(orders(cluster, client, { at: 1, ids: [1, 2, 3], ms: 2 * boundsOf(cluster).T + boundsOf(cluster).VC(1) }));
   t.not(cluster.primary, 0, 'it is replaced');
   t.ok(Math.abs(chainAheadMs(cluster)) < 1_000);
+});
+
+t.test('BLK-4, BLK-10: a time may lie D beyond the clocks of the voter and of a quorum', async (t) => {
+  const problem = (time: number, parent = 0, heldUpMs = 0) =>
+    timeProblem(tightClocksOf(500, [100, 600, 900]), asWallTime(time), { parent: asWallTime(parent), heldUpMs });
+  t.same(
+    [399, 400, 600, 601].map((time) => problem(time)),
+    [-101, 0, 0, 101],
+  );
+  t.same([problem(800, 800), problem(801, 800)], [0, 301], 'a chain that is ahead goes on at its own time');
+  t.same(
+    [problem(300, 300), problem(299, 300)],
+    [-200, 0],
+    "a time below the parent's is for the chain state to refuse",
+  );
+  const confirmed = (time: number) =>
+    timeProblem(tightClocksOf(700, [100, 100, 900]), asWallTime(time), { parent: asWallTime(0), heldUpMs: 0 });
+  t.same([800, 801].map(confirmed), [0, 101], 'one other clock confirms its own');
+  t.same([problem(390, 0, 10), problem(389, 0, 10)], [0, -111]);
 });
 
 t.test(

@@ -1,5 +1,4 @@
-// Closed chains (docs/how-to/access.md): the chain state, one core, simulated clusters and both APIs.
-// Suite: long, 8 s.
+// Closed chains (docs/how-to/access.md): grants and issuers, the chain state, one core, simulated clusters and both APIs.
 
 import t from 'tap';
 import { type Bytes, concat, toHex } from '../../../crypto/bytes.ts';
@@ -11,20 +10,32 @@ import { SecretKey } from '../../../keys/keypair.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId, asWallTime, type Hash } from '../../../protocol/base/types.ts';
 import type { Bundle, SignedBundle } from '../../../protocol/chain/bundle.ts';
-import { encodeGrant, type GrantChange, NO_END } from '../../../protocol/chain/grant.ts';
+import { encodeGrant, type GrantChange, grantIn, NO_END, SHARE_MAX } from '../../../protocol/chain/grant.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { BLOCK_OPENINGS_MAX } from '../../../protocol/engine/client-sessions.ts';
 import { fillerAt } from '../../../protocol/engine/filler.ts';
-import { grantAt, grantsAtStart, ISSUER_GRANTS_MAX, withChange } from '../../../protocol/engine/grants.ts';
+import {
+  accessProblem,
+  endsBetween,
+  type Grants,
+  grantAt,
+  grantsAtStart,
+  ISSUER_GRANTS_MAX,
+  isSelfAuthorised,
+  withChange,
+} from '../../../protocol/engine/grants.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
 import { Pool } from '../../../protocol/engine/pool.ts';
+import { controlFlaw } from '../../../protocol/epoch/control.ts';
+import { decodeEpoch } from '../../../protocol/epoch/document.ts';
+import { judgeControl } from '../../../protocol/epoch/successor.ts';
 import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
 import { verifyBundle } from '../../../protocol/verify/verify.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { fillWhileQuiet } from '../../../sim/users/fillers.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { keyPair } from '../../../sim/world/signatures.ts';
-import { controlFor, EpochWorld, replicaKey, sha256, start } from '../../support/core/epoch-world.ts';
+import { controlFor, EpochWorld, opened, replicaKey, sha256, start } from '../../support/core/epoch-world.ts';
 import { codes, other, proposal, Solo, small, T, text } from '../../support/core/solo.ts';
 import { wipe } from '../../support/readmission.ts';
 import { apiKey, bundleOf, world } from '../../support/sockets/gateway-world.ts';
@@ -53,6 +64,16 @@ function closed() {
   };
 }
 
+const epochWorld = new EpochWorld();
+const { epoch } = epochWorld;
+const issuer = replicaKey('issuer').publicKey;
+const client = replicaKey('client').publicKey;
+const usualChange: GrantChange = { issuer, client, epoch: 0, serial: 1, share: 1, end: NO_END };
+const encoded = (fields: Partial<GrantChange> = {}) =>
+  encodeGrant(epoch.chainId, { ...usualChange, ...fields }, () => new Uint8Array(64));
+const listOf = (fields: Partial<GrantChange>): Grants =>
+  withChange([{ issuer, serial: 0, grants: new Map() }], { ...usualChange, ...fields }, 0);
+
 t.test('GRANT-2: a grant is signed for this chain, and carries nothing else', async (t) => {
   const { w } = closed();
   const holds = (...all: (Bytes | string)[]) =>
@@ -65,6 +86,18 @@ t.test('GRANT-2: a grant is signed for this chain, and carries nothing else', as
   t.notOk(holds(grant(w.genesis, { issuer: north.publicKey }, alice)));
   t.notOk(holds(grant(w.genesis, { share: 101 })));
   t.notOk(isForApp(good));
+});
+
+t.test('GRANT-2: a grant has its tag, its exact length, and every number in range', async (t) => {
+  t.ok(grantIn({ transactions: [encoded({ share: SHARE_MAX })] }));
+  const malformed = {
+    tag: encoded().fill(0, 1, 2),
+    length: concat(encoded(), Uint8Array.of(0)),
+    epoch: encoded().fill(0xff, 48, 56),
+    serial: encoded({ serial: 0 }),
+    end: encoded({ end: NO_END + 1 }),
+  };
+  for (const [field, bytes] of Object.entries(malformed)) t.equal(grantIn({ transactions: [bytes] }), null, field);
 });
 
 t.test('GRANT-3 GRANT-4 GRANT-5: each change runs once, in the list of its issuer', async (t) => {
@@ -82,6 +115,18 @@ t.test('GRANT-3 GRANT-4 GRANT-5: each change runs once, in the list of its issue
   t.equal(problem(), 'not-granted', 'the grant has ended');
 });
 
+t.test('GRANT-3: a full list takes a revocation of an unknown client, but no grant', async (t) => {
+  const grants = new Map(
+    Array.from({ length: ISSUER_GRANTS_MAX }, (_, i) => [toHex(Uint8Array.of(i >> 8, i)), usualChange]),
+  );
+  const problem = (share: number) =>
+    accessProblem([{ issuer, serial: 0, grants }], epoch, epochWorld.chainState.head.header, {
+      ...epochWorld.bundle('x'),
+      transactions: [encoded({ share })],
+    });
+  t.strictSame([0, 1].map(problem), [null, 'grant-refused']);
+});
+
 t.test('GRANT-4: a full list takes no new client until a grant ends', async (t) => {
   const { w, change, problem } = closed();
   const nth = (serial: number) => ({ ...usual, serial, client: sha256(text(`${serial}`)) });
@@ -92,6 +137,19 @@ t.test('GRANT-4: a full list takes no new client until a grant ends', async (t) 
   w.decide(change({ ...nth(1), serial: 800, end: start }));
   w.decide(change({ serial: 900 }));
   t.equal(w.chainState.grants()[0]!.grants.size, ISSUER_GRANTS_MAX);
+});
+
+t.test('GRANT-4: a grant is gone at its end, and a revocation leaves no row', async (t) => {
+  const lists = listOf({ end: 10 });
+  t.strictSame(
+    [8, 9, 10].map((from) => endsBetween(lists, from, from + 1)),
+    [false, true, false],
+  );
+  const revocation = { ...usualChange, client: issuer, serial: 2, share: 0 };
+  t.strictSame(
+    [9, 10].map((time) => withChange(lists, revocation, time)[0]!.grants.size),
+    [1, 0],
+  );
 });
 
 t.test('GRANT-1 GRANT-8: epochs, observers and snapshots', async (t) => {
@@ -164,6 +222,11 @@ t.test('GRANT-5: a grant that a view change gives up admits nobody', async (t) =
   t.equal(submit(), 'pooled');
   solo.hear(1, solo.newView(1));
   t.equal(submit(), 'not-granted');
+});
+
+t.test('GRANT-5: only a single grant carries its own authority', async (t) => {
+  const bundles = [[], [encoded()], [encoded(), encoded()]].map((transactions) => ({ transactions }));
+  t.strictSame(bundles.map(isSelfAuthorised), [false, true, false]);
 });
 
 t.test('GRANT-7: the bundle of a revoked client is dropped, and the primary keeps its view', async (t) => {
@@ -346,4 +409,18 @@ t.test('GRANT-10: both APIs serve a granted key while its address has no time le
   t.equal((await connection.admission()).code, 'pooled');
   const headers = { 'content-type': 'application/octet-stream' };
   t.equal((await fetch(`${url}/v1/transactions?wait=accepted`, { method: 'POST', headers, body: 'x' })).status, 202);
+});
+
+t.test('the first of the largest shares counts', async (t) => {
+  const lists = [1, 3, 3, 2].flatMap((share, index) => listOf({ share, end: 10 + index }));
+  t.has(grantAt(lists, client, 0), { share: 3, end: 11 });
+});
+
+t.test('issuers are whole, valid and distinct keys', async (t) => {
+  const control = (...issuers: Bytes[]) =>
+    controlFor(epoch, { changes: [{ change: 'set-issuers', issuers }], by: ['a', 'b', 'c'] });
+  t.throws(() => control(issuer.subarray(1)), /within its bounds/, 'the encoder checks its result with the decoder');
+  t.has(controlFlaw(native, epoch.chainId, opened(control(new Uint8Array(32)))), { refused: 'control-key' });
+  t.has(judgeControl(epoch, opened(control(issuer, issuer)), null), { refused: 'control-key-taken' });
+  t.ok('refused' in decodeEpoch(sha256, Uint8Array.of(1)), 'a document that is not a list');
 });

@@ -1,5 +1,5 @@
 // State transfer (PBFT-CU-3): a core fetches a checkpoint from its peers, chunk by chunk (protocol/engine/catch-up.ts), and a replica
-// serves one from its log (loop/server.ts). rules-cluster.test.ts tests this on whole clusters.
+// serves one from its log (loop/server.ts). catch-up.test.ts has the fetching of blocks.
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';

@@ -1,28 +1,20 @@
-// Tests slow and unfair primaries and a replica's own stalls (docs/explain/adversary.md, A4, A5 and A32), each against its bound, on clusters in
-// virtual time. Also tests the edge cases of pace.ts and engine/stalls.ts. Reasons: docs/explain/adr/0008-slow-primary.md.
+// Slow and unfair primaries and a replica's own stalls (docs/explain/adversary.md, A4, A5 and A32), each against its
+// bound, on clusters in virtual time. pace.test.ts and stalls.test.ts have the single rules.
 // Suite: long, background, 50 s.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
-import { Clock } from '../../../daemon/replica/clock.ts';
-import { LoopLag } from '../../../daemon/replica/loop-lag.ts';
-import { WriteLag } from '../../../loop/write-lag.ts';
-import { asMillis, asReplicaId } from '../../../protocol/base/types.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
-import { Stalls } from '../../../protocol/engine/stalls.ts';
 import { Pace } from '../../../protocol/pbft/pace.ts';
 import { Dawdler, type Dawdling } from '../../../sim/faults/dawdler.ts';
 import { Dice } from '../../../sim/random.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { fair } from '../../../sim/world/network.ts';
-import { heard, Solo, T, viewChange } from '../../support/core/solo.ts';
+import { T, viewChange } from '../../support/core/solo.ts';
 
 // Takes much longer when the whole suite runs in parallel.
 t.setTimeout(0);
-
-const HEARTBEAT = 100;
-const pacing = { viewTimeoutMs: T, heartbeatMs: HEARTBEAT };
 
 interface Load {
   readonly clients: number;
@@ -403,131 +395,4 @@ t.test('A32: planted: a replica blames the primary for its own stall: caught wit
 t.test('A4: planted: the primary is never judged too slow: caught by the first seed', async (t) => {
   const { ledMs } = planted({ isTooSlow: () => false }, () => withSlow({ how: 'constant', ms: 0.9 * T }));
   t.equal(ledMs, null, 'it leads on');
-});
-
-// ---- the rules at their edges ---------------------------------------------------------------------------------------------
-
-t.test('PACE-2: the allowed delay follows the round times, up to half a timeout', async (t) => {
-  const pace = new Pace(asMillis(0));
-  t.equal(pace.allowedMs(pacing), T / 2, 'before the first round');
-  for (let i = 0; i < 200; i++) pace.measure(20, pacing);
-  t.ok(pace.allowedMs(pacing) >= 20 && pace.allowedMs(pacing) <= 50);
-  for (let i = 0; i < 200; i++) pace.measure(5_000, pacing);
-  t.equal(pace.allowedMs(pacing), T / 2);
-});
-
-t.test('PACE-3, PACE-5: lateness adds up, is forgiven by a quarter, and patience doubles and shrinks', async (t) => {
-  const pace = new Pace(asMillis(0));
-  for (let i = 0; i < 200; i++) pace.measure(10, pacing);
-  const allowed = pace.allowedMs(pacing);
-  pace.keep(asMillis(100), asMillis(0), true, pacing);
-  t.equal(Math.round(pace.lateMs), Math.round(100 - allowed - allowed / 4));
-  t.equal(pace.percent, Math.round(allowed));
-  pace.keep(asMillis(200), null, true, pacing);
-  t.equal(Math.round(pace.lateMs), Math.round(100 - allowed - allowed / 4 - 25));
-  pace.keep(asMillis(2_000), asMillis(200), true, pacing);
-  t.ok(pace.isTooSlow(pacing));
-  pace.gaveUp(asMillis(2_000));
-  pace.beginView(asMillis(2_000));
-  t.notOk(pace.isTooSlow(pacing));
-  t.equal(pace.lateMsMax(pacing), 4 * T);
-  pace.keep(asMillis(2_000 + 256 * T), null, false, pacing);
-  t.equal(pace.lateMsMax(pacing), 2 * T);
-  for (let i = 0; i < 20; i++) pace.gaveUp(asMillis(0));
-  t.equal(pace.lateMsMax(pacing), 2 * T * 256, 'at most');
-});
-
-t.test('PACE-4: own stalls are forgiven', async (t) => {
-  const pace = new Pace(asMillis(0));
-  for (let i = 0; i < 200; i++) pace.measure(10, pacing);
-  pace.keep(asMillis(5_000), asMillis(0), true, pacing);
-  t.ok(pace.isTooSlow(pacing));
-  pace.forgive(5_000);
-  t.equal(pace.lateMs, 0);
-});
-
-t.test('STALL-1: a disk stall is reported while it lasts, each millisecond once', async (t) => {
-  const lag = new WriteLag(T);
-  lag.begin(0);
-  t.equal(lag.take(T / 2), 0, 'slow is no stall');
-  t.equal(lag.take(300), 300);
-  t.equal(lag.take(450), 150);
-  lag.end(1_000);
-  t.equal(lag.take(1_000), 550);
-  t.equal(lag.take(9_000), 0);
-  t.equal(lag.writingMs(9_000), 0);
-  lag.begin(9_000);
-  t.equal(lag.writingMs(9_010), 10);
-  lag.end(9_010);
-  t.equal(lag.take(9_020), 0);
-});
-
-t.test('STALL-1: a loop reports its lag with frames, except the lag that the core sees itself', async (t) => {
-  let now = 0;
-  const lag = new LoopLag(HEARTBEAT, { now: () => now, delays: false });
-  now = 50;
-  t.equal(lag.take(0, null), 0);
-  now = 150;
-  t.equal(lag.take(0, 60), 0, 'not for long');
-  now = 200;
-  t.equal(lag.take(0, 60), 50, 'since the last step');
-  now = 900;
-  t.equal(lag.take(600, 60), 0, 'the core was called late and knows');
-});
-
-t.test('STALL-2: stalls decay by an eighth; a leadership transfer doubles the tolerance', async (t) => {
-  const stalls = new Stalls(asMillis(0));
-  stalls.note(asMillis(100), 'loop', 200);
-  stalls.keep(asMillis(800), T);
-  t.equal(stalls.ms, 100);
-  t.same(stalls.loop, { at: 100, ms: 200 });
-  stalls.note(asMillis(800), 'disk', 300);
-  stalls.note(asMillis(900), 'disk', 100);
-  t.same(stalls.disk, { at: 900, ms: 400 }, 'piece by piece');
-  stalls.handedOver(asMillis(900));
-  t.equal(stalls.msMax(T), 4 * T);
-  stalls.keep(asMillis(900 + 256 * T), T);
-  t.equal(stalls.msMax(T), 2 * T);
-
-  const solo = new Solo({ self: 0 }).connect();
-  solo.all({ type: 'stalled', what: 'disk', ms: 2 * T });
-  t.equal(solo.view, '0');
-  const out = solo.all({ type: 'stalled', what: 'disk', ms: 2 * T });
-  t.equal(solo.view, '1?', 'a primary hands over');
-  t.match(out.events, [{ type: 'view-change-started', reason: /its own disk/ }]);
-  const backup = new Solo().connect();
-  for (let i = 0; i < 10; i++) backup.all({ type: 'stalled', what: 'disk', ms: 2 * T });
-  t.equal(backup.view, '0');
-  t.equal(backup.core.explain().stalls.diskMs, 20 * T);
-});
-
-t.test('STALL-3: only a primary that asks for a later view is followed at once, and by one view', async (t) => {
-  const solo = new Solo().connect();
-  solo.all(heard(2, viewChange(1)));
-  t.equal(solo.view, '0');
-  const follower = new Solo().connect();
-  const out = follower.all(heard(0, viewChange(7)));
-  t.equal(follower.view, '1?');
-  t.match(out.events, [{ reason: /gave its view up/ }]);
-});
-
-t.test('STALL-5: timers use the monotonic clock; block times use the wall clock', async (t) => {
-  let [wall, monotonic] = [1_000_000, 50];
-  const clock = new Clock({ wall: () => wall, monotonic: () => monotonic });
-  t.equal(clock.now(), 1_000_000);
-  wall += 3_600_000;
-  monotonic += 100;
-  t.equal(clock.now(), 1_000_100);
-  t.equal(clock.wallAheadMs(), 3_599_900);
-  wall -= 7_200_000;
-  monotonic += 1_000;
-  t.equal(clock.now(), 1_001_100);
-  t.equal(clock.wallAheadMs(), -3_601_100);
-
-  const solo = new Solo({ self: 0 }).connect();
-  const bundle = solo.client.bundle([Buffer.from('x')]);
-  const out = solo.all({ type: 'wall', aheadMs: 5_000 }, { type: 'bundle', bundle });
-  const proposed = out.send.flatMap(({ message }) => (message.kind === 'pre-prepare' ? [message.block] : []));
-  t.equal(proposed[0]?.header.time, solo.now + 5_000);
-  t.equal(proposed[0]?.header.proposer, asReplicaId(0));
 });

@@ -1,156 +1,96 @@
-// Tests which messages prove a key guilty (docs/reference/wire.md, "Evidence"; docs/reference/spec.md, "Accountability"). Honest replicas must detect and keep
-// evidence, and never accuse an honest member. Whole clusters in virtual time; SEEDS=500 gives more runs.
+// Which messages prove a key guilty (docs/reference/wire.md, "Evidence"). pbft/accuse.test.ts has their detection.
 
-import { mkdirSync, readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import t from 'tap';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { CurrentReplica } from '../../../daemon/node/current-replica.ts';
-import { collectEvidenceFile, EVIDENCE_LIMITS, EvidenceBook } from '../../../daemon/replica/evidence-book.ts';
-import type { Replica } from '../../../daemon/replica/replica.ts';
-import { decodeEvidenceFile, encodeEvidenceFile, readEvidenceFile } from '../../../inspect/proofs/evidence-file.ts';
-import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
+import { encodeEvidenceFile, readEvidenceFile } from '../../../inspect/proofs/evidence-file.ts';
+import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { encodeMsgpack, type WireValue } from '../../../protocol/base/msgpack.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asMillis, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
-import type { Evidence } from '../../../protocol/core.ts';
-import { ChainState } from '../../../protocol/engine/chain-state.ts';
-import { genesisEpoch } from '../../../protocol/epoch/document.ts';
-import { encodeHardState } from '../../../protocol/pbft/hard-state.ts';
-import { denies } from '../../../protocol/verify/conflict.ts';
+import { afterEndOf, conflictOf, denies, splitOf, votesOfOneView } from '../../../protocol/verify/conflict.ts';
 import {
   decodeEvidence,
+  type EvidencePiece,
   encodeEvidence,
   evidenceOf,
-  type Offence,
-  type ProvenEvidence,
+  type Statement,
   signingBytes,
   verifyEvidence,
 } from '../../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload } from '../../../protocol/wire/codec.ts';
-import type {
-  CheckpointVote,
-  NewView,
-  PrePrepare,
-  ReplicaMessage,
-  SignedMessage,
-  ViewChange,
-  Vote,
-} from '../../../protocol/wire/replica-messages.ts';
-import { asVerified } from '../../../protocol/wire/replica-messages.ts';
-import { Rivals } from '../../../sim/faults/rivals.ts';
-import { SimClient } from '../../../sim/users/clients.ts';
-import { Cluster, calm } from '../../../sim/world/cluster.ts';
-import { settingOf } from '../../../sim/world/setting.ts';
-import { EverythingSaid } from '../../support/core/said.ts';
-import { load, torment } from '../../support/core/torment.ts';
-import { testdir } from '../../support/testdir.ts';
+import type { PbftPledge, ReplicaMessage, Vote } from '../../../protocol/wire/replica-messages.ts';
+import { A, B, C, checkpointAt, signatures } from '../../support/core/engine-kit.ts';
+import { replicaKey } from '../../support/core/epoch-world.ts';
+import {
+  blocks,
+  cases,
+  checkpoint,
+  headersUp,
+  one,
+  opening,
+  sibling,
+  viewChangeOf,
+  vote,
+  voteOn,
+} from '../../support/core/offences.ts';
+import { epoch, said, viewChange } from '../../support/core/solo.ts';
+import {
+  altered,
+  block,
+  ending,
+  epoch0,
+  epoch1,
+  genesis,
+  knowing,
+  noMsgpack,
+  noSignature,
+  pastEnd,
+  recovery,
+} from '../../support/core/three-epochs.ts';
 import * as fx from '../../support/wire/fixtures.ts';
+import { codeOf, hashOf } from '../../support/wire/fixtures.ts';
+import { other } from '../../support/wire/proofs.ts';
 
 // These tests take seconds on an idle machine, but much longer on a busy one.
 t.setTimeout(0);
 
-const T = 500;
-const epoch = asEpoch(0);
-const text = (value: string) => Buffer.from(value);
-const genesis: Genesis = { ...fx.genesisWith(), name: 'evidence', createdAt: asMillis(1_700_000_000_000) };
-const context = { genesis, crypto: native };
+const evidenceGenesis: Genesis = { ...fx.genesisWith(), name: 'evidence', createdAt: asMillis(1_700_000_000_000) };
+const context = { genesis: evidenceGenesis, crypto: native };
+
+const voteAt = (kind: Vote['kind'], height: number, hash = A, more: Partial<Vote> = {}) =>
+  said<Vote>(0, { kind, epoch, view: asView(1), height: asHeight(height), hash, ...more });
+const link = (height: number, hash = A, parent = A) => ({ height: asHeight(height), hash, parent });
+
+/** As member a signs it. */
+function stated(message: PbftPledge): Statement {
+  const payload = encodePayload(message);
+  return {
+    kind: message.kind,
+    payload,
+    signature: replicaKey('a').sign(signingBytes(genesis.chainId, message, payload)),
+  };
+}
+
+const voteFor = ({ header: { epoch, height }, hash }: Block) =>
+  stated({ kind: 'commit', epoch, view: asView(0), height, hash });
+const accuse = (piece: Pick<EvidencePiece, 'first' | 'second'> & Partial<EvidencePiece>) => {
+  const bytes = encodeEvidence({
+    chainId: genesis.chainId,
+    epoch: epoch0.epoch,
+    key: replicaKey('a').publicKey,
+    links: [],
+    ...piece,
+  });
+  return codeOf(verifyEvidence(bytes, { genesis, crypto: native }));
+};
 
 // ---- valid and invalid evidence
 
-const vote = (kind: Vote['kind'], view: number, height: number, hash: number): Vote => ({
-  kind,
-  epoch,
-  view: asView(view),
-  height: asHeight(height),
-  hash: fx.hashOf(hash),
-});
-const one = fx.chain(1)[0]!;
-const checkpoint = (state: number): CheckpointVote => ({
-  kind: 'checkpoint',
-  ...fx.placeOf(one),
-  stateDigest: fx.hashOf(state),
-});
-const proposal = (of: Block): PrePrepare => ({ kind: 'pre-prepare', epoch, view: asView(4), block: of });
-const sibling = fx.block(one.bundles, { height: 1, time: one.header.time + 1 });
-const asking = (view: number, prepared: Certificate | null, commit: Certificate | null = null): ViewChange => ({
-  kind: 'view-change',
-  epoch,
-  view: asView(view),
-  commit,
-  prepared,
-});
-const opening = (view: number, senders: readonly number[], of: Block | null = null): NewView => ({
-  kind: 'new-view',
-  epoch,
-  view: asView(view),
-  viewChanges: senders.map((sender) => fx.viewChange(view, sender, of)),
-});
-
-/** Votes for blocks of fx.chain, and of another chain that forks from it at height 1. */
-const blocks = fx.chain(4);
-const voteOn = (kind: Vote['kind'], of: Block): Vote => ({ ...vote(kind, 4, of.header.height, 0), hash: of.hash });
-const headersUp = (from: number, to: number) => blocks.slice(from - 1, to).map(({ headerBytes }) => headerBytes);
-
-interface Case {
-  readonly name: string;
-  readonly offence: Offence;
-  readonly a: ReplicaMessage;
-  readonly b: ReplicaMessage;
-  readonly links?: readonly Bytes[];
-}
-const cases: readonly Case[] = [
-  { name: 'two proposals', offence: 'two-prepares', a: proposal(one), b: proposal(sibling) },
-  { name: 'two prepares', offence: 'two-prepares', a: vote('prepare', 4, 1, 1), b: vote('prepare', 4, 1, 2) },
-  { name: 'a proposal and a prepare', offence: 'two-prepares', a: proposal(one), b: vote('prepare', 4, 1, 2) },
-  { name: 'two commits', offence: 'two-commits', a: vote('commit', 4, 1, 1), b: vote('commit', 4, 1, 2) },
-  {
-    name: 'a prepare and a commit of another block',
-    offence: 'two-chains',
-    a: vote('prepare', 4, 1, 1),
-    b: vote('commit', 4, 1, 2),
-  },
-  {
-    name: 'a commit and another one higher up on another chain',
-    offence: 'two-chains',
-    a: voteOn('commit', sibling),
-    b: voteOn('commit', blocks[2]!),
-    links: headersUp(2, 3),
-  },
-  {
-    name: 'a proposal and a prepare one below on another chain',
-    offence: 'two-chains',
-    a: proposal(blocks[1]!),
-    b: voteOn('prepare', sibling),
-    links: headersUp(2, 2),
-  },
-  { name: 'two checkpoints', offence: 'two-checkpoints', a: checkpoint(1), b: checkpoint(2) },
-  {
-    name: 'two view-changes',
-    offence: 'two-view-changes',
-    a: asking(5, null),
-    b: asking(5, fx.certificate(one, 'prepare', 4)),
-  },
-  { name: 'two new-views', offence: 'two-new-views', a: opening(4, [0, 1, 2]), b: opening(4, [0, 1, 3]) },
-  {
-    name: 'a commit and a view-change without it',
-    offence: 'commit-denied',
-    a: vote('commit', 4, 7, 1),
-    b: asking(5, null),
-  },
-  {
-    name: 'a commit and a view-change with an earlier one',
-    offence: 'commit-denied',
-    a: vote('commit', 4, 7, 1),
-    b: asking(6, fx.certificate(one, 'prepare', 4)),
-  },
-];
-
 const pieceOf = (a: ReplicaMessage, b: ReplicaMessage, links: readonly Bytes[] = []) =>
   evidenceOf(fx.document, fx.signed(a), fx.signed(b), links);
-const codeOf = (bytes: Bytes) => {
+const verdictOf = (bytes: Bytes) => {
   const verdict = verifyEvidence(bytes, context);
   return 'refused' in verdict ? `${verdict.refused} ${verdict.field}`.trim() : verdict.conflict.offence;
 };
@@ -174,16 +114,16 @@ t.test('EVD-3: messages that an honest replica may sign are not evidence', async
     ['another view', vote('prepare', 4, 1, 1), vote('prepare', 5, 1, 2)],
     ['another height', vote('commit', 4, 1, 1), vote('commit', 4, 2, 2)],
     ['another checkpoint height', checkpoint(1), { ...checkpoint(2), height: asHeight(2) }],
-    ['view-changes of two views', asking(5, null), asking(6, prepared)],
+    ['view-changes of two views', viewChangeOf(5, null), viewChangeOf(6, prepared)],
     ['new-views of two views', opening(4, [0, 1, 2]), opening(8, [0, 1, 2])],
-    ['a view-change and a new-view', asking(4, null), opening(4, [0, 1, 2])],
-    ['a commit that is shown', { ...vote('commit', 4, 1, 1), hash: one.hash }, asking(5, prepared)],
-    ['a later one is shown', vote('commit', 3, 9, 1), asking(5, prepared)],
-    ['a commit of the view asked for', vote('commit', 5, 7, 1), asking(5, null)],
-    ['a commit of a later view', vote('commit', 6, 7, 1), asking(5, null)],
-    ['a prepare is no promise', vote('prepare', 4, 7, 1), asking(5, null)],
+    ['a view-change and a new-view', viewChangeOf(4, null), opening(4, [0, 1, 2])],
+    ['a commit that is shown', { ...vote('commit', 4, 1, 1), hash: one.hash }, viewChangeOf(5, prepared)],
+    ['a later one is shown', vote('commit', 3, 9, 1), viewChangeOf(5, prepared)],
+    ['a commit of the view asked for', vote('commit', 5, 7, 1), viewChangeOf(5, null)],
+    ['a commit of a later view', vote('commit', 6, 7, 1), viewChangeOf(5, null)],
+    ['a prepare is no promise', vote('prepare', 4, 7, 1), viewChangeOf(5, null)],
   ];
-  for (const [name, a, b] of innocent) t.equal(codeOf(encodeEvidence(pieceOf(a, b))), 'evidence-no-conflict', name);
+  for (const [name, a, b] of innocent) t.equal(verdictOf(encodeEvidence(pieceOf(a, b))), 'evidence-no-conflict', name);
   const chains: readonly (readonly [string, ReplicaMessage, ReplicaMessage, readonly Bytes[]])[] = [
     ['votes of one chain', voteOn('commit', blocks[0]!), voteOn('commit', blocks[2]!), headersUp(2, 3)],
     ['of one block', voteOn('prepare', blocks[0]!), voteOn('commit', blocks[0]!), []],
@@ -195,12 +135,12 @@ t.test('EVD-3: messages that an honest replica may sign are not evidence', async
     ['the wrong way round', voteOn('commit', sibling), voteOn('commit', blocks[2]!), headersUp(2, 3).reverse()],
     ['no headers', voteOn('commit', sibling), voteOn('commit', blocks[2]!), [fx.filled(1, 256), fx.filled(2, 256)]],
     ['links beside a pair that needs none', vote('commit', 4, 1, 1), vote('commit', 4, 1, 2), headersUp(1, 1)],
-    ['links beside view-changes', asking(5, null), asking(5, prepared), headersUp(1, 1)],
+    ['links beside view-changes', viewChangeOf(5, null), viewChangeOf(5, prepared), headersUp(1, 1)],
   ];
   for (const [name, a, b, links] of chains)
-    t.equal(codeOf(encodeEvidence(pieceOf(a, b, links))), 'evidence-no-conflict', name);
+    t.equal(verdictOf(encodeEvidence(pieceOf(a, b, links))), 'evidence-no-conflict', name);
   const same = pieceOf(cases[1]!.a, cases[1]!.a);
-  t.equal(codeOf(encodeEvidence(same)), 'evidence-order second', 'the same twice');
+  t.equal(verdictOf(encodeEvidence(same)), 'evidence-order second', 'the same twice');
   // Only pledges and proposals can be evidence.
   t.throws(() => pieceOf({ kind: 'fetch-checkpoint' }, cases[0]!.a), /pledges and proposals/);
 });
@@ -224,8 +164,71 @@ t.test('EVD-3: a view-change denies exactly the commits that its sender could no
     [place(3, 7), 9, showing(4, 1, 9), false],
   ];
   for (const [commit, view, prepared, expected] of table)
-    t.equal(denies(asking(view, prepared), commit), expected, `${commit.view}/${commit.height} in ${view}`);
-  t.notOk(denies({ ...asking(4, null), epoch: asEpoch(1) }, place(3, 7)), 'of another epoch');
+    t.equal(denies(viewChangeOf(view, prepared), commit), expected, `${commit.view}/${commit.height} in ${view}`);
+  t.notOk(denies({ ...viewChangeOf(4, null), epoch: asEpoch(1) }, place(3, 7)), 'of another epoch');
+});
+
+t.test('EVD-3: two pledges conflict at one place, or if a view-change denies a commit', async (t) => {
+  const pledges: Record<string, PbftPledge> = {
+    'prepare A': voteAt('prepare', 4).message,
+    'prepare B': voteAt('prepare', 4, B).message,
+    'higher prepare': voteAt('prepare', 5).message,
+    'commit A': voteAt('commit', 4).message,
+    'commit B': voteAt('commit', 4, B).message,
+    'later commit': voteAt('commit', 4, A, { view: asView(2) }).message,
+    'checkpoint A': checkpointAt(4),
+    'checkpoint B': checkpointAt(4, B),
+    'higher checkpoint': checkpointAt(8),
+    'view-change': viewChange(2),
+    'early view-change': viewChange(1),
+  };
+  const all = Object.entries(pledges);
+  const found = all.flatMap(([name, one]) =>
+    all.flatMap(([second, another]) => {
+      const conflict = conflictOf(said(0, one), said(0, another));
+      return conflict === null ? [] : [`${name}, ${second}: ${conflict.offence} ${conflict.view}/${conflict.height}`];
+    }),
+  );
+  t.same(found, [
+    'prepare A, prepare B: two-prepares 1/4',
+    'prepare B, prepare A: two-prepares 1/4',
+    'commit A, commit B: two-commits 1/4',
+    'commit A, view-change: commit-denied 1/4',
+    'commit B, commit A: two-commits 1/4',
+    'commit B, view-change: commit-denied 1/4',
+    'checkpoint A, checkpoint B: two-checkpoints null/4',
+    'checkpoint B, checkpoint A: two-checkpoints null/4',
+    'view-change, commit A: commit-denied 1/4',
+    'view-change, commit B: commit-denied 1/4',
+  ]);
+});
+
+t.test('EVD-3: a view-change denies a commit of its epoch with an earlier place or another block', async (t) => {
+  const commit = voteAt('commit', 4).message;
+  const showing = (height: number, hash = A) => {
+    const prepared: Certificate = { ...voteAt('prepare', height, hash).message, phase: 'prepare', signatures };
+    return denies(viewChange(2, { prepared }), commit);
+  };
+  t.same([showing(3), showing(4, B), showing(4), showing(5, B)], [true, true, false, false]);
+  t.notOk(denies({ ...viewChange(2), epoch: asEpoch(1) }, commit));
+});
+
+t.test('EVD-3: only votes of one view and epoch can be for two chains', async (t) => {
+  const [low, high] = [voteAt('prepare', 1), voteAt('commit', 2)];
+  for (const pair of [votesOfOneView(low, high), votesOfOneView(high, low)]) t.same(pair, [low.message, high.message]);
+  for (const odd of [
+    said(0, viewChange(1)),
+    voteAt('commit', 1, B, { view: asView(2) }),
+    voteAt('commit', 1, B, { epoch: asEpoch(1) }),
+  ])
+    t.same([votesOfOneView(low, odd), votesOfOneView(odd, low), splitOf(low, odd, [])], [null, null, null]);
+});
+
+t.test('EVD-3: the headers must lead from the higher vote to another block than the lower one', async (t) => {
+  const split = (...links: ReturnType<typeof link>[]) =>
+    splitOf(voteAt('prepare', 1, A), voteAt('commit', 2, C), links);
+  t.same(split(link(2, C, B)), { offence: 'two-chains', epoch, view: 1, height: 1 });
+  t.same([split(), split(link(2, C, A)), split(link(3, C, B)), split(link(2, B, B))], Array(4).fill(null));
 });
 
 t.test('EVD-1, EVD-2: any change makes a piece of evidence invalid', async (t) => {
@@ -264,7 +267,7 @@ t.test('EVD-1, EVD-2: any change makes a piece of evidence invalid', async (t) =
     const statement = (i: number): WireValue => [p[`kind${i}`]!, p[`payload${i}`]!, p[`signature${i}`]!];
     return encodeMsgpack([p.chainId!, p.epoch!, p.key!, statement(1), statement(2), p.links!]);
   };
-  t.equal(codeOf(parts()), 'two-commits');
+  t.equal(verdictOf(parts()), 'two-commits');
   const fields: readonly (readonly [string, Partial<Record<string, WireValue>>, string])[] = [
     ['another chain', { chainId: fx.hashOf(1) }, 'chain-mismatch chainId'],
     ['another epoch', { epoch: 1 }, 'evidence-epoch epoch'],
@@ -296,8 +299,33 @@ t.test('EVD-1, EVD-2: any change makes a piece of evidence invalid', async (t) =
     ['too many headers', { links: Array.from({ length: 67 }, () => one.headerBytes) }, 'payload-malformed'],
     ['a header too short', { links: [fx.filled(1, 255)] }, 'field-out-of-range links'],
   ];
-  for (const [name, changes, code] of fields) t.equal(codeOf(parts(changes)), code, name);
+  for (const [name, changes, code] of fields) t.equal(verdictOf(parts(changes)), code, name);
 });
+
+t.test(
+  '[EVD-1] [EVD-2] two statements must be well formed, in order, and of a known epoch of this chain',
+  async (t) => {
+    const first = voteFor({ ...block(1), hash: hashOf(1) });
+    const second = voteFor({ ...block(1), hash: hashOf(2) });
+    t.equal(accuse({ first, second }), 'ok');
+    t.equal(
+      accuse({ first, second, links: [new Uint8Array(256)] }),
+      'evidence-no-conflict',
+      'a link that is no header',
+    );
+    t.equal(accuse({ first, second: first }), 'evidence-order');
+    t.equal(accuse({ first, second, chainId: other }), 'chain-mismatch');
+    t.equal(accuse({ first, second, epoch: epoch1.epoch }), 'evidence-epoch');
+    t.equal(accuse({ first, second: voteFor(block(5)) }), 'evidence-epoch');
+    t.equal(accuse({ first: { ...first, payload: Uint8Array.of(0) }, second }), 'payload-malformed');
+    t.has(verifyEvidence(noMsgpack, knowing()), { msgpack: 'msgpack-type' });
+    const status = [1, first.payload, first.signature];
+    t.has(verifyEvidence(encodeMsgpack([genesis.chainId, 0, other, status, status, []]), knowing()), {
+      refused: 'field-out-of-range',
+      field: 'first.kind',
+    });
+  },
+);
 
 t.test('EVD-4: one invalid part makes a whole evidence file invalid', async (t) => {
   const piece = encodeEvidence(pieceOf(cases[0]!.a, cases[0]!.b));
@@ -307,12 +335,12 @@ t.test('EVD-4: one invalid part makes a whole evidence file invalid', async (t) 
     { sort: 'evidence', bytes: piece },
     { sort: 'frame', bytes: frame },
   ]);
-  const witness = fx.must(readEvidenceFile(file, genesis, native));
+  const witness = fx.must(readEvidenceFile(file, evidenceGenesis, native));
   t.equal(witness.pieces[0]!.proven.culprit.id, 0);
   t.equal(witness.statements[0]!.signed.message.kind, 'new-view');
   t.equal(toHex(file.subarray(0, 16)), toHex(fx.text('synod-v1:witness')));
   const refused = (bytes: Bytes) => {
-    const read = readEvidenceFile(bytes, genesis, native);
+    const read = readEvidenceFile(bytes, evidenceGenesis, native);
     return 'refused' in read ? read.refused : '';
   };
   t.equal(refused(file.subarray(0, -1)), 'witness-file-malformed', 'cut');
@@ -326,447 +354,28 @@ t.test('EVD-4: one invalid part makes a whole evidence file invalid', async (t) 
   t.equal(refused(encodeEvidenceFile(fx.chainId, [{ sort: 'evidence', bytes: frame }])), 'payload-malformed');
 });
 
-// ---- honest replicas notice ---------------------------------------------------------------------------------------------
-
-type Seen = Evidence & { readonly at: number };
-
-/** Returns a cluster that records its evidence with both signed messages, also from replicas that start later. */
-function watched(options: ConstructorParameters<typeof Cluster>[0] = {}): { cluster: Cluster; seen: Seen[] } {
-  const cluster = new Cluster({ seed: 3, realSignatures: true, ...options });
-  const seen: Seen[] = [];
-  const watch = (id: number) => {
-    const core = cluster.nodes[id]!.core!;
-    const step = core.step.bind(core);
-    core.step = (inputs, now) => {
-      const ready = step(inputs, now);
-      for (const evidence of ready.evidence) seen.push({ ...evidence, at: id });
-      return ready;
-    };
-  };
-  for (const { id } of cluster.nodes) watch(id);
-  const boot = cluster.boot.bind(cluster);
-  cluster.boot = (id) => {
-    boot(id);
-    watch(Number(id));
-  };
-  cluster.run(20);
-  return { cluster, seen };
-}
-
-function provenBy(cluster: Cluster, { first, second }: Pick<Seen, 'first' | 'second'>): ProvenEvidence {
-  const piece = encodeEvidence(evidenceOf(cluster.latestEpoch, first, second));
-  return fx.must(verifyEvidence(piece, { genesis: cluster.genesis, crypto: native }));
-}
-
-const offencesIn = (cluster: Cluster, seen: readonly Seen[]) =>
-  seen.map((each) => `${each.at}: ${each.culprit} ${provenBy(cluster, each).conflict.offence}`);
-
-/** Two valid blocks for height 1, from the primary of a view. */
-function rivals(cluster: Cluster, proposer: number): [Block, Block] {
-  const chainState = new ChainState({ sha256: native.sha256, genesis: cluster.genesis });
-  const block = (name: string) => {
-    const bundles = [new SimClient(cluster.genesis, name).bundle([text(name)])];
-    const time = asWallTime(Math.floor(cluster.now));
-    return chainState.build([], { bundles, time, proposer: asReplicaId(proposer) })!.block;
-  };
-  return [block('x'), block('y')];
-}
-
-const voteFor = (kind: Vote['kind'], view: number, { header, hash }: Block): Vote => ({
-  kind,
-  epoch,
-  view: asView(view),
-  height: header.height,
-  hash,
+t.test('EVD-6: only a vote for a block above the end is an offence', async (t) => {
+  const links = [link(3, A), link(4, B, A)];
+  for (const kind of ['prepare', 'commit'] as const)
+    t.equal(afterEndOf(voteAt(kind, 4, B), links)?.offence, 'vote-after-end');
+  t.equal(afterEndOf(said(0, checkpointAt(4, B)), links), null);
+  t.equal(afterEndOf(voteAt('commit', 3, A), links.slice(0, 1)), null);
+  t.equal(afterEndOf(voteAt('commit', 4, C), links), null);
 });
 
-/** Sends a message under a key that the test controls. The key's core is down. */
-function says(cluster: Cluster, from: number, to: number, ...messages: ReplicaMessage[]): void {
-  for (const message of messages) {
-    cluster.inject(from, to, message);
-    cluster.run(8);
-  }
-}
-
-/** [LOOP-1] A vote that completes nothing waits for the next heartbeat at most. */
-const letsRead = (cluster: Cluster) => cluster.run(cluster.genesis.initial.parameters.heartbeatMs);
-
-function signedBy<M extends ReplicaMessage>(
-  cluster: Pick<Cluster, 'keys' | 'genesis'>,
-  sender: number,
-  message: M,
-): SignedMessage<M> {
-  const payload = encodePayload(message);
-  const signature = cluster.keys[sender]!.sign(signingBytes(cluster.genesis.chainId, message, payload));
-  return { sender: asReplicaId(sender), message, payload, signature };
-}
-
-function certified(cluster: Cluster, place: Vote, signers: readonly number[]): Certificate {
-  const { kind: phase, ...rest } = place;
-  const bytes = voteSigningBytes(cluster.genesis.chainId, { phase, ...rest });
-  const signatures = signers.map((id) => ({ replica: asReplicaId(id), signature: cluster.keys[id]!.sign(bytes) }));
-  return { phase, ...rest, signatures };
-}
-
-t.test('ACC-1: two votes of one replica are evidence in any phase, even if they are no longer counted', async (t) => {
-  for (const kind of ['prepare', 'commit'] as const) {
-    const { cluster, seen } = watched();
-    cluster.crash(3);
-    const [x, y] = rivals(cluster, 0);
-    says(cluster, 3, 1, voteFor(kind, 0, x), voteFor(kind, 0, x));
-    t.strictSame(seen, [], 'the same again is a retransmission');
-    says(cluster, 3, 1, voteFor(kind, 0, y));
-    letsRead(cluster);
-    t.strictSame(offencesIn(cluster, seen), [`1: 3 two-${kind}s`]);
-  }
-  // Once a block is prepared, further prepares are not counted. A conflicting prepare is still checked.
-  const { cluster, seen } = watched();
-  cluster.crash(3);
-  cluster.tamper = (_from, _to, message) => (message.kind === 'commit' ? null : message);
-  const [x, y] = rivals(cluster, 0);
-  cluster.crash(0);
-  says(cluster, 0, 1, { kind: 'pre-prepare', epoch, view: asView(0), block: x });
-  says(cluster, 3, 1, voteFor('prepare', 0, x));
-  says(cluster, 2, 1, voteFor('prepare', 0, x));
-  says(cluster, 3, 1, voteFor('prepare', 0, y));
-  letsRead(cluster);
-  t.strictSame(offencesIn(cluster, seen), ['1: 3 two-prepares']);
-});
-
-t.test('ACC-1, PBFT-VC-1, PBFT-PP-4: a proposal that contradicts a prepare or a proposal ends the view', async (t) => {
-  for (const firstWord of ['proposal', 'prepare'] as const) {
-    const { cluster, seen } = watched();
-    cluster.crash(0);
-    const [x, y] = rivals(cluster, 0);
-    const propose = (block: Block): PrePrepare => ({ kind: 'pre-prepare', epoch, view: asView(0), block });
-    says(cluster, 0, 1, firstWord === 'proposal' ? propose(x) : voteFor('prepare', 0, x), propose(y));
-    letsRead(cluster);
-    t.strictSame(offencesIn(cluster, seen), ['1: 0 two-prepares'], firstWord);
-    t.equal(cluster.nodes[1]!.core!.explain().view, 1, 'the primary is given up');
-  }
-  const { cluster, seen } = watched();
-  cluster.crash(0);
-  const [x, y] = rivals(cluster, 0);
-  says(cluster, 0, 1, voteFor('commit', 0, x), voteFor('commit', 0, y));
-  letsRead(cluster);
-  t.strictSame(offencesIn(cluster, seen), ['1: 0 two-commits']);
-  t.equal(cluster.nodes[1]!.core!.explain().view, 1, 'whatever it did');
-});
-
-t.test('ACC-1: two checkpoints of one height', async (t) => {
-  const { cluster, seen } = watched();
-  cluster.crash(3);
-  const [x] = rivals(cluster, 0);
-  const { logRoot, memberSetHash } = x.header;
-  const height = asHeight(cluster.genesis.initial.parameters.checkpointInterval);
-  const place = { epoch, height, hash: x.hash, logRoot, memberSetHash };
-  const at = (state: number): CheckpointVote => ({ kind: 'checkpoint', ...place, stateDigest: fx.hashOf(state) });
-  says(cluster, 3, 2, at(1), at(1), at(2));
-  t.strictSame(offencesIn(cluster, seen), ['2: 3 two-checkpoints']);
-});
-
-t.test('ACC-1: two view-changes of one view, by themselves or in a new-view', async (t) => {
-  const view = asView(1);
-  {
-    const { cluster, seen } = watched();
-    cluster.crash(3);
-    const [x] = rivals(cluster, 0);
-    const prepared = certified(cluster, voteFor('prepare', 0, x), [0, 1, 3]);
-    says(cluster, 3, 0, asking(1, null), asking(1, null), asking(1, prepared));
-    t.strictSame(offencesIn(cluster, seen), ['0: 3 two-view-changes']);
-    const refusals = cluster.refusals.length;
-    says(cluster, 3, 0, asking(1, certified(cluster, voteFor('prepare', 0, x), [0, 2, 3])));
-    t.equal(cluster.refusals.length, refusals, 'a third is not worth checking');
-  }
-  const { cluster, seen } = watched();
-  cluster.crash(1);
-  cluster.crash(3);
-  const [x] = rivals(cluster, 0);
-  // Avoid the observer's own vote, which would stop it (REC-9).
-  const prepared = certified(cluster, voteFor('prepare', 0, x), [1, 2, 3]);
-  says(cluster, 3, 0, asking(1, null));
-  const viewChanges = [
-    signedBy(cluster, 1, asking(1, null)),
-    signedBy(cluster, 2, asking(1, null)),
-    signedBy(cluster, 3, asking(1, prepared)),
-  ];
-  says(cluster, 1, 0, { kind: 'new-view', epoch, view, viewChanges });
-  t.strictSame(offencesIn(cluster, seen), ['0: 3 two-view-changes']);
-});
-
-t.test('ACC-1: two new-views of one view', async (t) => {
-  // Enough members for two quorums without the observer, which would stop on seeing its own view-change (REC-9).
-  const { cluster, seen } = watched({ n: 7 });
-  cluster.crash(1);
-  cluster.crash(3);
-  const asked = [0, 1, 2, 3, 4, 5, 6].map((id) => cluster.sign(asReplicaId(id), asking(1, null)));
-  const shown = (...ids: number[]): NewView => ({
-    kind: 'new-view',
-    epoch,
-    view: asView(1),
-    viewChanges: ids.map((id) => asked[id]!),
-  });
-  says(cluster, 1, 2, shown(0, 1, 3, 4, 5), shown(0, 1, 3, 4, 5));
-  t.strictSame(seen, []);
-  says(cluster, 1, 2, shown(1, 3, 4, 5, 6));
-  t.strictSame(offencesIn(cluster, seen), ['2: 1 two-new-views']);
-});
-
-t.test('ACC-1: a commit that its signer hides, and a vote inside a certificate', async (t) => {
-  {
-    const { cluster, seen } = watched();
-    cluster.crash(3);
-    const [x] = rivals(cluster, 0);
-    says(cluster, 3, 2, voteFor('commit', 0, x), asking(1, null));
-    t.strictSame(offencesIn(cluster, seen), ['2: 3 commit-denied']);
-  }
-  {
-    const { cluster, seen } = watched();
-    cluster.crash(3);
-    const [x] = rivals(cluster, 0);
-    says(cluster, 3, 2, voteFor('commit', 0, x), asking(1, certified(cluster, voteFor('prepare', 0, x), [0, 1, 3])));
-    t.strictSame(seen, [], 'it is shown');
-  }
-  const { cluster, seen } = watched();
-  cluster.crash(3);
-  const [x, y] = rivals(cluster, 0);
-  says(cluster, 3, 2, voteFor('prepare', 0, x));
-  // Another replica's certificate holds the other vote. The colluders 0 and 1 have sent nothing to this replica.
-  says(cluster, 1, 2, asking(1, certified(cluster, voteFor('prepare', 0, y), [0, 1, 3])));
-  t.strictSame(offencesIn(cluster, seen), ['2: 3 two-prepares']);
-});
-
-t.test('PBFT-PP-9: a replica whose chain contradicts a decision stops voting in that view', async (t) => {
-  const { cluster, seen } = watched();
-  cluster.crash(0);
-  const [x, y] = rivals(cluster, 0);
-  const propose = (block: Block): PrePrepare => ({ kind: 'pre-prepare', epoch, view: asView(0), block });
-  cluster.partition = [
-    [0, 3],
-    [0, 1, 2],
-  ];
-  says(cluster, 0, 3, propose(x));
-  cluster.inject(0, 1, propose(y));
-  cluster.inject(0, 2, propose(y));
-  cluster.run(20);
-  for (const to of [1, 2]) says(cluster, 0, to, voteFor('commit', 0, y));
-  t.ok(
-    cluster.until(() => cluster.height(1) === 1 && cluster.height(2) === 1, T),
-    'the others decide another block',
-  );
-  t.equal(cluster.nodes[3]!.core!.explain().inFlight, 1);
-  cluster.partition = null;
-  // The next proposal of the view follows at once. Its parent is the decided block, not the block that this replica voted for.
-  const bundles = [new SimClient(cluster.genesis, 'z').bundle([text('z')])];
-  const chainState = new ChainState({ sha256: native.sha256, genesis: cluster.genesis });
-  const above = chainState.extend([], y);
-  if ('refused' in above) return t.fail(above.refused);
-  const z = chainState.build([above], { bundles, time: asWallTime(cluster.now), proposer: asReplicaId(0) })!.block;
-  cluster.until(() => cluster.height(3) === 1, 4 * T);
-  says(cluster, 0, 3, propose(z));
-  t.equal(cluster.checks.signedBy(asReplicaId(3), 'prepare 0 1'), toHex(x.hash));
-  t.equal(cluster.checks.signedBy(asReplicaId(3), 'prepare 0 2'), undefined, 'no vote above');
-  const left = () => cluster.events.filter(({ at, type }) => at === 3 && type === 'view-change-started');
-  t.ok(cluster.until(() => left().length > 0, 4 * T));
-  t.match(left()[0]!.detail, /"view":1,"reason":"what was decided is not what this replica voted for in this view"/);
-  t.equal(cluster.height(3), 1, 'it has what they have');
-  t.strictSame(seen, []);
-});
-
-// ---- stored evidence
-
-const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
-
-function bookIn(directory: string, of: Pick<Cluster, 'genesis'>, lines: string[] = []) {
-  const counts = new Map<string, number>();
-  const meter = {
-    count: (name: string, labels: Readonly<Record<string, string>> = {}) =>
-      void counts.set(`${name} ${labels.peer}`, (counts.get(`${name} ${labels.peer}`) ?? 0) + 1),
-    gauge: (name: string, value: number, labels: Readonly<Record<string, string>> = {}) =>
-      void counts.set(`${name} ${labels.peer}`, value),
-    observe: () => {},
-  };
-  const log = (level: string) => (_fields: object, message: string) => void lines.push(`${level} ${message}`);
-  const logger = { ...silent, warn: log('warn'), error: log('error') };
-  const document = genesisEpoch(native.sha256, of.genesis);
-  const open = () => EvidenceBook.open({ directory, genesis: of.genesis, document, crypto: native, meter, logger });
-  return { open, counts, lines };
-}
-
-t.test(
-  'ACC-2, PBFT-PP-4: an honest replica stores evidence against an equivocating primary, which verifies offline',
-  async (t) => {
-    const { cluster, seen } = watched();
-    const directory = join(testdir(t), 'evidence');
-    const { open, counts, lines } = bookIn(directory, cluster);
-    const book = await open();
-    const fork = new Rivals(cluster.genesis);
-    // One block to each of two halves, and then the other as well.
-    cluster.tamper = (from, to, message) => {
-      if (from !== 0 || message.kind !== 'pre-prepare' || message.view !== 0) return message;
-      fork.follow(cluster.chain);
-      fork.know(message.block);
-      const second = { ...message, block: fork.of(message.block, 0) ?? message.block };
-      cluster.inject(0, to, to < 2 ? second : message);
-      return to < 2 ? message : second;
-    };
-    const bundle = new SimClient(cluster.genesis, 'alice').bundle([text('x')]);
-    for (const id of [1, 2, 3]) cluster.submit(id, bundle);
-    t.ok(
-      cluster.until(() => [1, 2, 3].every((id) => cluster.has(id, bundle)), 6 * T),
-      'ordered under the next primary',
-    );
-    t.ok(seen.length > 0);
-    for (const each of seen) book.found(each);
-    for (const each of seen) book.found(each);
-    await book.settle();
-    t.strictSame([...new Set(book.pieces.map(({ culprit }) => Number(culprit)))], [0]);
-    t.equal(counts.get('synod_evidence_total node-0'), 2 * seen.length, 'every sighting is counted');
-    t.equal(counts.get('synod_evidence_kept node-0'), book.pieces.length, 'each place is kept once');
-    t.equal(lines.length, book.pieces.length, 'and logged once');
-    t.match(lines[0], /^error a replica signed two blocks for height 1 in view 0/);
-
-    // After a restart, the files and the genesis document are enough.
-    const again = await open();
-    const byId = (kept: typeof book.pieces) => [...kept].sort((a, b) => (a.id < b.id ? -1 : 1));
-    t.strictSame(byId(again.pieces), byId(book.pieces));
-    const { members } = cluster.genesis.initial;
-    t.strictSame(again.guiltyAmong(members), [0], '[WHY-9] it is named as long as it is a member');
-    // The cast is safe: no other part of a replica is used here.
-    const restarted = { genesis: cluster.genesis, subscribe() {}, explain: () => ({ proven: [asReplicaId(2)] }) };
-    const { proven } = new CurrentReplica(restarted as unknown as Replica, again).explain();
-    t.strictSame(proven, [0, 2], '[WHY-9] beside those that the core has caught since its start');
-    const rekeyed = members.map((member) => ({ ...member, publicKey: new Uint8Array(32) }));
-    t.strictSame(again.guiltyAmong(rekeyed), [], '[WHY-9] and has this key');
-    for (const { id } of again.pieces) {
-      const witness = fx.must(readEvidenceFile((await again.read(id))!, cluster.genesis, native));
-      t.equal(witness.pieces[0]!.proven.culprit.name, 'node-0');
-    }
-    again.found(seen[0]!);
-    await again.settle();
-    t.equal(again.pieces.length, book.pieces.length, 'known after a restart too');
-    const all = fx.must(
-      readEvidenceFile((await collectEvidenceFile(directory, cluster.genesis))!, cluster.genesis, native),
-    );
-    t.equal(all.pieces.length, book.pieces.length);
-  },
-);
-
-t.test('ACC-2: stored evidence is bounded, and the oldest is kept; damage is reported and harmless', async (t) => {
-  const directory = join(testdir(t), 'evidence');
-  const made = settingOf(4);
-  const { open, lines, counts } = bookIn(directory, made);
-  let book = await open();
-  const pair = (culprit: number, height: number): Evidence => {
-    const signed = (hash: number) => asVerified(signedBy(made, culprit, vote('commit', 0, height, hash)));
-    return { culprit: asReplicaId(culprit), first: signed(1), second: signed(2) };
-  };
-  const { piecesPerMemberMax } = EVIDENCE_LIMITS;
-  for (let height = 1; height <= piecesPerMemberMax + 3; height++) book.found(pair(1, height));
-  book.found(pair(2, 1));
-  await book.settle();
-  t.equal(book.pieces.length, piecesPerMemberMax + 1, 'one culprit takes nothing from another');
-  t.strictSame(
-    book.pieces.filter(({ culprit }) => culprit === 1).map(({ conflict }) => conflict.height as number),
-    Array.from({ length: piecesPerMemberMax }, (_, i) => i + 1),
-  );
-  t.equal(lines.filter((line) => line.startsWith('warn more evidence')).length, 3);
-  t.equal(counts.get('synod_evidence_total node-1'), piecesPerMemberMax + 3);
-
-  // A pair from two keys, or without a conflict, is our own bug. Such a pair is reported, and never stored.
-  const wrong = { ...pair(3, 1), second: pair(3, 2).second };
-  book.found(wrong);
-  t.equal(lines.at(-1), 'error invalid evidence was reported');
-
-  // New-views: the newest stay.
-  const newView = (view: number): NewView => ({
-    kind: 'new-view',
-    epoch,
-    view: asView(view),
-    viewChanges: [1, 2, 3].map((id) => signedBy(made, id, asking(view, null))),
-  });
-  for (let view = 1; view <= EVIDENCE_LIMITS.newViewsMax + 5; view++) {
-    const { sender, payload, signature } = signedBy(made, view % 4, newView(view));
-    const state = {
-      epoch,
-      view: asView(view),
-      mode: 'active',
-      viewChange: null,
-      newView: { sender, payload, signature },
-    } as const;
-    book.entered([{ type: 'hard-state', bytes: encodeHardState(state) }]);
-    book.entered([{ type: 'hard-state', bytes: encodeHardState({ ...state, mode: 'changing' }) }]);
-  }
-  await book.settle();
-  t.equal(book.newViews.length, EVIDENCE_LIMITS.newViewsMax);
-  t.equal(book.newViews.at(-1)!.view, EVIDENCE_LIMITS.newViewsMax + 5);
-  t.equal(readdirSync(directory).length, EVIDENCE_LIMITS.newViewsMax + piecesPerMemberMax + 1, 'and no file more');
-  book = await open();
-  t.equal(book.newViews.length, EVIDENCE_LIMITS.newViewsMax);
-  t.equal(book.newViews[0]!.view, 6);
-
-  const files = readdirSync(directory).filter((name) => !name.startsWith('new-view'));
-  const whole = readFileSync(join(directory, files[0]!));
-  truncateSync(join(directory, files[0]!), whole.length - 3);
-  writeFileSync(join(directory, `${files[1]!}.partial`), 'a crash in the middle');
-  lines.length = 0;
-  book = await open();
-  t.strictSame(lines, ['warn this evidence file is invalid']);
-  t.equal(book.pieces.length, piecesPerMemberMax);
-  t.equal(await book.read('../sign-state'), null, 'only what is kept can be read');
-  t.equal(await collectEvidenceFile(join(directory, 'nowhere'), made.genesis), null);
-  mkdirSync(join(directory, 'empty'));
-  t.equal(await collectEvidenceFile(join(directory, 'empty'), made.genesis), null);
-  const records = fx.must(
-    decodeEvidenceFile((await collectEvidenceFile(directory, made.genesis))!, made.genesis.chainId) as object,
-  );
-  t.ok(Object.keys(records).length > piecesPerMemberMax);
-});
-
-// ---- no evidence against honest replicas
-
-t.test('ACC-3: the check that watches honest replicas detects two conflicting signatures', async (t) => {
-  const heard = (...messages: ReplicaMessage[]) => {
-    const said = new EverythingSaid(4);
-    for (const block of [...blocks, sibling]) said.know(block);
-    for (const message of messages) said.hear(1, message);
-    return said.end().length;
-  };
-  for (const { name, a, b } of cases) if (a.kind !== 'new-view') t.ok(heard(a, b) > 0, name);
-  t.ok(heard(opening(5, [0, 1, 2]), opening(5, [0, 1, 3])) > 0, 'two new-views of its own view');
-  t.equal(heard(voteOn('prepare', blocks[0]!), voteOn('commit', blocks[0]!), voteOn('prepare', blocks[2]!)), 0);
+t.test('[EVD-6] one vote convicts only with the headers from an end of its own epoch', async (t) => {
+  const piece = { first: voteFor(pastEnd), second: ending, links: [block(4).headerBytes, pastEnd.headerBytes] };
+  t.equal(accuse(piece), 'ok');
+  t.equal(accuse({ ...piece, links: [...piece.links, new Uint8Array(256)] }), 'evidence-no-conflict');
+  t.equal(accuse({ ...piece, links: [] }), 'evidence-no-conflict');
+  t.equal(accuse({ ...piece, first: voteFor(block(4)) }), 'evidence-no-conflict');
+  t.equal(accuse({ ...piece, first: voteFor(block(5)) }), 'evidence-epoch');
+  t.equal(accuse({ ...piece, first: { ...piece.first, signature: noSignature } }), 'signature-invalid');
+  t.equal(accuse({ ...piece, second: recovery }), 'epoch-control');
+  const foreign = altered(4, { memberSetHash: other });
+  const above = altered(5, { ...pastEnd.header, parent: foreign.hash });
   t.equal(
-    heard(proposal(blocks[1]!), voteOn('commit', blocks[3]!), asking(5, fx.certificate(blocks[3]!, 'prepare', 4))),
-    0,
+    accuse({ ...piece, first: voteFor(above), links: [foreign.headerBytes, above.headerBytes] }),
+    'certificate-epoch',
   );
-});
-
-t.test('ACC-3: honest runs with crashes, restarts, splits and loss never give evidence', async (t) => {
-  const only = process.env.SEED === undefined ? null : [Number(process.env.SEED)];
-  const seeds = only ?? Array.from({ length: Number(process.env.SEEDS ?? 24) }, (_, i) => i + 1);
-  let statements = 0;
-  let viewChanges = 0;
-  for (const seed of seeds) {
-    const n = seed % 3 === 0 ? 7 : 4;
-    const cluster = new Cluster({ n, seed, parameters: { checkpointInterval: 16 } });
-    const said = new EverythingSaid(n);
-    cluster.tamper = (from, _to, message) => {
-      said.hear(from, message);
-      return message;
-    };
-    const ms = 10_000;
-    load(cluster, { clients: 3, everyMs: 150, untilMs: ms });
-    torment(cluster, { untilMs: ms, blackouts: seed % 4 === 0 });
-    cluster.run(ms + 500);
-    cluster.faults = calm;
-    cluster.partition = null;
-    for (const { id, core } of cluster.nodes) if (core === null) cluster.boot(id);
-    cluster.run(3_000);
-    t.strictSame(said.end(), [], `seed ${seed}: nothing that was said conflicts`);
-    t.strictSame(cluster.evidence, [], `seed ${seed}: and nobody was accused`);
-    statements += said.statements;
-    viewChanges += cluster.events.filter(({ type }) => type === 'view-change-started').length;
-  }
-  t.ok(statements > 200 * seeds.length, `${statements} statements`);
-  t.ok(only !== null || viewChanges > seeds.length, `${viewChanges} view changes`);
 });

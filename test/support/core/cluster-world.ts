@@ -7,6 +7,7 @@ import type { Input, Ready } from '../../../protocol/core.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster, type Tamper } from '../../../sim/world/cluster.ts';
 import { keyPair, standInKey } from '../../../sim/world/signatures.ts';
+import { T } from './solo.ts';
 
 export const text = (value: string) => Buffer.from(value);
 
@@ -97,3 +98,7 @@ export function retained(cluster: Cluster, id: number): void {
     step([{ type: 'retained', lowest: asHeight(node.disk.lowest) }, ...inputs], now),
   );
 }
+
+const HEARTBEAT = 100;
+/** The worst wait behind f faulty primaries in a row, with 10 ms of delay and a heartbeat to notice. */
+export const afterViews = (f: number) => (2 ** (f + 1) - 1) * T + (f + 1) * (60 + HEARTBEAT);

@@ -3,21 +3,23 @@
 import { leafHash } from '../../../crypto/merkle.ts';
 import { MerkleTree } from '../../../crypto/tree.ts';
 import { assert } from '../../../protocol/base/assert.ts';
-import { asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis, GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { Core, Input, Ready } from '../../../protocol/core.ts';
 import { makeCore } from '../../../protocol/cores.ts';
+import { type CrashState, newState } from '../../../protocol/crash/state.ts';
 import { chained, makeValue } from '../../../protocol/crash/value.ts';
 import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import { placeOf } from '../../../protocol/engine/checkpoints.ts';
 import type { CoreOptions, CoreRecovery } from '../../../protocol/engine/start.ts';
+import type { SharedPeer } from '../../../protocol/engine/state.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import { asVerified, type ReplicaMessage, type Status } from '../../../protocol/wire/replica-messages.ts';
 import { SimDisk } from '../../../sim/world/disk.ts';
 import { genesisWith, sha256, start } from './epoch-world.ts';
-import { epoch, other, T } from './solo.ts';
+import { epoch, other, small, T } from './solo.ts';
 
 export type Step = Input;
 
@@ -223,3 +225,33 @@ export class CrashSolo {
     assert(this.height === header.height, 'the state is installed');
   }
 }
+
+export const plain = chainOf('multi-paxos', small);
+const NOW = 10_000;
+
+/** The state of node 2 of three, which has decided five blocks. */
+export function stateOf(genesis = plain): CrashState {
+  const self = asReplicaId(2);
+  const actions = { noteCertificate() {}, decideFetched() {}, install() {} };
+  const s = newState({ genesis, self, sha256 }, null, asMillis(NOW), actions);
+  while (s.chainState.height < 5)
+    s.chainState.apply(s.chainState.build([], { bundles: [], time: asWallTime(0), proposer: self })!);
+  return s;
+}
+
+/** The same with peers from node 0 on. They are well and hear no leader, but for these changes. */
+export function withPeers(...changes: Partial<SharedPeer>[]): CrashState {
+  const s = stateOf();
+  const well = {
+    connected: true,
+    heardAt: s.now,
+    heard: 'status',
+    status: statusWith({ height: s.chainState.height }),
+    wallAheadMs: 0,
+  };
+  for (const [id, change] of changes.entries()) s.peers.set(asReplicaId(id), { ...well, ...change });
+  return s;
+}
+
+export const silentFor = (ms: number) => ({ heardAt: asMillis(NOW - ms) });
+export const inOtherEpoch = { status: statusWith({ epoch: asEpoch(1), height: asHeight(5) }) };

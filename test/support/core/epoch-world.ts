@@ -295,3 +295,25 @@ export function signerOf(publicKey: Bytes): SimulationKey {
   if (key === undefined) throw new Error('a key of no name');
   return key;
 }
+
+const abc = ['a', 'b', 'c'];
+export const remove = (name: string): Change => ({ change: 'remove-member', name });
+export const set = (
+  parameter: 'blockBytesMax' | 'heartbeatMs' | 'checkpointInterval' | 'transactionBytesMax',
+  value: number,
+): Change => ({
+  change: 'set-parameter',
+  parameter,
+  value,
+});
+
+/** Four members, then five, then other keys, then four: a history of five epochs. */
+export function longWorld(): EpochWorld {
+  const world = new EpochWorld();
+  world.idle(2).end({ changes: [adding('e')], by: abc, joins: { e: 1 } });
+  world.idle(1).end({ changes: [rekey('a', 'a2')], by: ['a', 'b', 'c', 'd'], joins: { a2: 3 } });
+  world.end({ changes: [remove('b'), set('blockBytesMax', 262_144)], by: ['a', 'c', 'd', 'e'] });
+  world.idle(2).end({ changes: [{ change: 'set-policy', policy: { signatures: 2 } }], by: ['a', 'c', 'd'] });
+  world.idle(1);
+  return world;
+}

@@ -16,6 +16,8 @@ import type { Audience, Core, CoreEvent, Input, Ready } from '../../../protocol/
 import { makeCore } from '../../../protocol/cores.ts';
 import { makeValue } from '../../../protocol/crash/value.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
+import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
+import { Acceptor } from '../../../protocol/paxos/acceptor.ts';
 import {
   asVerified,
   type ReplicaMessage,
@@ -329,3 +331,35 @@ export class PaxosSolo {
     ].filter((each) => !/status|checkpoint/.test(each));
   }
 }
+
+export const [one, two] = [asHeight(1), asHeight(2)];
+export const four = asView(4);
+export const peer = asReplicaId(1);
+
+export function bareAcceptor() {
+  const out = new CoreOutbox();
+  const values = new PaxosSolo('multi-paxos');
+  const host = { epoch, self: asReplicaId(0), chainState: { height: asHeight(0) }, out };
+  const slotsSaid = () =>
+    out.pledges.map(({ pledge }) => ('places' in pledge ? pledge.places.map(({ slot }) => slot) : []));
+  return { acceptor: new Acceptor(), host, out, slotsSaid, value: (slot: number) => values.value(`_${slot}`) };
+}
+
+export const multi = (options: Options = {}) => new PaxosSolo('multi-paxos', options);
+
+/** Replica 0 leads ballot 3, after this promise of replica 1. */
+export function leader(promise = 'promise 3'): PaxosSolo {
+  const r = multi();
+  r.alive();
+  r.hear(1, promise);
+  return r;
+}
+
+/** Replica 2 has promised ballot 4, and hears its leader, replica 1. */
+export function follower(): PaxosSolo {
+  const r = multi({ self: 2 });
+  r.hear(1, 'prepare 4', 'status 4 active');
+  return r;
+}
+
+export const isLeaderless = (r: PaxosSolo) => () => !r.status?.active;

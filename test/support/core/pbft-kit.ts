@@ -1,4 +1,4 @@
-// Moves that the tests of edges-pbft*.test.ts make with one PBFT core (solo.ts). By default the core is replica 3 of 4.
+// Moves that tests make with one PBFT core (solo.ts). By default the core is replica 3 of 4.
 
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { leafHash, nodeHash } from '../../../crypto/merkle.ts';
@@ -9,11 +9,18 @@ import type { Block } from '../../../protocol/chain/block.ts';
 import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
 import { placeOf } from '../../../protocol/engine/checkpoints.ts';
 import type { CoreRecovery, QuarantineStart } from '../../../protocol/engine/start.ts';
-import type { PbftPledge, StandingMessage, Status, ViewChange } from '../../../protocol/wire/replica-messages.ts';
+import type {
+  PbftMessage,
+  PbftPledge,
+  StandingMessage,
+  Status,
+  ViewChange,
+} from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import {
   epoch,
   heard,
+  history,
   type Out,
   other,
   proposal,
@@ -169,3 +176,29 @@ function levelsOver(level: readonly Bytes[]): (readonly Bytes[])[] {
     });
   return [level, ...levelsOver(parents)];
 }
+
+export const candidates = (solo: Solo, height: number) => solo.core.explainHeight(asHeight(height)).candidates;
+export const culprits = (out: Out) => out.evidence.map(({ culprit }) => culprit);
+export const proposedHeights = (out: Out) =>
+  out.send.flatMap(({ message }) => (message.kind === 'pre-prepare' ? [message.block.header.height] : []));
+
+export const stalled = (what: 'disk' | 'loop', ms: number): Step => ({ type: 'stalled', what, ms });
+export const timeout = (solo: Solo) => solo.core.explain().timeoutMs;
+export const lackBase = (solo: Solo, view = 4) =>
+  enter(solo, view, { prepared: solo.certificate('prepare', solo.block()) });
+
+/** Three ways in which a replica in view 0 comes to wait for a decision. */
+export const undecided: Readonly<Record<string, (solo: Solo) => unknown>> = {
+  'an accepted block': (solo) => solo.all(...proposals(history(solo, 1))),
+  'a proposal above a gap': (solo) => solo.all(...proposals(history(solo, 2).slice(1))),
+  'a missing base': lackBase,
+};
+
+export const ids = (some: readonly number[]) => new Set(some.map(asReplicaId));
+export const wants = (solo: Solo, message: PbftMessage, sender = 1, others: number[] = []) =>
+  solo.core.wants(message, asReplicaId(sender), ids(others));
+
+export const proposed = ({ send }: Out): Block[] =>
+  send.flatMap(({ message }) => (message.kind === 'pre-prepare' ? [message.block] : []));
+export const submit = (solo: Solo): Block[] =>
+  proposed(solo.all({ type: 'bundle', bundle: solo.client.bundle([text('x')]) }));

@@ -294,3 +294,7 @@ export function calm(self: ReplicaId, at: Millis = asMillis(1)): Explanation {
       })),
   };
 }
+
+/** Returns the code of a refusal, or `ok` for any other result. */
+export const codeOf = (result: object | null) =>
+  result !== null && 'refused' in result ? String(result.refused) : 'ok';

@@ -1,0 +1,189 @@
+// A replica that is behind fetches blocks, and checks them. state-transfer.test.ts has the fetching of a whole state.
+
+import t from 'tap';
+import { InvariantViolation } from '../../../protocol/base/assert.ts';
+import { asHeight, asView } from '../../../protocol/base/types.ts';
+import type { Block } from '../../../protocol/chain/block.ts';
+import { begin, orders } from '../../support/core/cluster-world.ts';
+import { enter, fetches, give, proposals, replica, restart, votes } from '../../support/core/pbft-kit.ts';
+import {
+  altered,
+  codes,
+  heard,
+  history,
+  proposal,
+  Solo,
+  sentKinds,
+  small,
+  T,
+  text,
+  vote,
+} from '../../support/core/solo.ts';
+
+t.setTimeout(0);
+
+t.test('PBFT-CU-1: a peer that claims a greater height is asked, without a restart', async (t) => {
+  const solo = new Solo({ parameters: small }).connect();
+  const blocks = history(solo, 3);
+  const ahead = { height: asHeight(3), hash: blocks[2]!.hash };
+  t.equal(sentKinds(solo.wait(100, { ahead }), 'fetch-blocks').length, 0, 'votes may be about to arrive');
+  const [asked] = sentKinds(solo.wait(200, { ahead }), 'fetch-blocks');
+  t.strictSame(asked?.message, { kind: 'fetch-blocks', from: 1, to: 3 });
+  const to = Number(asked!.to);
+  const entries = blocks.map((block) => ({
+    block,
+    certificate: block === blocks[2] ? solo.certificate('commit', block) : null,
+  }));
+  t.equal(
+    solo.hear((to + 1) % 3, { kind: 'blocks', blocks: entries, tail: null }).deliver.length,
+    0,
+    'who was not asked is not heard',
+  );
+  const out = solo.hear(to, { kind: 'blocks', blocks: entries, tail: null });
+  t.strictSame(
+    out.deliver.map(({ block }) => block.header.height),
+    [1, 2, 3],
+  );
+  t.equal(solo.core.explain().phase, 'idle');
+});
+
+t.test('PBFT-CU-2: uncertified or unlinked blocks are refused, and their sender is skipped', async (t) => {
+  const solo = new Solo({ parameters: small }).connect();
+  const blocks = history(solo, 3);
+  const ahead = { height: asHeight(3), hash: blocks[2]!.hash };
+  const asked = () => {
+    solo.wait(250, { ahead });
+    return Number(solo.asked.get('fetch-blocks'));
+  };
+  const first = asked();
+  const bare = blocks.map((block) => ({ block, certificate: null }));
+  t.equal(solo.hear(first, { kind: 'blocks', blocks: bare, tail: null }).deliver.length, 0);
+  const second = asked();
+  t.not(second, first, 'the next one is asked');
+  const certified = (block: Block) => ({ block, certificate: solo.certificate('commit', block) });
+  const later = solo.hear(second, { kind: 'blocks', blocks: [certified(blocks[1]!)], tail: null });
+  t.strictSame(codes(later), [], '[PBFT-B-3] perhaps it answers a question from before a restart');
+  const third = asked();
+  t.notOk([first, second].includes(third));
+  const covered = [
+    { block: blocks[0]!, certificate: null },
+    certified(blocks[1]!),
+    { block: blocks[2]!, certificate: null },
+  ];
+  const out = solo.hear(third, { kind: 'blocks', blocks: covered, tail: null });
+  t.strictSame(
+    out.deliver.map(({ block }) => block.header.height),
+    [1, 2],
+    'up to the last certificate, no further',
+  );
+  t.equal(asked(), third, 'and those who lied are not asked again for a while');
+});
+
+t.test('PBFT-CU-2, BLK-7: headers up to the certificate prove blocks as well', async (t) => {
+  const solo = new Solo({ parameters: small }).connect();
+  const blocks = history(solo, 4);
+  solo.wait(300, { ahead: { height: asHeight(4), hash: blocks[3]!.hash } });
+  const to = Number(solo.asked.get('fetch-blocks'));
+  const tail = {
+    links: blocks.slice(2).map(({ headerBytes }) => headerBytes),
+    certificate: solo.certificate('commit', blocks[3]!),
+  };
+  const out = solo.hear(to, {
+    kind: 'blocks',
+    blocks: blocks.slice(0, 2).map((block) => ({ block, certificate: null })),
+    tail,
+  });
+  t.strictSame(
+    out.deliver.map(({ block, certificate }) => [block.header.height, certificate]),
+    [
+      [1, null],
+      [2, null],
+    ],
+  );
+  solo.hear(0, proposal(blocks[2]!));
+  t.equal(solo.hear(0, proposal(blocks[3]!)).deliver.length, 2, 'and the certificate counts when its block comes');
+});
+
+t.test('PBFT-CU-2, GEN-1: a certified block that breaks a rule stops the replica', async (t) => {
+  const solo = new Solo({ parameters: small }).connect();
+  const block = altered(solo.block(), { transactionTotal: 9 });
+  const ahead = { height: asHeight(1), hash: block.hash };
+  const to = Number(sentKinds(solo.wait(T, { ahead }), 'fetch-blocks').at(-1)!.to);
+  const blocks = [{ block, certificate: solo.certificate('commit', block) }];
+  t.throws(() => solo.hear(to, { kind: 'blocks', blocks, tail: null }), InvariantViolation);
+});
+
+t.test('PBFT-CU-2: catch-up by blocks past peers that lie or withhold', async (t) => {
+  const parameters = { checkpointInterval: 16, window: 4 };
+  const { cluster, client } = begin({ realSignatures: true, parameters, n: 7 });
+  cluster.crash(6);
+  for (let i = 0; i < 40; i++) t.ok(orders(cluster, client, { ids: [0, 1, 2, 3, 4, 5] }));
+  cluster.tamper = (from, _, message) => {
+    if (message.kind !== 'blocks') return message;
+    // One strips the certificates, one withholds.
+    if (from === 4) return null;
+    if (from === 5) return { ...message, blocks: message.blocks.map(({ block }) => ({ block, certificate: null })) };
+    return message;
+  };
+  cluster.boot(6);
+  t.ok(cluster.until(() => cluster.height(6) === cluster.height(0), 3 * T));
+  t.ok(orders(cluster, client));
+  t.ok(cluster.refusals.some(({ code }) => code === 'chain-uncertified'));
+  t.equal(cluster.delivered[6]!.length, 41, 'every block, in order');
+});
+
+t.test('PBFT-CU-4: no vote at or below a height that is known to be decided', async (t) => {
+  const solo = new Solo().connect();
+  const [one, two, three] = [solo.block(), solo.block(), solo.block()];
+  solo.decide(one);
+  const before = solo.pledged.length;
+  solo.all(heard(0, proposal(one)), heard(1, vote('prepare', one)), heard(2, vote('prepare', one)));
+  t.equal(solo.pledged.length, before, 'not for the last decided one');
+
+  // The commit certificate for height 3 came first: 2 and 3 are decided, with or without this replica.
+  solo.all(...[0, 1, 2].map((id) => heard(id, vote('commit', three))));
+  solo.all(heard(0, proposal(two)), heard(1, vote('prepare', two)), heard(2, vote('prepare', two)));
+  t.equal(solo.pledged.length, before, 'not below a certificate whose blocks are on their way');
+  solo.hear(0, proposal(three));
+  t.equal(solo.core.explain().height, 3);
+  t.equal(solo.pledged.length, before);
+});
+
+t.test('PBFT-CU-4: no vote at the height of a commit certificate', async (t) => {
+  const solo = replica();
+  const block = solo.block();
+  solo.all(...votes('commit', block));
+  t.equal(solo.all(...proposals([block]), ...votes('prepare', block)).deliver.length, 1);
+  t.strictSame(solo.pledged, []);
+});
+
+t.test('PBFT-CU-4: blocks under a commit certificate are fetched by hash up to two windows ahead', async (t) => {
+  for (const height of [2, 3]) {
+    const solo = replica({ parameters: { window: 1 } });
+    t.strictSame(fetches(solo.all(...votes('commit', history(solo, height).at(-1)!))), height === 2 ? [2] : []);
+  }
+});
+
+t.test('PBFT-CU-4: a core keeps no body of a decided block, and does not grow with the chain', async (t) => {
+  const solo = replica();
+  const sizeAfter = (count: number) => {
+    for (const block of history(solo, count)) {
+      solo.all(...proposals([block]), ...votes('prepare', block));
+      solo.all(...votes('commit', block));
+    }
+    return solo.core.snapshot().length;
+  };
+  // The log tree has as many peaks at height 10 as at height 12.
+  t.equal(sizeAfter(10), sizeAfter(2));
+  solo.decide(solo.block({ bundles: [solo.client.bundle([text('a decided transaction')])] }));
+  t.notOk(Buffer.from(solo.core.snapshot()).includes('a decided transaction'));
+});
+
+t.test('PBFT-CU-4: a decided base that arrives after a restart gets no vote', async (t) => {
+  const solo = replica();
+  const base = solo.block();
+  enter(solo, 1, { commit: solo.certificate('commit', base) });
+  const again = restart(solo, { view: asView(1) });
+  again.all(give(base), ...proposals([solo.block({ proposer: 1 })], 1));
+  t.strictSame(again.prepares(), ['1/2']);
+});

@@ -1,0 +1,70 @@
+// A host for the parts of protocol/engine/, so that a test can drive each of them without a core.
+
+import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
+import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
+import { ChainState } from '../../../protocol/engine/chain-state.ts';
+import { Checkpoints, placeOf } from '../../../protocol/engine/checkpoints.ts';
+import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
+import type { CheckpointContent, CheckpointVote } from '../../../protocol/wire/replica-messages.ts';
+import { SimClient } from '../../../sim/users/clients.ts';
+import { settingOf } from '../../../sim/world/setting.ts';
+import { sha256 } from './epoch-world.ts';
+import { epoch, other, said, signatureOf, small, text } from './solo.ts';
+
+export const { genesis } = settingOf(4, small);
+export const quorums = byzantineQuorums(4);
+export const [A, B, C] = [other(0xa), other(0xb), other(0xc)];
+
+/** The host that a core gives to its checkpoints. The interval is 4. */
+export class Host {
+  readonly sha256 = sha256;
+  readonly parameters = genesis.initial.parameters;
+  readonly epoch = epoch;
+  readonly chainState = new ChainState({ sha256, genesis });
+  readonly out = new CoreOutbox();
+  readonly checkpoints: Checkpoints;
+  readonly #client = new SimClient(genesis, 'alice');
+  lowest = asHeight(1);
+
+  constructor(start = 0) {
+    this.checkpoints = new Checkpoints(quorums, 4, asHeight(start));
+  }
+
+  decide() {
+    const bundles = [this.#client.bundle([text('x')])];
+    const extension = this.chainState.build([], { bundles, time: asWallTime(0), proposer: asReplicaId(0) })!;
+    this.chainState.apply(extension);
+    return extension.block;
+  }
+
+  /** Decides the blocks up to the next checkpoint, and takes it. */
+  take(): CheckpointContent {
+    for (let i = 0; i < 3; i++) this.decide();
+    this.checkpoints.take(this, this.decide());
+    return placeOf(this.chainState);
+  }
+
+  hear(place: CheckpointContent, ...senders: number[]): void {
+    for (const sender of senders) this.checkpoints.onVote(this, said(sender, { kind: 'checkpoint', ...place }));
+  }
+
+  get pledged(): number[] {
+    return this.out.pledges.flatMap(({ pledge }) => (pledge.kind === 'checkpoint' ? [pledge.height] : []));
+  }
+
+  /** The heights at which a vote of replica 0 is kept. */
+  get kept(): number[] {
+    return this.checkpoints.ownVotes(asReplicaId(0)).map(({ message }) => message.height);
+  }
+}
+
+export const checkpointAt = (height: number, hash = A): CheckpointVote => ({
+  kind: 'checkpoint',
+  epoch,
+  height: asHeight(height),
+  hash,
+  logRoot: A,
+  memberSetHash: A,
+  stateDigest: A,
+});
+export const signatures = [0, 1, 2].map((id) => ({ replica: asReplicaId(id), signature: signatureOf(id) }));
