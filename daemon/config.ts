@@ -9,12 +9,12 @@ import type { ReplicaAddress, SourceAddress } from '../client/connect.ts';
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { PassphraseSource } from '../keys/passphrase.ts';
-import { asHash, type Hash } from '../protocol/base/types.ts';
+import { asHash, type Hash, type JsonOf } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
 import { foundingProblem } from '../protocol/epoch/successor.ts';
 import { reasonOf } from '../storage/errors.ts';
-import { type RoleSettings, roleSettingsSchema } from './access/roles.ts';
+import { roleSettingsSchema } from './access/roles.ts';
 
 /** The largest config file or genesis document. */
 export const fileBytesMax = 1 << 20;
@@ -27,7 +27,9 @@ const hostName = z
   .max(253);
 const path = z.string().min(1, 'a path').max(4096);
 const memberName = z.string().regex(/^[a-z0-9-]{1,32}$/, 'a name of 1 to 32 characters out of a-z, 0-9 and -');
-const peerUrl = z.url({ protocol: /^wss?$/, error: 'an address such as ws://10.0.0.2:7000 or wss://host:7000' });
+const peerUrl = z
+  .url({ protocol: /^wss?$/, error: 'an address such as ws://10.0.0.2:7000 or wss://host:7000' })
+  .meta({ pattern: '^wss?://' });
 const publicKey = z.string().regex(/^[0-9a-f]{64}$/, 'a public key: 64 lower-case hex digits');
 const source = z.union(
   [peerUrl, z.strictObject({ url: peerUrl, publicKey })],
@@ -41,111 +43,104 @@ const RECORDER_MIB_MAX = 65_536;
 const recorderSizes = `0, or ${RECORDER_MIB_MIN} to ${RECORDER_MIB_MAX}`;
 
 const limitsSchema = z.strictObject({
-  /** Clients connected at the same time. */
-  clientsMax: count(1, 100_000).default(1024),
-  /** Clients from one address. */
-  connectionsPerAddressMax: count(1, 100_000).default(512),
-  /** A client is disconnected if more bytes than this wait for it to read them. */
-  clientBufferedBytesMax: count(2 << 20, 1 << 30).default(16 << 20),
-  /** Submissions are refused while the application is more blocks behind. */
-  appLagBlocksMax: count(1, 1_000_000).optional(),
-  /** The application is restarted if one call takes longer. */
-  appCallMsMax: count(100, 3_600_000).optional(),
+  clientsMax: count(1, 100_000).default(1024).describe('Clients connected at the same time.'),
+  connectionsPerAddressMax: count(1, 100_000).default(512).describe('Clients from one address.'),
+  clientBufferedBytesMax: count(2 << 20, 1 << 30)
+    .default(16 << 20)
+    .describe('A client is disconnected if more bytes wait for it to read them.'),
+  appLagBlocksMax: count(1, 1_000_000)
+    .default(256)
+    .describe('Submissions are refused while the application is more blocks behind.'),
+  appCallMsMax: count(100, 3_600_000)
+    .default(30_000)
+    .describe('The application is restarted if one call takes longer, including `open`.'),
 });
 
+const httpSchema = z.strictObject({
+  host: host.describe('The address of the HTTP API.'),
+  port: port.describe('The port of the HTTP API.'),
+  // [HTTP-1]
+  names: z.array(hostName).max(64).default([]).describe('Accepted host names besides `host` and `localhost`.'),
+  keepAliveSeconds: count(1, 3_600)
+    .default(120)
+    .describe('How long an idle connection stays open; longer than your load balancer keeps one.'),
+  roles: roleSettingsSchema
+    .optional()
+    .describe('For `probe`, `metrics`, `read` or `submit`: `access` (`open`, `token`, `off`), `port` and `host`.'),
+});
+
+const logSchema = z.strictObject({
+  level: z
+    .enum(['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'])
+    .default('info')
+    .describe('SIGHUP applies a new level.'),
+  format: z.enum(['json', 'pretty']).default('json').describe('For programs, or for people.'),
+});
+
+/** The descriptions become docs/reference/config.md and the hints of editors. */
 const configSchema = z.strictObject({
-  genesis: path,
-  member: memberName,
-  key: path,
-  nextKey: path.optional(),
-  passphraseFile: path.optional(),
-  dataDir: path,
-  app: path.optional(),
-  listen: z.strictObject({ host, port, behindProxy: z.boolean().optional() }),
-  clients: z.record(memberName, publicKey).default({}),
-  reading: z.enum(['open', 'closed']).optional(),
-  peers: z.record(memberName, peerUrl),
-  sources: z.record(memberName, source).default({}),
-  http: z
-    .strictObject({
-      host,
-      port,
-      /** Host names that the HTTP API accepts besides `host` (HTTP-1). */
-      names: z.array(hostName).max(64).default([]),
-      keepAliveSeconds: count(1, 3_600).default(120),
-      roles: roleSettingsSchema.optional(),
-    })
-    .nullable(),
-  log: z
-    .strictObject({
-      level: z.enum(['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent']).default('info'),
-      format: z.enum(['json', 'pretty']).default('json'),
-    })
-    .prefault({}),
+  $schema: path.optional().describe('The JSON Schema for editors. The node ignores it.'),
+  genesis: path.describe('The genesis document, byte for byte the same on every host.'),
+  member: memberName.describe("This node's name among the members."),
+  key: path.describe('The key file, with mode 0600.'),
+  nextKey: path.optional().describe('The key file that replaces `key` when an epoch change names it.'),
+  passphraseFile: path.optional().describe('Its first line opens `key` and `nextKey`. Default: `SYNOD_PASSPHRASE`.'),
+  dataDir: path.describe('Log, sign-state, evidence and recordings, on a disk that keeps synced writes.'),
+  app: path.optional().describe('The module of the application, if the node runs one.'),
+  listen: z.strictObject({
+    host: host.describe('The address for peers and clients.'),
+    port: port.describe('The port for peers and clients.'),
+    behindProxy: z.boolean().optional().describe('True if members come through a TLS proxy.'),
+  }),
+  clients: z
+    .record(memberName, publicKey)
+    .default({})
+    .describe('Public keys in hex, by name. These clients can always connect, and have their own time budget.'),
+  reading: z.enum(['open', 'closed']).optional().describe('Default: closed while the chain has issuers.'),
+  peers: z.record(memberName, peerUrl).describe('`ws://host:port` of every other member, by name, until it moves.'),
+  sources: z
+    .record(memberName, source)
+    .default({})
+    .describe('Non-members that an observer also reads from, by name: a URL, or `{url, publicKey}`.'),
+  http: httpSchema.nullable().describe('`null` turns the HTTP API off.'),
+  log: logSchema.prefault({}),
   retainBlocks: z
     .union([count(1_024, Number.MAX_SAFE_INTEGER), z.literal('all')], 'a number of blocks from 1024, or "all"')
-    .default(1_000_000),
-  retainMiB: count(64, 2 ** 32).optional(),
-  diskReserveMiB: count(0, 2 ** 32).optional(),
-  /** Disk space for the core's inputs, which `synod replay` reads. 0 turns recording off. */
+    .default(1_000_000)
+    .describe("Decided blocks to keep, and never fewer than the chain's `retainBlocksMin`."),
+  retainMiB: count(64, 2 ** 32)
+    .optional()
+    .describe('Old blocks are dropped beyond this size, down to `retainBlocksMin`. Default: no limit.'),
+  diskReserveMiB: count(0, 2 ** 32)
+    .optional()
+    .describe(
+      'Less free space is `disk-low`; below twice as much, recordings are deleted. Default: 128, or a tenth of a smaller volume.',
+    ),
   recorderMiB: z
     .int({ error: recorderSizes })
     .refine((mib) => mib === 0 || (mib >= RECORDER_MIB_MIN && mib <= RECORDER_MIB_MAX), recorderSizes)
-    .default(256),
+    .meta({ anyOf: [{ const: 0 }, { minimum: RECORDER_MIB_MIN, maximum: RECORDER_MIB_MAX }] })
+    .default(256)
+    .describe('Disk space for the flight recorder. 0 turns it off.'),
   limits: limitsSchema.prefault({}),
 });
 
+/** Returns the JSON Schema of the config file, in the draft that most editors know. */
+export const configJsonSchema = () => z.toJSONSchema(configSchema, { target: 'draft-7', io: 'input' });
+
 /** The content of the file before defaults are applied, as `synod init` writes it. */
 export type NodeConfigDocument = z.input<typeof configSchema>;
-export type NodeLimits = z.output<typeof limitsSchema>;
+type Settings = Omit<JsonOf<typeof configSchema>, '$schema' | 'nextKey' | 'passphraseFile' | 'peers' | 'sources'>;
 
 /** All paths absolute, all defaults filled in. */
-export interface NodeConfig {
+export interface NodeConfig extends Settings, Readonly<ReturnType<typeof dataPaths>> {
   /** The file this was read from. */
   readonly file: string;
-  readonly genesis: string;
-  /** Which member of the genesis document this replica is. */
-  readonly member: string;
-  readonly key: string;
-  /** The key that replaces `key` when an epoch change names it, or null. */
   readonly nextKey: string | null;
   /** Null: the passphrase comes from SYNOD_PASSPHRASE, or the key is not sealed. */
   readonly passphraseFile: string | null;
-  readonly dataDir: string;
-  /** The module of the application, if the node runs one. */
-  readonly app?: string | undefined;
-  /** The replication log, in `dataDir`. */
-  readonly logDir: string;
-  /** The vote guard's file (keys/guard/guard.ts), in `dataDir`. `synod init` creates it, because only a new key may start without one. */
-  readonly signState: string;
-  /** The epoch proofs (daemon/node/epoch-files.ts), in `dataDir`. */
-  readonly epochsFile: string;
-  /** Evidence against other replicas (daemon/replica/evidence-book.ts), in `dataDir`. */
-  readonly evidenceDir: string;
-  /** The flight recorder's segments (recorder/), in `dataDir`. */
-  readonly recorderDir: string;
-  /** Peers and clients connect here. */
-  readonly listen: Address & { readonly behindProxy?: boolean | undefined };
-  /** Public keys in hex, by name. These clients can always connect, and each has its own budget. */
-  readonly clients: Readonly<Record<string, string>>;
-  /** If absent, reading is closed while the chain has issuers. */
-  readonly reading?: 'open' | 'closed' | undefined;
-  /** Where the other members listen. */
   readonly peers: ReadonlyMap<string, string>;
-  /** Addresses of non-members that serve the chain. An observer uses them beside the members, or alone if it reaches no member. */
   readonly sources: readonly SourceAddress[];
-  /** Serves health, metrics and status. Null turns the HTTP API off. */
-  readonly http: HttpAddress | null;
-  readonly log: { readonly level: LogLevel; readonly format: LogFormat };
-  /** The least number of decided blocks to keep. Older ones may be dropped at a checkpoint. */
-  readonly retainBlocks: number | 'all';
-  /** Old blocks are dropped if the kept ones take more. Absent: no such limit. */
-  readonly retainMiB?: number | undefined;
-  /** With less free space the disk is low. Absent: 128 MiB, or a tenth of a smaller volume. */
-  readonly diskReserveMiB?: number | undefined;
-  /** The total size of the flight recorder's files. 0 turns recording off. */
-  readonly recorderMiB: number;
-  readonly limits: Readonly<NodeLimits>;
 }
 
 export interface Address {
@@ -153,14 +148,8 @@ export interface Address {
   readonly port: number;
 }
 
-export interface HttpAddress extends Address {
-  readonly names: readonly string[];
-  readonly keepAliveSeconds: number;
-  readonly roles?: RoleSettings | undefined;
-}
-
-export type LogLevel = 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'fatal' | 'silent';
-export type LogFormat = 'json' | 'pretty';
+export type LogLevel = Settings['log']['level'];
+export type LogFormat = Settings['log']['format'];
 
 /** `field` names what to change, and `problem` gives the reason. The command line builds a sentence from both. */
 export interface ConfigProblem {
@@ -193,7 +182,7 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
   }
   const parsed = configSchema.safeParse(json);
   if (!parsed.success) return refuse(...firstIssue(parsed.error));
-  const { genesis, key, nextKey, passphraseFile, dataDir, peers, sources, member, ...rest } = parsed.data;
+  const { $schema, genesis, key, nextKey, passphraseFile, dataDir, peers, sources, member, ...rest } = parsed.data;
   if (Object.hasOwn(peers, member)) return refuse(`peers.${member}`, 'this replica itself: leave it out');
   const at = (path: string) => resolve(dirname(where), path);
   return {
@@ -230,6 +219,7 @@ export const RECORDER_FOLDER = 'recorder';
 
 export const dataPaths = (dataDir: string) => ({
   logDir: join(dataDir, 'log'),
+  /** The vote guard's file. `synod init` creates it, because only a new key may start without one. */
   signState: join(dataDir, 'sign-state'),
   evidenceDir: join(dataDir, 'evidence'),
   epochsFile: join(dataDir, 'epochs'),

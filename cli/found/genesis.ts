@@ -26,6 +26,8 @@ import {
   HTTP_PORT_OFFSET,
   json,
   REPLICA_KEY_FILE,
+  SCHEMA_FILE,
+  writeSchema,
 } from '../shared/network-files.ts';
 import { collected, hostList, protocolOption, wholeNumber } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
@@ -185,6 +187,7 @@ async function accept(file: string, options: AcceptOptions): Promise<void> {
     // The config comes last, so that an interrupted call leaves nothing that could start.
     rmSync(configFile, { force: true });
     writeFileSync(join(directory, GENESIS_FILE), document, { flush: true });
+    writeSchema(directory);
     writeFileSync(configFile, config, { flush: true });
     await syncDirectory(directory);
   } finally {
@@ -212,6 +215,7 @@ function configOf({ initial: { members } }: Genesis, own: Party, options: Accept
       return [name, address];
     });
   return {
+    $schema: `./${SCHEMA_FILE}`,
     genesis: GENESIS_FILE,
     member: own.name,
     key: REPLICA_KEY_FILE,

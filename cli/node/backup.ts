@@ -14,7 +14,7 @@ import {
 } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
-import { dataPaths, type NodeConfig, recoveriesFile } from '../../daemon/config.ts';
+import { dataPaths, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
 import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-book.ts';
 import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
@@ -27,6 +27,8 @@ import {
   GENESIS_FILE,
   REPLICA_KEY_FILE,
   refuseToOverwrite,
+  SCHEMA_FILE,
+  writeSchema,
 } from '../shared/network-files.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { ownFilesOf, whileLocked } from '../shared/own-keys.ts';
@@ -90,6 +92,7 @@ async function backup(node: string | undefined, { out, withLog }: Options): Prom
     // A founder's client key may hold a grant.
     const clientKey = join(dirname(config.file), CLIENT_KEY_FILE);
     if (existsSync(clientKey)) copyFileSync(clientKey, join(draft, CLIENT_KEY_FILE));
+    writeSchema(draft);
     writeFileSync(join(draft, CONFIG_FILE), configOf(config));
     copyEvidence(config, data.evidenceDir);
     // The copy of an active log would be torn. A link to another disk would be copied as a link to the log that is in use.
@@ -110,12 +113,13 @@ async function backup(node: string | undefined, { out, withLog }: Options): Prom
 
 /** Returns the original config, with the paths of copied files changed to the copies. */
 function configOf({ file, passphraseFile, nextKey }: NodeConfig): string {
-  const document: unknown = JSON.parse(readFileSync(file, 'utf8'));
+  const document: NodeConfigDocument = JSON.parse(readFileSync(file, 'utf8'));
+  // Release 0.1.0 refuses `$schema`, so a config that lacks it must not gain it.
+  const $schema = document.$schema && `./${SCHEMA_FILE}`;
   const next = nextKey === null ? {} : { nextKey: NEXT_KEY_FILE };
   const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY };
   const moved = passphraseFile === null ? own : { ...own, passphraseFile };
-  // The config schema has checked that this is an object.
-  return `${JSON.stringify({ ...(document as object), ...moved }, null, 2)}\n`;
+  return `${JSON.stringify({ ...document, $schema, ...moved }, null, 2)}\n`;
 }
 
 /** Copies the complete evidence files. Each piece has its own file, so the replica may write more meanwhile. */

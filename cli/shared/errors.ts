@@ -119,7 +119,7 @@ export const usageError = (sentence: string, remedy = '`synod --help` lists the 
 
 const remedies: Record<ConfigProblem['refused'], string> = {
   'config-unreadable': 'Give the path of a config.json as `synod init` writes it, readable for this user.',
-  'config-invalid': 'Correct this field; docs/reference/node.md lists all of them.',
+  'config-invalid': 'Correct this field; docs/reference/config.md lists all of them.',
   'genesis-unreadable': 'Give the path of the genesis.json that all members of this network hold.',
   'genesis-invalid': 'Take the genesis.json of the other members, byte for byte: its hash is the chain id.',
   'config-genesis': 'Make the config agree with the genesis document.',

@@ -6,7 +6,7 @@ import { basename, dirname, join, relative, resolve } from 'node:path';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';
-import { dataPaths, type LogFormat, type NodeConfigDocument } from '../../daemon/config.ts';
+import { configJsonSchema, dataPaths, type LogFormat, type NodeConfigDocument } from '../../daemon/config.ts';
 import { openGuard } from '../../keys/guard/guard.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
@@ -20,6 +20,7 @@ import { type HostAndPort, urlHost } from './options.ts';
 
 export const GENESIS_FILE = 'genesis.json';
 export const CONFIG_FILE = 'config.json';
+export const SCHEMA_FILE = 'config.schema.json';
 export const REPLICA_KEY_FILE = 'replica.key';
 export const CLIENT_KEY_FILE = 'client.key';
 /** Holds one operator key for each member. Move the keys off this machine, and away from the replicas, once the network exists. */
@@ -104,6 +105,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
       mkdirSync(join(folder, DATA_DIRECTORY), { recursive: true, mode: 0o700 });
       // A copy of the genesis document in each: a replica's directory is all that its host needs.
       writeFileSync(join(folder, GENESIS_FILE), document);
+      writeSchema(folder);
       writeFileSync(join(folder, CONFIG_FILE), configOf(plan, replica, directory));
       await writeKeyFile(join(folder, REPLICA_KEY_FILE), secrets[index]!, plan.passphrase);
       await createSignState(dataPaths(join(folder, DATA_DIRECTORY)).signState, secrets[index]!, genesis);
@@ -159,6 +161,7 @@ function configOf(
 ): Bytes {
   const others = replicas.filter(({ name }) => name !== replica.name);
   return json({
+    $schema: `./${SCHEMA_FILE}`,
     genesis: GENESIS_FILE,
     member: replica.name,
     key: REPLICA_KEY_FILE,
@@ -172,6 +175,10 @@ function configOf(
     log: { level: 'info', format: logFormat },
   } satisfies NodeConfigDocument);
 }
+
+/** Writes the config's JSON Schema beside the config. So `$schema` resolves offline, wherever the directory moves. */
+export const writeSchema = (directory: string): void =>
+  writeFileSync(join(directory, SCHEMA_FILE), json(configJsonSchema()));
 
 /** Creates an empty sign-state. This is safe only for a key that was just generated. */
 export async function createSignState(path: string, secret: SecretKey, { chainId }: Genesis): Promise<void> {

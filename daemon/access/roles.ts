@@ -13,7 +13,8 @@ export const roleSettingsSchema = z.partialRecord(
       host: z.string().min(1).max(255).optional(),
       port: z.int().min(1).max(65_535).optional(),
     })
-    .refine(({ host, port }) => host === undefined || port !== undefined, 'a role with its own host needs a port'),
+    .refine(({ host, port }) => host === undefined || port !== undefined, 'a role with its own host needs a port')
+    .meta({ dependencies: { host: ['port'] } }),
 );
 export type RoleSettings = z.output<typeof roleSettingsSchema>;
 

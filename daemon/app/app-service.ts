@@ -18,7 +18,6 @@ import { Peers } from './peers.ts';
 import { Offers } from './snapshots.ts';
 import { Statements } from './statements.ts';
 
-const LAG_BLOCKS_MAX = 256;
 const CATCH_UP_MS = 2_000;
 const COMPARE_MS = 3_000;
 /** Calls that may wait in the application's process. */
@@ -66,7 +65,7 @@ export class AppService implements AppGate {
 
   get #isBehind(): boolean {
     const { replica, config } = this.#parts;
-    return replica.head().height - this.executor.height > (config.limits.appLagBlocksMax ?? LAG_BLOCKS_MAX);
+    return replica.head().height - this.executor.height > config.limits.appLagBlocksMax;
   }
 
   /** The process, if it can take a call from a client. */

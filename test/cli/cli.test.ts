@@ -316,7 +316,7 @@ tap.test(
     t.strictSame(readdirSync(join(out, 'data', 'evidence')), ['whole.witness'], 'what it has seen others do wrong');
     t.equal(statSync(join(out, 'data', 'evidence', 'whole.witness')).mtimeMs, 1_000_000_000, 'and when');
     rmSync(evidence, { recursive: true });
-    t.strictSame(readdirSync(out).sort(), ['config.json', 'data', 'genesis.json', 'replica.key']);
+    t.strictSame(readdirSync(out).sort(), ['config.json', 'config.schema.json', 'data', 'genesis.json', 'replica.key']);
     t.equal(statSync(join(out, 'replica.key')).mode & 0o777, 0o600);
     t.match((await synod(['repair', join(out, 'config.json')])).stdout, /sign-state: in quarantine/);
     complains(t, await synod(['backup', config, '--out', out]), 'directory-not-empty', 2, /copy/);

@@ -21,6 +21,7 @@ import { bindFounder, hasGuard } from '../../daemon/node/node-keys.ts';
 import { assertAtHome, homeFileOf } from '../../keys/guard/home.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { signParty } from '../../keys/party.ts';
+import { editorOf } from '../support/editor.ts';
 import { testdir } from '../support/testdir.ts';
 
 const root = testdir(t);
@@ -161,6 +162,8 @@ t.test('[FND-4] a sign-state is bound once, and only to a chain that has its key
   const rival = changed(honest, { name: 'rival' });
   await accept(rival);
   await accept(honest);
+  const written = at('north/config.json');
+  t.ok(editorOf(written)(JSON.parse(readFileSync(written, 'utf8'))), 'an editor finds its schema');
   const configIn = (directory: string) => orComplain(loadConfig(at(`${directory}/config.json`)));
   const config = configIn('north');
   const key = { path: config.key, secret: await openKeyFile(config.key, undefined) };

@@ -165,7 +165,15 @@ t.test('NET-4: a newcomer displaces the idlest stranger of the fullest address',
 });
 
 t.test('NET-5: connection slots follow the limit of open files', async (t) => {
-  const config = { limits: { clientsMax: 1024, connectionsPerAddressMax: 512, clientBufferedBytesMax: 1 } };
+  const config = {
+    limits: {
+      clientsMax: 1024,
+      connectionsPerAddressMax: 512,
+      clientBufferedBytesMax: 1,
+      appLagBlocksMax: 1,
+      appCallMsMax: 1,
+    },
+  };
   let warnings = 0;
   const socketsAt = (filesMax: number) => {
     const { transport, http } = socketLimits(config, 4, { warn: () => warnings++ }, filesMax);

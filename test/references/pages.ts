@@ -1,10 +1,13 @@
 // Every generated file, by its path in the repository.
 
+import { configPage, configSchemaFile } from './config.ts';
 import { errorsPage } from './errors.ts';
 import { httpPage } from './http.ts';
 import { metricsPage } from './metrics.ts';
 
 export const pages: Readonly<Record<string, () => string | Promise<string>>> = {
+  'docs/reference/config.md': configPage,
+  'docs/reference/config.schema.json': configSchemaFile,
   'docs/reference/errors.md': errorsPage,
   'docs/reference/http.md': httpPage,
   'docs/reference/metrics.md': metricsPage,

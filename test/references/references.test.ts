@@ -4,6 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
 import { seriesTable } from '../../daemon/series.ts';
+import { rowsOf } from './config.ts';
 import { errorsPage } from './errors.ts';
 import { pages } from './pages.ts';
 
@@ -34,4 +35,8 @@ t.test('every code that a reader of files refuses with is described', async (t) 
     codes.filter((code) => !patterns.some((pattern) => pattern.test(code))),
     [],
   );
+});
+
+t.test('a setting without a description stops the generator', async (t) => {
+  t.throws(() => rowsOf({ properties: { limits: { properties: { newMax: { type: 'integer' } } } } }), /limits.newMax/);
 });

@@ -17,6 +17,7 @@ import { modulePath, projectPath } from '../../../daemon/own-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { saveKey } from '../../../keys/keystore.ts';
 import { launchBrowser } from '../../support/browser.ts';
+import { editorOf } from '../../support/editor.ts';
 import { deadReferences } from '../../support/english.ts';
 import { synod } from '../../support/program.ts';
 
@@ -116,6 +117,11 @@ t.test('the links in the README of each package lead to its own files', async (t
     t.match(text, '](docs/how-to/change-members.md');
     t.strictSame(deadReferences({ path, text }), []);
   }
+});
+
+t.test('an editor finds the schema of a config that the installed program wrote', async (t) => {
+  const config = join(root, 'net/node-0/config.json');
+  t.ok(editorOf(config)(JSON.parse(readFileSync(config, 'utf8'))));
 });
 
 t.test('both packages export the file of an outbox', async (t) => {
