@@ -2,8 +2,9 @@
 
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { StateAtHeight, StateStatement } from '../../client/ledger/state-statement.ts';
+import { type StateAtHeight, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { toHex } from '../../crypto/bytes.ts';
 import type { AppTrouble } from '../../inspect/why/application.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -12,11 +13,12 @@ import { reasonOf } from '../../storage/errors.ts';
 import type { Account } from '../access/budget.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
+import type { ReplicaPort } from '../ports.ts';
 import type { AppProcess } from './app-process.ts';
 import { Executor, type ExecutorParts, isForApp } from './executor.ts';
 import { Peers } from './peers.ts';
+import { Recent } from './recent.ts';
 import { Offers } from './snapshots.ts';
-import { Statements } from './statements.ts';
 
 const CATCH_UP_MS = 2_000;
 const COMPARE_MS = 3_000;
@@ -157,5 +159,47 @@ export class AppService implements AppGate {
     const own = this.executor.states.get(height);
     const theirs = own && (await this.#peers.stateAt(height));
     return own && theirs ? own.hash !== theirs.hash : null;
+  }
+}
+
+const CHECKPOINTS_MAX = 4_096;
+
+type StatementParts = Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
+  readonly replica: Pick<ReplicaPort, 'document' | 'self'>;
+};
+
+/** [APP-6] This member's statements of the application hash: signed at each checkpoint, and on request. */
+class Statements {
+  /** The height of the last checkpoint that this member has signed. */
+  lastCheckpoint = 0;
+  readonly #parts: StatementParts;
+  readonly #kept = new Recent<StateStatement>(CHECKPOINTS_MAX);
+
+  constructor(parts: StatementParts) {
+    this.#parts = parts;
+  }
+
+  reached(state: StateAtHeight): void {
+    if (state.height % this.#parts.replica.document.parameters.checkpointInterval !== 0) return;
+    const statement = this.sign(state);
+    if (statement === null) return;
+    this.#kept.set(state.height, statement);
+    this.lastCheckpoint = state.height;
+  }
+
+  /** Returns the statement of a checkpoint, unless the epoch or the key has changed since. */
+  kept(height: number): StateStatement | null {
+    const { replica, publicKey } = this.#parts;
+    const found = this.#kept.get(height);
+    return found?.epoch === replica.document.epoch && found.key === toHex(publicKey()) ? found : null;
+  }
+
+  /** Returns null below the current epoch, and on an observer. */
+  sign(state: StateAtHeight): StateStatement | null {
+    const { replica, publicKey, signStatement } = this.#parts;
+    const { epoch, start, members } = replica.document;
+    if (state.height < start.height || members[replica.self] === undefined) return null;
+    const signature = signStatement('app-statement', statementPayload(epoch, state));
+    return { ...state, epoch, key: toHex(publicKey()), signature: toHex(signature) };
   }
 }
