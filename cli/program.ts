@@ -1,12 +1,12 @@
 // The command line as a whole: the list of commands, help, version, and the one place where errors become sentences.
 
-import { Command } from 'commander';
+import { Command, type CommandUnknownOpts } from 'commander';
 import { buildInWords, formats, version } from '../daemon/version.ts';
 import { EXIT, explainError } from './shared/errors.ts';
 import { installPipeHandling, ReaderGone } from './shared/output.ts';
 
 /** The commands under their headings, in the order of the help. Loading all of them takes longer than most commands do. */
-const groups: Record<string, Record<string, () => Promise<Command>>> = {
+const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> = {
   'Try it:': {
     demo: async () => (await import('./try/demo.ts')).demoCommand(),
     playground: async () => (await import('./try/playground.ts')).playgroundCommand(),
@@ -111,6 +111,6 @@ Exit codes: 0 done, 1 failed (why: not healthy), 2 wrong arguments or files, 3 n
   return all;
 }
 
-function everyCommand(command: Command): Command[] {
+function everyCommand(command: CommandUnknownOpts): CommandUnknownOpts[] {
   return [command, ...command.commands.flatMap(everyCommand)];
 }

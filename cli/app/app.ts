@@ -11,38 +11,34 @@ import { isForApp } from '../../daemon/app/executor.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { readChainFile } from '../audit/chain-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
-import { findGenesis, offlineCommand, type Where } from '../shared/network.ts';
-import { wholeNumber } from '../shared/options.ts';
+import { findGenesis, offlineCommand } from '../shared/network.ts';
+import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { blocksOf, seeded } from './blocks.ts';
 import { Twins } from './twins.ts';
 
-interface Options extends Where {
-  readonly blocks: number;
-  readonly killEvery: number;
-  readonly seed?: number;
-  readonly replay?: string;
-}
-
-export function appCommand(): Command {
-  const examples = `
+const examples = `
 Examples:
   $ synod app check ledger.js
   $ synod app check ledger.js --replay net.chain --network net/genesis.json`;
-  const app = new Command('app').description('test an application before you deploy it').addHelpText('after', examples);
-  const command = offlineCommand('check')
+
+const define = () =>
+  offlineCommand('check')
     .description('run two copies with kills, and name the first block at which they differ')
     .argument('<module>', "the application's module")
     .option('--blocks <n>', 'blocks to generate', wholeNumber(1, 10_000_000), 200)
     .option('--kill-every <n>', 'blocks between two kills', wholeNumber(1, 10_000_000), 10)
     .option('--seed <n>', 'decides the generated blocks (default: random)', wholeNumber(0, 2 ** 32))
     .option('--replay <file>', 'first execute this file of `synod export`')
-    .addHelpText('after', examples)
-    .action(check);
-  return app.addCommand(command);
-}
+    .addHelpText('after', examples);
 
-async function check(file: string, options: Options): Promise<void> {
+export const appCommand = () =>
+  new Command('app')
+    .description('test an application before you deploy it')
+    .addHelpText('after', examples)
+    .addCommand(define().action(check));
+
+async function check(file: string, options: OptionsOf<typeof define>): Promise<void> {
   const { blocks: count, killEvery, replay, seed = randomInt(2 ** 32) } = options;
   // Generated blocks need no network.
   const genesis = (replay ?? options.network ?? options.genesis) === undefined ? null : findGenesis(options).genesis;

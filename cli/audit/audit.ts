@@ -2,7 +2,6 @@
 // document.
 
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
-import type { Command } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import {
@@ -31,7 +30,8 @@ import {
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { firstBytes } from '../shared/input-files.ts';
-import { announceDefault, findGenesis, offlineCommand, type Where } from '../shared/network.ts';
+import { announceDefault, findGenesis, offlineCommand } from '../shared/network.ts';
+import type { OptionsOf } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { isChainFile } from './chain-file.ts';
 import {
@@ -45,13 +45,8 @@ import {
   type Source,
 } from './forks.ts';
 
-interface Options extends Where {
-  readonly json?: true;
-  readonly out?: string;
-}
-
-export function auditCommand(): Command {
-  return offlineCommand('audit')
+const define = () =>
+  offlineCommand('audit')
     .description('name the members that broke the protocol, from exported chains and evidence files, offline')
     .argument('<files...>', 'chain files (`export`) and evidence files (`evidence --out`) of several replicas')
     .option(
@@ -70,9 +65,11 @@ and too few can be named from these files, 3 a file is invalid. Members are name
 Examples:
   $ synod audit north.chain south.chain --network genesis.json
   $ synod audit *.chain *.witness --network genesis.json --out guilty.witness --json`,
-    )
-    .action(audit);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const auditCommand = () => define().action(audit);
 
 async function audit(files: readonly string[], options: Options): Promise<void> {
   announceDefault(options);

@@ -1,7 +1,6 @@
 // `synod evidence`: collects the offences that replicas have seen. Verifies each locally and trusts no replica.
 
 import { existsSync, writeFileSync } from 'node:fs';
-import type { Command } from 'commander';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { collectEvidenceFile } from '../../daemon/replica/evidence-book.ts';
@@ -19,20 +18,13 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
 import { latestEpochs } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
-import { findNetwork, findNode, networkCommand, readNetwork, type Where } from '../shared/network.ts';
-import { duration } from '../shared/options.ts';
+import { findNetwork, findNode, networkCommand, readNetwork } from '../shared/network.ts';
+import { duration, type OptionsOf } from '../shared/options.ts';
 import { note, paletteFor, table, writeLine } from '../shared/output.ts';
 import { fetchEvidenceFiles } from '../shared/replica-http.ts';
 
-interface Options extends Where {
-  readonly offline?: true;
-  readonly json?: true;
-  readonly out?: string;
-  readonly timeout: number;
-}
-
-export function evidenceCommand(): Command {
-  return networkCommand('evidence')
+const define = () =>
+  networkCommand('evidence')
     .description('list the proven offences of members')
     .option('--offline', 'read the files of one node, whether or not it runs')
     .option('--out <file>', 'write all of it, and the new-views that the replicas keep, to a new evidence file')
@@ -49,9 +41,11 @@ Examples:
   $ synod evidence --offline --out north.witness
   $ synod verify north.witness --network genesis.json
   $ synod audit *.chain *.witness --network genesis.json`,
-    )
-    .action(evidence);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const evidenceCommand = () => define().action(evidence);
 
 /** The verified records from one source. */
 interface Given {

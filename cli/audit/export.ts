@@ -1,7 +1,6 @@
 // `synod export`: decided blocks with their certificates into a file that proves itself (`synod verify`).
 
 import { existsSync } from 'node:fs';
-import type { Command } from 'commander';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
@@ -16,24 +15,17 @@ import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 import { withClient } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { findNetwork, findNode, readNetwork } from '../shared/network.ts';
-import { wholeNumber } from '../shared/options.ts';
+import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
-import { type ReaderOptions, readerCommand, readerKey } from '../shared/reader-key.ts';
+import { readerCommand, readerKey } from '../shared/reader-key.ts';
 import { ChainFileWriter } from './chain-file.ts';
-
-interface Options extends ReaderOptions {
-  readonly from?: number;
-  readonly to?: number;
-  readonly out: string;
-  readonly offline?: true;
-}
 
 const progressMs = 1_000;
 /** The limit for one read from the log. */
 const readBytesMax = 4 << 20;
 
-export function exportCommand(): Command {
-  return readerCommand('export')
+const define = () =>
+  readerCommand('export')
     .description('write decided blocks with their proofs to a chain file')
     .requiredOption('--out <file>', 'the chain file; it appears when it is complete')
     .option('--offline', 'export from the log of one node, which must be stopped')
@@ -51,9 +43,11 @@ Examples:
   $ synod export --network net --from 1000 --to 2000 --out part.chain
   $ synod export --offline --out north.chain
   $ synod verify net.chain --network net/genesis.json`,
-    )
-    .action(exportChain);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const exportCommand = () => define().action(exportChain);
 
 async function exportChain(options: Options): Promise<void> {
   if (options.offline || options.config !== undefined) return exportLog(options);

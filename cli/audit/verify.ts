@@ -1,7 +1,6 @@
 // `synod verify`: checks a receipt, chain file or evidence file against the genesis document. Works offline, except to complete a receipt.
 
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
-import type { Command } from 'commander';
 import { accepting } from '../../client/connect.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -22,22 +21,16 @@ import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { firstBytes } from '../shared/input-files.ts';
 import { announceDefault, findGenesis, findNetwork } from '../shared/network.ts';
-import { collected } from '../shared/options.ts';
+import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { type ReaderOptions, readerCommand, readerKey } from '../shared/reader-key.ts';
+import { readerCommand, readerKey } from '../shared/reader-key.ts';
 import { isChainFile, readChainFile } from './chain-file.ts';
 
 /** More than the largest receipt. */
 const receiptBytesMax = 2 << 20;
 
-interface Options extends ReaderOptions {
-  readonly complete?: true;
-  readonly recovery?: readonly string[];
-  readonly json?: true;
-}
-
-export function verifyCommand(): Command {
-  return readerCommand('verify')
+const define = () =>
+  readerCommand('verify')
     .description('check a receipt, a chain file or evidence offline; exit code 3 if it is invalid')
     .argument('<file>', 'a receipt (`submit --receipt`), a chain file (`export`) or an evidence file (`evidence`)')
     .option('--complete', 'if the epoch of a receipt has ended, first fetch the missing proof from the network')
@@ -59,9 +52,11 @@ Examples:
   $ synod verify hello.receipt --network net --complete
   $ synod verify net.chain --network net/genesis.json --json
   $ synod verify net.witness --network net/genesis.json`,
-    )
-    .action(verify);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const verifyCommand = () => define().action(verify);
 
 async function verify(file: string, options: Options): Promise<void> {
   // The sender of the file may have put a genesis document beside it.

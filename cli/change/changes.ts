@@ -1,6 +1,5 @@
 // `synod changes`: lists every change of the network with its time and signers, from verified epoch proofs.
 
-import type { Command } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { changeOf } from '../../inspect/reports/picture.ts';
@@ -14,7 +13,7 @@ import { note, writeLine } from '../shared/output.ts';
 import { askEpochs, longestOf } from '../shared/replica-http.ts';
 import type { EpochOptions } from './control.ts';
 
-export function changesCommand(): Command {
+export function changesCommand() {
   return networkCommand('changes')
     .description('list the changes of the network: what, when, and who signed')
     .option('--json', 'for programs')

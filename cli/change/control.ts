@@ -21,25 +21,12 @@ import {
 import { combineControls, inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import {
-  announceDefault,
-  findEndpoints,
-  findGenesis,
-  networkCommand,
-  readNetwork,
-  type Where,
-} from '../shared/network.ts';
-import { duration, wholeNumber } from '../shared/options.ts';
+import { announceDefault, findEndpoints, findGenesis, networkCommand, readNetwork } from '../shared/network.ts';
+import { duration, type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { accessWords, askEpochs, fetchEpochs, longestOf, postTransaction } from '../shared/replica-http.ts';
 import { type Later, nextHeight, planInWords, planOf, type ReportedHeight } from './epoch-plan.ts';
 import { askTwice } from './standings.ts';
-
-/** The sources for the current epoch, and the replicas to ask. */
-export interface EpochOptions extends Where {
-  readonly height?: number;
-  readonly json?: true;
-}
 
 export interface EpochAtHand {
   readonly genesis: Genesis;
@@ -59,6 +46,8 @@ export const epochCommand = (name: string) =>
     'the height at which to check the change (default: above the reported heights, or 1)',
     wholeNumber(1),
   );
+
+export type EpochOptions = OptionsOf<typeof epochCommand> & { readonly json?: true };
 
 /** Returns the current epoch, from the files at hand and from the replicas whose HTTP APIs are known. */
 export async function epochAtHand(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochAtHand> {
@@ -81,7 +70,7 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
 export const heightOf = ({ standings }: EpochAtHand, { height }: Pick<EpochOptions, 'height'>) =>
   height === undefined ? nextHeight(standings) : asHeight(height);
 
-export function controlCommand(): Command {
+export function controlCommand() {
   const control = new Command('control').description('show, sign, combine or submit an epoch change').addHelpText(
     'after',
     `
@@ -100,22 +89,8 @@ Examples:
       .option('--json', 'for programs')
       .action(show),
   );
-  control.addCommand(
-    epochCommand('sign')
-      .description("add an operator's signature, after showing the change")
-      .argument('<file>', 'changed in place, unless --out is given')
-      .requiredOption('--key <file>', "the operator's key")
-      .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
-      .option('--out <file>', 'a new file')
-      .action(sign),
-  );
-  control.addCommand(
-    networkCommand('submit')
-      .description('send the change to the replicas, and wait for the end of the epoch')
-      .argument('<file>')
-      .option('--timeout <time>', 'how long to wait', duration, 30_000)
-      .action(submit),
-  );
+  control.addCommand(defineSign().action(sign));
+  control.addCommand(defineSubmit().action(submit));
   control
     .command('combine')
     .description('merge the signatures from several copies of one change into one file')
@@ -139,13 +114,15 @@ export async function showPlan(control: Control, atHand: EpochAtHand, options: E
   if (plan.refusals.length > 0) process.exitCode = EXIT.notProved;
 }
 
-interface SignOptions extends EpochOptions {
-  readonly key: string;
-  readonly passphraseFile?: string;
-  readonly out?: string;
-}
+const defineSign = () =>
+  epochCommand('sign')
+    .description("add an operator's signature, after showing the change")
+    .argument('<file>', 'changed in place, unless --out is given')
+    .requiredOption('--key <file>', "the operator's key")
+    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
+    .option('--out <file>', 'a new file');
 
-async function sign(file: string, options: SignOptions): Promise<void> {
+async function sign(file: string, options: OptionsOf<typeof defineSign>): Promise<void> {
   const control = readControlFile(file);
   announceDefault(options);
   const atHand = await epochAtHand(options, control.body.changes);
@@ -203,12 +180,14 @@ async function combine(files: readonly string[], { out }: { readonly out: string
   await writeLine(`${combined.signatures.length} signatures and ${combined.joins.length} joins in ${out}`);
 }
 
-interface SubmitOptions extends Where {
-  readonly timeout: number;
-}
+const defineSubmit = () =>
+  networkCommand('submit')
+    .description('send the change to the replicas, and wait for the end of the epoch')
+    .argument('<file>')
+    .option('--timeout <time>', 'how long to wait', duration, 30_000);
 
 /** Needs no client key: a replica signs the bundle, and the change carries the operators' signatures. */
-async function submit(file: string, options: SubmitOptions): Promise<void> {
+async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Promise<void> {
   const control = readControlFile(file);
   announceDefault(options);
   const { genesis } = findGenesis(options);

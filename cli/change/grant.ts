@@ -12,27 +12,33 @@ import { latestEpochs, withClient, within } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import { announceDefault, findEndpoints, findNetwork, networkCommand, type Where } from '../shared/network.ts';
-import { duration, wholeNumber } from '../shared/options.ts';
+import { announceDefault, findEndpoints, findNetwork, networkCommand } from '../shared/network.ts';
+import { duration, type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { table, writeLine } from '../shared/output.ts';
 import { fetchJson } from '../shared/replica-http.ts';
 import { epochAtHand } from './control.ts';
 import { keyOf } from './member.ts';
 
-interface SubmitOptions extends Where {
-  readonly timeout: number;
-}
+const define = (name: string) => networkCommand(name).option('--timeout <time>', 'how long to wait', duration, 30_000);
 
-interface SignOptions extends SubmitOptions {
-  readonly key: string;
-  readonly passphraseFile?: string;
-  readonly share?: number;
-  readonly until?: number;
-  readonly serial?: number;
-  readonly out?: string;
-}
+const defineSigning = (name: string) =>
+  define(name)
+    .argument('<client>', 'key file, or public key in hex')
+    .requiredOption('--key <file>', "the issuer's key")
+    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
+    .option('--serial <number>', "above the issuer's last one (default: the time in milliseconds)", wholeNumber(1))
+    .option('--out <file>', 'submit nothing: write a new file for `synod grant submit`');
 
-export function grantCommand(): Command {
+const defineAdd = () =>
+  defineSigning('add')
+    .description('grant a client, or replace its share and end')
+    .option('--share <weight>', "the client's weight at a busy replica", wholeNumber(1, SHARE_MAX), 10)
+    .option('--until <date>', 'the end, such as 2040-01-31 or 2040-01-31T12:00Z (default: none)', futureTime);
+
+type SubmitOptions = OptionsOf<typeof define>;
+type SignOptions = OptionsOf<typeof defineSigning> & Partial<OptionsOf<typeof defineAdd>>;
+
+export function grantCommand() {
   const grant = new Command('grant').description('allow clients to write to a closed chain').addHelpText(
     'after',
     `
@@ -42,26 +48,14 @@ Examples:
   $ synod grant submit revoke.json --network net
   $ synod grant list --network net`,
   );
-  const command = (name: string, description: string) => {
-    const added = networkCommand(name).description(description);
-    grant.addCommand(added);
-    return added.option('--timeout <time>', 'how long to wait', duration, 30_000);
-  };
-  const signing = (name: string, description: string) =>
-    command(name, description)
-      .argument('<client>', 'key file, or public key in hex')
-      .requiredOption('--key <file>', "the issuer's key")
-      .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
-      .option('--serial <number>', "above the issuer's last one (default: the time in milliseconds)", wholeNumber(1))
-      .option('--out <file>', 'submit nothing: write a new file for `synod grant submit`')
-      .action(sign);
-  signing('add', 'grant a client, or replace its share and end')
-    .option('--share <weight>', "the client's weight at a busy replica", wholeNumber(1, SHARE_MAX), 10)
-    .option('--until <date>', 'the end, such as 2040-01-31 or 2040-01-31T12:00Z (default: none)', futureTime);
-  signing('revoke', "revoke this issuer's grant of a client");
-  command('submit', 'submit a signed file').argument('<file>').action(submitFile);
-  command('list', 'show the issuers and their grants').option('--json', 'for programs').action(list);
-  return grant;
+  const revoke = defineSigning('revoke').description("revoke this issuer's grant of a client");
+  const send = define('submit').description('submit a signed file').argument('<file>');
+  const show = define('list').description('show the issuers and their grants').option('--json', 'for programs');
+  return grant
+    .addCommand(defineAdd().action(sign))
+    .addCommand(revoke.action(sign))
+    .addCommand(send.action(submitFile))
+    .addCommand(show.action(list));
 }
 
 function futureTime(text: string): number {

@@ -2,12 +2,12 @@
 // then sign the file (`synod control`), and anyone may submit it.
 
 import { existsSync } from 'node:fs';
-import { Argument, Command } from 'commander';
+import { Argument, Command, type CommandUnknownOpts } from 'commander';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { changeInWords } from '../../inspect/why/change.ts';
 import { signJoin } from '../../keys/operator-key.ts';
-import { type Protocol, protocols } from '../../protocol/base/modes.ts';
+import { protocols } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, parameterNames } from '../../protocol/chain/genesis.ts';
 import { agreedOf } from '../../protocol/epoch/document.ts';
@@ -15,23 +15,17 @@ import { type Change, type Control, encodeControlBody } from '../../protocol/ver
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
 import { inspectKeyFile, openKeyFile } from '../shared/key-files.ts';
-import { wholeNumber } from '../shared/options.ts';
+import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { type EpochOptions, epochAtHand, epochCommand, heightOf, refused, showPlan } from './control.ts';
+import { epochAtHand, epochCommand, heightOf, refused, showPlan } from './control.ts';
 import { planOf } from './epoch-plan.ts';
-import { type RulesOptions, rulesChange } from './rules-change.ts';
-
-interface ChangeOptions extends EpochOptions {
-  readonly validUntil?: number;
-  readonly out?: string;
-  readonly plan?: true;
-}
+import { rulesChange } from './rules-change.ts';
 
 /** The default validity of a change, in blocks: months even if a faulty member makes a thousand blocks a second to let the change expire. */
 const VALID_BLOCKS = 10_000_000_000;
 
 /** Adds a command that writes a change, and returns it. */
-function changing(parent: Command, name: string) {
+function changing(parent: CommandUnknownOpts, name: string) {
   const command = epochCommand(name);
   parent.addCommand(command);
   return command
@@ -41,9 +35,11 @@ function changing(parent: Command, name: string) {
     .option('--json', 'with --plan: for programs');
 }
 
+type ChangeOptions = OptionsOf<typeof changing>;
+
 const keyArgument = 'key file, or public key in hex';
 
-export function memberCommand(): Command {
+export function memberCommand() {
   const member = new Command('member')
     .description('change the members of a network, their keys and addresses')
     .addHelpText(
@@ -67,7 +63,7 @@ Examples:
     .requiredOption('--key <key>', `its replica: ${keyArgument}`)
     .option('--operator <key>', `its operator: ${keyArgument}; without one, the member cannot sign changes`)
     .option('--address <url>', 'the address that its peers connect to, such as ws://10.0.0.5:7000')
-    .action((name: string, options: ChangeOptions & { key: string; operator?: string; address?: string }) =>
+    .action((name, options) =>
       write(options, [
         {
           change: 'add-member',
@@ -81,21 +77,19 @@ Examples:
   changing(member, 'remove')
     .description('remove a member')
     .argument('<name>')
-    .action((name: string, options: ChangeOptions) =>
-      write(options, [{ change: 'remove-member', name: nameOf(name) }]),
-    );
+    .action((name, options) => write(options, [{ change: 'remove-member', name: nameOf(name) }]));
   changing(member, 'rotate')
     .description("replace a replica's key")
     .argument('<name>')
     .requiredOption('--key <key>', `the new one: ${keyArgument}`)
-    .action((name: string, options: ChangeOptions & { key: string }) =>
+    .action((name, options) =>
       write(options, [{ change: 'replace-replica-key', name: nameOf(name), publicKey: keyOf(options.key) }]),
     );
   changing(member, 'operator')
     .description("replace an operator's key")
     .argument('<name>')
     .requiredOption('--key <key>', `the new one: ${keyArgument}; "none": nobody`)
-    .action((name: string, options: ChangeOptions & { key: string }) => {
+    .action((name, options) => {
       const operatorKey = options.key === 'none' ? null : keyOf(options.key);
       return write(options, [{ change: 'replace-operator-key', name: nameOf(name), operatorKey }]);
     });
@@ -103,23 +97,16 @@ Examples:
     .description('change the address of a member')
     .argument('<name>')
     .argument('<url>', 'or "none"')
-    .action((name: string, url: string, options: ChangeOptions) =>
+    .action((name, url, options) =>
       write(options, [
         { change: 'change-address', name: nameOf(name), address: url === 'none' ? null : addressOf(url) },
       ]),
     );
-  member
-    .command('promote')
-    .description('sign a change with its new key, to confirm the height that the new replica has reached')
-    .argument('<file>', 'the change; written in place')
-    .requiredOption('--key <file>', "the new replica's key file")
-    .requiredOption('--at <height>', 'the height that its replica has reached', wholeNumber(0))
-    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
-    .action(promote);
+  member.addCommand(definePromote().action(promote));
   return member;
 }
 
-export function paramCommand(): Command {
+export function paramCommand() {
   const param = new Command('param')
     .description('change the limits and times of a network, or who may change it')
     .addHelpText(
@@ -135,7 +122,7 @@ Examples:
     .argument('<number>', 'docs/how-to/upgrade.md lists them', wholeNumber(1))
     .option('--status <files...>', 'saved answers to GET /v1/status, of members that cannot be asked')
     .option('--leave-behind <names...>', 'go on without the statements of these members')
-    .action(async (rules: number, options: ChangeOptions & RulesOptions) => {
+    .action(async (rules, options) => {
       const leaveBehind = (options.leaveBehind ?? []).map(nameOf);
       const { epoch } = await epochAtHand(options);
       return write(options, [await rulesChange(epoch, rules, { ...options, leaveBehind })]);
@@ -143,11 +130,11 @@ Examples:
   changing(param, 'set')
     .description('protocol parameters')
     .argument('<name=value...>')
-    .action((given: readonly string[], options: ChangeOptions) => write(options, given.map(parameterOf)));
+    .action((given, options) => write(options, given.map(parameterOf)));
   changing(param, 'issuers')
     .description('replace the keys that may grant clients')
     .argument('<keys...>', `each a ${keyArgument}; or "none", to let anybody write and read`)
-    .action((keys: readonly string[], options: ChangeOptions) => {
+    .action((keys, options) => {
       if (keys.length > ISSUERS_MAX) throw usageError(`a chain has at most ${ISSUERS_MAX} issuers`);
       if (keys.join() === 'none')
         process.stderr.write(
@@ -158,7 +145,7 @@ Examples:
   changing(param, 'policy')
     .description('set how many operators must sign a change')
     .argument('<number>', 'or "quorum"')
-    .action((number: string, options: ChangeOptions) => {
+    .action((number, options) => {
       if (number !== 'quorum' && !/^[1-9]\d{0,2}$/.test(number))
         throw usageError('policy: a number from 1, or "quorum"');
       return write(options, [
@@ -168,7 +155,7 @@ Examples:
   changing(param, 'protocol')
     .description('change the protocol, and with it the faults that the network tolerates')
     .addArgument(new Argument('<protocol>', 'docs/how-to/choose-a-protocol.md compares them').choices(protocols))
-    .action((protocol: Protocol, options: ChangeOptions) => write(options, [{ change: 'set-protocol', protocol }]));
+    .action((protocol, options) => write(options, [{ change: 'set-protocol', protocol }]));
   return param;
 }
 
@@ -200,13 +187,15 @@ async function write(options: ChangeOptions, changes: readonly Change[]): Promis
   await writeLine(`next: synod control sign ${out} --key OPERATOR.key --network GENESIS.json${epochs}`);
 }
 
-interface PromoteOptions {
-  readonly key: string;
-  readonly at: number;
-  readonly passphraseFile?: string;
-}
+const definePromote = () =>
+  new Command('promote')
+    .description('sign a change with its new key, to confirm the height that the new replica has reached')
+    .argument('<file>', 'the change; written in place')
+    .requiredOption('--key <file>', "the new replica's key file")
+    .requiredOption('--at <height>', 'the height that its replica has reached', wholeNumber(0))
+    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)');
 
-async function promote(file: string, { key, at, passphraseFile }: PromoteOptions): Promise<void> {
+async function promote(file: string, { key, at, passphraseFile }: OptionsOf<typeof definePromote>): Promise<void> {
   const control = readControlFile(file);
   const secret = await openKeyFile(key, passphraseFile);
   const { publicKey } = secret;

@@ -37,7 +37,7 @@ import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { firstBytes } from '../shared/input-files.ts';
 import { announceDefault, findGenesis, locate, nodeArgument, offlineCommand, type Where } from '../shared/network.ts';
-import { collected } from '../shared/options.ts';
+import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
 import { planInWords, planOf } from './epoch-plan.ts';
@@ -45,7 +45,7 @@ import { keyOf, nameOf } from './member.ts';
 import { certifiedIn, readMemory, writeMemory } from './memory-file.ts';
 import { type FileCertificates, planRecovery, type RecoveryPlan } from './recovery-plan.ts';
 
-export function recoverCommand(): Command {
+export function recoverCommand() {
   const recover = new Command('recover')
     .description('let the operators restart a network in which too many members have lost their sign-state')
     .addHelpText(
@@ -71,25 +71,7 @@ Examples:
     .addArgument(nodeArgument())
     .requiredOption('--out <file>', 'a new file')
     .action(seal);
-  recover.addCommand(
-    offlineCommand('draft')
-      .description(
-        'choose the last block of the epoch and the next members; exit code 3 if a certified block would be lost',
-      )
-      .argument(
-        '<files...>',
-        'from `recover seal`; also receipts and chain files, which may prove more than the logs hold',
-      )
-      .option(
-        '--key <name=key>',
-        'a new replica key for a member: key file, or public key in hex; may be repeated',
-        collected,
-      )
-      .option('--plan', 'write nothing: show what would be lost, and what comes next')
-      .option('--out <file>', 'the new file')
-      .option('--force', 'write it even if something would be lost')
-      .action(draft),
-  );
+  recover.addCommand(defineDraft().action(draft));
   recover.addCommand(
     offlineCommand('accept')
       .description('trust a recovery: in a stopped node, or else in the genesis file that clients and verifiers use')
@@ -161,15 +143,26 @@ async function sealOwn(
   return lock === 'forgotten' ? null : { certificate: lock };
 }
 
-interface DraftOptions extends Where {
-  readonly key?: readonly string[];
-  readonly plan?: true;
-  readonly out?: string;
-  readonly force?: true;
-}
+const defineDraft = () =>
+  offlineCommand('draft')
+    .description(
+      'choose the last block of the epoch and the next members; exit code 3 if a certified block would be lost',
+    )
+    .argument(
+      '<files...>',
+      'from `recover seal`; also receipts and chain files, which may prove more than the logs hold',
+    )
+    .option(
+      '--key <name=key>',
+      'a new replica key for a member: key file, or public key in hex; may be repeated',
+      collected,
+    )
+    .option('--plan', 'write nothing: show what would be lost, and what comes next')
+    .option('--out <file>', 'the new file')
+    .option('--force', 'write it even if something would be lost');
 
 /** [REC-21] */
-async function draft(files: readonly string[], options: DraftOptions): Promise<void> {
+async function draft(files: readonly string[], options: OptionsOf<typeof defineDraft>): Promise<void> {
   const { out, plan: isPlan, force } = options;
   if ((out === undefined) === (isPlan === undefined)) throw usageError('--out FILE or --plan is required');
   if (out !== undefined && existsSync(out)) throw usageError(`${out} already exists`, 'Give a new file.');

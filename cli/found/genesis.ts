@@ -11,7 +11,7 @@ import { isBound } from '../../keys/guard/sign-state.ts';
 import { openSignState } from '../../keys/guard/sign-state-file.ts';
 import { syncDirectory } from '../../keys/guard/slot-file.ts';
 import type { Party } from '../../keys/party.ts';
-import { membersMin, type Protocol } from '../../protocol/base/modes.ts';
+import { membersMin } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
@@ -29,30 +29,13 @@ import {
   SCHEMA_FILE,
   writeSchema,
 } from '../shared/network-files.ts';
-import { collected, hostList, protocolOption, wholeNumber } from '../shared/options.ts';
+import { collected, hostList, type OptionsOf, protocolOption, wholeNumber } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { genesisInWords } from './genesis-words.ts';
 import { parametersOf } from './init.ts';
 import { isAddress, ownPartyIn, readParty, signStateIn } from './party-files.ts';
 
-interface AssembleOptions {
-  readonly name: string;
-  readonly out: string;
-  readonly protocol: Protocol;
-  readonly param?: readonly string[];
-  readonly issuer?: readonly string[];
-  readonly policy?: number;
-}
-
-interface AcceptOptions {
-  readonly party: string;
-  readonly chain: string;
-  readonly listen?: Address;
-  readonly http?: Address;
-  readonly passphraseFile?: string;
-}
-
-export function genesisCommand(): Command {
+export function genesisCommand() {
   const genesis = new Command('genesis')
     .description('found a network whose parties each make their own keys')
     .addHelpText(
@@ -65,8 +48,25 @@ Examples:
   $ synod genesis show genesis.json --party north
   $ synod genesis accept genesis.json --party north --chain CHAIN_ID`,
     );
+  genesis.addCommand(defineAssemble().action(assemble));
   genesis
-    .command('assemble')
+    .command('show')
+    .description('show members, parameters, tolerated faults, and the chain id in words')
+    .argument('<file>')
+    .option('--party <dir>', 'your directory: exit code 3 unless the document holds your party unchanged')
+    .action(show);
+  genesis.addCommand(defineAccept().action(accept));
+  return genesis;
+}
+
+function hostAndPort(text: string): Address {
+  if (/[,=]/.test(text)) throw new InvalidArgumentError('one host:port.');
+  const { host, port } = hostList(text)[0]!;
+  return { host, port };
+}
+
+const defineAssemble = () =>
+  new Command('assemble')
     .description('write a genesis document from the files of all parties; needs no secret')
     .argument('<parties...>', 'the party.json of each member, in the order of the members')
     .requiredOption('--name <name>', 'name of the network')
@@ -78,38 +78,9 @@ Examples:
       'a public key or key file that may admit clients; may be repeated (default: anybody may write)',
       collected,
     )
-    .option('--policy <n>', 'how many operators must sign a change (default: a quorum)', wholeNumber(1, 128))
-    .action(assemble);
-  genesis
-    .command('show')
-    .description('show members, parameters, tolerated faults, and the chain id in words')
-    .argument('<file>')
-    .option('--party <dir>', 'your directory: exit code 3 unless the document holds your party unchanged')
-    .action(show);
-  genesis
-    .command('accept')
-    .description('write the genesis document and a config into your directory')
-    .argument('<file>')
-    .requiredOption('--party <dir>', 'your directory')
-    .requiredOption('--chain <id>', 'the chain id whose words you have compared')
-    .option(
-      '--listen <host:port>',
-      "for peers and clients (default: every interface, at your address's port)",
-      hostAndPort,
-    )
-    .option('--http <host:port>', `the HTTP API (default: loopback, ${HTTP_PORT_OFFSET} above that port)`, hostAndPort)
-    .option('--passphrase-file <file>', 'the replica reads its passphrase from this file (default: SYNOD_PASSPHRASE)')
-    .action(accept);
-  return genesis;
-}
+    .option('--policy <n>', 'how many operators must sign a change (default: a quorum)', wholeNumber(1, 128));
 
-function hostAndPort(text: string): Address {
-  if (/[,=]/.test(text)) throw new InvalidArgumentError('one host:port.');
-  const { host, port } = hostList(text)[0]!;
-  return { host, port };
-}
-
-async function assemble(files: readonly string[], options: AssembleOptions): Promise<void> {
+async function assemble(files: readonly string[], options: OptionsOf<typeof defineAssemble>): Promise<void> {
   const { name, out, protocol, param = [], issuer, policy } = options;
   const members = files.map(readParty);
   if (members.length < membersMin(protocol))
@@ -163,6 +134,22 @@ async function show(file: string, { party }: { readonly party?: string }): Promi
   await writeLine(`first: compare all the words with each of the ${genesis.initial.members.length - 1} other members`);
   await writeLine(`next: synod genesis accept ${file} --party ${party} --chain ${toHex(genesis.chainId)}`);
 }
+
+const defineAccept = () =>
+  new Command('accept')
+    .description('write the genesis document and a config into your directory')
+    .argument('<file>')
+    .requiredOption('--party <dir>', 'your directory')
+    .requiredOption('--chain <id>', 'the chain id whose words you have compared')
+    .option(
+      '--listen <host:port>',
+      "for peers and clients (default: every interface, at your address's port)",
+      hostAndPort,
+    )
+    .option('--http <host:port>', `the HTTP API (default: loopback, ${HTTP_PORT_OFFSET} above that port)`, hostAndPort)
+    .option('--passphrase-file <file>', 'the replica reads its passphrase from this file (default: SYNOD_PASSPHRASE)');
+
+type AcceptOptions = OptionsOf<typeof defineAccept>;
 
 /** [FND-2] */
 async function accept(file: string, options: AcceptOptions): Promise<void> {

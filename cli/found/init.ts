@@ -3,14 +3,14 @@
 import { relative } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
-import { isByzantine, membersMin, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
+import { isByzantine, membersMin, quorumsOf } from '../../protocol/base/modes.ts';
 import { keyOf } from '../change/member.ts';
 import { usageError } from '../shared/errors.ts';
 import { createNetwork, localReplicas, remoteReplicas } from '../shared/network-files.ts';
 import {
   collected,
-  type HostAndPort,
   hostList,
+  type OptionsOf,
   protocolOption,
   replicasHelp,
   replicasOf,
@@ -20,21 +20,8 @@ import { writeLine } from '../shared/output.ts';
 import { findPassphrase } from '../shared/passphrase.ts';
 import { freePortRange } from '../shared/ports.ts';
 
-interface Options {
-  readonly protocol: Protocol;
-  readonly replicas?: number;
-  readonly name: string;
-  readonly host: string;
-  readonly basePort?: number;
-  readonly hosts?: readonly HostAndPort[];
-  readonly unsealed?: true;
-  readonly passphraseFile?: string;
-  readonly issuer?: readonly string[];
-  readonly param?: readonly string[];
-}
-
-export function initCommand(): Command {
-  return new Command('init')
+const define = () =>
+  new Command('init')
     .description('write the files of a new network: genesis document, configs, keys')
     .argument('<dir>', 'a new or empty directory')
     .addOption(protocolOption())
@@ -59,9 +46,11 @@ Examples:
   $ synod init net --unsealed --protocol multi-paxos --replicas 3
   $ synod init net --hosts north=10.0.0.1:7000,south=10.0.0.2:7000,east=10.0.0.3:7000,west=10.0.0.4:7000 \\
       --name harbour --passphrase-file passphrase.txt`,
-    )
-    .action(init);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const initCommand = () => define().action(init);
 
 async function init(directory: string, options: Options): Promise<void> {
   const { hosts, host, protocol } = options;

@@ -5,38 +5,19 @@ import { toHex } from '../../crypto/bytes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { usageError } from '../shared/errors.ts';
 import { inspectKeyFile, openKeyFile, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
-import { announceDefault, findGenesis, offlineCommand, type Where } from '../shared/network.ts';
+import { announceDefault, findGenesis, offlineCommand } from '../shared/network.ts';
 import { createSignState } from '../shared/network-files.ts';
+import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { needPassphrase } from '../shared/passphrase.ts';
 import { createParty } from './party-files.ts';
-
-interface GenerateOptions extends Where {
-  readonly unsealed?: true;
-  readonly signState?: string | true;
-  readonly party?: string;
-  readonly address?: string;
-  readonly operator?: string;
-  readonly operatorPassphraseFile?: string;
-  readonly passphraseFile?: string;
-}
-
-interface ShowOptions {
-  readonly json?: true;
-  readonly check?: true;
-  readonly passphraseFile?: string;
-}
-
-interface SealOptions {
-  readonly passphraseFile?: string;
-}
 
 const fromFile = [
   '--passphrase-file <file>',
   'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)',
 ] as const;
 
-export function keysCommand(): Command {
+export function keysCommand() {
   const keys = new Command('keys').description('make, show, seal and unseal key files').addHelpText(
     'after',
     `
@@ -46,35 +27,8 @@ Examples:
   $ synod keys show net/node-0/replica.key
   $ synod keys seal net/client.key --passphrase-file passphrase.txt`,
   );
-  keys.addCommand(
-    offlineCommand('generate')
-      .description('write a new key to a new file, and print the public key')
-      .argument('<file>')
-      .option(...fromFile)
-      .addOption(new Option('--unsealed', 'keep it without a passphrase').conflicts('passphraseFile'))
-      .option(
-        '--sign-state [network]',
-        'for a replica of this network, or that of --network: also create an empty sign-state file beside the key',
-      )
-      .addOption(
-        new Option(
-          '--party <name>',
-          'for a founder: <file> is a new directory for keys, sign-state and party.json',
-        ).conflicts('signState'),
-      )
-      .option('--address <url>', 'with --party: where the others reach this replica, such as ws://10.0.0.1:7000')
-      .option('--operator <file>', "with --party: the operator's key, which signs party.json and is not copied")
-      .option('--operator-passphrase-file <file>', "for a sealed operator's key (default: ask on the terminal)")
-      .action(generate),
-  );
-  keys
-    .command('show')
-    .description('print the public key, and whether the file is sealed')
-    .argument('<file>')
-    .option('--check', 'open the file too, to prove that it can be opened and that the public and secret keys match')
-    .option('--json', 'for programs')
-    .option(...fromFile)
-    .action(show);
+  keys.addCommand(defineGenerate().action(generate));
+  keys.addCommand(defineShow().action(show));
   keys
     .command('seal')
     .description('put a passphrase on a key file that has none')
@@ -89,6 +43,28 @@ Examples:
     .action(unsealFile);
   return keys;
 }
+
+const defineGenerate = () =>
+  offlineCommand('generate')
+    .description('write a new key to a new file, and print the public key')
+    .argument('<file>')
+    .option(...fromFile)
+    .addOption(new Option('--unsealed', 'keep it without a passphrase').conflicts('passphraseFile'))
+    .option(
+      '--sign-state [network]',
+      'for a replica of this network, or that of --network: also create an empty sign-state file beside the key',
+    )
+    .addOption(
+      new Option(
+        '--party <name>',
+        'for a founder: <file> is a new directory for keys, sign-state and party.json',
+      ).conflicts('signState'),
+    )
+    .option('--address <url>', 'with --party: where the others reach this replica, such as ws://10.0.0.1:7000')
+    .option('--operator <file>', "with --party: the operator's key, which signs party.json and is not copied")
+    .option('--operator-passphrase-file <file>', "for a sealed operator's key (default: ask on the terminal)");
+
+type GenerateOptions = OptionsOf<typeof defineGenerate>;
 
 const newPassphrase = async ({ unsealed, passphraseFile }: GenerateOptions): Promise<string | null> =>
   unsealed === true ? null : needPassphrase({ file: passphraseFile, purpose: 'the new key', isNew: true });
@@ -122,7 +98,15 @@ async function generate(file: string, options: GenerateOptions): Promise<void> {
   await writeLine(toHex(secret.publicKey));
 }
 
-async function show(file: string, { json, check, passphraseFile }: ShowOptions): Promise<void> {
+const defineShow = () =>
+  new Command('show')
+    .description('print the public key, and whether the file is sealed')
+    .argument('<file>')
+    .option('--check', 'open the file too, to prove that it can be opened and that the public and secret keys match')
+    .option('--json', 'for programs')
+    .option(...fromFile);
+
+async function show(file: string, { json, check, passphraseFile }: OptionsOf<typeof defineShow>): Promise<void> {
   const { publicKey, sealed } = inspectKeyFile(file);
   if (check === true) await openKeyFile(file, passphraseFile);
   if (json === true)
@@ -130,7 +114,7 @@ async function show(file: string, { json, check, passphraseFile }: ShowOptions):
   await writeLine(`${publicKey}  ${sealed ? 'sealed' : 'not sealed'}${check === true ? ', opens, halves agree' : ''}`);
 }
 
-async function sealFile(file: string, { passphraseFile }: SealOptions): Promise<void> {
+async function sealFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
   if (inspectKeyFile(file).sealed)
     throw usageError(`${file} is sealed already`, 'To change the passphrase: `synod keys unseal`, then seal again.');
   const passphrase = await needPassphrase({ file: passphraseFile, purpose: file, isNew: true });
@@ -138,7 +122,7 @@ async function sealFile(file: string, { passphraseFile }: SealOptions): Promise<
   await writeLine(`${file} is sealed now; a copy of the old file elsewhere is not`);
 }
 
-async function unsealFile(file: string, { passphraseFile }: SealOptions): Promise<void> {
+async function unsealFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
   if (!inspectKeyFile(file).sealed) throw usageError(`${file} is not sealed`, 'There is nothing to do.');
   await rewriteKeyFile(file, await openKeyFile(file, passphraseFile), null);
   await writeLine(`${file} is not sealed any more: anyone who reads it can sign with it`);

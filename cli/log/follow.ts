@@ -1,7 +1,7 @@
 // `synod follow`: prints verified blocks in order, each once. Can resume from a saved position.
 
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
-import { type Command, InvalidArgumentError } from 'commander';
+import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import type { FollowedBlock } from '../../client/index.ts';
 import { toBase64 } from '../../crypto/base64.ts';
@@ -11,26 +11,18 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { withClient } from '../shared/clients.ts';
 import { Complaint, EXIT } from '../shared/errors.ts';
 import { findNetwork } from '../shared/network.ts';
-import { wholeNumber } from '../shared/options.ts';
+import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { ReaderGone, writeLine } from '../shared/output.ts';
-import { type ReaderOptions, readerCommand, readerKey } from '../shared/reader-key.ts';
+import { readerCommand, readerKey } from '../shared/reader-key.ts';
 
 type From = 'oldest' | 'newest' | number;
-
-interface Options extends ReaderOptions {
-  readonly from?: From;
-  readonly to?: number;
-  readonly headersOnly?: true;
-  readonly json?: true;
-  readonly state?: string;
-}
 
 /** The position is saved this often. After a crash, blocks printed since then may be repeated. */
 const saveMs = 200;
 const previewCharsMax = 96;
 
-export function followCommand(): Command {
-  return readerCommand('follow')
+const define = () =>
+  readerCommand('follow')
     .description('print decided blocks as they come, each once')
     .option('--from <place>', 'oldest, newest or a height (default: newest)', parseFrom)
     .option('--to <height>', 'the last height (default: never stop)', wholeNumber(1))
@@ -46,9 +38,11 @@ Examples:
   $ synod follow --network net
   $ synod follow --network net --from oldest --json | jq .height
   $ synod follow --network net --from oldest --state ledger.place --json >> ledger.log`,
-    )
-    .action(follow);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const followCommand = () => define().action(follow);
 
 function parseFrom(text: string): From {
   if (text === 'oldest' || text === 'newest') return text;

@@ -3,34 +3,22 @@
 import { createReadStream, readFileSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
-import { type Command, Option } from 'commander';
+import { Option } from 'commander';
 import type { Client, Receipt } from '../../client/index.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { withClient, within } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import { announceDefault, findNetwork, networkCommand, type Where } from '../shared/network.ts';
-import { collected, duration } from '../shared/options.ts';
+import { announceDefault, findNetwork, networkCommand } from '../shared/network.ts';
+import { collected, duration, type OptionsOf } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
-
-interface Options extends Where {
-  readonly file?: readonly string[];
-  readonly lines?: true;
-  readonly hex?: true;
-  readonly key?: string;
-  readonly passphraseFile?: string;
-  readonly receipt?: string;
-  readonly wait: 'accepted' | 'committed';
-  readonly timeout: number;
-  readonly json?: true;
-}
 
 /** The limit of unanswered transactions, which bounds memory on endless input. */
 const unansweredMax = 8192;
 
-export function submitCommand(): Command {
-  return networkCommand('submit')
+const define = () =>
+  networkCommand('submit')
     .description('submit transactions to the log')
     .argument('[transaction...]', 'each argument is one transaction (UTF-8, or --hex)')
     .option('--file <file>', 'this whole file as one transaction; may be repeated', collected)
@@ -56,9 +44,11 @@ Examples:
   $ synod submit --network net "pay 5 to bob"
   $ echo hello | synod submit --network net --receipt hello.receipt
   $ synod submit --network net --lines --hex --file transactions.hex`,
-    )
-    .action(submit);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const submitCommand = () => define().action(submit);
 
 async function submit(words: readonly string[], options: Options): Promise<void> {
   announceDefault(options);

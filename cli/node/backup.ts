@@ -30,6 +30,7 @@ import {
   SCHEMA_FILE,
   writeSchema,
 } from '../shared/network-files.ts';
+import type { OptionsOf } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { ownFilesOf, whileLocked } from '../shared/own-keys.ts';
 import { noteBackup } from './doctor/backup.ts';
@@ -38,13 +39,8 @@ import { votesProblem } from './votes.ts';
 /** The file's name in a backup. */
 const NEXT_KEY_FILE = 'next.key';
 
-interface Options {
-  readonly out: string;
-  readonly withLog?: true;
-}
-
-export function backupCommand(): Command {
-  return new Command('backup')
+const define = () =>
+  new Command('backup')
     .description('back up a replica, so that it can be restored without voting twice')
     .addArgument(nodeArgument())
     .requiredOption('--out <dir>', 'a new or empty directory')
@@ -61,9 +57,11 @@ Keep it as safe as the key that is in it.
 Examples:
   $ synod backup net/node-3 --out backup/node-3
   $ synod backup net/node-3 --out backup/node-3 --with-log`,
-    )
-    .action(backup);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const backupCommand = () => define().action(backup);
 
 /** [REC-7] [REC-11] */
 async function backup(node: string | undefined, { out, withLog }: Options): Promise<void> {

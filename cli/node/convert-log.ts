@@ -13,7 +13,7 @@ import { ownFilesOf, whileLocked } from '../shared/own-keys.ts';
 /** The time between two lines about the same phase. */
 const PROGRESS_MS = 2_000;
 
-export function convertLogCommand(): Command {
+export function convertLogCommand() {
   return new Command('convert-log')
     .description('move the log of a stopped node to the other storage engine')
     .addArgument(nodeArgument())

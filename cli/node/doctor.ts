@@ -8,21 +8,15 @@ import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { EXIT, orComplain } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { findNode, nodeArgument } from '../shared/network.ts';
-import { duration } from '../shared/options.ts';
+import { duration, type OptionsOf } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
 import { attempt } from './doctor/finding.ts';
 import { checkModes, checkOpenFiles, checkPorts, checkSpace, checkSync, measureSync } from './doctor/host.ts';
 import { askMembers, checkClock, checkPeers, checkVersions } from './doctor/peers.ts';
 
-interface Options {
-  readonly timeout: number;
-  readonly key?: string;
-  readonly json?: true;
-}
-
-export function doctorCommand(): Command {
-  return new Command('doctor')
+const define = () =>
+  new Command('doctor')
     .description('check clock, disk, limits, ports, peers, file modes, versions and backup')
     .addArgument(nodeArgument())
     .option('--timeout <time>', 'for the answers of the members', duration, 5_000)
@@ -37,9 +31,11 @@ Exit code 1: a check failed. Warnings alone give 0.
 Examples:
   $ synod doctor
   $ synod doctor /etc/synod`,
-    )
-    .action(doctor);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const doctorCommand = () => define().action(doctor);
 
 /** [OPS-6] */
 async function doctor(node: string | undefined, { timeout, key, json }: Options) {

@@ -7,7 +7,7 @@ import { fetchAnswer } from '../shared/replica-http.ts';
 
 const timeoutMs = 10_000;
 
-export function probeCommand(): Command {
+export function probeCommand() {
   return new Command('probe')
     .description('exit with 0 if the replica on this host is alive, and with 1 if not')
     .addArgument(nodeArgument())

@@ -26,20 +26,13 @@ import { StorageError } from '../../storage/errors.ts';
 import { syncDirectory } from '../../storage/files.ts';
 import { Complaint, EXIT } from '../shared/errors.ts';
 import { announceDefault, nodeArgument } from '../shared/network.ts';
+import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { assertNotPutBack, type OwnFiles, type OwnKeyFiles, ownFilesOf } from '../shared/own-keys.ts';
 import { epochsOf, votesProblem } from './votes.ts';
 
-interface Options {
-  readonly log?: true;
-  readonly readmit?: true;
-  readonly moved?: true;
-  readonly undo?: true;
-  readonly force?: true;
-}
-
-export function repairCommand(): Command {
-  return new Command('repair')
+const define = () =>
+  new Command('repair')
     .description('check the files of a stopped replica, and repair it if some are lost')
     .addArgument(nodeArgument())
     .option(
@@ -90,9 +83,11 @@ Examples:
   $ synod repair net/node-3 --readmit
   $ synod repair net/node-3 --undo
   $ synod repair net/node-3 --moved`,
-    )
-    .action(repair);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const repairCommand = () => define().action(repair);
 
 async function repair(node: string | undefined, options: Options): Promise<void> {
   const files = await ownFilesOf(node);

@@ -20,19 +20,12 @@ import type { Explanation } from '../../protocol/explanation.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { findNode, nodeArgument } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
+import type { OptionsOf } from '../shared/options.ts';
 import { ReaderGone, writeLine } from '../shared/output.ts';
 import { type Recording, readRecording, segmentsAt } from './recordings.ts';
 
-interface Options {
-  readonly from?: StepName;
-  readonly to?: StepName;
-  readonly json?: true;
-  readonly quiet?: true;
-  readonly state?: true;
-}
-
-export function replayCommand(): Command {
-  return new Command('replay')
+const define = () =>
+  new Command('replay')
     .description("replay a replica step by step from its flight recorder's files: the same core on the same inputs")
     .addArgument(nodeArgument("a node's directory, config or data directory, a segment (.flight), or a folder of them"))
     .option('--from <step>', 'the first step to print, such as 17.204', stepName)
@@ -53,9 +46,11 @@ Examples:
   $ synod replay net/node-0 --quiet
   $ synod replay net/node-0/data/recorder/0000000017.flight --from 17.200 --to 17.204 --state
   $ synod replay --json | jq 'select(.causes[]?.what == "refusal")'`,
-    )
-    .action(replay);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const replayCommand = () => define().action(replay);
 
 function stepName(text: string): StepName {
   const [, segment, step] = /^(\d{1,10})\.(\d{1,10})$/.exec(text) ?? [];

@@ -24,6 +24,7 @@ import { readPassphrase } from '../../keys/passphrase.ts';
 import { Complaint } from '../shared/errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { CONFIG_FILE, createSignState, createWhole, refuseToOverwrite } from '../shared/network-files.ts';
+import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
 import { needPassphrase } from '../shared/passphrase.ts';
@@ -32,18 +33,11 @@ import { epochsOf, votesProblem } from './votes.ts';
 /** This file records a sign-state's location. A restored copy records its own at the first start. */
 const HOME_SUFFIX = '.home';
 
-interface Options {
-  readonly to: string;
-  readonly passphraseFile?: string;
-  readonly newKey?: true;
-  readonly force?: true;
-}
-
 /** Stored beside the key that it replaces. */
 const NEW_KEY_FILE = 'new.key';
 
-export function restoreCommand(): Command {
-  return new Command('restore')
+const define = () =>
+  new Command('restore')
     .description('restore a backup; refuses any copy that could vote twice')
     .argument('<backup>', 'a directory that `synod backup` wrote')
     .requiredOption('--to <dir>', 'the destination: a new or empty directory')
@@ -70,9 +64,11 @@ pbft) a backup is only for reading: a replica that has lost its sign-state never
 Examples:
   $ synod restore backup/node-3 --to net/node-3
   $ synod start net/node-3`,
-    )
-    .action(restore);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const restoreCommand = () => define().action(restore);
 
 /** [REC-7] [REC-11] */
 async function restore(backup: string, { to, passphraseFile: given, newKey, force }: Options): Promise<void> {

@@ -21,7 +21,7 @@ interface Options {
   readonly withParent?: true;
 }
 
-export function startCommand(): Command {
+export function startCommand() {
   return new Command('start')
     .description('run one replica until SIGTERM or SIGINT')
     .addArgument(nodeArgument())

@@ -7,13 +7,10 @@ import { usageError } from '../shared/errors.ts';
 import { announceDefault, findNode, httpOf, nodeArgument } from '../shared/network.ts';
 import { note, table, writeLine } from '../shared/output.ts';
 
-interface Options {
-  /** The old flag for the argument. */
-  readonly config?: string;
-  readonly json?: true;
-}
+/** `config` is the old flag for the argument. */
+type Options = { readonly config?: string; readonly json?: true };
 
-export function tokenCommand(): Command {
+export function tokenCommand() {
   const command = new Command('token')
     .description("manage the tokens of a node's HTTP API, without a restart")
     .addHelpText(
@@ -26,19 +23,23 @@ Examples:
   $ (umask 077; synod token create ops --role read >> tokens) && synod why
   $ synod token revoke ops net/node-0`,
     );
-  const add = (usage: string, description: string, example: string) =>
+  const add = (name: string, description: string, example: string) =>
     command
-      .command(usage)
+      .command(name)
       .description(description)
-      .addArgument(nodeArgument())
       .addOption(new Option('--config <file>').hideHelp())
       .addHelpText('after', `\nExamples:\n  $ synod token ${example}`);
-  add('create <name>', 'create a token, and print it once', 'create shop --role submit,read')
+  add('create', 'create a token, and print it once', 'create shop --role submit,read')
+    .argument('<name>')
+    .addArgument(nodeArgument())
     .requiredOption('--role <roles>', `of ${roles.join(', ')}; separated by commas`, parseRoles)
     .option('--json', 'for programs')
     .action(create);
-  add('list', 'show the names, roles and client keys', 'list').option('--json', 'for programs').action(list);
-  add('revoke <name>', 'end a token at once', 'revoke shop').action(revoke);
+  add('list', 'show the names, roles and client keys', 'list')
+    .addArgument(nodeArgument())
+    .option('--json', 'for programs')
+    .action(list);
+  add('revoke', 'end a token at once', 'revoke shop').argument('<name>').addArgument(nodeArgument()).action(revoke);
   return command;
 }
 

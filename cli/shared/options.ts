@@ -4,6 +4,11 @@ import { InvalidArgumentError, Option } from 'commander';
 import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
 import { usageError } from './errors.ts';
 
+/** The parsed options of the command that a function defines. */
+export type OptionsOf<Define extends (...args: never[]) => { opts(): unknown }> = Readonly<
+  ReturnType<ReturnType<Define>['opts']>
+>;
+
 export function wholeNumber(low: number, high: number = Number.MAX_SAFE_INTEGER): (text: string) => number {
   return (text) => {
     const value = Number(text);
@@ -49,7 +54,7 @@ export function hostList(text: string): readonly HostAndPort[] {
 export const urlHost = (host: string): string => (host.includes(':') ? `[${host}]` : host);
 
 /** Selects the protocol in the genesis document of a new network. */
-export const protocolOption = (): Option =>
+export const protocolOption = () =>
   new Option('--protocol <name>', 'how replicas agree; all but pbft trust their members not to lie')
     .choices(protocols)
     .default('pbft');

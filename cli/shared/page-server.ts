@@ -15,7 +15,7 @@ import { wholeNumber } from './options.ts';
 const HOST = '127.0.0.1';
 const CONNECTIONS_MAX = 128;
 
-export const portOption = (): Option =>
+export const portOption = () =>
   new Option('--port <number>', `port on ${HOST}`).argParser(wholeNumber(0, 65_535)).default(0, 'any free one');
 
 /** Serves the page and these routes until the process ends. Returns the URL. */

@@ -3,17 +3,15 @@
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { openKeyFile } from './key-files.ts';
-import { type Network, networkCommand, type Where } from './network.ts';
-
-export interface ReaderOptions extends Where {
-  readonly key?: string;
-  readonly passphraseFile?: string;
-}
+import { type Network, networkCommand } from './network.ts';
+import type { OptionsOf } from './options.ts';
 
 export const readerCommand = (name: string) =>
   networkCommand(name)
     .option('--key <file>', 'a key that may read, if reading is closed')
     .option('--passphrase-file <file>', 'opens a sealed key');
+
+export type ReaderOptions = OptionsOf<typeof readerCommand>;
 
 /** Returns the given key, or else the directory's client key if the chain has issuers, or else a temporary key. */
 export async function readerKey(

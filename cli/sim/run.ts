@@ -11,9 +11,9 @@ import { type Shrunk, shrink } from '../../sim/shrink.ts';
 import { RunTotals, type Totals } from '../../sim/tally.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { note, paletteFor, writeLine } from '../shared/output.ts';
-import type { SimOptions } from './options.ts';
 import { recordTo } from './record.ts';
 import { ResumeFile } from './resume-file.ts';
+import type { SimOptions } from './sim.ts';
 import { simulateAll } from './workers.ts';
 
 const DEFAULT_SEEDS = { from: 1, to: 100 };

@@ -6,7 +6,7 @@ import { outcomeWords, play } from '../../sim/play/play.ts';
 import { parseScript, SCRIPT_LIMITS, type Script, ScriptError } from '../../sim/play/script.ts';
 import { usageError } from '../shared/errors.ts';
 import { writeLine } from '../shared/output.ts';
-import type { SimOptions } from './options.ts';
+import type { SimOptions } from './sim.ts';
 
 /** Returns the exit code: 1 if the chain forked, a check failed, or the run ended early. */
 export async function runScript(source: string, { json, trace }: SimOptions): Promise<number> {

@@ -4,16 +4,15 @@ import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { isByzantine, membersMin, protocols, quorumsAmong } from '../../protocol/base/modes.ts';
 import { usageError } from '../shared/errors.ts';
-import { wholeNumber } from '../shared/options.ts';
+import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import type { SeedRange, SimOptions } from './options.ts';
 
 /** Seeds are 32 bits. */
 const SEED_MAX = 0xffff_ffff;
 const FAULT_NUMBER_MAX = 100_000;
 
-export function simCommand(): Command {
-  return new Command('sim')
+const define = () =>
+  new Command('sim')
     .description(
       'run whole clusters in virtual time, from seeds, with faults of all kinds, and check them at every step',
     )
@@ -70,35 +69,37 @@ Examples:
   $ synod sim --seed 63 --trace | less
   $ synod sim --seed 63 --faults 2,5,9
   $ synod sim --seed 63 --record runs && synod replay runs/node-0`,
-    )
-    .action(async (options: SimOptions) => {
-      if (options.script !== undefined) {
-        const { runScript } = await import('./script.ts');
-        process.exitCode = await runScript(options.script, options);
-        return;
-      }
-      if (options.n !== undefined && options.n < membersMin(options.protocol))
-        throw usageError(
-          `--n ${options.n}: ${options.protocol} needs at least ${membersMin(options.protocol)} replicas`,
-        );
-      if (options.explain === true) return explain(options);
-      if (options.seed !== undefined && options.seeds !== undefined)
-        throw usageError('--seed and --seeds exclude each other');
-      for (const [flag, value] of [
-        ['--trace', options.trace],
-        ['--faults', options.faults],
-        ['--record', options.record],
-      ] as const)
-        if (value !== undefined && options.seed === undefined) throw usageError(`${flag} is for one seed: give --seed`);
-      if (options.trace === true && options.json === true) throw usageError('--trace and --json exclude each other');
-      const { n = membersMin(options.protocol), f: wanted = 0 } = options;
-      const { f: bears } = quorumsAmong(options.protocol, n);
-      const least = (isByzantine(options.protocol) ? 3 : 2) * wanted + 1;
-      if (wanted > bears) throw usageError(`--f ${wanted}: ${n} replicas tolerate ${bears}; give --n ${least} or more`);
-      // Loaded only here: nothing else needs it.
-      const { runSim } = await import('./run.ts');
-      process.exitCode = await runSim(options);
-    });
+    );
+
+export type SimOptions = OptionsOf<typeof define>;
+
+export const simCommand = () => define().action(sim);
+
+async function sim(options: SimOptions): Promise<void> {
+  if (options.script !== undefined) {
+    const { runScript } = await import('./script.ts');
+    process.exitCode = await runScript(options.script, options);
+    return;
+  }
+  if (options.n !== undefined && options.n < membersMin(options.protocol))
+    throw usageError(`--n ${options.n}: ${options.protocol} needs at least ${membersMin(options.protocol)} replicas`);
+  if (options.explain === true) return explain(options);
+  if (options.seed !== undefined && options.seeds !== undefined)
+    throw usageError('--seed and --seeds exclude each other');
+  for (const [flag, value] of [
+    ['--trace', options.trace],
+    ['--faults', options.faults],
+    ['--record', options.record],
+  ] as const)
+    if (value !== undefined && options.seed === undefined) throw usageError(`${flag} is for one seed: give --seed`);
+  if (options.trace === true && options.json === true) throw usageError('--trace and --json exclude each other');
+  const { n = membersMin(options.protocol), f: wanted = 0 } = options;
+  const { f: bears } = quorumsAmong(options.protocol, n);
+  const least = (isByzantine(options.protocol) ? 3 : 2) * wanted + 1;
+  if (wanted > bears) throw usageError(`--f ${wanted}: ${n} replicas tolerate ${bears}; give --n ${least} or more`);
+  // Loaded only here: nothing else needs it.
+  const { runSim } = await import('./run.ts');
+  process.exitCode = await runSim(options);
 }
 
 /** Shows a fixed scenario for the protocol instead of a seeded run. */
@@ -114,7 +115,7 @@ async function explain({ protocol, n, svg, ...others }: SimOptions): Promise<voi
   await writeLine(lines.join('\n'));
 }
 
-function seedRange(text: string): SeedRange {
+function seedRange(text: string): { readonly from: number; readonly to: number } {
   const [, a = '', b = ''] = /^(\d{1,10})\.\.(\d{1,10})$/.exec(text) ?? [];
   const [from, to] = [Number(a), Number(b)];
   if (a !== '' && from <= to && to <= SEED_MAX) return { from, to };

@@ -1,11 +1,10 @@
 // `synod demo`: the command line for the folder demo/.
 
 import { Command } from 'commander';
-import { duration, protocolOption, replicasOf, wholeNumber } from '../shared/options.ts';
-import type { DemoOptions } from './demo/options.ts';
+import { duration, type OptionsOf, protocolOption, replicasOf, wholeNumber } from '../shared/options.ts';
 
-export function demoCommand(): Command {
-  return new Command('demo')
+const define = () =>
+  new Command('demo')
     .description('a demonstration on this machine: real replicas, a real block, a crash, a proof')
     .addOption(protocolOption())
     .option('--replicas <n>', 'up to 31, at least 4 for pbft, else 3 (default: that minimum)', wholeNumber(3, 31))
@@ -29,11 +28,14 @@ Examples:
   $ synod demo --once --json
   $ synod demo --protocol raft
   $ synod demo --replicas 7 --pace 0ms --bundle 100`,
-    )
-    .action(async (given: Omit<DemoOptions, 'replicas'> & { readonly replicas?: number }) => {
-      const options: DemoOptions = { ...given, replicas: replicasOf(given) };
-      // Loaded only here: nothing else needs it.
-      const { runDemo } = await import('./demo/run.ts');
-      process.exitCode = await runDemo(options);
-    });
-}
+    );
+
+export type DemoOptions = OptionsOf<typeof define> & { readonly replicas: number };
+
+export const demoCommand = () =>
+  define().action(async (given) => {
+    const options = { ...given, replicas: replicasOf(given) };
+    // Loaded only here: nothing else needs it.
+    const { runDemo } = await import('./demo/run.ts');
+    process.exitCode = await runDemo(options);
+  });

@@ -6,50 +6,40 @@ import { dirname, join } from 'node:path';
 import { Command, Option } from 'commander';
 import { deferred } from '../../daemon/deferred.ts';
 import { modulePath } from '../../daemon/own-files.ts';
-import type { Protocol } from '../../protocol/base/modes.ts';
 import { describeExit, LocalCluster, readableEntry } from '../shared/cluster.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { findNetwork, type KnownReplica } from '../shared/network.ts';
 import { CONFIG_FILE, createNetwork, GENESIS_FILE, localReplicas } from '../shared/network-files.ts';
-import { protocolOption, replicasHelp, replicasOf, wholeNumber } from '../shared/options.ts';
+import { type OptionsOf, protocolOption, replicasHelp, replicasOf, wholeNumber } from '../shared/options.ts';
 import { note, paletteFor, ReaderGone, writeLine } from '../shared/output.ts';
 import { freePortRange } from '../shared/ports.ts';
 
-interface Options {
-  readonly app?: string;
-  readonly protocol: Protocol;
-  readonly replicas?: number;
-  readonly network?: string;
-  readonly dir?: string;
-  readonly basePort?: number;
-}
-
-export function devCommand(): Command {
-  return (
-    new Command('dev')
-      .description('run a network on this machine, all logs in this terminal')
-      .addOption(protocolOption())
-      .option('--replicas <n>', replicasHelp('for a new network'), wholeNumber(3, 128))
-      // [OPS-8] No default: the keys in the current folder may already run on other hosts.
-      .option('--network <path>', 'the directory of `init`, created if needed (default: a temporary one)')
-      .addOption(new Option('--dir <dir>').hideHelp().conflicts('network'))
-      .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
-      .option('--app <module>', 'run this application on every replica')
-      .addHelpText(
-        'after',
-        `
+const define = () =>
+  new Command('dev')
+    .description('run a network on this machine, all logs in this terminal')
+    .addOption(protocolOption())
+    .option('--replicas <n>', replicasHelp('for a new network'), wholeNumber(3, 128))
+    .option('--network <path>', 'the directory of `init`, created if needed (default: a temporary one)')
+    .addOption(new Option('--dir <dir>').hideHelp().conflicts('network'))
+    .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
+    .option('--app <module>', 'run this application on every replica')
+    .addHelpText(
+      'after',
+      `
 A replica that ends is not started again. Ctrl-C stops all of them.
 
 Examples:
   $ synod dev
   $ synod dev --network net --replicas 7
   $ synod dev --protocol multi-paxos`,
-      )
-      .action(dev)
-  );
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const devCommand = () => define().action(dev);
 
 async function dev(options: Options): Promise<void> {
+  // [OPS-8] No default: the keys in the current folder may already run on other hosts.
   const given = options.network ?? options.dir;
   const directory = given ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
   try {

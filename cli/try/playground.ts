@@ -8,7 +8,7 @@ import { usageError } from '../shared/errors.ts';
 import { writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
 
-export function playgroundCommand(): Command {
+export function playgroundCommand() {
   return new Command('playground')
     .description('break a simulated network in your browser')
     .addOption(portOption().conflicts('out'))

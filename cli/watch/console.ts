@@ -1,7 +1,6 @@
 // `synod console`: serves the page from the operator's machine, with a picture made from the signed reports of all members.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Command } from 'commander';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -25,7 +24,7 @@ import { POLL_MS, Poller } from '../shared/poller.ts';
 import { type ReaderOptions, readerCommand, readerKey } from '../shared/reader-key.ts';
 import { fetchAnswer } from '../shared/replica-http.ts';
 
-export function consoleCommand(): Command {
+export function consoleCommand() {
   return readerCommand('console')
     .description('watch a network in your browser, trusting no single replica')
     .addOption(portOption())

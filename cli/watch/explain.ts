@@ -1,22 +1,17 @@
 // `synod explain`: shows the progress of a height, bundle or transaction. Each replica answers for itself (/v1/explain), and the most
 // advanced answer comes first.
 
-import { type Command, InvalidArgumentError } from 'commander';
+import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import { printable } from '../../protocol/base/printable.ts';
 import { Complaint } from '../shared/errors.ts';
-import { askingCommand, type Endpoint, findEndpoints, type Where } from '../shared/network.ts';
-import { duration } from '../shared/options.ts';
+import { askingCommand, type Endpoint, findEndpoints } from '../shared/network.ts';
+import { duration, type OptionsOf } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { fetchAnswer, problemWords } from '../shared/replica-http.ts';
 
-interface Options extends Where {
-  readonly timeout: number;
-  readonly json?: true;
-}
-
-export function explainCommand(): Command {
-  return askingCommand('explain')
+const define = () =>
+  askingCommand('explain')
     .description('show the progress of a block, bundle or transaction, and what it waits for')
     .argument('<place>', 'a height, or the SHA-256 of a bundle or a transaction in hex', placeOf)
     .option('--timeout <time>', 'for each replica', duration, 3_000)
@@ -32,9 +27,11 @@ Examples:
   $ synod explain 42 --network net
   $ echo hello | synod submit --network net        (prints the height and the SHA-256 of the transaction)
   $ synod explain 5891b5b522d5df086d0ff0b110fbd9d21bb4fc7163af34d08286a2e846f6be03 --network net`,
-    )
-    .action(explain);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const explainCommand = () => define().action(explain);
 
 function placeOf(text: string): string {
   const height = Number(text);

@@ -1,23 +1,17 @@
 // `synod status`: shows each replica's position, and what the stuck ones wait for.
 
-import type { Command } from 'commander';
 import { buildInWords } from '../../daemon/version.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { gapsInWords } from '../../protocol/chain/gaps.ts';
 import { openClient } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
-import { type Endpoint, findNetwork, type Network, networkCommand, type Where } from '../shared/network.ts';
-import { duration } from '../shared/options.ts';
+import { type Endpoint, findNetwork, type Network, networkCommand } from '../shared/network.ts';
+import { duration, type OptionsOf } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
 
-interface Options extends Where {
-  readonly json?: true;
-  readonly timeout: number;
-}
-
-export function statusCommand(): Command {
-  return networkCommand('status')
+const define = () =>
+  networkCommand('status')
     .description('show the status of every replica, and what it waits for')
     .option('--json', 'for programs')
     .option('--timeout <time>', 'for each replica', duration, 3_000)
@@ -31,9 +25,11 @@ Examples:
   $ synod status
   $ synod status --network net
   $ synod status --network genesis.json --replica node-0=ws://10.0.0.1:7000 --replica node-1=ws://10.0.0.2:7000`,
-    )
-    .action(status);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const statusCommand = () => define().action(status);
 
 interface Row {
   readonly name: string;

@@ -2,7 +2,6 @@
 // diagnosis is made here, so that several answers can be combined.
 
 import { isDeepStrictEqual } from 'node:util';
-import type { Command } from 'commander';
 import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
 import type { Mismatch } from '../../daemon/transport/builds.ts';
@@ -28,18 +27,13 @@ import { byzantineQuorums, crashQuorums } from '../../protocol/base/quorum.ts';
 import { asReplicaId, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { EXIT } from '../shared/errors.ts';
-import { askingCommand, type Endpoint, findEndpoints, type Where } from '../shared/network.ts';
-import { duration } from '../shared/options.ts';
+import { askingCommand, type Endpoint, findEndpoints } from '../shared/network.ts';
+import { duration, type OptionsOf } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { fetchAnswer, problemWords } from '../shared/replica-http.ts';
 
-interface Options extends Where {
-  readonly timeout: number;
-  readonly json?: true;
-}
-
-export function whyCommand(): Command {
-  return askingCommand('why')
+const define = () =>
+  askingCommand('why')
     .description('explain why nothing is ordered, or confirm that all is well')
     .option('--timeout <time>', 'for each replica', duration, 3_000)
     .option('--json', 'for programs')
@@ -54,9 +48,11 @@ Examples:
   $ synod why
   $ synod why --network net
   $ synod why --replica http://10.0.0.1:8000 --replica http://10.0.0.2:8000 --json`,
-    )
-    .action(why);
-}
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const whyCommand = () => define().action(why);
 
 const whySchema = reportSchema.extend({
   mismatches: z

@@ -2,7 +2,7 @@
 
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Command } from 'commander';
+import type { CommandUnknownOpts } from 'commander';
 import t from 'tap';
 import { program } from '../../cli/program.ts';
 import { findEndpoints, findGenesis, findNode, readNetwork } from '../../cli/shared/network.ts';
@@ -75,7 +75,7 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   'recover accept': [change],
 };
 
-function leavesOf(command: Command, path: readonly string[] = []): [string, Command][] {
+function leavesOf(command: CommandUnknownOpts, path: readonly string[] = []): [string, CommandUnknownOpts][] {
   if (command.commands.length === 0) return [[path.join(' '), command]];
   return command.commands.flatMap((each) => leavesOf(each, [...path, each.name()]));
 }

@@ -9,6 +9,7 @@ import { hasLeader, isByzantine, quorumsOf } from '../../../protocol/base/modes.
 import { Complaint, EXIT } from '../../shared/errors.ts';
 import { openKeyFile } from '../../shared/key-files.ts';
 import { table, writeLine } from '../../shared/output.ts';
+import type { DemoOptions } from '../demo.ts';
 import { type BitcoinBlock, parseBitcoinBlock } from './bitcoin.ts';
 import { cutIntoBundles } from './bundles.ts';
 import {
@@ -23,7 +24,6 @@ import {
   checkWentOn,
 } from './checks.ts';
 import { type DemoResult, figuresOf, figuresTable, grouped } from './figures.ts';
-import type { DemoOptions } from './options.ts';
 import { crashPrimary, DemoProgress, Follower, submitAll } from './ordering.ts';
 import { Stage } from './stage.ts';
 import { bar, Teller } from './teller.ts';
