@@ -2,6 +2,7 @@
 
 import { Command, type CommandUnknownOpts } from 'commander';
 import { buildInWords, formats, version } from '../daemon/version.ts';
+import { complete, completionCommand } from './shared/completion.ts';
 import { EXIT, explainError } from './shared/errors.ts';
 import { installPipeHandling, ReaderGone } from './shared/output.ts';
 
@@ -54,13 +55,16 @@ const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> 
     'convert-log': async () => (await import('./node/convert-log.ts')).convertLogCommand(),
     recover: async () => (await import('./change/recover.ts')).recoverCommand(),
   },
+  'Help:': { completion: async () => completionCommand() },
 };
 
 /** Returns the exit code; nothing is thrown. */
 export async function run(args: readonly string[]): Promise<number> {
   installPipeHandling();
   try {
-    await (await program(args[0])).parseAsync(args, { from: 'user' });
+    // `synod complete -- WORDS`: the last word may be half a command's name.
+    if (args[0] === 'complete') await complete(await program(args.length > 3 ? args[2] : undefined), args.slice(2));
+    else await (await program(args[0])).parseAsync(args, { from: 'user' });
     // Commands that end with a verdict of their own (verify, demo) have set it.
     return typeof process.exitCode === 'number' ? process.exitCode : EXIT.ok;
   } catch (error) {

@@ -19,7 +19,7 @@ import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts
 import { latestEpochs } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { findNetwork, findNode, networkCommand, readNetwork } from '../shared/network.ts';
-import { duration, type OptionsOf } from '../shared/options.ts';
+import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { note, paletteFor, table, writeLine } from '../shared/output.ts';
 import { fetchEvidenceFiles } from '../shared/replica-http.ts';
 
@@ -29,7 +29,7 @@ const define = () =>
     .option('--offline', 'read the files of one node, whether or not it runs')
     .option('--out <file>', 'write all of it, and the new-views that the replicas keep, to a new evidence file')
     .option('--json', 'for programs')
-    .option('--timeout <time>', 'for each answer of a replica', duration, 10_000)
+    .addOption(timeoutOption('for each answer of a replica', '10s'))
     .addHelpText(
       'after',
       `

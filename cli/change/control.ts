@@ -22,7 +22,7 @@ import { combineControls, inOrder, readControlFile, writeControlFile } from '../
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefault, findEndpoints, findGenesis, networkCommand, readNetwork } from '../shared/network.ts';
-import { duration, type OptionsOf, wholeNumber } from '../shared/options.ts';
+import { type OptionsOf, timeoutOption, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { accessWords, askEpochs, fetchEpochs, longestOf, postTransaction } from '../shared/replica-http.ts';
 import { type Later, nextHeight, planInWords, planOf, type ReportedHeight } from './epoch-plan.ts';
@@ -184,7 +184,7 @@ const defineSubmit = () =>
   networkCommand('submit')
     .description('send the change to the replicas, and wait for the end of the epoch')
     .argument('<file>')
-    .option('--timeout <time>', 'how long to wait', duration, 30_000);
+    .addOption(timeoutOption('how long to wait', '30s'));
 
 /** Needs no client key: a replica signs the bundle, and the change carries the operators' signatures. */
 async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Promise<void> {

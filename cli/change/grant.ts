@@ -13,13 +13,13 @@ import { Complaint, usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefault, findEndpoints, findNetwork, networkCommand } from '../shared/network.ts';
-import { duration, type OptionsOf, wholeNumber } from '../shared/options.ts';
+import { type OptionsOf, timeoutOption, wholeNumber } from '../shared/options.ts';
 import { table, writeLine } from '../shared/output.ts';
 import { fetchJson } from '../shared/replica-http.ts';
 import { epochAtHand } from './control.ts';
 import { keyOf } from './member.ts';
 
-const define = (name: string) => networkCommand(name).option('--timeout <time>', 'how long to wait', duration, 30_000);
+const define = (name: string) => networkCommand(name).addOption(timeoutOption('how long to wait', '30s'));
 
 const defineSigning = (name: string) =>
   define(name)

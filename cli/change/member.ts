@@ -30,9 +30,9 @@ function changing(parent: CommandUnknownOpts, name: string) {
   parent.addCommand(command);
   return command
     .option('--valid-until <height>', 'the last height at which the change is valid', wholeNumber(1))
-    .option('--out <file>', 'the new file')
+    .option('--out <file>', 'a new file')
     .option('--plan', 'write nothing: show what it would do, and whether it would be refused')
-    .option('--json', 'with --plan: for programs');
+    .option('--json', 'for programs');
 }
 
 type ChangeOptions = OptionsOf<typeof changing>;

@@ -158,7 +158,7 @@ const defineDraft = () =>
       collected,
     )
     .option('--plan', 'write nothing: show what would be lost, and what comes next')
-    .option('--out <file>', 'the new file')
+    .option('--out <file>', 'a new file')
     .option('--force', 'write it even if something would be lost');
 
 /** [REC-21] */

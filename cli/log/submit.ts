@@ -11,7 +11,7 @@ import { withClient, within } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefault, findNetwork, networkCommand } from '../shared/network.ts';
-import { collected, duration, type OptionsOf } from '../shared/options.ts';
+import { collected, type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 
 /** The limit of unanswered transactions, which bounds memory on endless input. */
@@ -25,14 +25,14 @@ const define = () =>
     .option('--lines', 'each line of the files or of standard input is a transaction')
     .option('--hex', 'the input is hex')
     .option('--key <file>', "the client's key (default: client.key of --network)")
-    .option('--passphrase-file <file>', 'for a sealed key (or: SYNOD_PASSPHRASE)')
+    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
     .option('--receipt <file>', 'write the receipt of the one transaction to this file')
     .addOption(
       new Option('--wait <what>', 'until one replica accepts the transaction, or until it has a receipt')
         .choices(['accepted', 'committed'])
         .default('committed'),
     )
-    .option('--timeout <time>', 'for each transaction', duration, 30_000)
+    .addOption(timeoutOption('for each transaction', '30s'))
     .option('--json', 'one JSON object a line')
     .addHelpText(
       'after',

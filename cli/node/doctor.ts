@@ -8,7 +8,7 @@ import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { EXIT, orComplain } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { findNode, nodeArgument } from '../shared/network.ts';
-import { duration, type OptionsOf } from '../shared/options.ts';
+import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
 import { attempt } from './doctor/finding.ts';
@@ -19,7 +19,7 @@ const define = () =>
   new Command('doctor')
     .description('check clock, disk, limits, ports, peers, file modes, versions and backup')
     .addArgument(nodeArgument())
-    .option('--timeout <time>', 'for the answers of the members', duration, 5_000)
+    .addOption(timeoutOption('for the answers of the members', '5s'))
     .option('--key <file>', 'a client key that may read, if the members have closed reading')
     .option('--json', 'for programs')
     .addHelpText(

@@ -26,6 +26,9 @@ export function duration(text: string): number {
   return Number(digits) * ({ ms: 1, s: 1000, m: 60_000 }[unit] ?? 1000);
 }
 
+export const timeoutOption = (help: string, otherwise: string) =>
+  new Option('--timeout <time>', help).argParser(duration).default(duration(otherwise), otherwise);
+
 /** For repeatable options. */
 export const collected = (text: string, before: readonly string[] = []): readonly string[] => [...before, text];
 

@@ -9,7 +9,7 @@ import type { OptionsOf } from './options.ts';
 export const readerCommand = (name: string) =>
   networkCommand(name)
     .option('--key <file>', 'a key that may read, if reading is closed')
-    .option('--passphrase-file <file>', 'opens a sealed key');
+    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)');
 
 export type ReaderOptions = OptionsOf<typeof readerCommand>;
 

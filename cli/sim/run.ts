@@ -1,5 +1,6 @@
 // `synod sim`: runs the seeds and reports a verdict. The simulator uses no real clock; the clock here only measures its speed.
 
+import { availableParallelism } from 'node:os';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';
@@ -69,7 +70,7 @@ export async function runSim(options: SimOptions): Promise<number> {
   const progress = new Progress(to - from + 1, began);
   const lives = todo.map((seed): SimulationOptions => ({ ...base, seed }));
   await simulateAll(lives.values(), {
-    jobs: Math.min(options.jobs, Math.max(1, todo.length)),
+    jobs: Math.min(options.jobs ?? availableParallelism(), Math.max(1, todo.length)),
     done: (outcome) => {
       file?.add(outcome);
       took(outcome);

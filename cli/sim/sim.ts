@@ -1,6 +1,5 @@
 // `synod sim`: runs whole clusters in virtual time, with everything going wrong that can.
 
-import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { isByzantine, membersMin, protocols, quorumsAmong } from '../../protocol/base/modes.ts';
 import { usageError } from '../shared/errors.ts';
@@ -35,7 +34,7 @@ const define = () =>
     .option('--no-changes', 'the operators never change the epoch')
     .option('--faults <list>', 'only these faults of the seed, by number, such as 2,5,9; or none', faultList)
     .option('--no-shrink', 'do not search for the fewest faults that cause a failure')
-    .option('--jobs <n>', 'processes (default: one for each core)', wholeNumber(1, 256), availableParallelism())
+    .option('--jobs <n>', 'processes (default: one for each core)', wholeNumber(1, 256))
     .option('--resume <file>', 'record finished seeds in this file, and skip those already in it')
     .option('--trace', 'print everything that happens in one seed')
     .option('--record <dir>', 'a flight recording of every replica of one seed, for `synod replay DIR/node-0`')

@@ -1,6 +1,6 @@
 // `synod demo`: the command line for the folder demo/.
 
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { duration, type OptionsOf, protocolOption, replicasOf, wholeNumber } from '../shared/options.ts';
 
 const define = () =>
@@ -13,7 +13,11 @@ const define = () =>
     .option('--once', 'end after the checks instead of leaving the network running')
     .option('--keep', 'do not remove the directory at the end')
     .option('--bundle <n>', 'transactions in one bundle', wholeNumber(1, 1024), 12)
-    .option('--pace <time>', 'the time between bundles; 0ms: as fast as possible', duration, 40)
+    .addOption(
+      new Option('--pace <time>', 'the time between bundles; 0ms: as fast as possible')
+        .argParser(duration)
+        .default(40, '40ms'),
+    )
     .option('--json', 'the result as one JSON object on standard output, progress on standard error')
     .addHelpText(
       'after',

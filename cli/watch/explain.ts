@@ -6,7 +6,7 @@ import { z } from 'zod';
 import { printable } from '../../protocol/base/printable.ts';
 import { Complaint } from '../shared/errors.ts';
 import { askingCommand, type Endpoint, findEndpoints } from '../shared/network.ts';
-import { duration, type OptionsOf } from '../shared/options.ts';
+import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { fetchAnswer, problemWords } from '../shared/replica-http.ts';
 
@@ -14,7 +14,7 @@ const define = () =>
   askingCommand('explain')
     .description('show the progress of a block, bundle or transaction, and what it waits for')
     .argument('<place>', 'a height, or the SHA-256 of a bundle or a transaction in hex', placeOf)
-    .option('--timeout <time>', 'for each replica', duration, 3_000)
+    .addOption(timeoutOption('for each replica', '3s'))
     .option('--json', 'for programs')
     .addHelpText(
       'after',

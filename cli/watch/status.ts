@@ -6,7 +6,7 @@ import { gapsInWords } from '../../protocol/chain/gaps.ts';
 import { openClient } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
 import { type Endpoint, findNetwork, type Network, networkCommand } from '../shared/network.ts';
-import { duration, type OptionsOf } from '../shared/options.ts';
+import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
 
@@ -14,7 +14,7 @@ const define = () =>
   networkCommand('status')
     .description('show the status of every replica, and what it waits for')
     .option('--json', 'for programs')
-    .option('--timeout <time>', 'for each replica', duration, 3_000)
+    .addOption(timeoutOption('for each replica', '3s'))
     .addHelpText(
       'after',
       `

@@ -28,14 +28,14 @@ import { asReplicaId, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { EXIT } from '../shared/errors.ts';
 import { askingCommand, type Endpoint, findEndpoints } from '../shared/network.ts';
-import { duration, type OptionsOf } from '../shared/options.ts';
+import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { fetchAnswer, problemWords } from '../shared/replica-http.ts';
 
 const define = () =>
   askingCommand('why')
     .description('explain why nothing is ordered, or confirm that all is well')
-    .option('--timeout <time>', 'for each replica', duration, 3_000)
+    .addOption(timeoutOption('for each replica', '3s'))
     .option('--json', 'for programs')
     .addHelpText(
       'after',

@@ -26,7 +26,7 @@ t.teardown(() => process.chdir('/'));
 /** These commands make new networks or read single files. `dev` takes --network, but no default. */
 const nowhere =
   `demo, playground, init, keys show, keys seal, keys unseal, genesis assemble, genesis show, genesis accept,
-  sim, member promote, control combine, restore`.split(/,\s+/);
+  sim, member promote, control combine, restore, completion`.split(/,\s+/);
 
 /** Every other command, with the arguments that it cannot do without. */
 const lines: Readonly<Record<string, readonly string[]>> = {

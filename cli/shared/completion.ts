@@ -1,0 +1,32 @@
+// Completion for bash and zsh, by @bomb.sh/tab. At each Tab, the shell's script runs `synod complete -- WORDS`.
+
+import { Argument, Command } from 'commander';
+import { writeLine } from './output.ts';
+
+export const completionCommand = () =>
+  new Command('completion')
+    .description('print the script that lets a shell complete commands, options and paths')
+    .addArgument(new Argument('<shell>', 'bash needs the package bash-completion').choices(['bash', 'zsh']))
+    .addHelpText(
+      'after',
+      `
+Examples:
+  $ echo 'source <(synod completion bash)' >> ~/.bashrc
+  $ echo 'source <(synod completion zsh)' >> ~/.zshrc        (after compinit)`,
+    )
+    .action(async (shell) => {
+      const { script } = await import('@bomb.sh/tab');
+      script(shell, 'synod', 'synod');
+      // The library's script would not fall back on file names.
+      if (shell === 'bash') await writeLine('complete -o default -F __synod_complete synod');
+    });
+
+/** Prints the candidates for the last word. If there are none, the shell offers file names. */
+export async function complete(program: Command, words: readonly string[]): Promise<void> {
+  const { default: tab } = await import('@bomb.sh/tab/commander');
+  const root = tab(program);
+  root.commands.delete('complete');
+  // The library always forbids file names, and has no setting for that. The directive 0 allows them.
+  Object.defineProperty(root, 'directive', { get: () => 0, set: () => undefined });
+  root.parse([...words]);
+}
