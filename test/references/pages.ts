@@ -1,5 +1,6 @@
 // Every generated file, by its path in the repository.
 
+import { commandsPage } from './commands.ts';
 import { configPage, configSchemaFile } from './config.ts';
 import { errorsPage } from './errors.ts';
 import { httpPage } from './http.ts';
@@ -8,6 +9,7 @@ import { metricsPage } from './metrics.ts';
 export const pages: Readonly<Record<string, () => string | Promise<string>>> = {
   'docs/reference/config.md': configPage,
   'docs/reference/config.schema.json': configSchemaFile,
+  'docs/reference/commands.md': commandsPage,
   'docs/reference/errors.md': errorsPage,
   'docs/reference/http.md': httpPage,
   'docs/reference/metrics.md': metricsPage,
