@@ -13,7 +13,7 @@ import {
   certifiedBlockBytes,
   decodeCertificate,
   decodeCheckpointCertificate,
-  decodeCheckpointPlace,
+  decodeCheckpointContent,
   decodeStoredBlock,
   isRefusal,
   LINKS_MAX,
@@ -140,7 +140,7 @@ export class FetchServer {
     if (chunk >= STATE_CHUNKS) return null;
     const checkpoint = yield* now(this.#log.readCheckpoint(height));
     if (checkpoint?.certificate == null) return null;
-    const place = decodeCheckpointPlace(checkpoint.place);
+    const place = decodeCheckpointContent(checkpoint.place);
     if (isRefusal(place)) throw new Error(`the log holds a malformed checkpoint at ${height}`);
     const tree = yield* now(this.#treeAt(height, place.stateDigest));
     const bytes = yield* this.#bytes(height, chunk);

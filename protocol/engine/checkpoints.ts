@@ -7,7 +7,7 @@ import { asHeight, type Epoch, type Height, type ReplicaId } from '../base/types
 import type { Block } from '../chain/block.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import type { CoreEvent, Evidence } from '../core.ts';
-import { encodeCheckpointCertificate, encodeCheckpointPlace } from '../wire/codec.ts';
+import { encodeCheckpointCertificate, encodeCheckpointContent } from '../wire/codec.ts';
 import type { CheckpointCertificate, CheckpointContent, CheckpointVote, Verified } from '../wire/replica-messages.ts';
 import type { ChainState } from './chain-state.ts';
 import { Tally } from './votes.ts';
@@ -63,7 +63,7 @@ function recordsOf(place: CheckpointContent, changed: ReturnType<ChainState['che
   const { height } = place;
   return [
     ...changed.map(({ chunk, bytes }) => ({ type: 'state-chunk', height, chunk, bytes }) as const),
-    { type: 'checkpoint', height, place: encodeCheckpointPlace(place), certificate: null },
+    { type: 'checkpoint', height, place: encodeCheckpointContent(place), certificate: null },
   ];
 }
 
@@ -167,7 +167,7 @@ export class Checkpoints {
     host.out.records.push({
       type: 'checkpoint',
       height: certificate.height,
-      place: encodeCheckpointPlace(certificate),
+      place: encodeCheckpointContent(certificate),
       certificate: encodeCheckpointCertificate(certificate),
     });
     host.out.events.push({ type: 'checkpoint-stable', height: certificate.height });

@@ -10,7 +10,7 @@ import type { Block, BlockHeader } from '../chain/block.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import type { Admission, Decided, EpochEnd } from '../core.ts';
-import { encodeCertificate, encodeCheckpointCertificate, encodeCheckpointPlace } from '../wire/codec.ts';
+import { encodeCertificate, encodeCheckpointCertificate, encodeCheckpointContent } from '../wire/codec.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import type { ChainState, Extension } from './chain-state.ts';
 import { type Checkpoints, checkpointOf, logTreeOf } from './checkpoints.ts';
@@ -109,7 +109,7 @@ export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, 
     type: 'reset-to-checkpoint',
     height,
     header: headerBytes,
-    place: encodeCheckpointPlace(certificate),
+    place: encodeCheckpointContent(certificate),
     certificate: encodeCheckpointCertificate(certificate),
   });
   s.checkpoints.adopt(certificate);

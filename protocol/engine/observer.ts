@@ -16,7 +16,7 @@ import {
   decodeStoredBlock,
   encodeCertificate,
   encodeCheckpointCertificate,
-  encodeCheckpointPlace,
+  encodeCheckpointContent,
   isRefusal,
 } from '../wire/codec.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
@@ -148,7 +148,7 @@ export class Observer {
       type: 'reset-to-checkpoint',
       height,
       header: headerBytes,
-      place: encodeCheckpointPlace(certificate),
+      place: encodeCheckpointContent(certificate),
       certificate: encodeCheckpointCertificate(certificate),
     });
     return records;

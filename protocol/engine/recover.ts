@@ -12,7 +12,7 @@ import type { WireContext } from '../wire/codec.ts';
 import {
   decodeCertificate,
   decodeCheckpointCertificate,
-  decodeCheckpointPlace,
+  decodeCheckpointContent,
   decodeStoredBlock,
   isRefusal,
 } from '../wire/codec.ts';
@@ -57,7 +57,7 @@ export function recoverChainState(
     const header = decodeHeader(log.checkpoint.header);
     assert(header !== undefined, 'a stored header is well formed');
     s.chainState.restore(header, blockHash(s.sha256, log.checkpoint.header), log.checkpoint.chunks);
-    const place = known(decodeCheckpointPlace(log.checkpoint.place));
+    const place = known(decodeCheckpointContent(log.checkpoint.place));
     assert(
       equalBytes(place.stateDigest, s.chainState.stateDigest),
       'the stored state has the digest of its checkpoint',

@@ -5,16 +5,17 @@ import { type Bytes, compareBytes, concat } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
-import { decodeMsgpack, encodeMsgpack, type WireValue } from '../base/msgpack.ts';
+import { encodeMsgpack, type WireValue } from '../base/msgpack.ts';
 import { asHash, type Epoch, type Hash, type Height, type Policy } from '../base/types.ts';
 import { HEADER_BYTES, type Sha256 } from '../chain/block.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, type Parameters, parameterNames } from '../chain/genesis.ts';
 import { own } from '../wire/bytes.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';
-import { Fields, FirstError, MEMBERS_MAX } from '../wire/fields.ts';
+import { type Fields, MEMBERS_MAX } from '../wire/fields.ts';
 import { frameSigningBytes } from '../wire/frame.ts';
 import { CHANGES_MAX, CONTROL_BYTES_MAX, CONTROL_PAYLOAD_BYTES_MAX } from '../wire/limits.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
+import { decodeFields } from '../wire/table.ts';
 import { type RulesStatement, rulesPayload } from './rules.ts';
 
 export type Change =
@@ -145,23 +146,17 @@ function changeValue(change: Change): readonly WireValue[] {
 
 /** [WIRE-33] Decodes untrusted bytes. Never throws. */
 export function decodeControlBody(payload: Bytes): ControlBody | WireRefusal {
-  const decoded = decodeMsgpack(payload, {
-    bytesMax: CONTROL_PAYLOAD_BYTES_MAX,
-    depthMax: 5,
-    valuesMax: 8 + 6 * CHANGES_MAX + 4 * MEMBERS_MAX,
+  const limits = { bytesMax: CONTROL_PAYLOAD_BYTES_MAX, depthMax: 5, valuesMax: 8 + 6 * CHANGES_MAX + 4 * MEMBERS_MAX };
+  return decodeFields('control', payload, limits, 6, (fields) => {
+    fields.uint('version', VERSION, VERSION);
+    return {
+      chainId: fields.hash('chainId'),
+      epoch: fields.epoch('epoch'),
+      epochHash: fields.hash('epochHash'),
+      validUntil: fields.height('validUntil', 1),
+      changes: fields.lists('changes', { min: 1, max: CHANGES_MAX }, readChange),
+    };
   });
-  if ('refused' in decoded) return refuse('payload-malformed', 'control', '', decoded.refused);
-  const problem = new FirstError();
-  const fields = Fields.of(decoded.value, 6, '', problem);
-  fields.uint('version', VERSION, VERSION);
-  const body: ControlBody = {
-    chainId: fields.hash('chainId'),
-    epoch: fields.epoch('epoch'),
-    epochHash: fields.hash('epochHash'),
-    validUntil: fields.height('validUntil', 1),
-    changes: fields.lists('changes', { min: 1, max: CHANGES_MAX }, readChange),
-  };
-  return problem.found === undefined ? body : refuse(problem.found.code, 'control', problem.found.field);
 }
 
 const changeWords = [
@@ -261,14 +256,14 @@ export function encodeControl({
 export function decodeControl(sha256: Sha256, transaction: Bytes): Control | WireRefusal {
   if (!isControl(transaction)) return refuse('payload-malformed', 'control', 'tag');
   if (transaction.length > CONTROL_BYTES_MAX) return refuse('field-out-of-range', 'control', '(size)');
-  const decoded = decodeMsgpack(transaction.subarray(controlTag.length), {
-    bytesMax: CONTROL_BYTES_MAX,
-    depthMax: 3,
-    valuesMax: 8 + 3 * MEMBERS_MAX + 4 * CHANGES_MAX,
-  });
-  if ('refused' in decoded) return refuse('payload-malformed', 'control', '', decoded.refused);
-  const problem = new FirstError();
-  const fields = Fields.of(decoded.value, 3, '', problem);
+  const limits = { bytesMax: CONTROL_BYTES_MAX, depthMax: 3, valuesMax: 8 + 3 * MEMBERS_MAX + 4 * CHANGES_MAX };
+  const parts = decodeFields('control', transaction.subarray(controlTag.length), limits, 3, readControlParts);
+  if ('refused' in parts) return parts;
+  const body = decodeControlBody(parts.payload);
+  return 'refused' in body ? body : { ...parts, digest: asHash(sha256(parts.payload)), body };
+}
+
+function readControlParts(fields: Fields): Pick<Control, 'payload' | 'signatures' | 'joins'> {
   const payload = own(fields.bytes('payload', 1, CONTROL_PAYLOAD_BYTES_MAX));
   const signatures = fields.tuples('signatures', { max: MEMBERS_MAX }, 2, (item) => ({
     operatorKey: item.owned('operatorKey', 32),
@@ -280,12 +275,9 @@ export function decodeControl(sha256: Sha256, transaction: Bytes): Control | Wir
     signature: item.owned('signature', 64),
   }));
   if (!isRising(signatures.map(({ operatorKey }) => operatorKey)))
-    problem.note('field-out-of-range', 'signatures.operatorKey');
-  if (!isRising(joins.map(({ publicKey }) => publicKey))) problem.note('field-out-of-range', 'joins.publicKey');
-  if (problem.found !== undefined) return refuse(problem.found.code, 'control', problem.found.field);
-  const body = decodeControlBody(payload);
-  if ('refused' in body) return body;
-  return { payload, digest: asHash(sha256(payload)), body, signatures, joins };
+    fields.problem.note('field-out-of-range', 'signatures.operatorKey');
+  if (!isRising(joins.map(({ publicKey }) => publicKey))) fields.problem.note('field-out-of-range', 'joins.publicKey');
+  return { payload, signatures, joins };
 }
 
 /** Strict order ensures that no key counts twice, and that a set has only one encoding. */

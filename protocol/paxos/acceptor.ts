@@ -7,7 +7,7 @@ import { asHeight, asView, type Epoch, type Hash, type Height, type ReplicaId, t
 import type { Block } from '../chain/block.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import { encodeBody } from '../wire/codec.ts';
-import { ACCEPTED_SLOTS_MAX, PROMISED_SLOTS_MAX } from '../wire/paxos-payloads.ts';
+import { ACCEPTED_SLOTS_MAX, PROMISED_SLOTS_MAX } from '../wire/limits.ts';
 import type {
   AcceptedMessage,
   FastAccepted,

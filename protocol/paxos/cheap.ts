@@ -12,7 +12,7 @@ import { isWell } from '../crash/leadership-transfer.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Explanation, Wait } from '../explanation.ts';
-import { PROMISED_SLOTS_MAX } from '../wire/paxos-payloads.ts';
+import { PROMISED_SLOTS_MAX } from '../wire/limits.ts';
 import type { Configure, ReplicaMessage, ReplicaPledge, Verified, WorkingSet } from '../wire/replica-messages.ts';
 import { waitForAcceptance } from './explain.ts';
 import type { Cast } from './learner.ts';

@@ -6,7 +6,7 @@ import { leafHash } from '../../crypto/merkle.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { isByzantine, proofOf, quorumsOf, type Trust } from '../base/modes.ts';
-import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
+import { encodeMsgpack } from '../base/msgpack.ts';
 import type { Seen } from '../base/seen.ts';
 import { asEpoch, type Epoch, type Hash } from '../base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES, type Sha256 } from '../chain/block.ts';
@@ -17,10 +17,10 @@ import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { knowsRules } from '../epoch/rules.ts';
 import { judgeControl, judgeRecovery, nextEpoch } from '../epoch/successor.ts';
 import { own } from '../wire/bytes.ts';
-import { CERTIFICATE_FIELDS, CERTIFICATE_VALUES_MAX, certificateValue, readCertificate } from '../wire/certificate.ts';
-import { Fields, FirstError } from '../wire/fields.ts';
+import { CERTIFICATE_VALUES_MAX, certificate as certificateField } from '../wire/certificate.ts';
 import { CONTROL_BYTES_MAX, EPOCH_PROOF_BYTES_MAX } from '../wire/limits.ts';
-import { refuse, type WireRefusal } from '../wire/refusal.ts';
+import type { WireRefusal } from '../wire/refusal.ts';
+import { decodeFields } from '../wire/table.ts';
 import type { EndBlock } from './place.ts';
 import {
   headerMarks,
@@ -43,21 +43,17 @@ export interface EpochProof {
 }
 
 export function encodeEpochProof({ headerBytes, certificate, control }: EpochProof): Bytes {
-  return encodeMsgpack([headerBytes, certificateValue(certificate), control]);
+  return encodeMsgpack([headerBytes, certificateField.write(certificate), control]);
 }
 
 /** [WIRE-34] Decodes untrusted bytes and checks only their form. Never throws, and keeps no view into the input. */
 export function decodeEpochProof(bytes: Bytes): EpochProof | WireRefusal {
   const limits = { bytesMax: EPOCH_PROOF_BYTES_MAX, depthMax: 4, valuesMax: 3 + CERTIFICATE_VALUES_MAX };
-  const decoded = decodeMsgpack(bytes, limits);
-  if ('refused' in decoded) return refuse('payload-malformed', 'epoch-link', '', decoded.refused);
-  const problem = new FirstError();
-  const fields = Fields.of(decoded.value, 3, '', problem);
-  const headerBytes = fields.owned('header', HEADER_BYTES);
-  const certificate = readCertificate(fields.tuple('certificate', CERTIFICATE_FIELDS));
-  const control = own(fields.bytes('control', 1, CONTROL_BYTES_MAX));
-  if (problem.found !== undefined) return refuse(problem.found.code, 'epoch-link', problem.found.field);
-  return { headerBytes, certificate, control };
+  return decodeFields('epoch-link', bytes, limits, 3, (f) => ({
+    headerBytes: f.owned('header', HEADER_BYTES),
+    certificate: certificateField.read(f, 'certificate'),
+    control: own(f.bytes('control', 1, CONTROL_BYTES_MAX)),
+  }));
 }
 
 /** [EPO-8] Returns the control transaction if it is the only transaction of the only bundle. Otherwise null. */

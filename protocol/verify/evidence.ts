@@ -4,20 +4,21 @@
 import { type Bytes, compareBytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
-import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
+import { encodeMsgpack } from '../base/msgpack.ts';
 import { asEpoch, type Epoch, type Hash, type Member } from '../base/types.ts';
 import { blockHash, decodeHeader, HEADER_BYTES } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
 import { own } from '../wire/bytes.ts';
 import { binBytes } from '../wire/cursor.ts';
-import { Fields, FirstError } from '../wire/fields.ts';
+import type { Fields } from '../wire/fields.ts';
 import { PAYLOAD_BYTES_MAX } from '../wire/frame.ts';
 import { kindNumbers, kindOf } from '../wire/kinds.ts';
-import { CONTROL_BYTES_MAX } from '../wire/limits.ts';
-import { isRefusal, refuse, type WireRefusal } from '../wire/refusal.ts';
+import { CONTROL_BYTES_MAX, LINKS_MAX } from '../wire/limits.ts';
+import { isRefusal, type WireRefusal } from '../wire/refusal.ts';
 import type { PbftPledge, ReplicaMessage, SignedMessage } from '../wire/replica-messages.ts';
-import { decodeReplicaPayload, encodeReplicaPayload, LINKS_MAX } from '../wire/replica-payloads.ts';
+import { decodeReplicaPayload, encodeReplicaPayload } from '../wire/replica-payloads.ts';
+import { decodeFields } from '../wire/table.ts';
 import { afterEndOf, type ChainedBlock, type Conflict, conflictOf, splitOf } from './conflict.ts';
 import { type EpochChain, type EpochProof, epochAfter } from './epoch-chain.ts';
 import { refuseVerify, type VerifyRefusal, verifyMarks } from './verify-certificate.ts';
@@ -90,23 +91,15 @@ const fieldsOf = ({ kind, payload, signature }: Statement) => [kindNumbers[kind]
 
 /** [EVD-1] Checks only the form. See verifyEvidence. */
 export function decodeEvidence(bytes: Bytes): EvidencePiece | WireRefusal {
-  const decoded = decodeMsgpack(bytes, {
-    bytesMax: EVIDENCE_BYTES_MAX,
-    depthMax: 2,
-    valuesMax: 13 + EVIDENCE_HEADERS_MAX,
-  });
-  if ('refused' in decoded) return refuse('payload-malformed', 'evidence', '', decoded.refused);
-  const problem = new FirstError();
-  const fields = Fields.of(decoded.value, PIECE_FIELDS, '', problem);
-  const piece = {
+  const limits = { bytesMax: EVIDENCE_BYTES_MAX, depthMax: 2, valuesMax: 13 + EVIDENCE_HEADERS_MAX };
+  return decodeFields('evidence', bytes, limits, PIECE_FIELDS, (fields) => ({
     chainId: fields.hash('chainId'),
     epoch: fields.epoch('epoch'),
     key: fields.owned('key', 32),
     first: readStatement(fields, 'first'),
     second: fields.isBytes() ? own(fields.bytes('second', 1, CONTROL_BYTES_MAX)) : readStatement(fields, 'second'),
     links: fields.values('links', { max: EVIDENCE_HEADERS_MAX }, (item) => item.owned('links', HEADER_BYTES)),
-  };
-  return problem.found === undefined ? piece : refuse(problem.found.code, 'evidence', problem.found.field);
+  }));
 }
 
 function readStatement(fields: Fields, name: string): Statement {

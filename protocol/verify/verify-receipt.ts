@@ -35,7 +35,7 @@ import { genesisBlock } from '../chain/genesis-block.ts';
 import { isControl } from '../epoch/control.ts';
 import type { WireReceipt } from '../wire/client-messages.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
-import { LINKS_MAX, PROOF_HASHES_MAX } from '../wire/replica-payloads.ts';
+import { LINKS_MAX, PROOF_HASHES_MAX } from '../wire/limits.ts';
 import type { EpochChain } from './epoch-chain.ts';
 import { inclusionFromRange } from './inclusion.ts';
 import {

@@ -9,21 +9,12 @@ export {
   certificateBytesMax,
   decodeCertificate,
   decodeCheckpointCertificate,
-  decodeCheckpointPlace,
+  decodeCheckpointContent,
   encodeCertificate,
   encodeCheckpointCertificate,
-  encodeCheckpointPlace,
+  encodeCheckpointContent,
 } from './certificate.ts';
-export {
-  ADMISSIONS_MAX,
-  admissionCodes,
-  CREDIT_MAX,
-  EPOCH_PROOFS_BYTES_MAX,
-  EPOCH_PROOFS_MAX,
-  followedBlockBytes,
-  RANGE_PROOF_HASHES_MAX,
-  RECEIPTS_MAX,
-} from './client-payloads.ts';
+export { followedBlockBytes } from './client-payloads.ts';
 export {
   blockBytesOnWire,
   blockOf,
@@ -58,13 +49,20 @@ export {
   kindOf,
   type ReplicaKind,
 } from './kinds.ts';
-export { decodeMessage, decodePayload, encodePayload, type Message } from './payload.ts';
-export { isRefusal, type StoredKind, type WireCode, type WireRefusal } from './refusal.ts';
+export { admissionCodes } from './layouts.ts';
 export {
+  ADMISSIONS_MAX,
   BLOCKS_MAX,
-  certifiedBlockBytes,
+  CREDIT_MAX,
+  EPOCH_PROOFS_BYTES_MAX,
+  EPOCH_PROOFS_MAX,
   LINKS_MAX,
   PROOF_HASHES_MAX,
+  RANGE_PROOF_HASHES_MAX,
+  RECEIPTS_MAX,
   STATE_CHUNK_BYTES_MAX,
-} from './replica-payloads.ts';
+} from './limits.ts';
+export { decodeMessage, decodePayload, encodePayload, type Message } from './payload.ts';
+export { isRefusal, type StoredKind, type WireCode, type WireRefusal } from './refusal.ts';
+export { certifiedBlockBytes } from './replica-payloads.ts';
 export { signedPart } from './signed-part.ts';

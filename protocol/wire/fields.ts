@@ -176,11 +176,6 @@ export class Fields {
     return out;
   }
 
-  /** Null for nil, else as `tuples`. */
-  optionalTuples<T>(name: string, bounds: ListBounds, count: number, read: (fields: Fields) => T): T[] | null {
-    return this.#values[this.#at] === null ? this.#null() : this.tuples(name, bounds, count, read);
-  }
-
   #list(name: string, min: number, max: number): readonly WireValue[] {
     const value = this.#next();
     if (!isArray(value)) return this.#wrong('payload-malformed', name, nothing);

@@ -1,5 +1,6 @@
-// Size limits that the wire format shares with the layers above it.
+// The size limits of the wire format.
 
+import { ACCEPTED_MAX, HORIZON_MAX, WINDOW_MAX } from '../base/bounds.ts';
 import { HEADER_BYTES } from '../chain/block.ts';
 import { certificateBytesMax } from './certificate.ts';
 import { MEMBERS_MAX } from './fields.ts';
@@ -16,3 +17,27 @@ export const CONTROL_PAYLOAD_BYTES_MAX = 24 << 10;
 export const CONTROL_BYTES_MAX = 16 + CONTROL_PAYLOAD_BYTES_MAX + 128 * 101 + CHANGES_MAX * 110 + 32;
 
 export const EPOCH_PROOF_BYTES_MAX = 16 + HEADER_BYTES + certificateBytesMax(MEMBERS_MAX) + CONTROL_BYTES_MAX;
+
+/** Headers above a block up to the one that is certified. */
+export const LINKS_MAX = ACCEPTED_MAX;
+/** Blocks in one answer; the frame bounds them further. */
+export const BLOCKS_MAX = 4096;
+/** Hashes of an inclusion proof; a tree of 2^53 leaves needs no more. */
+export const PROOF_HASHES_MAX = 53;
+/** Bytes of a chunk of the replicated state. */
+export const STATE_CHUNK_BYTES_MAX = 786_432;
+/** Bytes of a view-change's payload. */
+export const VIEW_CHANGE_BYTES_MAX = 65_536;
+/** The most undecided slots that a promise may report. */
+export const PROMISED_SLOTS_MAX = HORIZON_MAX;
+/** The most slots in one `accepted` message. */
+export const ACCEPTED_SLOTS_MAX = WINDOW_MAX;
+
+export const CREDIT_MAX = 4096;
+export const RECEIPTS_MAX = 1024;
+export const ADMISSIONS_MAX = 1024;
+/** The most epoch proofs in one `epochs` message, and their total size. */
+export const EPOCH_PROOFS_MAX = 64;
+export const EPOCH_PROOFS_BYTES_MAX = 256 << 10;
+/** Hashes of a range proof: two for each level. */
+export const RANGE_PROOF_HASHES_MAX = 106;

@@ -2,11 +2,12 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientMessage, GatewayMessage } from './client-messages.ts';
-import { decodeGatewayPayload, decodeSubmit, encodeGatewayPayload } from './client-payloads.ts';
+import { decodeFollowed, decodeSubmit, encodeFollowed } from './client-payloads.ts';
 import type { WireContext } from './encode-bundle.ts';
 import type { Frame } from './frame.ts';
 import { decodeHandshakePayload, encodeHandshakePayload, type HandshakeMessage } from './handshake.ts';
 import { isReplicaKind, type Kind } from './kinds.ts';
+import { decodeFlat, encodeFlat } from './layouts.ts';
 import type { WireRefusal } from './refusal.ts';
 import type { ReplicaMessage } from './replica-messages.ts';
 import { decodeReplicaPayload, encodeReplicaPayload } from './replica-payloads.ts';
@@ -22,31 +23,16 @@ export function encodePayload(message: Message): Bytes {
     case 'rekey':
       return encodeHandshakePayload(message);
     case 'submit':
-    case 'follow':
-    case 'credit':
-    case 'query-head':
-    case 'query-bundle':
-    case 'query-epochs':
-    case 'query-checkpoint':
-    case 'query-state':
-    case 'admissions':
-    case 'receipts':
+      // The bundle as it was signed; the frame's sender and signature are the bundle's.
+      return message.bundle.payload;
     case 'follow-blocks':
-    case 'follow-end':
-    case 'head':
-    case 'epochs':
-    case 'checkpoint-here':
-    case 'state-here':
-    case 'query-explain':
-    case 'explain-here':
-    case 'query-app':
-    case 'app-here':
-    case 'app-statement':
-      return encodeGatewayPayload(message);
+      return encodeFollowed(message.blocks);
     default:
-      return encodeReplicaPayload(message);
+      return isReplicaMessage(message) ? encodeReplicaPayload(message) : encodeFlat(message);
   }
 }
+
+const isReplicaMessage = (message: Message): message is ReplicaMessage => isReplicaKind(message.kind);
 
 /** Decodes a payload. A submit's bundle also needs the frame's signature, so use decodeMessage for that kind. */
 export function decodePayload(
@@ -55,9 +41,8 @@ export function decodePayload(
   context: WireContext,
 ): Message | WireRefusal {
   if (kind === 'hello' || kind === 'auth' || kind === 'rekey') return decodeHandshakePayload(kind, payload);
-  return isReplicaKind(kind)
-    ? decodeReplicaPayload(kind, payload, context)
-    : decodeGatewayPayload(kind, payload, context);
+  if (kind === 'follow-blocks') return decodeFollowed(payload, context);
+  return isReplicaKind(kind) ? decodeReplicaPayload(kind, payload, context) : decodeFlat(kind, payload);
 }
 
 /** Decodes the message in a frame of any kind. Checks only the form, and no signatures. */

@@ -8,7 +8,7 @@ import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/
 import { encodeHeader } from '../../../protocol/chain/block.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import { inherit, recoverChainState } from '../../../protocol/engine/recover.ts';
-import { encodeCheckpointCertificate, encodeCheckpointPlace } from '../../../protocol/wire/codec.ts';
+import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../../protocol/wire/codec.ts';
 import type { CheckpointContent, CheckpointVote, Status } from '../../../protocol/wire/replica-messages.ts';
 import { SimDisk } from '../../../sim/world/disk.ts';
 import { A, B, checkpointAt, Host, signatures } from '../../support/core/engine-kit.ts';
@@ -95,7 +95,7 @@ t.test('PBFT-CP-1: after a restart the vote for a checkpoint is cast again, unle
   const header = encodeHeader(before.chainState.head.header);
   const pledged = [null, encodeCheckpointCertificate(certified(place))].map((certificate) => {
     const host = new Host();
-    const checkpoint = { height: place.height, place: encodeCheckpointPlace(place), certificate, header, chunks };
+    const checkpoint = { height: place.height, place: encodeCheckpointContent(place), certificate, header, chunks };
     recoverChainState(host, { ...new SimDisk().recover(), checkpoint, stable: certificate && checkpoint }, () => {});
     host.checkpoints.sayResumed(host);
     return host.pledged;

@@ -14,7 +14,7 @@ import {
   encodeBody,
   encodeCertificate,
   encodeCheckpointCertificate,
-  encodeCheckpointPlace,
+  encodeCheckpointContent,
   PAYLOAD_BYTES_MAX,
 } from '../../../protocol/wire/codec.ts';
 import type {
@@ -329,7 +329,7 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
       records.push({ type: 'decided', height: at, hash, certificate, bundles: bundles.map(({ digest }) => digest) });
     }
     for (const { chunk, bytes } of snapshot.changed) records.push({ type: 'state-chunk', height, chunk, bytes });
-    records.push({ type: 'checkpoint', height, place: encodeCheckpointPlace(place), certificate: null });
+    records.push({ type: 'checkpoint', height, place: encodeCheckpointContent(place), certificate: null });
     await log.write(records);
   };
   const stabilise = async (snapshot: Snapshot, place = snapshot.place): Promise<void> => {
@@ -338,7 +338,7 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
     const record = {
       type: 'checkpoint',
       height: place.height,
-      place: encodeCheckpointPlace(place),
+      place: encodeCheckpointContent(place),
       certificate,
     } as const;
     await log.write([record]);

@@ -7,7 +7,7 @@ import { checkpointQuorum, mainsOf } from '../../../protocol/base/modes.ts';
 import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { decodeHardState, encodeHardState } from '../../../protocol/paxos/hard-state.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
-import { PROMISED_SLOTS_MAX } from '../../../protocol/wire/paxos-payloads.ts';
+import { PROMISED_SLOTS_MAX } from '../../../protocol/wire/limits.ts';
 import type { PaxosPromise, ReplicaMessage, WorkingSet } from '../../../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../../../sim/checks/checks.ts';
 import { simulate } from '../../../sim/run.ts';

@@ -3,7 +3,7 @@
 import t from 'tap';
 import { asHash, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { Learner } from '../../../protocol/paxos/learner.ts';
-import { ACCEPTED_SLOTS_MAX } from '../../../protocol/wire/paxos-payloads.ts';
+import { ACCEPTED_SLOTS_MAX } from '../../../protocol/wire/limits.ts';
 import { bareAcceptor, four, one, two } from '../../support/core/paxos-solo.ts';
 import { other } from '../../support/core/solo.ts';
 

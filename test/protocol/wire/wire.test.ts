@@ -23,7 +23,7 @@ import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/b
 import { FRAME_BYTES_MAX, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { genesisBlock } from '../../../protocol/engine/chain-state.ts';
 import { checkpointSigningText } from '../../../protocol/verify/checkpoint-note.ts';
-import { certificateValue } from '../../../protocol/wire/certificate.ts';
+import { certificate as certificateField } from '../../../protocol/wire/certificate.ts';
 import { followedPayload } from '../../../protocol/wire/client-payloads.ts';
 import {
   admissionCodes,
@@ -37,7 +37,7 @@ import {
   decodeBundle,
   decodeCertificate,
   decodeCheckpointCertificate,
-  decodeCheckpointPlace,
+  decodeCheckpointContent,
   decodeFrame,
   decodeMessage,
   decodePayload,
@@ -45,7 +45,7 @@ import {
   encodeBody,
   encodeCertificate,
   encodeCheckpointCertificate,
-  encodeCheckpointPlace,
+  encodeCheckpointContent,
   encodeFrame,
   encodePayload,
   encodeStoredBlock,
@@ -968,7 +968,7 @@ t.test('WIRE-2: hand-written encodings match the encoder at every length boundar
       const one = { replica: asReplicaId(a % 7), signature: new Uint8Array(64) };
       const signatures = Array.from({ length: a === 0 ? count : count % 300 }, () => one);
       const certificate = { phase: 'commit' as const, ...place, signatures };
-      t.ok(equalBytes(encodeCertificate(certificate), encodeMsgpack(certificateValue(certificate))));
+      t.ok(equalBytes(encodeCertificate(certificate), encodeMsgpack(certificateField.write(certificate))));
     }
 });
 
@@ -1125,8 +1125,8 @@ t.test('WIRE-10 WIRE-11: stored forms', async (t) => {
   const checkpoint = fx.checkpoint(first);
   t.ok(same(decodeCheckpointCertificate(encodeCheckpointCertificate(checkpoint)), checkpoint));
   const place = fx.placeOf(first);
-  t.ok(same(decodeCheckpointPlace(encodeCheckpointPlace(place)), place));
-  t.match(decodeCheckpointPlace(encodeCheckpointCertificate(checkpoint)), {
+  t.ok(same(decodeCheckpointContent(encodeCheckpointContent(place)), place));
+  t.match(decodeCheckpointContent(encodeCheckpointCertificate(checkpoint)), {
     refused: 'payload-malformed',
     kind: 'checkpoint-place',
   });

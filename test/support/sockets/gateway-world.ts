@@ -39,7 +39,7 @@ import {
   decodeMessage,
   encodeCertificate,
   encodeCheckpointCertificate,
-  encodeCheckpointPlace,
+  encodeCheckpointContent,
   encodeFrame,
   encodeStoredBlock,
   type Frame,
@@ -224,7 +224,7 @@ export class FakeReplica implements ReplicaPort {
   async resetTo(height: number): Promise<void> {
     const block = fixture.block([bundleOf(height)], { height });
     const checkpoint = fixture.checkpoint(block);
-    const place = encodeCheckpointPlace(fixture.placeOf(block));
+    const place = encodeCheckpointContent(fixture.placeOf(block));
     const certificate = encodeCheckpointCertificate(checkpoint);
     const header = block.headerBytes;
     await this.log.write([{ type: 'reset-to-checkpoint', height: asHeight(height), header, place, certificate }]);

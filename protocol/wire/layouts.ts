@@ -1,0 +1,330 @@
+// The fields and the scan limits of every message that holds no block and no other message. They are those of
+// docs/reference/wire.md, "Kinds" and "The client API".
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { encodeMsgpack, type ScanLimits } from '../base/msgpack.ts';
+import { asReplicaId, asWallTime, type Height } from '../base/types.ts';
+import { type EpochInclusion, HEADER_BYTES, LOG_LEAF_BYTES } from '../chain/block.ts';
+import { CERTIFICATE_VALUES_MAX, certificate, checkpointCertificate, checkpointFields } from './certificate.ts';
+import {
+  APP_PART_BYTES,
+  type BundleAdmission,
+  type ClientMessage,
+  type GatewayMessage,
+  type QueryAnswer,
+  REPORT_BYTES_MAX,
+  type WireReceipt,
+} from './client-messages.ts';
+import { type ListBounds, MEMBERS_MAX } from './fields.ts';
+import { PAYLOAD_BYTES_MAX } from './frame.ts';
+import * as limit from './limits.ts';
+import type { WireRefusal } from './refusal.ts';
+import type { AcceptedMessage, AcceptedValue, ReplicaMessage, WorkingSet } from './replica-messages.ts';
+import {
+  bytes,
+  epoch,
+  type Field,
+  flag,
+  hash,
+  height,
+  type Layout,
+  list,
+  nullable,
+  replica,
+  scalar,
+  Tuple,
+  uint,
+  view,
+  word,
+} from './table.ts';
+
+/** In the order of docs/reference/wire.md; the compiler checks that the union has no other. */
+export const admissionCodes = [
+  'pooled',
+  'known',
+  'pool-full',
+  'client-quota',
+  'sequence-passed',
+  'sequence-gap',
+  'sequence-taken',
+  'expired',
+  'valid-until-too-far',
+  'sessions-full',
+  'control-refused',
+  'busy',
+  'bundle-invalid',
+  'app-refused',
+  'disk-low',
+  'not-granted',
+  'grant-refused',
+] as const satisfies readonly BundleAdmission['code'][];
+
+/** A list of tuples whose slots rise, starting above `floor`. */
+function slots<M extends { readonly slot: Height }, Before>(
+  layout: Layout<M>,
+  bounds: ListBounds,
+  floor: (before: Before) => number,
+): Field<readonly M[], Before> {
+  const tuple = new Tuple(layout);
+  return {
+    read(f, name, before) {
+      let last = floor(before);
+      return f.tuples(name, bounds, tuple.length, (item) => {
+        const value = tuple.readInline(item);
+        if (value.slot <= last) item.problem.note('field-out-of-range', `${name}.slot`);
+        last = value.slot;
+        return value;
+      });
+    },
+    write: (values) => values.map((value) => tuple.write(value)),
+  };
+}
+
+/** Member ids, strictly ascending. */
+const members = scalar((f, name): WorkingSet['members'] => {
+  let last = -1;
+  return f.values(name, { min: 1, max: MEMBERS_MAX }, (item) => {
+    last = item.uint(name, MEMBERS_MAX - 1, last + 1);
+    return asReplicaId(last);
+  });
+});
+
+export const nonce = bytes(32);
+export const header = bytes(HEADER_BYTES);
+export const links = list(header, { max: limit.LINKS_MAX });
+const hashes = (max: number) => list(bytes(32), { max });
+const ballot = { epoch: epoch(), ballot: view(1) };
+const term = { epoch: epoch(), term: view(1) };
+const vote = { epoch: epoch(), view: view(), height: height(1), hash };
+const chunkAt = { height: height(1), chunk: uint(0xffff_ffff) };
+const chunk = { bytes: bytes(0, limit.STATE_CHUNK_BYTES_MAX), proof: hashes(limit.PROOF_HASHES_MAX) };
+const checkpointProof = { checkpoint: checkpointCertificate, headerBytes: header };
+const working = { ballot: view(1), floor: height(), members };
+const accepted = {
+  ...ballot,
+  places: slots<AcceptedMessage['places'][number], unknown>(
+    { slot: height(1), hash },
+    { min: 1, max: limit.ACCEPTED_SLOTS_MAX },
+    () => 0,
+  ),
+};
+const question = { question: uint(undefined, 1), digest: hash };
+export const inclusion = nullable(
+  new Tuple<EpochInclusion>({ nextLeaf: bytes(LOG_LEAF_BYTES), path: list(hash, { max: limit.PROOF_HASHES_MAX }) }),
+);
+const receipt = new Tuple<WireReceipt>({
+  digest: hash,
+  headerBytes: header,
+  links,
+  certificate,
+  firstTransaction: uint(0xffff_ffff),
+  transactionCount: uint(0xffff_ffff, 1),
+  proof: hashes(limit.RANGE_PROOF_HASHES_MAX),
+  place: inclusion,
+});
+const pushedReceipts = list(receipt, { min: 1, max: limit.RECEIPTS_MAX });
+const answeredReceipts = list(receipt, { max: 1 });
+
+type AnyMessage = ReplicaMessage | ClientMessage | GatewayMessage;
+/** replica-payloads.ts and client-payloads.ts have the code for these kinds. */
+type NestingKind =
+  | 'forward'
+  | 'blocks'
+  | 'block-data'
+  | 'pre-prepare'
+  | 'new-view'
+  | 'standing'
+  | 'accept'
+  | 'fast-accept'
+  | 'append-entries'
+  | 'submit'
+  | 'follow-blocks';
+type FlatKind = Exclude<AnyMessage['kind'], NestingKind>;
+
+const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = {
+  status: {
+    epoch: epoch(),
+    view: view(),
+    active: flag,
+    height: height(),
+    hash,
+    stable: height(),
+    lowest: height(),
+    time: scalar((f, name) => asWallTime(f.uint(name))),
+    voting: flag,
+    diskLow: flag,
+  },
+  'fetch-blocks': { from: height(1), to: scalar((f, name, { from }) => f.height(name, from)) },
+  'fetch-block': { height: height(1), hash },
+  checkpoint: checkpointFields,
+  'fetch-checkpoint': {},
+  'checkpoint-proof': checkpointProof,
+  'fetch-state': chunkAt,
+  'state-chunk': { ...chunkAt, ...chunk },
+
+  prepare: vote,
+  commit: vote,
+  'view-change': { epoch: epoch(), view: view(1), commit: nullable(certificate), prepared: nullable(certificate) },
+  'fetch-standing': { epoch: epoch(), nonce },
+
+  'paxos-prepare': ballot,
+  promise: {
+    ...ballot,
+    decided: height(),
+    accepted: slots<AcceptedValue, { decided: Height }>(
+      { slot: height(1), ballot: view(1), hash },
+      { max: limit.PROMISED_SLOTS_MAX },
+      ({ decided }) => decided,
+    ),
+    working: nullable(new Tuple<WorkingSet>(working)),
+  },
+  accepted,
+  reject: ballot,
+  'take-over': ballot,
+  configure: { epoch: epoch(), ...working },
+  configured: ballot,
+  'open-round': { ...ballot, from: height(1) },
+  'fast-accepted': accepted,
+  'read-query': { ...ballot, round: uint(undefined, 1) },
+  'read-reply': { ...ballot, round: uint(undefined, 1), height: height() },
+
+  'request-vote': {
+    ...term,
+    decided: height(),
+    last: scalar((f, name, { decided }) => f.height(name, decided)),
+    lastTerm: view(),
+  },
+  vote: { ...term, candidate: replica },
+  appended: { ...term, match: height() },
+  'raft-reject': { ...term, last: height() },
+  'timeout-now': term,
+
+  follow: {
+    from: height(),
+    to: scalar((f, name, { from }) => {
+      const to = f.height(name);
+      if (to !== 0 && to < from) f.problem.note('field-out-of-range', name);
+      return to;
+    }),
+    headersOnly: flag,
+    credit: uint(limit.CREDIT_MAX, 1),
+  },
+  credit: { blocks: uint(limit.CREDIT_MAX, 1) },
+  'query-head': {},
+  'query-bundle': question,
+  'query-epochs': { from: epoch(1) },
+  'query-checkpoint': {},
+  'query-state': chunkAt,
+  'query-explain': { nonce },
+  'query-app': { what: word(['statement', 'snapshot', 'part']), height: height(), part: uint() },
+
+  admissions: {
+    admissions: list(new Tuple<BundleAdmission>({ digest: hash, code: word(admissionCodes), height: height() }), {
+      min: 1,
+      max: limit.ADMISSIONS_MAX,
+    }),
+  },
+  // An empty message must show which query it answers. So an answer names its query, and a pushed message is never empty.
+  receipts: {
+    answer: nullable(new Tuple<QueryAnswer>({ ...question, lowest: height(), height: height() })),
+    receipts: {
+      read: (f, name, { answer }) => (answer === null ? pushedReceipts : answeredReceipts).read(f, name, null),
+      write: pushedReceipts.write,
+    },
+  },
+  'follow-end': { code: word(['reached', 'pruned', 'draining']), lowest: height() },
+  head: {
+    epoch: epoch(),
+    view: view(),
+    primary: replica,
+    height: height(),
+    lowest: height(),
+    quarantined: flag,
+    certificate: nullable(certificate),
+  },
+  // [WIRE-35] The proofs stay encoded. Verifying them needs the epoch before the first one.
+  epochs: { from: epoch(1), proofs: list(bytes(1, limit.EPOCH_PROOF_BYTES_MAX), { max: limit.EPOCH_PROOFS_MAX }) },
+  'checkpoint-here': { proof: nullable(new Tuple(checkpointProof)) },
+  'state-here': { ...chunkAt, found: nullable(new Tuple(chunk)) },
+  'explain-here': { nonce, report: bytes(0, REPORT_BYTES_MAX) },
+  'app-here': { found: nullable(bytes(0, APP_PART_BYTES)) },
+  'app-statement': { epoch: epoch(), height: height(), blockHash: hash, hash },
+};
+
+/** Only the frame's size limits such a message. A signature is three values in 68 bytes, and a bundle three in 70. */
+export const frameLimits: ScanLimits = {
+  bytesMax: PAYLOAD_BYTES_MAX,
+  depthMax: 6,
+  valuesMax: 2 + Math.floor(PAYLOAD_BYTES_MAX / 20),
+};
+
+/** Returns the scan limits for a kind, which are enough for its largest honest message. */
+function limitsOf(kind: FlatKind): ScanLimits {
+  switch (kind) {
+    case 'status':
+    case 'fetch-blocks':
+    case 'fetch-block':
+    case 'checkpoint':
+    case 'fetch-checkpoint':
+    case 'fetch-state':
+    case 'prepare':
+    case 'commit':
+    case 'fetch-standing':
+    case 'read-query':
+    case 'read-reply':
+      return { bytesMax: 256, depthMax: 1, valuesMax: 11 };
+    case 'checkpoint-proof':
+      return { bytesMax: 16_384, depthMax: 4, valuesMax: 2 + CERTIFICATE_VALUES_MAX };
+    case 'state-chunk':
+      return { bytesMax: limit.STATE_CHUNK_BYTES_MAX + 2048, depthMax: 2, valuesMax: 5 + limit.PROOF_HASHES_MAX };
+    case 'view-change':
+      return { bytesMax: limit.VIEW_CHANGE_BYTES_MAX, depthMax: 4, valuesMax: 3 + 2 * CERTIFICATE_VALUES_MAX };
+    case 'follow':
+    case 'credit':
+    case 'query-head':
+    case 'query-bundle':
+    case 'query-epochs':
+    case 'query-checkpoint':
+    case 'query-state':
+    case 'query-explain':
+    case 'query-app':
+    case 'app-statement':
+    case 'follow-end':
+      return { bytesMax: 128, depthMax: 1, valuesMax: 5 };
+    case 'admissions':
+      return { bytesMax: 8 + limit.ADMISSIONS_MAX * 72, depthMax: 3, valuesMax: 2 + limit.ADMISSIONS_MAX * 4 };
+    case 'checkpoint-here':
+      return { bytesMax: 16_384, depthMax: 5, valuesMax: 3 + CERTIFICATE_VALUES_MAX };
+    case 'state-here':
+      return { bytesMax: limit.STATE_CHUNK_BYTES_MAX + 2048, depthMax: 3, valuesMax: 6 + limit.PROOF_HASHES_MAX };
+    case 'explain-here':
+      return { bytesMax: REPORT_BYTES_MAX + 48, depthMax: 1, valuesMax: 3 };
+    case 'app-here':
+      return { bytesMax: APP_PART_BYTES + 16, depthMax: 1, valuesMax: 2 };
+    case 'epochs':
+      return {
+        bytesMax: limit.EPOCH_PROOFS_BYTES_MAX + 512,
+        depthMax: 2,
+        valuesMax: 3 + limit.EPOCH_PROOFS_MAX,
+      };
+    case 'head':
+      return { bytesMax: 16_384, depthMax: 4, valuesMax: 7 + CERTIFICATE_VALUES_MAX };
+    case 'receipts':
+      return frameLimits;
+    default:
+      // Paxos and Raft. A promise is the largest, with three values and 53 bytes per slot.
+      return { bytesMax: 16_384, depthMax: 3, valuesMax: 16 + 4 * limit.PROMISED_SLOTS_MAX + MEMBERS_MAX };
+  }
+}
+
+const tuples = new Map(Object.entries(layouts).map(([kind, layout]) => [kind, new Tuple<unknown>(layout)]));
+
+export function encodeFlat(message: AnyMessage & { readonly kind: FlatKind }): Bytes {
+  return encodeMsgpack(tuples.get(message.kind)!.write(message)); // every such kind has a layout
+}
+
+/** [WIRE-12] Requires exactly the fields of the kind, each within its bounds. */
+export function decodeFlat<K extends FlatKind>(kind: K, payload: Bytes): (AnyMessage & { kind: K }) | WireRefusal {
+  const tuple = tuples.get(kind) as Tuple<AnyMessage & { kind: K }>; // `layouts` has this type
+  return tuple.decode(kind, payload, limitsOf(kind), { kind });
+}
