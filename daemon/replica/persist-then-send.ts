@@ -97,7 +97,7 @@ export class Speaker implements Voice {
     if (this.#writing !== null || this.#stopped) return;
     const { due } = this.#persister;
     if (due === 'now') {
-      // Write after the sockets are flushed (transport/flusher.ts), so that peers check a proposal while the primary stores it.
+      // Write after the sockets are flushed (transport/connection.ts), so that peers check a proposal while the primary stores it.
       if (!this.#persisting) process.nextTick(() => this.#persist());
       this.#persisting = true;
     }

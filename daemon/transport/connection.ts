@@ -2,12 +2,12 @@
 // paused for several reasons at once.
 
 import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import { bindingOf } from '../../client/net/tls.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { addressGroup } from './admission.ts';
-import type { Flusher } from './flusher.ts';
 import { FrameMeter } from './frame-meter.ts';
 import type { ConnectionLimits, TransportOptions } from './options.ts';
 import type { Flow } from './tally.ts';
@@ -353,4 +353,26 @@ const wsRefusals: Readonly<Record<string, string>> = {
  */
 function detached(data: Buffer): Bytes {
   return data.length * 2 < data.buffer.byteLength ? Buffer.from(data) : data;
+}
+
+/**
+ * Corks sockets, so that the frames of one event loop turn share one system call. With 64 frames of 200 bytes per turn,
+ * the sender takes 3.4 us without corking, and 0.9 us with it (Node 20.20).
+ */
+export class Flusher {
+  /** Changes with every flush: a socket is corked once per turn. */
+  turn = 0;
+  #corked: Duplex[] = [];
+  readonly #flush = (): void => {
+    const corked = this.#corked;
+    this.#corked = [];
+    this.turn += 1;
+    for (const socket of corked) socket.uncork();
+  };
+
+  /** The socket writes nothing until this turn is over. Once per socket and turn. */
+  hold(socket: Duplex): void {
+    socket.cork();
+    if (this.#corked.push(socket) === 1) process.nextTick(this.#flush);
+  }
 }

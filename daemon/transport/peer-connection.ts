@@ -16,11 +16,9 @@ import { decodeFrame, kindInFrame } from '../../protocol/wire/frame.ts';
 import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import type { Lane } from '../ports.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
-import { Backoff } from './backoff.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { Context } from './context.ts';
 import { type Dialled, type DialTls, dial } from './dial.ts';
-import { FrameQueue } from './queue.ts';
 
 /** The dialled side sends this first, to accept the connection. It is MessagePack's nil, which is never a valid frame. */
 const WELCOME: Bytes = Uint8Array.of(0xc0);
@@ -439,5 +437,97 @@ export class PeerConnection {
     this.#attempt = undefined;
     clearTimeout(attempt?.deadline);
     attempt?.give();
+  }
+}
+
+export interface BackoffLimits {
+  readonly backoffMsMin: number;
+  readonly backoffMsMax: number;
+}
+
+/** Each pause is random within the upper half of its step, so that replicas do not all reconnect at once. */
+export class Backoff {
+  readonly #limits: BackoffLimits;
+  readonly #random: () => number;
+  #failures = 0;
+
+  constructor(limits: BackoffLimits, random: () => number) {
+    this.#limits = limits;
+    this.#random = random;
+  }
+
+  /** Milliseconds until the next attempt; 0 for the first one after a reset. */
+  next(): number {
+    const { backoffMsMin, backoffMsMax } = this.#limits;
+    const failures = this.#failures;
+    this.#failures += 1;
+    if (failures === 0) return 0;
+    // Cap the exponent to avoid overflow. No real pause gets that long.
+    const step = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(failures - 1, 30));
+    return step * (0.5 + this.#random() / 2);
+  }
+
+  reset(): void {
+    this.#failures = 0;
+  }
+}
+
+/**
+ * Frames of one lane that wait for room in the socket, limited in number and bytes. A full queue drops the oldest
+ * frame. The peer needs the newest frames most, and the core retransmits important ones.
+ */
+export class FrameQueue {
+  readonly #framesMax: number;
+  readonly #bytesMax: number;
+  /** The live part begins at #head; the dead part is cut off when it is the larger one. */
+  #frames: (Bytes | undefined)[] = [];
+  #head = 0;
+  #bytes = 0;
+
+  constructor(limits: { readonly framesMax: number; readonly bytesMax: number }) {
+    this.#framesMax = limits.framesMax;
+    this.#bytesMax = limits.bytesMax;
+  }
+
+  get size(): number {
+    return this.#frames.length - this.#head;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Returns how many frames were dropped to keep the limits. A frame that alone exceeds them is dropped too. */
+  push(frame: Bytes): number {
+    this.#frames.push(frame);
+    this.#bytes += frame.length;
+    let dropped = 0;
+    while (this.size > this.#framesMax || this.#bytes > this.#bytesMax) {
+      this.shift();
+      dropped += 1;
+    }
+    return dropped;
+  }
+
+  shift(): Bytes | undefined {
+    const frame = this.#frames[this.#head];
+    if (frame === undefined) return undefined;
+    this.#frames[this.#head] = undefined;
+    this.#head += 1;
+    this.#bytes -= frame.length;
+    if (this.#head > 64 && this.#head * 2 > this.#frames.length) {
+      this.#frames = this.#frames.slice(this.#head);
+      this.#head = 0;
+    }
+    return frame;
+  }
+
+  /** Empties the queue. Returns the number of dropped frames. */
+  clear(): number {
+    const dropped = this.size;
+    this.#frames = [];
+    this.#head = 0;
+    this.#bytes = 0;
+    return dropped;
   }
 }

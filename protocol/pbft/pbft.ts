@@ -2,6 +2,7 @@
 // [GEN-2] All information comes through `step` and the constructor.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import { equalBytes } from '../../crypto/bytes.ts';
 import { InvariantViolation, unreachable } from '../base/assert.ts';
 import { ACCEPTED_MAX } from '../base/bounds.ts';
 import { byzantineQuorums } from '../base/quorum.ts';
@@ -11,6 +12,7 @@ import type { Core, Stall } from '../core.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState } from '../engine/chain-state.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
+import { adoptState, type CheckpointState } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
 import { CoreOutbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
@@ -23,10 +25,9 @@ import type { SnapshotRefusal } from '../recording/snapshot.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { isOtherNewView, isOtherViewChange } from './accuse.ts';
-import { decideFetched, noteCommitCertificate } from './chain.ts';
+import { decideFetched, forgetUndecided, giveUpChain, noteCommitCertificate } from './chain.ts';
 import { explain } from './explain.ts';
 import { explainBundle, explainHeight } from './explain-place.ts';
-import { installState } from './install.ts';
 import { enterView, onNewView, reachBase, reachDecided } from './new-view.ts';
 import {
   acceptProposals,
@@ -353,4 +354,19 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
   };
   for (const member of members) if (member.id !== self) peerOf(s, member.id);
   return s;
+}
+
+/** [PBFT-CU-3] Restarts the chain state, the log and the window from the checkpoint. */
+function installState(s: PbftState, state: CheckpointState): void {
+  const { certificate } = state;
+  // [PBFT-PP-9] Unless the checkpoint is the last accepted block, this replica cannot tell whether it is on the accepted chain.
+  const last = s.chain.at(-1)?.block;
+  if (last !== undefined && s.quarantine === null && !equalBytes(last.hash, certificate.hash))
+    s.view.contradicted = true;
+  giveUpChain(s);
+  adoptState(s, state);
+  forgetUndecided(s, certificate.height);
+  s.decidedAt = s.now;
+  s.mayPropose = true;
+  s.out.admissions.push(...s.pool.sweep(s.chainState));
 }

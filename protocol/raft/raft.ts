@@ -7,11 +7,13 @@ import { assert } from '../base/assert.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, asView, next, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
+import type { Audience } from '../core.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isLeaderless } from '../crash/election.ts';
 import type { Lead } from '../crash/leadership-transfer.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
+import type { CrashState } from '../crash/state.ts';
 import { chained, isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
@@ -27,8 +29,6 @@ import { waitsOf } from './explain.ts';
 import { decodeHardState, encodeHardState } from './hard-state.ts';
 import { EntryLog, isUpToDate } from './log.ts';
 import { Progress } from './progress.ts';
-import { readingOf } from './reads.ts';
-import { type Replicating, replicate, replicateLast, sayAppend } from './replicate.ts';
 import { newState, newTerm, type RaftState, type Term } from './state.ts';
 
 export class Raft extends CrashCore {
@@ -489,4 +489,65 @@ export class Raft extends CrashCore {
     this.#progress.load(progress);
     this.#r = r;
   }
+}
+
+// ---- read-index: section 8, and Ongaro (2014), section 6.4. crash/reads.ts sends the queries ------------------------
+
+/**
+ * [RAFT-R-1] A read waits for the first entry of the leader's term, which is above all earlier commits. The leader knows its own commits.
+ * A server replies only if it has voted in no later term, so a majority of replies rules out a later leader.
+ */
+function readingOf(s: CrashState, { term, committed }: RaftState, election: Election): ReadContext {
+  const n = s.members.length;
+  return {
+    leads: term.role === 'leader' ? asView(term.number * n + s.self) : null,
+    follows: election.hears(s) ? election.leader : null,
+    top: asHeight(Math.max(committed, term.first)),
+    held: s.chainState.height,
+    back: (ballot) => term.role !== 'leader' && Math.floor(ballot / n) >= term.number,
+    confirms: ({ size }) => size >= s.quorums.quorum,
+  };
+}
+
+// ---- log replication: section 5.3. The leader does not wait for replies (progress.ts) -------------------------------
+
+export interface Replicating {
+  readonly s: CrashState;
+  readonly r: RaftState;
+  readonly log: EntryLog;
+  readonly progress: Progress;
+}
+
+/** Sends the entry that was just appended, in one message for all followers. Each of them has been sent all earlier entries. */
+function replicateLast(leader: Replicating): void {
+  const { r, log, progress } = leader;
+  const { last } = log;
+  const { followers } = progress;
+  if (followers.length > 0) sayAppend(leader, followers, asHeight(last - 1), log.at(last) ?? null);
+  for (const replica of followers) progress.send(replica, plus.height(last, 1));
+  // The message also tells them what is decided.
+  r.term.told = r.committed;
+}
+
+/** Sends a follower all unsent entries, one per message, without waiting for replies. */
+function replicate(leader: Replicating, to: ReplicaId): void {
+  const { log, progress } = leader;
+  for (let at = nextFor(leader, to); at <= log.last; at++) sayAppend(leader, to, asHeight(at - 1), log.at(at) ?? null);
+  progress.send(to, plus.height(log.last, 1));
+}
+
+function nextFor({ log, progress }: Replicating, replica: ReplicaId): number {
+  return Math.max(progress.nextOf(replica), log.decided + 1);
+}
+
+function sayAppend({ s, r, log }: Replicating, to: Audience, prev: Height, entry: AppendEntries['entry']): void {
+  s.out.say(to, {
+    kind: 'append-entries',
+    epoch: s.epoch,
+    term: r.term.number,
+    prev,
+    prevTerm: log.termAt(prev),
+    decided: r.committed,
+    entry,
+  });
 }

@@ -19,7 +19,7 @@ import { deferred } from '../../daemon/deferred.ts';
 import { PoolShares } from '../../daemon/gateway/pool-shares.ts';
 import { socketLimits } from '../../daemon/node/sockets.ts';
 import { ClientSlots } from '../../daemon/transport/client-places.ts';
-import { Knocks } from '../../daemon/transport/knock.ts';
+import { Knocks } from '../../daemon/transport/server.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
 import { asEpoch } from '../../protocol/base/types.ts';

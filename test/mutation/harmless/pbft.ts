@@ -12,7 +12,7 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
   'The entry goes with the next decision, and every reader first checks that the height is undecided.': [
     'protocol/pbft/chain.ts forgetUndecided: at <= height => at < height #2',
   ],
-  '`giveUpChain` has just set the flag.': ['protocol/pbft/install.ts installState: s.mayPropose = true; => nothing'],
+  '`giveUpChain` has just set the flag.': ['protocol/pbft/pbft.ts installState: s.mayPropose = true; => nothing'],
   '`reachBase` drops a base at or below the decided head in the same step.': [
     'protocol/pbft/new-view.ts enterView: base.certificate.height > s.chainState.height => true',
     'protocol/pbft/new-view.ts enterView: base !== null && base.certificate.height > s.chainState.height => true',

@@ -83,6 +83,6 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
     'protocol/raft/raft.ts runForLeader: this.#election.hears(this.s) => false',
   ],
   'A message to an empty list of followers goes nowhere.': [
-    'protocol/raft/replicate.ts replicateLast: followers.length > 0 => followers.length >= 0',
+    'protocol/raft/raft.ts replicateLast: followers.length > 0 => followers.length >= 0',
   ],
 };

@@ -8,7 +8,6 @@ import { portable } from '../../../crypto/portable.ts';
 import { type Certificate, decidedSigningBytes } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
-import { inclusionFromRange } from '../../../protocol/verify/inclusion.ts';
 import {
   parseReceipt,
   type TransactionReceipt,
@@ -18,7 +17,7 @@ import {
   verifyReceipt,
   verifyTransactionReceipt,
 } from '../../../protocol/verify/verify.ts';
-import { RECEIPT_CHARS_MAX } from '../../../protocol/verify/verify-receipt.ts';
+import { inclusionFromRange, RECEIPT_CHARS_MAX } from '../../../protocol/verify/verify-receipt.ts';
 import type { WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import {
   altered,
