@@ -48,7 +48,7 @@ export async function commandsPage(): Promise<string> {
     const about = command.description().replace(/^./, (first) => first.toUpperCase());
     return [
       `### ${nameOf(command, command.name()).replace('synod ', '')}`,
-      `${code(line.join(' '))}\n${about}.`,
+      `${about}: ${code(line.join(' '))}.`,
       ...(rows.length === 0 ? [] : [rows.map(([name, meaning]) => `- ${name}: ${meaning}`).join('\n')]),
     ];
   };
