@@ -260,7 +260,8 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
   const receipt = parseReceipt(readFileSync(file, 'utf8'));
   if (!('refused' in receipt)) {
     learn(file, (receipt.epochs ?? []).map(bytesOf), epochs);
-    return { file, sealed: null, found: [{ certificate: certificateOf(receipt, genesis.initial), header: null }] };
+    // Only the last epoch's certificates count, so any other may be read by its protocol.
+    return { file, sealed: null, found: [{ certificate: certificateOf(receipt, epochs.last), header: null }] };
   }
   const memory = readMemory(file);
   if (memory.chainId !== toHex(genesis.chainId)) throw notProved(file, 'chain-mismatch');

@@ -1,0 +1,37 @@
+// `synod recover draft` reads each certificate by the protocol of its own epoch.
+
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { native } from '../../crypto/native.ts';
+import { ReceiptMaker } from '../../daemon/gateway/block-source.ts';
+import { transactionReceipts } from '../../daemon/http/forms.ts';
+import { voteSigningBytes } from '../../protocol/base/certificate.ts';
+import { asReplicaId } from '../../protocol/base/types.ts';
+import { EpochChain, encodeEpochProof } from '../../protocol/verify/verify.ts';
+import { controlFor, EpochWorld, replicaKey } from '../support/core/epoch-world.ts';
+import { synod } from '../support/program.ts';
+import { testdir } from '../support/testdir.ts';
+import { must } from '../support/wire/fixtures.ts';
+
+t.test('[REC-21] a receipt counts in a PBFT epoch of a chain that began with Raft', async (t) => {
+  const world = new EpochWorld(['a', 'b', 'c', 'd'], { protocol: 'raft' });
+  const { genesis } = world;
+  const changes = [{ change: 'set-protocol', protocol: 'pbft' }] as const;
+  const control = controlFor(world.epoch, { changes, by: ['a', 'b', 'c'] });
+  const { headerBytes } = world.decide(world.bundle(control));
+  const vote = { ...world.blocks[0]!.certificate, phase: 'decided' } as const;
+  const signature = replicaKey('a').sign(voteSigningBytes(genesis.chainId, vote));
+  const certificate = { ...vote, signatures: [{ replica: asReplicaId(0), signature }] };
+  const epochs = new EpochChain({ genesis, crypto: native });
+  must(epochs.add(encodeEpochProof({ headerBytes, certificate, control })));
+
+  const delivered = new ReceiptMaker(native.sha256, { ...world.idle(1).blocks[1]!, links: [] }).deliver(0)!;
+  const directory = testdir(t);
+  const [receiptFile, genesisFile] = [join(directory, 'receipt'), join(directory, 'genesis.json')];
+  writeFileSync(receiptFile, JSON.stringify(transactionReceipts(delivered, { first: 0, count: 1 }, epochs)[0]));
+  writeFileSync(genesisFile, world.document);
+  const { stdout } = await synod(['recover', 'draft', receiptFile, '--network', genesisFile, '--plan']);
+  t.match(stdout, /^LOST: block 2, /m, 'no log holds the block that the receipt proves');
+  t.notMatch(stdout, 'ignored');
+});
