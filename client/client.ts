@@ -53,7 +53,6 @@ export interface ClientHead {
 const streamsMax = 32;
 
 export interface ClientParts {
-  /** With the members of epoch 0. */
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
   readonly settings: Settings;

@@ -31,7 +31,6 @@ const SPLIT_GAPS_MAX = 64;
 
 export interface BackfillParts {
   readonly log: Pick<LogStore, 'gaps' | 'fill'>;
-  /** With the members of epoch 0. */
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
   readonly nodes: () => readonly SourceAddress[];

@@ -35,7 +35,6 @@ export interface FetchedState {
 
 export class Observer {
   readonly #sha256: Sha256;
-  /** Holds the members of epoch 0. */
   readonly #genesis: Genesis;
   #chainState: ChainState;
 
