@@ -37,8 +37,6 @@ const states: Record<ReplicaState, string> = {
   draining: 'shutting down',
 };
 
-export const stateWords = (state: ReplicaState): string => states[state];
-
 /** The one line that says how a replica is: `healthy`, or its first cause and what to do. */
 export function headline(diagnosis: Diagnosis, explanation: Explanation, speech: Speech): string {
   const { state, causes, margin } = diagnosis;

@@ -18,7 +18,7 @@ import type { SharedPeer } from '../engine/state.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import type { BundleExplanation, Explanation, HeightExplanation, Wait } from '../explanation.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
-import { encodeBody } from '../wire/codec.ts';
+import { encodeStoredBlock } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { explainBundle, explainHeight, explainOf } from './explain.ts';
 import { beginHandOver, handOver, type Lead } from './leadership-transfer.ts';
@@ -213,7 +213,7 @@ export abstract class CrashCore extends Shell implements Core {
     const { s } = this;
     const { block } = extension;
     const { height } = block.header;
-    const bytes = { header: block.headerBytes, body: encodeBody(block.bundles) };
+    const bytes = encodeStoredBlock(block);
     s.out.records.push({ type: 'block', height, hash: block.hash, bytes });
     deliver(s, extension, null);
     this.#passed(height);

@@ -7,7 +7,7 @@ import type { Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { deliver, endEpoch, hadRoom } from '../engine/deliver.ts';
-import { encodeBody } from '../wire/codec.ts';
+import { encodeStoredBlock } from '../wire/codec.ts';
 import { compareVotes } from './accuse.ts';
 import { noticeOwnVote } from './own-signatures.ts';
 import { hexOf, type PbftState } from './state.ts';
@@ -46,7 +46,7 @@ function store(s: PbftState, block: Block): void {
   const known = s.known.get(key);
   if (known?.stored === true) return;
   s.known.set(key, { block, stored: true });
-  const bytes = { header: block.headerBytes, body: encodeBody(block.bundles) };
+  const bytes = encodeStoredBlock(block);
   s.out.records.push({ type: 'block', height: block.header.height, hash: block.hash, bytes });
 }
 

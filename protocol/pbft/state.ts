@@ -23,13 +23,6 @@ export interface PbftPeer extends SharedPeer {
   standingShownAt: Millis | null;
 }
 
-/** A block above the decided head, by hash: proposed, fetched or recovered. */
-export interface KnownBlock {
-  readonly block: Block;
-  /** Its bytes are in the log, or in a record on the way there. */
-  stored: boolean;
-}
-
 export interface PbftState extends SharedState {
   // ---- decided
   /** The highest commit certificate seen; may run ahead of the chain state while blocks are missing. Never goes back. */

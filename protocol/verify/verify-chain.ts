@@ -111,12 +111,6 @@ export class ChainVerifier {
     return this.#unplaced;
   }
 
-  /** Drops the unproven blocks. The next block must follow the head again. */
-  dropPending(): void {
-    this.#pending = [];
-    this.#uncertified = 0;
-  }
-
   /** [WIRE-23] Returns the newly proven blocks in ascending order, ending with this one. Empty if their proof is still to come. */
   feed(block: StreamedBlock | CertifiedBlock): readonly ProvenBlock[] | VerifyRefusal {
     const headerBytes = 'block' in block ? block.block.headerBytes : block.headerBytes;

@@ -16,13 +16,6 @@ import { decodeFields } from './table.ts';
 
 const encodeInclusion = (place: StreamedBlock['place']): Bytes => encodeMsgpack(inclusion.write(place ?? null));
 
-/** Returns the bytes that one block adds to a `follow-blocks` payload, so that callers can stay within PAYLOAD_BYTES_MAX. */
-export function followedBlockBytes({ bundles, certificate, place }: StreamedBlock): number {
-  const body = bundles === null ? 1 : bodyBytes(bundles);
-  const proof = (certificate === null ? 1 : encodeCertificate(certificate).length) + encodeInclusion(place).length;
-  return 1 + binBytes(HEADER_BYTES) + body + proof;
-}
-
 /** The payload of a `follow-blocks`, for a frame (writeFrame). */
 export function followedPayload(blocks: readonly StreamedBlock[]): UnwrittenPayload {
   const nil = encodeMsgpack(null);

@@ -14,14 +14,12 @@ export {
   encodeCheckpointCertificate,
   encodeCheckpointContent,
 } from './certificate.ts';
-export { followedBlockBytes } from './client-payloads.ts';
 export {
   blockBytesOnWire,
   blockOf,
   bodyBytes,
   bodyOf,
   bundleItemBytes,
-  decodeBody,
   decodeStoredBlock,
   encodeBody,
   encodeStoredBlock,

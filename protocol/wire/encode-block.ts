@@ -75,19 +75,6 @@ export function writeBlock(scribe: Scribe, block: Block): Scribe {
   return writeBody(scribe.array(2).bin(block.headerBytes), block.bundles);
 }
 
-/** Returns the bundles of a stored body. Applies the limits of `context`, but does not check the body against its header. */
-export function decodeBody(bytes: Bytes, context: WireContext): readonly SignedBundle[] | WireRefusal {
-  const items = splitBody(plain(bytes), context.parameters.blockBundlesMax);
-  if (isRefusal(items)) return items;
-  const bundles: SignedBundle[] = [];
-  for (const item of items) {
-    const bundle = bundleOf(item, asHash(context.sha256(item.payload)), context);
-    if (isRefusal(bundle)) return bundle;
-    bundles.push(bundle);
-  }
-  return bundles;
-}
-
 /** Decodes the block of a `decided` or `accepted` log entry. Checks it like a peer's block, because the disk is not trusted either. */
 export function decodeStoredBlock({ header, body }: BlockBytes, context: WireContext): Block | WireRefusal {
   const items = splitBody(plain(body), context.parameters.blockBundlesMax);

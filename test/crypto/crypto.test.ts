@@ -17,14 +17,12 @@ import { fromBase64, toBase64 } from '../../crypto/base64.ts';
 import { ascii, type Bytes, concat, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import {
-  consistencyProof,
   emptyRoot,
   Frontier,
   inclusionProof,
   leafHash,
   merkleRoot,
   nodeHash,
-  verifyConsistency,
   verifyInclusion,
   verifyRange,
 } from '../../crypto/merkle.ts';
@@ -470,16 +468,6 @@ function naivePath(index: number, leaves: readonly Bytes[]): Bytes[] {
     : [...naivePath(index - k, leaves.slice(k)), naiveRoot(leaves.slice(0, k))];
 }
 
-/** RFC 9162 section 2.1.4.1. */
-function naiveConsistency(m: number, leaves: readonly Bytes[], whole: boolean): Bytes[] {
-  const n = leaves.length;
-  if (m === n) return whole ? [] : [naiveRoot(leaves)];
-  const k = split(n);
-  return m <= k
-    ? [...naiveConsistency(m, leaves.slice(0, k), whole), naiveRoot(leaves.slice(k))]
-    : [...naiveConsistency(m - k, leaves.slice(k), false), naiveRoot(leaves.slice(0, k))];
-}
-
 function split(n: number): number {
   let k = 1;
   while (k * 2 < n) k *= 2;
@@ -516,14 +504,10 @@ t.test("Certificate Transparency's reference tree", async (t) => {
     const l4 = 'bc1a0643b12e4d2d7c77918f44e0f4f79a838b6cf9ec5b5c283e1f4d88599e6b';
     const n67 = 'ca854ea128ed050b41b35ffc1b87b8eb2bde461e9e3b5596ece6b9d5975a0ae0';
     const n03 = 'd37ee418976dd95753c1c73862b9398fa2a2cf9b4ff0fdfe8b30cd95209614b7';
-    const n45 = '0ebc5d3437fbe2db158b9f126a1d118e308181031d0a949f8dededebc558ef6a';
     t.same(proofOf(0, 1), []);
     t.same(proofOf(0, 8), hashes(l1, n23, n47));
     t.same(proofOf(5, 8), hashes(l4, n67, n03));
     t.same(proofOf(2, 3), hashes(n01));
-    t.same(consistencyProof(crypto.sha256, leaves, 1), hashes(l1, n23, n47));
-    t.same(consistencyProof(crypto.sha256, leaves, 6), hashes(n45, n67, n03));
-    t.same(consistencyProof(crypto.sha256, leaves.slice(0, 5), 2), hashes(n23, l4));
   }
 });
 
@@ -600,17 +584,6 @@ t.test('frontiers refuse malformed states and end at 2^53 - 1', async (t) => {
   t.notOk(verifyInclusion({ ...claim, leaf: h, index: 2 ** 53 - 3 }));
   t.ok(verifyRange({ ...claim, leaves: [h], start: 2 ** 53 - 2 }));
   t.notOk(verifyRange({ ...claim, leaves: [h], start: 2 ** 52 - 2 }));
-  const old = Frontier.restore(sha256, { size: 2 ** 53 - 2, hashes: tree.slice(0, 52) });
-  t.ok(
-    verifyConsistency({
-      sha256,
-      oldSize: 2 ** 53 - 2,
-      newSize: 2 ** 53 - 1,
-      oldRoot: old!.root(),
-      newRoot: almost.root(),
-      proof: [tree[51]!, h, ...tree.slice(0, 51).reverse()],
-    }),
-  );
 });
 
 t.test('inclusion: every index of every size, and every single mutation refused', async (t) => {
@@ -702,40 +675,6 @@ t.test('range: every range of many sizes, and every single mutation refused', as
   t.throws(() => new MerkleTree(sha256, tree).rangeProof(3, sizesMax + 1), RangeError);
 });
 
-t.test('consistency: every pair of sizes, and every single mutation refused', async (t) => {
-  const roots = Array.from({ length: sizesMax + 1 }, (_, size) => naiveRoot(tree.slice(0, size)));
-  for (let newSize = 0; newSize <= sizesMax; newSize++) {
-    const leaves = tree.slice(0, newSize);
-    for (let oldSize = 0; oldSize <= newSize; oldSize++) {
-      const proof = consistencyProof(sha256, leaves, oldSize);
-      if (newSize <= 20 && oldSize > 0) t.same(proof, naiveConsistency(oldSize, leaves, true));
-      const claim = { sha256, oldSize, oldRoot: roots[oldSize]!, newSize, newRoot: roots[newSize]!, proof };
-      if (!verifyConsistency(claim)) t.fail(`refused: ${oldSize} to ${newSize}`);
-      const refused = [
-        { ...claim, oldRoot: flip(claim.oldRoot, newSize) },
-        { ...claim, proof: [...proof, claim.newRoot] },
-        { ...claim, oldSize: newSize + 1 },
-        // From nothing, any new root is consistent.
-        ...(oldSize > 0 || newSize === 0 ? [{ ...claim, newRoot: flip(claim.newRoot, oldSize) }] : []),
-        ...(proof.length > 0
-          ? [
-              { ...claim, proof: proof.slice(1) },
-              { ...claim, proof: proof.slice(0, -1) },
-            ]
-          : []),
-        ...proof.map((_, i) => ({
-          ...claim,
-          proof: proof.map((hash, j) => (i === j ? flip(hash, newSize + i) : hash)),
-        })),
-        ...roots.slice(0, newSize + 1).flatMap((_, other) => (other === oldSize ? [] : [{ ...claim, oldSize: other }])),
-      ];
-      for (const wrong of refused)
-        if (verifyConsistency(wrong)) t.fail(`accepted: a mutation of ${oldSize} to ${newSize}`);
-    }
-  }
-  t.throws(() => consistencyProof(sha256, tree, sizesMax + 1), RangeError);
-});
-
 t.test('verifiers answer false to anything at all', async () => {
   const anyBytes = fc.oneof(fc.uint8Array({ maxLength: 40 }), fc.uint8Array({ minLength: 32, maxLength: 32 }));
   // The types forbid such values; a caller's own parser may be wrong about them.
@@ -745,8 +684,7 @@ t.test('verifiers answer false to anything at all', async () => {
     fc.property(any, any, any, any, list, list, (a, b, c, d, proof, leaves) => {
       return !(
         verifyInclusion({ sha256, leaf: a, index: b, size: c, proof, root: d }) ||
-        verifyRange({ sha256, leaves, start: b, size: c, proof, root: d }) ||
-        verifyConsistency({ sha256, oldSize: b, oldRoot: a, newSize: c, newRoot: d, proof })
+        verifyRange({ sha256, leaves, start: b, size: c, proof, root: d })
       );
     }),
     { numRuns: 2000 },

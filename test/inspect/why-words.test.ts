@@ -34,7 +34,6 @@ import {
   type Speech,
   speechOf,
   standingWords,
-  stateWords,
   waitWords,
 } from '../../inspect/why/words.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
@@ -444,10 +443,6 @@ t.test('headlines, waits, peers, ages', async (t) => {
   );
   const draining = report({}, { draining: true });
   t.equal(headline(diagnose(draining), draining.explanation, mine), 'shutting down: north is shutting down');
-  t.strictSame(
-    (['idle', 'ordering', 'view-change', 'catching-up', 'quarantine', 'cut-off', 'draining'] as const).map(stateWords),
-    ['idle', 'ordering', 'between views', 'catching up', 'in quarantine', 'cut off', 'shutting down'],
-  );
   const first: Cause = { code: 'cut-off', who: ids(0), since: null, have: 3, need: 3, of: 4 };
   const margin = { voting: ids(0, 1, 2, 3), members: 4, mayFail: 1, votesCounted: true };
   const network = (state: Parameters<typeof networkHeadline>[0], cause: Cause | null, where = explanation) =>

@@ -248,10 +248,6 @@ t.test('WIRE-23: a follower refuses invalid blocks, and keeps its state', async 
     );
   for (const [path, changed] of singleChanges(fx.certificate(b1)))
     if (codeOf(new ChainVerifier(options).feed(followed(b1, changed as Certificate))) === 'ok') t.fail(path);
-  const again = new ChainVerifier(options);
-  fx.must(again.feed(followed(b1)));
-  again.dropPending();
-  t.strictSame(again.feed(followed(b1)), [], 'from the head again');
   const anchored = new ChainVerifier({ ...options, trusted: null });
   t.strictSame(
     fx.must(anchored.feed(followed(b3, fx.certificate(b3)))).map(({ header }) => header.height),

@@ -33,7 +33,6 @@ import {
   bundleItemBytes,
   certificateBytesMax,
   certifiedBlockBytes,
-  decodeBody,
   decodeBundle,
   decodeCertificate,
   decodeCheckpointCertificate,
@@ -49,7 +48,6 @@ import {
   encodeFrame,
   encodePayload,
   encodeStoredBlock,
-  followedBlockBytes,
   frameSigningBytes,
   isRefusal,
   type Kind,
@@ -1110,8 +1108,6 @@ t.test('WIRE-10 WIRE-11: stored forms', async (t) => {
   const stored = encodeStoredBlock(first);
   t.ok(same(decodeStoredBlock(stored, fx.wire), first));
   t.equal(toHex(stored.body), toHex(encodeBody(first.bundles)));
-  t.ok(same(decodeBody(stored.body, fx.wire), first.bundles));
-  t.ok(same(decodeBody(encodeBody([]), fx.wire), []));
   for (let i = 0; i < stored.body.length; i++)
     if (!isRefusal(decodeStoredBlock({ ...stored, body: stored.body.slice(0, i) }, fx.wire))) t.fail(`cut at ${i}`);
   for (let i = 0; i < stored.body.length; i += 3) {
@@ -1119,7 +1115,10 @@ t.test('WIRE-10 WIRE-11: stored forms', async (t) => {
     body[i]! ^= 0x10;
     if (!isRefusal(decodeStoredBlock({ ...stored, body }, fx.wire))) t.fail(`one bit of byte ${i}`);
   }
-  t.match(decodeBody(encodeMsgpack(Array(1025).fill(0)), fx.wire), { refused: 'field-out-of-range', field: 'bundles' });
+  t.match(decodeStoredBlock({ ...stored, body: encodeMsgpack(Array(1025).fill(0)) }, fx.wire), {
+    refused: 'field-out-of-range',
+    field: 'bundles',
+  });
   const certificate = fx.certificate(first, 'commit', 7);
   t.ok(same(decodeCertificate(encodeCertificate(certificate)), certificate));
   const checkpoint = fx.checkpoint(first);
@@ -1141,10 +1140,6 @@ t.test('the sizes that senders compute are exact, and the largest messages fit i
     1 + 1 + certifiedBlockBytes(certified) + 1,
     encodePayload({ kind: 'blocks', blocks: [certified], tail: null }).length,
   );
-  for (const bundles of [null, [], first.bundles]) {
-    const followed = { headerBytes: first.headerBytes, bundles, certificate: null };
-    t.equal(1 + 1 + followedBlockBytes(followed), encodePayload({ kind: 'follow-blocks', blocks: [followed] }).length);
-  }
   t.equal(
     1 + 1 + bundleItemBytes(first.bundles[0]!.payload.length),
     encodePayload({ kind: 'forward', bundles: first.bundles }).length,
