@@ -1,19 +1,26 @@
 // The client: connections to all replicas, one submitting pipeline, any number of streams, and the events of all of them.
 
-import { type Bytes, fromHex } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { type ClientSigner, clientSigner } from '../keys/client-key.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import type { Certificate } from '../protocol/base/certificate.ts';
 import type { Hash, Height, View } from '../protocol/base/types.ts';
+import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { addressOf, type GivenAddress } from '../protocol/epoch/address.ts';
-import { type EpochChain, mainMembers, type TransactionReceipt } from '../protocol/verify/verify.ts';
+import {
+  certificateForm,
+  type EpochChain,
+  mainMembers,
+  placeForm,
+  type TransactionReceipt,
+} from '../protocol/verify/verify.ts';
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
+import { LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { ReplicaAddress, SourceAddress } from './connect.ts';
 import { ClientError } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
-import { completeReceipt } from './follow/complete.ts';
 import { type FollowRequest, FollowStream } from './follow/follow.ts';
 import { ChainView } from './net/chain-view.ts';
 import { closedError, EpochLearner, learnProofs, learnTimeoutMs } from './net/epochs.ts';
@@ -24,7 +31,6 @@ import {
   type ReplicaStatus,
 } from './net/replica-connection.ts';
 import { checkSubmitOptions, refuseUnknown, type Settings } from './options.ts';
-import { Readiness } from './readiness.ts';
 import { BlockTrust } from './submit/committed.ts';
 import { type Outcome, type Prepared, Sender, search, type Validity } from './submit/find.ts';
 import { Pipeline } from './submit/pipeline.ts';
@@ -51,6 +57,8 @@ export interface ClientHead {
 
 /** Streams of one client, each with a connection of its own. */
 const streamsMax = 32;
+/** How long `connect` waits for the remaining replicas, if enough others have answered. */
+const patienceMs = 1_000;
 
 export interface ClientParts {
   readonly genesis: Genesis;
@@ -87,7 +95,7 @@ export class Client {
   readonly #emitter = new Emitter();
   readonly #ticker: ReturnType<typeof setInterval>;
   #ready: {
-    readonly readiness: Readiness;
+    readonly patientUntil: number;
     readonly resolve: () => void;
     readonly reject: (error: ClientError) => void;
   } | null = null;
@@ -157,7 +165,7 @@ export class Client {
         this.#ready = null;
       };
       this.#ready = {
-        readiness: new Readiness(this.#settings.connectTimeoutMs),
+        patientUntil: performance.now() + Math.min(patienceMs, this.#settings.connectTimeoutMs / 2),
         resolve: () => {
           settled();
           resolve();
@@ -309,8 +317,31 @@ export class Client {
   }
 
   /** [WIRE-42] Adds the proof that a receipt lacks if it was made before its epoch ended. Rejects with receipt-invalid, history-fork, pruned, closed. */
-  complete(receipt: TransactionReceipt): Promise<TransactionReceipt> {
-    return completeReceipt(this, receipt, this.#crypto);
+  async complete(receipt: TransactionReceipt): Promise<TransactionReceipt> {
+    // The stream verifies each header against the known end of the epoch, so the serving node needs no trust.
+    const headerBytes = fromHex(receipt.header);
+    const header = headerBytes === undefined ? undefined : decodeHeader(headerBytes);
+    if (headerBytes === undefined || header === undefined || header.height < 1)
+      throw new ClientError('receipt-invalid');
+    const { epoch, height } = header;
+    const end = this.epochs.endOf(epoch);
+    if (end === undefined || height === end.height) return receipt;
+    if (height > end.height) throw new ClientError('history-fork', { height });
+    const links: string[] = [];
+    const last = Math.min(end.height, height + LINKS_MAX);
+    for await (const block of this.follow({ from: height, to: last, headersOnly: true })) {
+      const { certificate, place } = block;
+      if (block.header.height > height) links.push(toHex(block.headerBytes));
+      else if (!equalBytes(block.hash, blockHash(this.#crypto.sha256, headerBytes)))
+        throw new ClientError('history-fork', { height });
+      // The receipt's own certificate stays valid.
+      else if (place !== null) return { ...receipt, place: placeForm(place) };
+      if (certificate === null || (place === null && block.header.height < end.height)) continue;
+      const { place: _, ...rest } = receipt;
+      const proven = { ...rest, links, certificate: certificateForm(certificate) };
+      return place === null ? proven : { ...proven, place: placeForm(place) };
+    }
+    throw new ClientError('pruned', { height });
   }
 
   /** The highest certified head that this client knows of. */
@@ -472,10 +503,17 @@ export class Client {
     this.#checkReady();
   }
 
+  /**
+   * [EPO-30] Ends `connect` when enough replicas have reported their heads. Also waits briefly for the others: they may
+   * know a later epoch, in which the first answers prove nothing.
+   */
   #checkReady(): void {
+    if (this.#ready === null) return;
     const { epoch, quorums } = this.#chain;
     const [connections, needed] = this.#isFollower ? [this.#sources, 1] : [this.#connections, quorums.oneHonest];
-    if (this.#ready?.readiness.isReached(connections, { epoch, needed }) === true) this.#ready.resolve();
+    const heard = connections.filter(({ claim }) => claim !== null && claim.epoch <= epoch);
+    const isSettled = connections.every((connection) => heard.includes(connection) || connection.lastCode !== null);
+    if (heard.length >= needed && (isSettled || performance.now() >= this.#ready.patientUntil)) this.#ready.resolve();
   }
 
   /** The epoch, a head or a view may have changed. */

@@ -8,11 +8,12 @@ import { openKeyFile } from '../keys/key-file.ts';
 import { SEED_BYTES, SecretKey } from '../keys/keypair.ts';
 import { mainsOf, quorumsOf } from '../protocol/base/modes.ts';
 import { SeenSignatures, verifyOnce } from '../protocol/base/seen.ts';
-import { asHash, type Epoch } from '../protocol/base/types.ts';
-import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
+import type { Epoch } from '../protocol/base/types.ts';
+import type { Genesis } from '../protocol/chain/genesis.ts';
 import { EpochChain } from '../protocol/verify/verify.ts';
 import { Client } from './client.ts';
 import { ClientError } from './errors.ts';
+import { accepting, readGenesis } from './genesis.ts';
 import { learnEpochs, learnTimeoutMs } from './net/epochs.ts';
 import { type ClientOptions, refuseUnknown, type Settings, settingsOf } from './options.ts';
 
@@ -178,18 +179,3 @@ async function isRecovered({ genesis: { chainId }, epochs, replicas, settings, c
 
 const isKnown = (epochs: EpochChain, name: string): boolean =>
   epochs.documents.some(({ members }) => members.some((member) => member.name === name));
-
-/** [REC-23] Returns the genesis with these recovery hashes added. */
-export function accepting(genesis: Genesis, recoveries: readonly string[] = []): Genesis {
-  if (recoveries.length === 0) return genesis;
-  const hashes = recoveries.map((hash) => fromHex(hash));
-  if (hashes.some((hash) => hash?.length !== 32)) throw new ClientError('option-invalid', { option: 'recoveries' });
-  return { ...genesis, recoveries: [...(genesis.recoveries ?? []), ...hashes.map((hash) => asHash(hash!))] }; // checked above
-}
-
-export function readGenesis(crypto: Crypto, document: Bytes): Genesis {
-  const genesis = parseGenesis(crypto, document, new TextDecoder().decode(document));
-  if ('refused' in genesis)
-    throw new ClientError('genesis-invalid', { field: genesis.field, problem: genesis.problem });
-  return genesis;
-}

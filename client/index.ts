@@ -10,6 +10,7 @@ export { ClientError, type ClientErrorCode, type ErrorDetails } from './errors.t
 export type { ClientEventName, ClientEvents, Listener } from './events.ts';
 export type { FollowRequest, FollowStream } from './follow/follow.ts';
 export type { FollowedBlock } from './follow/follow-chain.ts';
+export { chainIdOf, verifyReceipt } from './genesis.ts';
 export type * from './ledger/application.ts';
 export {
   type CertifiedQuery,
@@ -20,11 +21,10 @@ export {
 } from './ledger/certified-state.ts';
 export { MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';
 export { type ProvenValue, provenValue, proveValue, type ValueRequest } from './ledger/proven-value.ts';
-export { chainIdOf, readSigned, type Signed } from './ledger/user-transaction.ts';
+export { readSigned, type Signed } from './ledger/user-transaction.ts';
 export type { ReplicaStatus } from './net/replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './net/socket.ts';
 export type { ClientOptions } from './options.ts';
 export type { Ordered, Outcome, Prepared, Validity } from './submit/find.ts';
 export { Outbox, type OutboxStorage } from './submit/outbox.ts';
 export { BundleReceipt, Receipt, verifyReceiptFile } from './submit/receipt.ts';
-export { verifyReceipt } from './verify-receipt.ts';

@@ -4,7 +4,7 @@ import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { assert, unreachable } from '../protocol/base/assert.ts';
 import { asHeight } from '../protocol/base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader, type Sha256 } from '../protocol/chain/block.ts';
-import { lacks, withGap } from '../protocol/chain/gaps.ts';
+import { gapAt, lacks, withGap, without } from '../protocol/chain/gaps.ts';
 import type { LogRecord, StoredBlock } from '../protocol/chain/log-records.ts';
 import { Batch } from './batch.ts';
 import type { KeyValueStore } from './kv.ts';
@@ -19,6 +19,8 @@ import {
   encodeCheckpoint,
   keys,
 } from './layout.ts';
+import type { FilledBlock } from './port.ts';
+import { type ReaderContext, readDecidedRange } from './reader.ts';
 import { addChunkVersion, type LogState, retireChunks } from './state.ts';
 
 export interface ApplyContext {
@@ -240,4 +242,35 @@ class Run {
     if (header === undefined || header.height !== asHeight(height)) return undefined;
     return equalBytes(header.chainId, this.#context.chainId) ? header : undefined;
   }
+}
+
+/** True if the blocks form a chain with each other, and with their stored neighbours. */
+export async function isLinked(context: ReaderContext, blocks: readonly StoredBlock[]): Promise<boolean> {
+  const stored = async (at: number) => {
+    const height = asHeight(at);
+    return (await readDecidedRange(context, { from: height, to: height, bytesMax: 0, headersOnly: true })).blocks;
+  };
+  const [first, last] = [blocks[0], blocks.at(-1)];
+  assert(first !== undefined && last !== undefined, 'there is a block to fill in');
+  const chain = [...(await stored(first.height - 1)), ...blocks, ...(await stored(last.height + 1))];
+  return chain.slice(1).every(({ height, bytes }, i) => {
+    const [before, header] = [chain[i]!, decodeHeader(bytes.header)]; // `i` is one behind
+    return height === before.height + 1 && header !== undefined && equalBytes(header.parent, before.hash);
+  });
+}
+
+/** [LOG-18] Adds the verified blocks that still lie in a gap. Retention may have passed the others meanwhile. */
+export function addFilled(batch: Batch, state: LogState, blocks: readonly FilledBlock[]): void {
+  let { gaps } = state.bounds;
+  for (const { height, hash, bytes, certificate, bundles } of blocks) {
+    if (gapAt(gaps, height) === undefined) continue;
+    const { header, body } = bytes;
+    const bodyCrc = batch.putBody(height, bodyHashIn(header), body);
+    batch.putHeader(height, hash, { header, bodyBytes: body.length, bodyCrc });
+    batch.put(keys.decided(height), ...decidedParts(hash, certificate));
+    batch.putBundles(height, bundles);
+    gaps = without(gaps, { from: height, to: height });
+  }
+  state.bounds = { ...state.bounds, gaps };
+  batch.putBounds(state.bounds);
 }

@@ -14,10 +14,14 @@ import type {
   StoredBlock,
   StoredCheckpoint,
 } from '../protocol/chain/log-records.ts';
-import type { FilledBlock } from './fill.ts';
 import type { Tile, TileRead } from './log-tree.ts';
 import type { DecidedRange, DecidedRangeQuery } from './reader.ts';
 import type { RetainBlocks } from './retention.ts';
+
+export interface FilledBlock extends StoredBlock {
+  /** The digests of the block's bundles. */
+  readonly bundles: readonly Hash[];
+}
 
 export interface LogOptions {
   readonly sha256: Sha256;

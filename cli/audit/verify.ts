@@ -1,7 +1,7 @@
 // `synod verify`: checks a receipt, chain file or evidence file against the genesis document. Works offline, except to complete a receipt.
 
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
-import { accepting } from '../../client/connect.ts';
+import { accepting } from '../../client/genesis.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { EVIDENCE_FILE_BYTES_MAX, isEvidenceFile, readEvidenceFile } from '../../inspect/proofs/evidence-file.ts';

@@ -5,9 +5,9 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { portable } from '../../crypto/portable.ts';
 import { quorumsOf, type Trust } from '../../protocol/base/modes.ts';
 import { asHash } from '../../protocol/base/types.ts';
-import { parseGenesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
+import { readGenesis } from '../genesis.ts';
 import { fetchFromNode } from '../net/http.ts';
 import {
   answerSchema,
@@ -65,8 +65,7 @@ export interface CertifiedQuery extends KnownHistory {
 }
 
 function chainOf(document: Bytes, { epochs = [], recoveries = [] }: KnownHistory): EpochChain {
-  const genesis = parseGenesis(portable, document, new TextDecoder().decode(document));
-  if ('refused' in genesis) throw new ClientError('genesis-invalid', { field: genesis.field });
+  const genesis = readGenesis(portable, document);
   const chain = new EpochChain({ genesis: { ...genesis, recoveries: recoveries.map(asHash) }, crypto: portable });
   const because = learn(chain, epochs);
   if (because !== null) throw new ClientError('state-uncertified', { because });

@@ -4,8 +4,6 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { userSigningBytes } from '../../keys/user-key.ts';
-import { parseGenesis } from '../../protocol/chain/genesis.ts';
-import { ClientError } from '../errors.ts';
 import type { Refusal } from './application.ts';
 
 export interface Signed {
@@ -28,11 +26,4 @@ export function readSigned(transaction: Bytes, chainId: Bytes): Signed | Refusal
   } catch {
     return { refused: 'malformed' };
   }
-}
-
-/** Returns the chain id for the bytes of a genesis document. */
-export function chainIdOf(genesisBytes: Bytes): Bytes {
-  const genesis = parseGenesis(native, genesisBytes, new TextDecoder().decode(genesisBytes));
-  if ('refused' in genesis) throw new ClientError('genesis-invalid', { code: genesis.refused });
-  return genesis.chainId;
 }

@@ -20,7 +20,6 @@ import type { BlockTrust } from './committed.ts';
 import { Doubts } from './doubts.ts';
 import type { Prepared } from './find.ts';
 import { type Doubt, type DoubtCode, type InFlight, keyOf, signBundle, signedTransactions } from './in-flight.ts';
-import { Latency } from './latency.ts';
 import { SubmitQueue } from './queue.ts';
 import { isForbidden, isSoonForgotten, lacksRoom, validBlocksOf } from './session-rules.ts';
 
@@ -456,4 +455,31 @@ const lower = (a: Height, b: Height): Height => (a < b ? a : b);
 
 function forget(bundle: InFlight, serial: number): void {
   bundle.sentOn = bundle.sentOn.filter((other) => other !== serial);
+}
+
+/** Limits the estimate, in view timeouts, so that one slow receipt cannot stop a client's retries. */
+const TIMEOUTS_MAX = 8;
+
+/**
+ * How long receipts currently take, smoothed as RFC 6298 smooths round-trip times. On a busy network all receipts are
+ * slow. Retransmitting after a fixed time would then triple a load that is already too high.
+ */
+class Latency {
+  #meanMs: number | null = null;
+  #deviationMs = 0;
+
+  add(ms: number): void {
+    if (this.#meanMs === null) {
+      this.#meanMs = ms;
+      this.#deviationMs = ms / 2;
+      return;
+    }
+    this.#deviationMs += (Math.abs(ms - this.#meanMs) - this.#deviationMs) / 4;
+    this.#meanMs += (ms - this.#meanMs) / 8;
+  }
+
+  /** Returns the time in ms after which a receipt is late; 0 before the first receipt. */
+  usualMs(viewTimeoutMs: number): number {
+    return Math.min((this.#meanMs ?? 0) + 4 * this.#deviationMs, TIMEOUTS_MAX * viewTimeoutMs);
+  }
 }

@@ -5,7 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type StateAtHeight, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import type { AppTrouble } from '../../inspect/why/application.ts';
+import type { AppTrouble } from '../../inspect/why/diagnosis.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';

@@ -6,7 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Position } from '../../client/ledger/application.ts';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { AppTrouble } from '../../inspect/why/application.ts';
+import type { AppTrouble } from '../../inspect/why/diagnosis.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { type Block, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';

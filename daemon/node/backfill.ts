@@ -13,8 +13,8 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { bodyOf, encodeCertificate } from '../../protocol/wire/codec.ts';
 import { reasonOf } from '../../storage/errors.ts';
-import type { FilledBlock } from '../../storage/fill.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import type { FilledBlock } from '../../storage/port.ts';
 import type { Logger } from '../ports.ts';
 
 /** The pause between two rounds over all nodes. It doubles while no node has a missing block. */

@@ -5,7 +5,7 @@ import type { Picture } from '../../inspect/reports/feed.ts';
 import { blockEntry, factsOf, findingOf } from '../../inspect/reports/picture.ts';
 import { Ring } from '../../inspect/reports/ring.ts';
 import { COMMITS_MAX, encodeReport, type SelfReport } from '../../inspect/reports/self-report.ts';
-import type { AppTrouble } from '../../inspect/why/application.ts';
+import type { AppTrouble } from '../../inspect/why/diagnosis.ts';
 import { diagnose, isDiskStop } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import { actionWords, headline, speechOf } from '../../inspect/why/words.ts';

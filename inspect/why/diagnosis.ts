@@ -3,10 +3,17 @@
 
 import { asMillis, type Height, type Millis, plus, type ReplicaId, type View } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../protocol/explanation.ts';
-import type { AppTrouble } from './application.ts';
 import type { Duplicate } from './duplicates.ts';
 import { type DuplicateCause, duplicatesOf } from './duplicates.ts';
 import { type Margin, marginOf, voteless } from './margin.ts';
+
+export const appStages = ['failed', 'hung', 'behind', 'restoring', 'stranded', 'diverged'] as const;
+
+/** The problem of a node's application. `height` is its position, or the first height at which it is known to differ. */
+export interface AppTrouble {
+  readonly stage: (typeof appStages)[number];
+  readonly height: number;
+}
 
 /** A replica's explain(), and whether it is shutting down. */
 export interface Report {

@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import { phases, waitKinds } from '../../protocol/explanation.ts';
-import { appStages } from './application.ts';
+import { appStages } from './diagnosis.ts';
 
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
 /** Leaves room to shift the times of one replica to the clock of another. */

@@ -4,8 +4,7 @@
 import { printable } from '../../protocol/base/printable.ts';
 import { asReplicaId, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../protocol/explanation.ts';
-import { troubleWords } from './application.ts';
-import type { Action, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
+import type { Action, AppTrouble, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
 import { isBetweenViews, isDiskStop, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
 
@@ -383,3 +382,14 @@ const apart = (offMs: number): string => `${age(Math.abs(offMs))} ${offMs > 0 ? 
 const answer = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'answers' : 'answer');
 const has = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : 'have');
 export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;
+
+function troubleWords({ stage, height }: AppTrouble): string {
+  return {
+    failed: `has failed after height ${height}, and is restarted`,
+    hung: `has hung after height ${height}, and is restarted`,
+    behind: `is far behind, at height ${height}, so that replica refuses submissions`,
+    restoring: `lacks the blocks above height ${height}, and waits for a snapshot`,
+    stranded: `lacks the blocks above height ${height} and has no snapshots, so it needs a copy of another replica's state`,
+    diverged: `differs from the others, first seen at height ${height}`,
+  }[stage];
+}

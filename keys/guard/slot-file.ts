@@ -1,5 +1,6 @@
 // The sign-state file on disk: created whole, locked, read once, then written one generation at a time.
 
+import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { close, constants, fdatasync, fsync, open, read, write } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -8,8 +9,14 @@ import { promisify } from 'node:util';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { errnoOf, GuardError } from '../errors.ts';
 import { nameFirst } from '../first-file.ts';
-import { lockDescriptor, lockFlags } from './lock.ts';
 import { decodeFile, encodeSlot, FILE_BYTES, offsetOf } from './slots.ts';
+
+/** O_EXLOCK, which Node has no name for; O_NONBLOCK makes a lock that is held fail instead of wait. */
+const openLocked = 0x20 | constants.O_NONBLOCK;
+const hasOpenLocked = ['darwin', 'freebsd', 'openbsd'].includes(process.platform);
+
+/** Add these to the flags of open. If another process holds the lock, open then fails with EAGAIN. */
+const lockFlags = hasOpenLocked ? openLocked : 0;
 
 const openAsync = promisify(open);
 const closeAsync = promisify(close);
@@ -141,4 +148,28 @@ function writeDurably(fd: number, bytes: Bytes, at: number): Promise<void> {
       else fdatasync(fd, (failed) => (failed === null ? resolve() : reject(failed)));
     });
   });
+}
+
+const lockCommand = 'flock';
+/** The exit code of flock -n if, and only if, the lock is held. */
+const EXIT_HELD = 1;
+
+/**
+ * [GRD-16] Takes a lock of the operating system for as long as the descriptor is open. Such a lock ends with its owner.
+ * A file with a process id could be stale, and a container sees foreign ids as dead.
+ *
+ * Node has no call for the lock. On Linux, flock(2) belongs to the open file description, not to a process. So the
+ * flock command locks an inherited descriptor and exits, and our descriptor keeps the lock.
+ * @throws GuardError guard-locked, guard-lock-unavailable
+ */
+async function lockDescriptor(fd: number, path: string): Promise<void> {
+  if (hasOpenLocked) return;
+  const outcome = await new Promise<number | string>((resolve) => {
+    // The descriptor is the child's number 3.
+    const child = spawn(lockCommand, ['-n', '3'], { stdio: ['ignore', 'ignore', 'ignore', fd] });
+    child.once('error', (error) => resolve(error.message));
+    child.once('close', (code, signal) => resolve(code ?? signal ?? 'unknown'));
+  });
+  if (outcome === EXIT_HELD) throw new GuardError('guard-locked', { path });
+  if (outcome !== 0) throw new GuardError('guard-lock-unavailable', { path, outcome });
 }
