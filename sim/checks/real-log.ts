@@ -11,7 +11,7 @@ import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { LogPosition, LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { isPlaced } from '../../protocol/verify/place.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { MemoryDisk } from '../../storage/memory.ts';
+import { MemoryStore } from '../../storage/memory.ts';
 import { type RunOutcome, type SimulationOptions, simulate } from '../run.ts';
 import { SimDisk } from '../world/disk.ts';
 import type { Surroundings } from '../world/surroundings.ts';
@@ -54,7 +54,7 @@ export async function simulateWithLog(options: SimulationOptions, open = openLog
 class RealLog {
   readonly #chainId: Hash;
   readonly #open: typeof openLogStore;
-  #disk = new MemoryDisk();
+  #disk = new MemoryStore();
   #store: LogStore | null = null;
   /** The position of every write, in order. The model knows only their numbers. */
   #positions: LogPosition[] = [];
@@ -82,8 +82,9 @@ class RealLog {
 
   /** Ends the process without a warning, and starts the next one. `floor` is the number of the write that the guard remembers. */
   async restart(floor: number, retain: number): Promise<RecoveredLog> {
-    this.#disk.crash();
-    const { log, recovered } = await this.#open(this.#disk.open(), {
+    // The old process keeps the old store, so none of its writes arrives late.
+    this.#disk = this.#disk.copy();
+    const { log, recovered } = await this.#open(this.#disk, {
       sha256,
       chainId: this.#chainId,
       floor: this.#positions[floor - 1] ?? null,

@@ -41,8 +41,8 @@ import {
 import { encodeFrame, encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
 import { openLogStore } from '../../storage/log-store.ts';
-import { MemoryDisk } from '../../storage/memory.ts';
 import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from '../support/core/epoch-world.ts';
+import { MemoryDisk } from '../support/memory-disk.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);

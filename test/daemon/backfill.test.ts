@@ -11,8 +11,8 @@ import { Observer } from '../../protocol/engine/observer.ts';
 import { isPlaced } from '../../protocol/verify/place.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { openLogStore } from '../../storage/log-store.ts';
-import { MemoryDisk } from '../../storage/memory.ts';
 import { EpochWorld, replicaKey, sha256 } from '../support/core/epoch-world.ts';
+import { MemoryDisk } from '../support/memory-disk.ts';
 import { EpochNode } from '../support/sockets/epoch-nodes.ts';
 
 t.setTimeout(0);

@@ -56,8 +56,8 @@ import type {
 } from '../../protocol/wire/replica-messages.ts';
 import { settingOf } from '../../sim/world/setting.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { MemoryDisk, type WriteFate } from '../../storage/memory.ts';
 import { altered, epoch, other, proposal, Solo, said, viewChange, vote } from '../support/core/solo.ts';
+import { MemoryDisk, type WriteFate } from '../support/memory-disk.ts';
 
 // A busy machine is slow, not wrong.
 t.setTimeout(0);

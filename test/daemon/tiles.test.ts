@@ -12,7 +12,7 @@ import { asHash } from '../../protocol/base/types.ts';
 import { decodeHeader, logLeafData } from '../../protocol/chain/block.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { MemoryDisk } from '../../storage/memory.ts';
+import { MemoryDisk } from '../support/memory-disk.ts';
 import { world } from '../support/sockets/gateway-world.ts';
 import { chain, checkpoint, decided, options, reset, settle } from '../support/storage-compliance.ts';
 

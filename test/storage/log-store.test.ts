@@ -12,8 +12,8 @@ import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import { isPlaced } from '../../protocol/verify/place.ts';
 import { decodeBounds, encodeBounds, keys, seal } from '../../storage/layout.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { MemoryDisk } from '../../storage/memory.ts';
 import { journalEntriesMin } from '../../storage/retention.ts';
+import { MemoryDisk } from '../support/memory-disk.ts';
 import {
   accepted,
   type BlockRecord,

@@ -18,8 +18,8 @@ import type { KeyValueStore } from '../../storage/kv.ts';
 import { keys } from '../../storage/layout.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { headersFrom } from '../../storage/log-tree.ts';
-import { MemoryDisk } from '../../storage/memory.ts';
 import { type Backend, loadsRocks, openStore } from '../../storage/open.ts';
+import { MemoryDisk } from '../support/memory-disk.ts';
 import { fc } from '../support/property.ts';
 import {
   type BlockRecord,

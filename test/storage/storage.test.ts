@@ -18,8 +18,8 @@ import { StorageError } from '../../storage/errors.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { bodyHashIn, keys } from '../../storage/layout.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { MemoryDisk, type WriteFate } from '../../storage/memory.ts';
 import { type Backend, loadsRocks, openStore } from '../../storage/open.ts';
+import { MemoryDisk, type WriteFate } from '../support/memory-disk.ts';
 import { fc } from '../support/property.ts';
 import {
   accepted,

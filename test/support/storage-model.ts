@@ -8,7 +8,7 @@ import { lacks } from '../../protocol/chain/gaps.ts';
 import type { LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { MemoryDisk, type WriteFate } from '../../storage/memory.ts';
+import { MemoryDisk, type WriteFate } from './memory-disk.ts';
 import { fc } from './property.ts';
 import {
   accepted,

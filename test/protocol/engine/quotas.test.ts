@@ -29,10 +29,10 @@ import type { Cluster } from '../../../sim/world/cluster.ts';
 import { standInKey } from '../../../sim/world/signatures.ts';
 import { keys, seal, unseal } from '../../../storage/layout.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
-import { MemoryDisk } from '../../../storage/memory.ts';
 import { begin, boundsOf, clientOf, everywhere, orders, started, text } from '../../support/core/cluster-world.ts';
 import { fillOtherBuckets } from '../../support/core/full-table.ts';
 import { codesOf, network, own } from '../../support/core/why-cluster.ts';
+import { MemoryDisk } from '../../support/memory-disk.ts';
 import { chain, checkpoint, decided, options } from '../../support/storage-compliance.ts';
 import { testdir } from '../../support/testdir.ts';
 

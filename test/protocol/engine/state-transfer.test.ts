@@ -24,7 +24,6 @@ import type {
   Status,
 } from '../../../protocol/wire/replica-messages.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
-import { MemoryDisk } from '../../../storage/memory.ts';
 import {
   altered,
   codes,
@@ -40,6 +39,7 @@ import {
   T,
   text,
 } from '../../support/core/solo.ts';
+import { MemoryDisk } from '../../support/memory-disk.ts';
 
 t.setTimeout(0);
 

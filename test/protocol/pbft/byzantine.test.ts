@@ -28,10 +28,10 @@ import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster, calm } from '../../../sim/world/cluster.ts';
 import { keyPair } from '../../../sim/world/signatures.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
-import { MemoryDisk } from '../../../storage/memory.ts';
 import { fillOtherBuckets } from '../../support/core/full-table.ts';
 import { saidByHonest } from '../../support/core/said.ts';
 import { load, torment } from '../../support/core/torment.ts';
+import { MemoryDisk } from '../../support/memory-disk.ts';
 
 // These tests take seconds on an idle machine, but much longer on a busy one.
 t.setTimeout(0);

@@ -43,8 +43,8 @@ import {
 import type { StreamedBlock, WireReceipt } from '../../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../../protocol/wire/codec.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
-import { MemoryDisk } from '../../../storage/memory.ts';
 import { controlFor, EpochWorld, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
+import { MemoryDisk } from '../../support/memory-disk.ts';
 import { EpochNode } from '../../support/sockets/epoch-nodes.ts';
 import { testdir } from '../../support/testdir.ts';
 

@@ -50,7 +50,7 @@ import {
 } from '../../../protocol/wire/codec.ts';
 import { Handshake } from '../../../protocol/wire/handshake.ts';
 import { type LogStore, openLogStore } from '../../../storage/log-store.ts';
-import { MemoryDisk } from '../../../storage/memory.ts';
+import { MemoryDisk } from '../memory-disk.ts';
 import * as fixture from '../wire/fixtures.ts';
 import { genesisWith } from '../wire/fixtures.ts';
 
