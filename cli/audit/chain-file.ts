@@ -104,8 +104,7 @@ export async function* readChainFile(
 ): AsyncGenerator<ProvenBlock | ChainFileProblem> {
   const malformed = (problem: string): ChainFileProblem => ({ refused: 'chain-file-malformed', problem });
   // The epoch is not known yet. The verifier enforces its limits.
-  const parameters = storedParameters(genesis.initial.parameters);
-  const context = { sha256: native.sha256, parameters };
+  const context = { sha256: native.sha256, parameters: storedParameters };
   const proofs = new LeadingProofs(epochs);
   let verifier: ReturnType<OpenVerifier> | undefined;
   let height = 0;

@@ -75,7 +75,7 @@ async function exportLog(options: Options): Promise<void> {
   try {
     // An export does not vote, so it needs no sign-state.
     const { log } = await openLogStore(kv, { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' });
-    const reader = new LogReader({ log, wire: { sha256, parameters: genesis.initial.parameters }, epochs });
+    const reader = new LogReader({ log, sha256, epochs });
     const to = lastBlock(options, log.head);
     const from = options.from ?? Math.min(log.lowest, to);
     const missing = lacks(log, from) ? from : log.gaps.find((gap) => gap.from > from)?.from;

@@ -9,7 +9,7 @@ import { blocksUpTo } from '../../daemon/node/accepted-chain.ts';
 import { certificateIn } from '../../keys/guard/recovery.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
+import { NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -39,7 +39,7 @@ export interface LogAtHand {
 }
 
 /** [REC-21] The certificate that the guard holds (`lock`), and the last one among the decided blocks. */
-export async function certifiedIn(own: LogAtHand, lock: Bytes | null, genesis: Genesis): Promise<Found[]> {
+export async function certifiedIn(own: LogAtHand, lock: Bytes | null): Promise<Found[]> {
   const { log } = own;
   const certificates = lock === null ? [] : [certificateIn(lock)];
   // The last of the blocks may be covered by a certificate that was still to come.
@@ -50,15 +50,14 @@ export async function certifiedIn(own: LogAtHand, lock: Bytes | null, genesis: G
     break;
   }
   const found: Found[] = [];
-  for (const certificate of certificates)
-    found.push({ certificate, header: await headerOf(own, certificate, genesis) });
+  for (const certificate of certificates) found.push({ certificate, header: await headerOf(own, certificate) });
   return found;
 }
 
 /** Null: the log does not lead to this block. */
-async function headerOf(own: LogAtHand, { height, hash }: Certificate, genesis: Genesis): Promise<Bytes | null> {
+async function headerOf(own: LogAtHand, { height, hash }: Certificate): Promise<Bytes | null> {
   const { log } = own;
-  if (height > log.head) return blocksUpTo({ height, hash }, own, genesis)?.at(-1)?.headerBytes ?? null;
+  if (height > log.head) return blocksUpTo({ height, hash }, own)?.at(-1)?.headerBytes ?? null;
   const decided = await log.readDecided(height);
   return decided !== undefined && equalBytes(decided.hash, hash) ? decided.bytes.header : null;
 }

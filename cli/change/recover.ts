@@ -117,7 +117,7 @@ async function seal(node: string | undefined, { out }: { readonly out: string })
         'Copy that file of another member here.',
       );
     const lock = await sealOwn(files, document, hadLog);
-    const found = await certifiedIn(own, lock?.certificate ?? null, genesis);
+    const found = await certifiedIn(own, lock?.certificate ?? null);
     const isSealed = lock !== null;
     await writeMemory(out, { chainId: toHex(genesis.chainId), member: config.member, links: proofs, isSealed, found });
     await writeLine(

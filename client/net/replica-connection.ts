@@ -315,7 +315,7 @@ export class ReplicaConnection {
       return;
     }
     // Blocks of a stream may belong to earlier epochs. The follower checks the limits of those epochs.
-    const message = decodeMessage(frame, { sha256: crypto.sha256, parameters: storedParameters(epoch().parameters) });
+    const message = decodeMessage(frame, { sha256: crypto.sha256, parameters: storedParameters });
     if (isRefusal(message)) {
       this.suspect(message.refused);
       return;

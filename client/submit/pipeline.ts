@@ -397,8 +397,7 @@ export class Pipeline {
 
   /** Returns lenient limits for decoding, since the bundle may have been signed in an earlier epoch. */
   #wire(): WireContext {
-    const { crypto, chain } = this.#world;
-    return { sha256: crypto.sha256, parameters: storedParameters(chain.parameters) };
+    return { sha256: this.#world.crypto.sha256, parameters: storedParameters };
   }
 
   #settle(bundle: InFlight): void {

@@ -65,8 +65,8 @@ export class Executor {
 
   constructor(parts: ExecutorParts) {
     this.#parts = parts;
-    const { log, crypto, document } = parts.replica;
-    this.#reader = new LogReader({ log, wire: { sha256: crypto.sha256, parameters: document.parameters } });
+    const { log, crypto } = parts.replica;
+    this.#reader = new LogReader({ log, sha256: crypto.sha256 });
     this.ended = this.#supervise();
   }
 

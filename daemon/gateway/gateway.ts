@@ -75,7 +75,7 @@ export class Gateway {
     const { replica, meter, publicKey, signStatement, now = () => performance.now() } = options;
     const limits = { ...defaultGatewayLimits, ...options.limits };
     const { sha256 } = replica.crypto;
-    const stored: WireContext = { sha256, parameters: storedParameters(replica.document.parameters) };
+    const stored: WireContext = { sha256, parameters: storedParameters };
     this.#replica = replica;
     this.#meter = meter;
     this.#publicKey = publicKey;
@@ -94,7 +94,7 @@ export class Gateway {
       sha256,
       wire: stored,
     });
-    this.reader = new LogReader({ log: replica.log, wire: stored, epochs: options.epochs });
+    this.reader = new LogReader({ log: replica.log, sha256, epochs: options.epochs });
     // The tracker subscribes first, so that it sees each block before the streams send it.
     this.tracker = new ReceiptTracker({
       replica,

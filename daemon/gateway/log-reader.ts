@@ -40,13 +40,12 @@ export class LogReader {
   /** @param options.epochs the epochs whose ends are known; default: none */
   constructor(options: {
     readonly log: LogStore;
-    readonly wire: WireContext;
+    readonly sha256: WireContext['sha256'];
     readonly epochs?: Pick<EpochChain, 'endOf'> | undefined;
   }) {
     this.#log = options.log;
     this.places = new Inclusions(options);
-    const { wire } = options;
-    this.#wire = { ...wire, parameters: storedParameters(wire.parameters) };
+    this.#wire = { sha256: options.sha256, parameters: storedParameters };
   }
 
   get extent(): Pick<LogStore, 'lowest' | 'gaps'> {

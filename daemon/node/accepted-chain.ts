@@ -3,7 +3,7 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Block } from '../../protocol/chain/block.ts';
-import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
 import type { EndBlock } from '../../protocol/verify/place.ts';
 import { decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
@@ -13,9 +13,8 @@ import type { LogStore } from '../../storage/log-store.ts';
 export function blocksUpTo(
   end: Pick<EndBlock, 'height' | 'hash'>,
   { log, recovered }: { readonly log: Pick<LogStore, 'head'>; readonly recovered: Pick<RecoveredLog, 'accepted'> },
-  genesis: Genesis,
 ): Block[] | null {
-  const context = { sha256: native.sha256, parameters: storedParameters(genesis.initial.parameters) };
+  const context = { sha256: native.sha256, parameters: storedParameters };
   const blocks: Block[] = [];
   let wanted = { height: end.height as number, hash: end.hash };
   while (wanted.height > log.head) {

@@ -46,7 +46,7 @@ export async function keepEpochs({ path, genesis, log, document, logger }: Epoch
   const before = chain.last.epoch;
   // The file is written after the log, so it may be several epochs behind.
   while (chain.last.epoch < document.epoch) {
-    const proof = await proofOutOf(log, chain.last.epoch, genesis);
+    const proof = await proofOutOf(log, chain.last.epoch);
     if (proof === null || 'refused' in chain.add(proof)) {
       logger.warn(
         { epoch: chain.last.epoch, path },
@@ -100,13 +100,12 @@ export async function readEpochs(path: string, genesis: Genesis, logger: Logger)
 }
 
 /** Builds an epoch proof from the epoch's last block, certificate and control transaction. Null if the log lacks them. */
-async function proofOutOf(log: LogStore, epoch: Epoch, genesis: Genesis): Promise<Bytes | null> {
+async function proofOutOf(log: LogStore, epoch: Epoch): Promise<Bytes | null> {
   const height = await lastOf(log, epoch);
   const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 1 << 20 });
   const stored = blocks[0];
   if (stored === undefined || stored.certificate === null) return null;
-  const parameters = storedParameters(genesis.initial.parameters);
-  const block = decodeStoredBlock(stored.bytes, { sha256: native.sha256, parameters });
+  const block = decodeStoredBlock(stored.bytes, { sha256: native.sha256, parameters: storedParameters });
   const certificate = decodeCertificate(stored.certificate);
   if (isRefusal(block) || isRefusal(certificate)) return null;
   const control = controlIn(block.bundles);

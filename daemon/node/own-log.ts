@@ -78,7 +78,7 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   const observer = new Observer({ sha256, genesis }, recovered);
   const { height, hash } = observer;
   if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);
-  const blocks = blocksUpTo(end, own, genesis);
+  const blocks = blocksUpTo(end, own);
   const proof = decodeEpochProof(epochs.proofs[epoch]!); // `end` came from this proof
   if (blocks === null || isRefusal(proof)) return own;
   for (const block of blocks) {

@@ -123,7 +123,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     this.#server = new FetchServer({
       log: parts.log,
       sha256,
-      wire: { sha256, parameters: storedParameters(verify.document.parameters) },
+      wire: { sha256, parameters: storedParameters },
     });
   }
 

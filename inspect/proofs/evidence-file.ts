@@ -6,7 +6,7 @@ import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { domainTag, LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
 import { asEpoch, type Epoch, type Hash } from '../../protocol/base/types.ts';
-import { type Genesis, type Parameters, storedParameters } from '../../protocol/chain/genesis.ts';
+import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import { signersOf } from '../../protocol/verify/epoch-chain.ts';
 import {
   decodeEvidence,
@@ -86,11 +86,7 @@ const sortOf = (number: number): EvidenceRecord['sort'] | undefined =>
   (['evidence', 'frame', 'proof'] as const).find((sort) => SORTS[sort] === number);
 
 /** Returns the epoch of a piece or a statement. Null if the record has none or is malformed. */
-export function epochOfRecord(
-  { sort, bytes }: EvidenceRecord,
-  parameters: Parameters,
-  { sha256 }: Crypto,
-): Epoch | null {
+export function epochOfRecord({ sort, bytes }: EvidenceRecord, { sha256 }: Crypto): Epoch | null {
   if (sort === 'proof') return null;
   if (sort === 'evidence') {
     const piece = decodeEvidence(bytes);
@@ -98,18 +94,18 @@ export function epochOfRecord(
   }
   const frame = decodeFrame(bytes);
   if (isRefusal(frame)) return null;
-  const message = decodeMessage(frame, { sha256, parameters: storedParameters(parameters) });
+  const message = decodeMessage(frame, { sha256, parameters: storedParameters });
   return !isRefusal(message) && 'epoch' in message ? message.epoch : null;
 }
 
 /** [WIRE-37] Encodes the records together with the epoch proofs that they need, as far as those are known. */
 export function encodeProvenEvidenceFile(
-  { chainId, initial }: Genesis,
+  { chainId }: Genesis,
   records: readonly EvidenceRecord[],
   { epochs, crypto }: { readonly epochs: EpochChain; readonly crypto: Crypto },
 ): Bytes {
   const others = records.filter(({ sort }) => sort !== 'proof');
-  const last = Math.max(0, ...others.map((record) => epochOfRecord(record, initial.parameters, crypto) ?? 0));
+  const last = Math.max(0, ...others.map((record) => epochOfRecord(record, crypto) ?? 0));
   const proofs = epochs.proofs.slice(0, last).map((proof): EvidenceRecord => ({ sort: 'proof', bytes: proof }));
   return encodeEvidenceFile(chainId, [...proofs, ...others]);
 }
@@ -149,7 +145,7 @@ export function readEvidenceFile(
     }
     const frame = decodeFrame(record.bytes);
     if (isRefusal(frame)) return refuse(frame);
-    const signed = verifyFrame(frame, contextOf(record, { genesis, crypto, epochs }));
+    const signed = verifyFrame(frame, contextOf(record, epochs, crypto));
     if (isRefusal(signed)) return refuse(signed);
     statements.push({ frame: record.bytes, signed });
   }
@@ -157,11 +153,8 @@ export function readEvidenceFile(
 }
 
 /** Returns the context of the statement's epoch. If that is unknown, returns the first epoch's, which refuses the statement. */
-function contextOf(
-  record: EvidenceRecord,
-  { genesis, crypto, epochs }: { readonly genesis: Genesis; readonly crypto: Crypto; readonly epochs: EpochChain },
-): VerifyContext {
-  const epoch = epochOfRecord(record, genesis.initial.parameters, crypto);
+function contextOf(record: EvidenceRecord, epochs: EpochChain, crypto: Crypto): VerifyContext {
+  const epoch = epochOfRecord(record, crypto);
   const document = (epoch === null ? epochs.last : epochs.at(epoch)) ?? epochs.at(asEpoch(0))!; // always known
   return { ...signersOf(document, crypto), parameters: document.parameters, document };
 }

@@ -228,15 +228,15 @@ export interface ParameterProblem {
   readonly problem: string;
 }
 
-/** Returns the largest possible limits, for decoding stored blocks of any epoch. Each block met its own epoch's limits when accepted. */
-export const storedParameters = (parameters: Parameters): Parameters => ({
-  ...parameters,
+/** The largest possible limits, for decoding stored blocks of any epoch. Each block met its own epoch's limits. */
+export const storedParameters: Parameters = {
+  ...parameterDefaults,
   blockBytesMax: 786_432,
   blockBundlesMax: 2048,
   bundleBytesMax: 524_288,
   bundleTransactionsMax: 4096,
   transactionBytesMax: 524_288,
-});
+};
 
 /** Returns the first problem with a parameter or a combination of them. Null if all are valid. */
 export function parameterProblem(parameters: Parameters, protocol: Protocol): ParameterProblem | null {

@@ -79,7 +79,7 @@ export class Observer {
       assert(header !== undefined, 'a stored header is well formed');
       this.#chainState.restore(header, blockHash(this.#sha256, checkpoint.header), checkpoint.chunks);
     }
-    const context = { sha256: this.#sha256, parameters: storedParameters(this.#genesis.initial.parameters) };
+    const context = { sha256: this.#sha256, parameters: storedParameters };
     for (const { bytes } of decided) {
       const block = decodeStoredBlock(bytes, context);
       assert(!isRefusal(block), 'a stored block decodes');

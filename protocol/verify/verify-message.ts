@@ -98,8 +98,7 @@ export function openFrame(frame: Frame, context: OpenContext): SignedMessage<Rep
  */
 export function epochOfFrame({ kind, payload, sender }: Frame, context: VerifyContext): Epoch | null | undefined {
   if (!isReplicaKind(kind)) return undefined;
-  const parameters = storedParameters(context.parameters);
-  const message = decodeReplicaPayload(kind, payload, { ...wireContext(context), parameters });
+  const message = decodeReplicaPayload(kind, payload, { ...wireContext(context), parameters: storedParameters });
   if (isRefusal(message)) return undefined;
   const isForward = message.kind === 'forward' && memberOf(sender, context.members) !== undefined;
   return epochIn(message) ?? (isForward ? null : undefined);

@@ -103,7 +103,7 @@ export class SimReplica {
     this.#server = new FetchServer({
       log: this.disk,
       sha256,
-      wire: { sha256, parameters: storedParameters(genesis.initial.parameters) },
+      wire: { sha256, parameters: storedParameters },
     });
   }
 

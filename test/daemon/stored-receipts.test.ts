@@ -27,7 +27,7 @@ t.test('BUD-4: a large stored block is hashed once, in short turns, and checked 
     hashesByTurn[0]! += 1;
     return wire.sha256(...parts);
   };
-  const reader = new LogReader({ log, wire: { ...wire, sha256 } });
+  const reader = new LogReader({ log, sha256 });
   const making = reader.certifiedChain(asHeight(1)).then((chain) => new ReceiptMaker(sha256, chain!).deliver(17));
   while ((await Promise.race([making, turn()])) === undefined) hashesByTurn.unshift(0);
   t.ok(Math.max(...hashesByTurn) < 2048, `${hashesByTurn}`);

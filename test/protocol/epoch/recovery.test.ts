@@ -317,7 +317,7 @@ t.test('[REC-21] whenever a network stops, two of four memories hold every decid
         return decided && { height, ...decided, bytes: disk.block(height, decided.hash)! };
       };
       const log = { head: asHeight(disk.head), lowest: asHeight(disk.lowest), readDecided };
-      const found = await certifiedIn({ log, recovered }, guard.durable.lock, genesis);
+      const found = await certifiedIn({ log, recovered }, guard.durable.lock);
       const hashAt = (height: number) => {
         const hash = disk.decided.get(height)?.hash ?? recovered.accepted.find((each) => each.height === height)?.hash;
         return hash && toHex(hash);

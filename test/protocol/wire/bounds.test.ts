@@ -45,7 +45,7 @@ t.setTimeout(0);
 const most = Number.MAX_SAFE_INTEGER;
 const [epoch, view, height] = [asEpoch(most), asView(most), asHeight(most)];
 const [hash, headerBytes] = [fx.hashOf(1), fx.filled(1, 256)];
-const limits = storedParameters(fx.parameters);
+const limits = storedParameters;
 const hashes = (count: number) => Array.from({ length: count }, () => hash);
 
 /** The most bytes and bundles that a block may have. Their content is not checked here. */
